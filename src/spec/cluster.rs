@@ -96,6 +96,18 @@ pub struct Dispatcher {
     pub heartbeat_period: Option<Nanos>,
 }
 
+impl Dispatcher {
+    /// Docker's default. Its clients are shown it and send it back, so it counts as not said.
+    pub const HEARTBEAT_PERIOD: Nanos = Nanos::from_secs(5);
+
+    /// For how long a node may be silent whatever its neighbours find, where an operator has asked for more
+    /// than the default: machines that are slow to restart a daemon, or are paused now and then.
+    pub fn tolerated_silence(&self) -> Option<Nanos> {
+        self.heartbeat_period
+            .filter(|period| period.0 > Self::HEARTBEAT_PERIOD.0)
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct EncryptionConfig {

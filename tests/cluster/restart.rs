@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use anyhow::ensure;
 use serde_json::{Value, json};
-use testhosts::{Local, LocalNode};
+use testhosts::{Local, LocalNode, eventually};
 
 use super::look::{
-    cluster, config_names, containers, converged, create_config, ever_created, id, run, settled,
-    standing, text,
+    SOON, cluster, config_names, containers, converged, create_config, ever_created, id, node_seen,
+    run, settled, standing, text,
 };
 
 /// What must be the same afterwards: ids, specs, tasks with their containers.
@@ -148,6 +149,31 @@ fn a_worker_that_restarts_while_no_manager_answers_keeps_what_it_runs() {
     settled(&[manager], 2).unwrap();
     assert_eq!(identity(manager, &[("web", 4)]), before);
     assert_eq!(containers(worker).unwrap(), engine);
+}
+
+#[test]
+fn a_silent_node_is_waited_for_as_long_as_the_dispatchers_heartbeat_says() {
+    let kill = |node: &LocalNode| {
+        let id = id(node).unwrap();
+        node.kill().unwrap();
+        id
+    };
+    let is = |manager: &LocalNode, node: &str, state: &str| {
+        let seen = text(&node_seen(manager, node)?, "/Status/State");
+        ensure!(seen == state, "it is {seen}");
+        Ok(())
+    };
+    let (patient, usual) = (cluster(1, 2).unwrap(), cluster(1, 3).unwrap());
+    run(&patient[0], "update --dispatcher-heartbeat 1h");
+    let silent = kill(&patient[1]);
+    // The other cluster is the clock: it gives up two nodes meanwhile, one after the other.
+    for worker in usual.iter().skip(1) {
+        let lost = kill(worker);
+        eventually("it is down", SOON, || is(&usual[0], &lost, "down")).unwrap();
+    }
+    is(&patient[0], &silent, "ready").unwrap();
+    run(&patient[0], "update --dispatcher-heartbeat 5s");
+    eventually("it is down", SOON, || is(&patient[0], &silent, "down")).unwrap();
 }
 
 #[test]

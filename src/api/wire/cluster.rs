@@ -9,6 +9,7 @@ use serde_json::json;
 use super::Meta;
 use super::certificate::issuer_and_key;
 use super::trust::Roots;
+use crate::spec::cluster::Dispatcher;
 use crate::spec::network::Subnet;
 use crate::spec::nullable::nullable;
 use crate::spec::{Availability, ClusterId, ClusterSpec, Nanos};
@@ -189,7 +190,7 @@ fn with_defaults(mut spec: ClusterSpec) -> ClusterSpec {
         .get_or_insert(5);
     spec.dispatcher
         .heartbeat_period
-        .get_or_insert(Nanos::from_secs(5));
+        .get_or_insert(Dispatcher::HEARTBEAT_PERIOD);
     spec.ca_config
         .node_cert_expiry
         .get_or_insert(Nanos::from_secs(90 * 24 * 3600));

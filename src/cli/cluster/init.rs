@@ -91,7 +91,7 @@ pub(crate) struct SettingFlags {
     /// Ended tasks that are kept for each replica; negative keeps all [default: 5]
     #[arg(long, value_name = "COUNT", allow_negative_numbers = true)]
     task_history_limit: Option<i64>,
-    /// How often agents say that they are there [default: 5s]
+    /// Above 5s: a silent node keeps its tasks for this long, for slow or paused machines [default: 5s]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     dispatcher_heartbeat: Option<Nanos>,
     /// How long certificates of nodes are valid [default: 2160h]

@@ -163,11 +163,15 @@ impl Liveness {
     ) -> Vec<NodeObservation> {
         self.nodes.retain(|id, _| state.node(*id).is_some());
         let view = self.view.borrow_and_update().clone();
+        let tolerated = state
+            .cluster()
+            .and_then(|cluster| cluster.spec.dispatcher.tolerated_silence())
+            .map_or(Duration::ZERO, |silence| silence.to_std());
         state
             .nodes()
             .filter_map(|node| {
                 let absence = view.absent.get(&gossip::NodeId(node.id.bits())).copied();
-                self.look_at(node, absence, remark(node.id))
+                self.look_at(node, absence, tolerated, remark(node.id))
             })
             .collect()
     }
@@ -176,6 +180,7 @@ impl Liveness {
         &mut self,
         node: &Node,
         absence: Option<Absence>,
+        tolerated: Duration,
         remark: String,
     ) -> Option<NodeObservation> {
         let known = self.known(node.id);
@@ -192,10 +197,11 @@ impl Liveness {
         known.missed_since = absence.and(known.missed_since.or_else(|| Some(Instant::now())));
         let missed_for = known.missed_since.map(|since| since.elapsed());
         let absence = absence.zip(missed_for);
-        let verdict = judge(known.heard.elapsed(), known.met, absence);
+        let silence = known.heard.elapsed();
+        let verdict = judge(silence, known.met, absence);
         let is = node.status.state;
         observation.state = match verdict {
-            Verdict::Down(why) if is != NodeState::Down => {
+            Verdict::Down(why) if is != NodeState::Down && silence >= tolerated => {
                 known.given_up = true;
                 Some((NodeState::Down, why.to_owned()))
             }
