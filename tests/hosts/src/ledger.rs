@@ -12,7 +12,7 @@ use crate::http::Api;
 use crate::wait::eventually;
 
 /// Between two writes: what is judged is whether they last, not how many there are.
-const PAUSE: Duration = Duration::from_millis(100);
+const PAUSE: Duration = Duration::from_millis(500);
 /// Of an answer, for the next manager may be better.
 const DEADLINE: Duration = Duration::from_secs(20);
 /// Until a manager that follows has caught up.

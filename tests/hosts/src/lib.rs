@@ -67,5 +67,5 @@ pub use report::{Report, quantile};
 pub use sleepers::Sleepers;
 pub use swarm::config_body;
 pub use terminal::Terminal;
-pub use wait::eventually;
+pub use wait::{eventually, patiently};
 pub use window::Window;

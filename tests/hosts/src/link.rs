@@ -100,7 +100,8 @@ impl<'a> End<'a> {
         to.run(&format!("iperf3 --server --one-off --daemon --port {PORT}"))?;
         // The first packets find their way.
         self.run(&format!("ping -c 20 -i 0.01 -q {}", to.address))?;
-        let said = self.run(&format!("ping -c 2000 -i 0.001 -q {}", to.address))?;
+        // One at a time, or on a slow machine they would wait for each other.
+        let said = self.run(&format!("ping -A -w 3 -q {}", to.address))?;
         let ping_us = average_us(&said)?;
         let said = self.run(&format!(
             "iperf3 --client {} --port {PORT} --time {SECONDS} --json",

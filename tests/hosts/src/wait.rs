@@ -13,9 +13,21 @@ const PAUSE: RangeInclusive<Duration> = Duration::from_millis(20)..=Duration::fr
 /// Looks until `look` succeeds and returns what it found.
 ///
 /// Errors with `what` and the last look's error when `deadline` has passed.
-pub fn eventually<T>(
+pub fn eventually<T>(what: &str, deadline: Duration, look: impl FnMut() -> Result<T>) -> Result<T> {
+    look_until(what, deadline, PAUSE, look)
+}
+
+/// The same for virtual machines. Emulated, they take minutes for what takes seconds, and each look takes a good
+/// part of their processor.
+pub fn patiently<T>(what: &str, look: impl FnMut() -> Result<T>) -> Result<T> {
+    let pause = Duration::from_secs(1)..=Duration::from_secs(3);
+    look_until(what, Duration::from_secs(900), pause, look)
+}
+
+fn look_until<T>(
     what: &str,
     deadline: Duration,
+    pause: RangeInclusive<Duration>,
     mut look: impl FnMut() -> Result<T>,
 ) -> Result<T> {
     let begin = Instant::now();
@@ -25,7 +37,7 @@ pub fn eventually<T>(
             Err(error) if begin.elapsed() >= deadline => {
                 return Err(anyhow!("{what}: not within {deadline:?}; last: {error:#}"));
             }
-            Err(_) => thread::sleep((begin.elapsed() / 10).clamp(*PAUSE.start(), *PAUSE.end())),
+            Err(_) => thread::sleep((begin.elapsed() / 10).clamp(*pause.start(), *pause.end())),
         }
     }
 }

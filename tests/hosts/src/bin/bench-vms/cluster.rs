@@ -3,13 +3,13 @@
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use testhosts::http::Api;
-use testhosts::{Machine, Machines, eventually, image_archive};
+use testhosts::{Machine, Machines, image_archive, patiently};
 
 const MACHINES: usize = 3;
 /// Emulated machines take minutes for what takes seconds.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(900);
+const PATIENCE: Duration = Duration::from_secs(900);
 
 /// Who is measured.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -54,7 +54,7 @@ impl Cluster {
         if side == Side::Swarm {
             cluster.form()?;
         }
-        eventually("the cluster is whole", PATIENCE, || {
+        patiently("the cluster is whole", || {
             cluster.api().at_rest(MACHINES, MACHINES)
         })?;
         Ok(cluster)
@@ -86,13 +86,25 @@ impl Cluster {
             .ok()
     }
 
+    /// Waits until so many tasks of a service run: one that still starts takes the processor of what is measured.
+    pub(crate) fn runs(&self, service: &str, replicas: u64) -> Result<()> {
+        patiently(&format!("all tasks of {service} run"), || {
+            let services = self.api().get("/services?status=true")?;
+            let mut services = services.as_array().into_iter().flatten();
+            let found = services.find(|it| it["Spec"]["Name"] == service);
+            let running = found.and_then(|it| it["ServiceStatus"]["RunningTasks"].as_u64());
+            ensure!(running == Some(replicas), "{running:?} of {replicas}");
+            Ok(())
+        })
+    }
+
     /// The machine that runs the one task of a service, and one that does not.
     pub(crate) fn with_and_without(&self, service: &str) -> Result<(&Machine, &Machine)> {
         let runs = |machine: &&Machine| {
             let containers = machine.engine().service_containers(service);
             containers.is_ok_and(|all| !all.is_empty())
         };
-        eventually("the task runs", PATIENCE, || {
+        patiently("the task runs", || {
             let (with, without): (Vec<_>, Vec<_>) = self.machines.iter().partition(runs);
             match (&with[..], &without[..]) {
                 ([with], [without, ..]) => Ok((*with, *without)),

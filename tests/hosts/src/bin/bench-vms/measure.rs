@@ -5,16 +5,16 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use testhosts::{End, IMAGE_TOOLS, IMAGE_WEB_1, IMAGE_WEB_2, Probe, eventually};
+use testhosts::{End, IMAGE_TOOLS, IMAGE_WEB_1, IMAGE_WEB_2, Probe, patiently};
 
 use crate::callers::ask;
-use crate::cluster::{Cluster, PATIENCE, Side};
+use crate::cluster::{Cluster, Side};
 
 /// All rows with their units, in the order in which they are printed. The names are a contract: scripts read them.
 pub(crate) const ROWS: [(&str, &str); 9] = [
-    ("overlay_plain", "Gb/s"),
+    ("overlay_plain", "Mb/s"),
     ("overlay_plain_ping", "µs"),
-    ("overlay_encrypted", "Gb/s"),
+    ("overlay_encrypted", "Mb/s"),
     ("overlay_encrypted_ping", "µs"),
     ("vip_connections", "1/s"),
     ("mesh_connections", "1/s"),
@@ -65,9 +65,10 @@ fn overlays(cluster: &Cluster, add: &mut impl FnMut(&'static str, f64)) -> Resul
             "service create --detach --no-resolve-image --network {network} --name {network} \
              --mode global {IMAGE_TOOLS} sleep 1000000"
         ))?;
+        cluster.runs(network, 3)?;
         let [from, to] = [0, 1].map(|number| container(cluster, number, network));
         let link = from?.measure(&to?)?;
-        add(stream, link.gigabits);
+        add(stream, link.gigabits * 1_000.0);
         add(ping, link.ping_us);
     }
     Ok(())
@@ -78,8 +79,9 @@ fn vip(cluster: &Cluster, add: &mut impl FnMut(&'static str, f64)) -> Result<()>
     cluster.docker(&format!(
         "{CREATE} --name inside --replicas 3 {IMAGE_WEB_1}"
     ))?;
+    cluster.runs("inside", 3)?;
     let from = container(cluster, 0, NETWORKS[0])?;
-    let address = eventually("the service answers", PATIENCE, || {
+    let address = patiently("the service answers", || {
         let service = cluster.api().get("/services/inside")?;
         let vip = service["Endpoint"]["VirtualIPs"][0]["Addr"].as_str();
         let vip = vip.and_then(|vip| vip.split('/').next());
@@ -110,7 +112,7 @@ fn mesh(cluster: &Cluster, add: &mut impl FnMut(&'static str, f64)) -> Result<()
     let mesh = SocketAddr::from((without.address(), MESH));
     let client = cluster.machines.client();
     for port in [direct, mesh] {
-        eventually("the port answers", PATIENCE, || {
+        patiently("the port answers", || {
             client.get(port, "/", ANSWER).map(drop)
         })?;
     }
@@ -138,13 +140,8 @@ fn update(cluster: &Cluster, add: &mut impl FnMut(&'static str, f64)) -> Result<
     let ports: Vec<_> = machines
         .map(|machine| SocketAddr::from((machine.address(), UPDATED)))
         .collect();
-    eventually("all replicas run", PATIENCE, || {
-        let each = cluster
-            .machines
-            .iter()
-            .map(|it| it.engine().service_containers("web"));
-        let all: usize = each.map(|it| it.map_or(0, |all| all.len())).sum();
-        ensure!(all == 3, "{all} containers");
+    cluster.runs("web", 3)?;
+    patiently("all machines answer", || {
         ports
             .iter()
             .try_for_each(|port| client.get(*port, "/", ANSWER).map(drop))
@@ -165,7 +162,7 @@ fn update(cluster: &Cluster, add: &mut impl FnMut(&'static str, f64)) -> Result<
 }
 
 fn container<'a>(cluster: &'a Cluster, machine: usize, service: &str) -> Result<End<'a>> {
-    eventually("the container runs", PATIENCE, || {
+    patiently("the container runs", || {
         End::container(&cluster.machines[machine], service)
     })
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use testhosts::http::Api;
 
-const PAUSE: Duration = Duration::from_secs(1);
+const PAUSE: Duration = Duration::from_secs(2);
 const DEADLINE: Duration = Duration::from_secs(20);
 
 /// Looks until it is dropped.

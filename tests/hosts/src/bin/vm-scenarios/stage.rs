@@ -1,12 +1,13 @@
 //! What the steps play on: the machines, and those who watch them.
 
+use std::cell::Cell;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use testhosts::http::Api;
-use testhosts::{Ledger, Machine, Machines, Probe, Window, eventually};
+use testhosts::{Ledger, Machine, Machines, Probe, Window, patiently};
 
 use crate::slots::Slots;
 
@@ -16,11 +17,9 @@ pub(crate) const REPLICAS: usize = 3;
 const PUBLISHED: u16 = 8080;
 const MACHINES: usize = 3;
 /// Requests a second: few enough for machines that are emulated.
-const RATE: u32 = 20;
+const RATE: u32 = 10;
 /// For how long such a machine may be busy with other things than an answer.
 const ANSWER: Duration = Duration::from_secs(20);
-/// Longest wait for anything that should come true.
-const PATIENCE: Duration = Duration::from_secs(900);
 
 pub(crate) struct Stage {
     // They end before what they watch.
@@ -35,6 +34,8 @@ struct Watch {
     probe: Probe,
     ledger: Ledger,
     slots: Slots,
+    /// Requests that were answered in this step.
+    answered: Cell<usize>,
 }
 
 impl Stage {
@@ -60,6 +61,7 @@ impl Stage {
             probe: Probe::start_within(client, self.ports(None), RATE, ANSWER)?,
             ledger: Ledger::start(self.managers(), "written"),
             slots: Slots::watch(self.machines.iter().map(Machine::engine).collect(), SERVICE),
+            answered: Cell::new(0),
         });
         println!("  from now on {RATE} requests a second, writes, and looks at all containers");
         Ok(())
@@ -85,7 +87,7 @@ impl Stage {
 
     /// The machine that leads.
     pub(crate) fn leader(&self) -> Result<&Machine> {
-        let address = eventually("somebody leads", PATIENCE, || {
+        let address = patiently("somebody leads", || {
             let mut answers = self.managers().into_iter().map(|manager| manager.leader());
             let found = answers.find_map(Result::ok);
             found.context("no manager knows who leads")
@@ -103,7 +105,7 @@ impl Stage {
     /// Waits until every manager says that all nodes are ready and all managers reachable.
     pub(crate) fn rest(&self) -> Result<()> {
         for manager in self.managers() {
-            eventually("the cluster is whole", PATIENCE, || {
+            patiently("the cluster is whole", || {
                 manager.at_rest(MACHINES, MACHINES)
             })?;
         }
@@ -112,7 +114,7 @@ impl Stage {
 
     /// Waits until each machine runs a task of the service.
     pub(crate) fn spread(&self) -> Result<()> {
-        eventually("each machine has a task", PATIENCE, || {
+        patiently("each machine has a task", || {
             let each = self.containers();
             if each.iter().sum::<usize>() == REPLICAS && each.contains(&0) {
                 let by = self.leader()?;
@@ -125,7 +127,7 @@ impl Stage {
 
     /// Waits until the engines run as many containers of the service as it has replicas.
     pub(crate) fn complete(&self) -> Result<()> {
-        eventually("all replicas run", PATIENCE, || {
+        patiently("all replicas run", || {
             let each = self.containers();
             let all: usize = each.iter().sum();
             ensure!(all == REPLICAS, "{all} of {REPLICAS} containers: {each:?}");
@@ -137,7 +139,7 @@ impl Stage {
     pub(crate) fn serves(&self, machine: &Machine) -> Result<()> {
         let port = (machine.address(), PUBLISHED);
         let what = format!("{} answers on port {PUBLISHED}", machine.name());
-        eventually(&what, PATIENCE, || {
+        patiently(&what, || {
             let reply = self.machines.client().get(port, "/", ANSWER)?;
             ensure!(reply.status == 200, "status {}", reply.status);
             Ok(())
@@ -147,18 +149,22 @@ impl Stage {
     /// Sends the requests past a machine, or to all. None of those before may have failed.
     pub(crate) fn aim_past(&self, machine: Option<&Machine>) -> Result<()> {
         self.watching()?.probe.aim(self.ports(machine));
-        self.all_answered().map(drop)
+        self.all_answered()
     }
 
     /// What came of the requests since the last call.
     pub(crate) fn requests(&self) -> Result<Window> {
-        let window = self.watching()?.probe.take()?;
+        let watch = self.watching()?;
+        let window = watch.probe.take()?;
+        watch
+            .answered
+            .update(|sum| sum + window.sent - window.failed);
         println!("  seen: {window}");
         Ok(window)
     }
 
-    /// The same, where none may have failed. Says how many there were.
-    pub(crate) fn all_answered(&self) -> Result<usize> {
+    /// The same, where none may have failed.
+    pub(crate) fn all_answered(&self) -> Result<()> {
         let window = self.requests()?;
         ensure!(
             window.failed == 0,
@@ -166,27 +172,28 @@ impl Stage {
             window.failed,
             window.sent
         );
-        Ok(window.sent)
+        Ok(())
     }
 
     /// Waits until the cluster is whole, and says that nothing was lost or doubled.
     pub(crate) fn judge(&self) -> Result<String> {
         self.rest()?;
         self.complete()?;
-        let requests = self.all_answered()?;
+        self.all_answered()?;
         let watch = self.watching()?;
+        let requests = watch.answered.take();
         let writes = watch.ledger.audit(&self.managers())?;
         let doubled = watch.slots.doubled();
         ensure!(doubled.is_empty(), "in one slot ran {}", doubled.join("; "));
         Ok(format!(
-            "no request lost (the last {requests}), none of {writes} writes, nothing doubled"
+            "none of {requests} requests lost, none of {writes} writes so far, nothing doubled"
         ))
     }
 
     /// After a failed step: says what the machines logged, and turns on those that are off.
     pub(crate) fn mend(&self) {
         for machine in self.machines.iter() {
-            let log = machine.run("journalctl --unit swarmr --lines 30 --no-pager --output cat");
+            let log = machine.run("journalctl --unit swarmr --lines 100 --no-pager");
             match log.and_then(testhosts::Output::ok) {
                 Ok(log) => println!("{}:\n{log}", machine.name()),
                 Err(_) => drop(machine.power_on()),
@@ -196,7 +203,14 @@ impl Stage {
             watch.probe.aim(self.ports(None));
             // What the failed step has broken is not the next one's.
             drop((watch.probe.take(), watch.slots.doubled()));
+            watch.answered.set(0);
         }
+    }
+
+    /// The names of the service's containers, machine by machine.
+    pub(crate) fn container_names(&self) -> Result<Vec<Vec<String>>> {
+        let engines = self.machines.iter().map(|it| it.engine().within(ANSWER));
+        engines.map(|it| it.service_containers(SERVICE)).collect()
     }
 
     /// Containers of the service on each machine; none where there is no power.

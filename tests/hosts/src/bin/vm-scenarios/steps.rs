@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Instant;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use testhosts::{Machine, Step};
 
 use crate::stage::Stage;
@@ -49,13 +49,27 @@ fn stack(stage: &mut Stage) -> Result<String> {
     stage.judge()
 }
 
+/// As docs/install.md says for slow machines: an emulated one takes more than 5 s to restart its daemon.
 fn upgrade(stage: &mut Stage) -> Result<String> {
+    let before = stage.container_names()?;
+    stage.swarmr(stage.leader()?, "update --dispatcher-heartbeat 1m")?;
+    let rolled = roll(stage);
+    stage.swarmr(stage.leader()?, "update --dispatcher-heartbeat 5s")?;
+    rolled?;
+    let after = stage.container_names()?;
+    ensure!(before == after, "{before:?} were replaced by {after:?}");
+    Ok(format!("the same containers, {}", stage.judge()?))
+}
+
+fn roll(stage: &Stage) -> Result<()> {
     for machine in stage.machines.iter() {
         stage.install(machine)?;
         stage.rest()?;
+        let runs = "test /proc/$(systemctl show --property MainPID --value swarmr)/exe -ef /usr/bin/swarmr";
+        machine.run(runs)?.ok().context("the new build runs")?;
         stage.all_answered()?;
     }
-    stage.judge()
+    Ok(())
 }
 
 /// By a plain `reboot`, as docs/install.md says: nobody empties a machine first.
