@@ -41,13 +41,14 @@ const HEARD_ELSEWHERE: Duration = Duration::from_secs(20);
 pub(in crate::manager) struct Liveness {
     /// What gossip says, as the node of this leader hears it.
     view: watch::Receiver<Arc<View>>,
-    began: Instant,
+    /// When the nodes were last looked at, or the term began. One that is not known has joined since.
+    looked: Instant,
     nodes: BTreeMap<NodeId, Known>,
 }
 
 #[derive(Debug)]
 struct Known {
-    /// When it last said something, or when the term began.
+    /// When it last said something, or since when this leader could have heard it.
     heard: Instant,
     /// It has said something in this term.
     met: bool,
@@ -81,7 +82,7 @@ impl Liveness {
         };
         Self {
             view,
-            began,
+            looked: began,
             nodes: former.into_iter().map(silent).collect(),
         }
     }
@@ -167,13 +168,15 @@ impl Liveness {
             .cluster()
             .and_then(|cluster| cluster.spec.dispatcher.tolerated_silence())
             .map_or(Duration::ZERO, |silence| silence.to_std());
-        state
+        let news = state
             .nodes()
             .filter_map(|node| {
                 let absence = view.absent.get(&gossip::NodeId(node.id.bits())).copied();
                 self.look_at(node, absence, tolerated, remark(node.id))
             })
-            .collect()
+            .collect();
+        self.looked = Instant::now();
+        news
     }
 
     fn look_at(
@@ -221,9 +224,9 @@ impl Liveness {
     }
 
     fn known(&mut self, node: NodeId) -> &mut Known {
-        let began = self.began;
+        let looked = self.looked;
         self.nodes.entry(node).or_insert_with(|| Known {
-            heard: began,
+            heard: looked,
             met: false,
             missed_since: None,
             news: None,
@@ -274,6 +277,15 @@ mod tests {
     fn verdict(milliseconds: u64, met: bool, absence: Option<Absence>) -> Verdict {
         let silence = Duration::from_millis(milliseconds);
         judge(silence, met, absence.map(|it| (it, silence)))
+    }
+
+    #[test]
+    fn a_node_was_not_silent_before_it_joined() {
+        let mut liveness = Liveness::new(watch::channel(Arc::default()).1, None);
+        liveness.looked -= HEARD_ELSEWHERE;
+        let without_it = Instant::now();
+        liveness.look(&State::default(), |_| String::new());
+        assert!(liveness.known(NodeId::from_bits(1)).heard >= without_it);
     }
 
     #[test]
