@@ -1,10 +1,15 @@
-//! Where log lines go: journald when it is our parent, else standard error; levels per module.
+//! Where log lines go: standard error, in the journal's form where that reads it; levels per module.
 
+use std::fmt;
 use std::io::IsTerminal as _;
 
 use anyhow::Context as _;
+use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::fmt::format::{Format, Writer};
+use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::layer::SubscriberExt as _;
+use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
 use super::options::LogFormat;
@@ -17,18 +22,22 @@ pub(super) fn start(level: &str, format: LogFormat) -> anyhow::Result<()> {
             .with_context(|| format!("--log-level {:?}: want a level, or MODULE=LEVEL,…", level))?,
     };
     let registry = tracing_subscriber::registry().with(filter);
-    // systemd says so when standard error is its journal's stream.
-    let journal = std::env::var_os("JOURNAL_STREAM").and_then(|_| tracing_journald::layer().ok());
-    let started = match (format, journal) {
-        (LogFormat::Json, _) => registry
+    let started = match format {
+        LogFormat::Json => registry
             .with(
                 tracing_subscriber::fmt::layer()
                     .json()
                     .with_writer(std::io::stderr),
             )
             .try_init(),
-        (LogFormat::Text, Some(journal)) => registry.with(journal).try_init(),
-        (LogFormat::Text, None) => {
+        LogFormat::Text if is_read_by_journal() => {
+            let layer = tracing_subscriber::fmt::layer()
+                .with_ansi(false)
+                .event_format(JournalLine)
+                .with_writer(std::io::stderr);
+            registry.with(layer).try_init()
+        }
+        LogFormat::Text => {
             let colour = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
             let layer = tracing_subscriber::fmt::layer()
                 .with_ansi(colour)
@@ -39,6 +48,42 @@ pub(super) fn start(level: &str, format: LogFormat) -> anyhow::Result<()> {
     started.context("logging cannot be started")
 }
 
+/// systemd names its stream by device and inode, for the variable is also inherited by those who write elsewhere.
+fn is_read_by_journal() -> bool {
+    let Ok(stream) = std::env::var("JOURNAL_STREAM") else {
+        return false;
+    };
+    nix::sys::stat::fstat(std::io::stderr())
+        .is_ok_and(|file| stream == format!("{}:{}", file.st_dev, file.st_ino))
+}
+
+/// A line with its priority before it, as sd-daemon(3) has it. The fields are in the text: `journalctl` shows
+/// nothing else, and they say which node it was and what went wrong.
+struct JournalLine;
+
+impl<S, N> FormatEvent<S, N> for JournalLine
+where
+    S: Subscriber + for<'a> LookupSpan<'a>,
+    N: for<'a> FormatFields<'a> + 'static,
+{
+    fn format_event(
+        &self,
+        context: &FmtContext<'_, S, N>,
+        mut writer: Writer<'_>,
+        event: &Event<'_>,
+    ) -> fmt::Result {
+        let priority = match *event.metadata().level() {
+            Level::ERROR => 3,
+            Level::WARN => 4,
+            Level::INFO => 6,
+            Level::DEBUG | Level::TRACE => 7,
+        };
+        write!(writer, "<{priority}>")?;
+        let text = Format::default().without_time().with_level(false);
+        text.format_event(context, writer, event)
+    }
+}
+
 /// A plain level is meant for swarmr: the consensus library tells each step at `info`, and each
 /// heartbeat that a dead member does not answer at `warn`; the name server tells each question.
 fn levels(text: &str) -> String {
@@ -46,5 +91,24 @@ fn levels(text: &str) -> String {
         "info" => "info,openraft=error,hickory_server=warn".to_owned(),
         "debug" => "debug,openraft=info,hickory_server=warn".to_owned(),
         _ => text.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_for_the_journal_has_its_priority_and_its_fields() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let lines = tracing_subscriber::fmt()
+            .with_ansi(false)
+            .event_format(JournalLine)
+            .with_writer(file.reopen().unwrap());
+        tracing::subscriber::with_default(lines.finish(), || {
+            tracing::warn!(target: "agent", error = "no room", "not saved");
+        });
+        let written = std::fs::read_to_string(file.path()).unwrap();
+        assert_eq!(written, "<4>agent: not saved error=\"no room\"\n");
     }
 }

@@ -255,7 +255,7 @@ impl Leader {
         }
         for observation in &news {
             if let Some((node_state, message)) = &observation.state {
-                tracing::info!(node = %observation.node, ?node_state, message, "node");
+                tracing::info!(node = %observation.node, ?node_state, why = message, "node");
                 if *node_state == NodeState::Down {
                     self.sessions.drop_node(observation.node);
                 }
