@@ -19,7 +19,7 @@ const MACHINES: usize = 3;
 /// Requests a second: few enough for machines that are emulated.
 const RATE: u32 = 10;
 /// For how long such a machine may be busy with other things than an answer.
-const ANSWER: Duration = Duration::from_secs(20);
+const ANSWER: Duration = Duration::from_secs(40);
 
 pub(crate) struct Stage {
     // They end before what they watch.
