@@ -68,6 +68,12 @@ impl Machines {
         self.machines.iter()
     }
 
+    /// Seconds here for each second on the machines' clocks: more than one where they are emulated.
+    pub fn slowdown(&self) -> Result<f64> {
+        let said = std::fs::read_to_string(self[0].folder.with_file_name("slowdown"));
+        Ok(said.context("the machines' slowdown")?.trim().parse()?)
+    }
+
     /// The client outside of the cluster.
     #[must_use]
     pub fn client(&self) -> &Client {

@@ -79,8 +79,9 @@ impl Row {
         let range = least.zip(most).map_or(String::new(), |(least, most)| {
             format!(" ({least:.2} to {most:.2})")
         });
-        let beside = peer.map_or(String::new(), |(peer, of_peer)| {
-            format!("; {peer} {of_peer:.2}, {:.2} of it", value / of_peer)
+        let beside = peer.map_or(String::new(), |(peer, of_peer)| match value / of_peer {
+            ratio if ratio.is_finite() => format!("; {peer} {of_peer:.2}, {ratio:.2} of it"),
+            _ => format!("; {peer} {of_peer:.2}"),
         });
         format!("{:20} {value:10.2} {}{range}{beside}", self.name, self.unit)
     }

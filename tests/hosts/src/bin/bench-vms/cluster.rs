@@ -1,6 +1,7 @@
 //! Three managers of either kind on fresh virtual machines.
 
 use std::path::Path;
+use std::thread;
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
@@ -47,9 +48,16 @@ impl Cluster {
             Side::Swarmr => Machines::up(MACHINES, package)?,
             Side::Swarm => Machines::boot(MACHINES)?,
         };
-        for machine in machines.iter() {
-            machine.engine().within(PATIENCE).load_images(&images)?;
-        }
+        thread::scope(|scope| {
+            let load = |machine: &Machine| {
+                let (engine, images) = (machine.engine().within(PATIENCE), &images);
+                scope.spawn(move || engine.load_images(images))
+            };
+            let loading: Vec<_> = machines.iter().map(load).collect();
+            loading
+                .into_iter()
+                .try_for_each(|it| it.join().unwrap_or_else(|_| bail!("panicked")))
+        })?;
         let cluster = Self { side, machines };
         if side == Side::Swarm {
             cluster.form()?;

@@ -35,7 +35,7 @@ const DIRECT: u16 = 8081;
 const UPDATED: u16 = 8082;
 const CALLERS: usize = 8;
 /// Requests a second during an update, and for how long an emulated machine may be busy with other things.
-const RATE: u32 = 20;
+const RATE: u32 = 5;
 const ANSWER: Duration = Duration::from_secs(20);
 
 pub(crate) fn all(cluster: &Cluster, samples: &mut Samples) -> Result<()> {
@@ -53,6 +53,7 @@ pub(crate) fn all(cluster: &Cluster, samples: &mut Samples) -> Result<()> {
 /// From a container to one on another machine.
 fn overlays(cluster: &Cluster, add: &mut impl FnMut(&'static str, f64)) -> Result<()> {
     let options = cluster.side().network_options();
+    let slowdown = cluster.machines.slowdown()?;
     let rows = [
         ("overlay_plain", "overlay_plain_ping"),
         ("overlay_encrypted", "overlay_encrypted_ping"),
@@ -68,8 +69,8 @@ fn overlays(cluster: &Cluster, add: &mut impl FnMut(&'static str, f64)) -> Resul
         cluster.runs(network, 3)?;
         let [from, to] = [0, 1].map(|number| container(cluster, number, network));
         let link = from?.measure(&to?)?;
-        add(stream, link.gigabits * 1_000.0);
-        add(ping, link.ping_us);
+        add(stream, link.gigabits * 1_000.0 / slowdown);
+        add(ping, link.ping_us * slowdown);
     }
     Ok(())
 }
@@ -90,13 +91,13 @@ fn vip(cluster: &Cluster, add: &mut impl FnMut(&'static str, f64)) -> Result<()>
         Ok(vip)
     })?;
     let said = from.run(&format!(
-        "ab -q -l -t 10 -n 1000000 -c {CALLERS} http://{address}/"
+        "ab -q -l -t 5 -n 1000000 -c {CALLERS} http://{address}/"
     ))?;
     let failed = number_after(&said, "Failed requests:")?;
     ensure!(failed == 0.0, "{failed} connections failed");
     add(
         "vip_connections",
-        number_after(&said, "Requests per second:")?,
+        number_after(&said, "Requests per second:")? / cluster.machines.slowdown()?,
     );
     Ok(())
 }
