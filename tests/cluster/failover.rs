@@ -156,6 +156,14 @@ fn a_leader_that_was_stopped_for_a_while_never_shows_an_old_state() {
     for round in 0..3 {
         let led = leader(&local).unwrap();
         signal(&local[led], Signal::SIGSTOP).unwrap();
+        // Until the thread that takes the signal has had a processor, the others go on answering.
+        let status = format!("/proc/{}/status", local[led].pid().unwrap());
+        eventually("the leader stands still", SOON, || {
+            let status = std::fs::read_to_string(&status)?;
+            ensure!(status.contains("(stopped)"), "not yet");
+            Ok(())
+        })
+        .unwrap();
         let rest = others(&local, led);
         let name = format!("while-stopped-{round}");
         create_config_soon(rest[0], &name).unwrap();
