@@ -87,7 +87,7 @@ impl EngineProxy {
 
     async fn answer(&self, request: Request<Incoming>) -> Response<Body> {
         self.hand_on(request).await.unwrap_or_else(|error| {
-            tracing::debug!(message = %error.body.message, "a manager was refused");
+            tracing::debug!(why = %error.body.message, "a manager was refused");
             error.into_response()
         })
     }

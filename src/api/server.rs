@@ -302,7 +302,7 @@ async fn answer(
         Ok(Ok(response)) => response,
         Ok(Err(error)) => {
             span.in_scope(|| {
-                tracing::debug!(status = %error.status, message = %error.body.message, "refused");
+                tracing::debug!(status = %error.status, why = %error.body.message, "refused");
             });
             error.into_response()
         }
