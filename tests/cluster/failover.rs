@@ -16,7 +16,16 @@ use super::look::{
 pub(crate) fn signal(node: &LocalNode, signal: Signal) -> Result<()> {
     let pid = node.pid().and_then(|pid| i32::try_from(pid).ok());
     let pid = pid.ok_or_else(|| anyhow::anyhow!("{} does not run", node.name()))?;
-    Ok(kill(Pid::from_raw(pid), signal)?)
+    kill(Pid::from_raw(pid), signal)?;
+    if signal != Signal::SIGSTOP {
+        return Ok(());
+    }
+    // Until the thread that takes the signal has had a processor, the others go on answering.
+    eventually("the daemon stands still", SOON, || {
+        let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
+        ensure!(status.contains("(stopped)"), "it goes on");
+        Ok(())
+    })
 }
 
 #[test]
@@ -156,14 +165,6 @@ fn a_leader_that_was_stopped_for_a_while_never_shows_an_old_state() {
     for round in 0..3 {
         let led = leader(&local).unwrap();
         signal(&local[led], Signal::SIGSTOP).unwrap();
-        // Until the thread that takes the signal has had a processor, the others go on answering.
-        let status = format!("/proc/{}/status", local[led].pid().unwrap());
-        eventually("the leader stands still", SOON, || {
-            let status = std::fs::read_to_string(&status)?;
-            ensure!(status.contains("(stopped)"), "not yet");
-            Ok(())
-        })
-        .unwrap();
         let rest = others(&local, led);
         let name = format!("while-stopped-{round}");
         create_config_soon(rest[0], &name).unwrap();
