@@ -4,12 +4,9 @@ use std::net::Ipv6Addr;
 
 use anyhow::{Context as _, Result, ensure};
 use nix::sys::signal::Signal;
-use testhosts::{Host, Hosts, IMAGE_TOOLS, Probe, eventually};
+use testhosts::{Host, Hosts, IMAGE_TOOLS, eventually};
 
-use super::{PATIENCE, all_answered, cluster, published, running, serve};
-
-/// Requests a second, to all hosts together.
-const MANY: u32 = 1000;
+use super::{PATIENCE, all_answered, cluster, dense_stream, running, serve};
 
 #[test]
 fn a_daemon_that_is_killed_or_replaced_stops_nothing() {
@@ -37,8 +34,7 @@ fn stops_nothing(hosts: &Hosts) -> Result<()> {
     hosts[0].docker_on_swarmr(&words)?.ok()?;
     running(hosts, "tools", 2)?;
     let holders = hosts.iter().map(holder).collect::<Result<Vec<_>>>()?;
-    let probe = Probe::start(hosts.client(), published(hosts, |_| true), MANY)?;
-    eventually("requests are answered", PATIENCE, || all_answered(&probe))?;
+    let probe = dense_stream(hosts, |_| true)?;
 
     hosts.each(Host::kill_daemon)?;
     hosts.each(serves)?;

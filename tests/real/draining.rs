@@ -1,17 +1,14 @@
-//! What a thousand requests a second notice of tasks that come and go on purpose: nothing.
+//! What up to a thousand requests a second notice of tasks that come and go on purpose: nothing.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
 use anyhow::{Context as _, Result, ensure};
 use nix::sys::signal::Signal;
-use testhosts::{Apps, Host, Hosts, IMAGE_WEB_2, Probe, eventually};
+use testhosts::{Apps, Host, Hosts, IMAGE_WEB_2, eventually};
 
 use super::losses::nodes_ready;
-use super::{PATIENCE, all_answered, cluster, published, running, serve};
-
-/// Requests a second, to all hosts together.
-const MANY: u32 = 1000;
+use super::{PATIENCE, all_answered, cluster, dense_stream, running, serve};
 
 #[test]
 fn tasks_that_come_and_go_on_purpose_lose_no_request() {
@@ -23,8 +20,7 @@ fn nothing_lost(hosts: &Hosts) -> Result<()> {
     serve(hosts, 6)?;
     let by = &hosts[0];
     let docker = |words: &[&str]| by.docker_on_swarmr(words)?.ok();
-    let probe = Probe::start(hosts.client(), published(hosts, |_| true), MANY)?;
-    eventually("requests are answered", PATIENCE, || all_answered(&probe))?;
+    let probe = dense_stream(hosts, |_| true)?;
 
     let update = ["service", "update", "--no-resolve-image", "--quiet"];
     let slowly = ["--detach=false", "--image", IMAGE_WEB_2, "web"];
@@ -76,8 +72,7 @@ fn shut_down(hosts: &Hosts) -> Result<()> {
     fs::write(&systemctl, "#!/bin/sh\necho 1234\n")?;
     fs::set_permissions(&systemctl, fs::Permissions::from_mode(0o755))?;
     // Who asks a machine that is off gets no answer.
-    let probe = Probe::start(hosts.client(), published(hosts, stays), MANY)?;
-    eventually("requests are answered", PATIENCE, || all_answered(&probe))?;
+    let probe = dense_stream(hosts, stays)?;
 
     let daemon = host.daemon().context("no daemon")?;
     daemon.signal(Signal::SIGTERM);

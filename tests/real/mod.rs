@@ -108,6 +108,15 @@ fn serve(hosts: &Hosts, replicas: usize) -> Result<()> {
     Ok(())
 }
 
+/// A stream that is dense enough to meet a gap of milliseconds, and is being answered: a thousand requests a second,
+/// or what the machine carries. They take nearly all of two slow cores, and what fails in a queue that only grows
+/// says nothing about swarmr.
+fn dense_stream(hosts: &Hosts, wanted: impl Fn(&Host) -> bool) -> Result<Probe> {
+    let probe = Probe::start(hosts.client(), published(hosts, wanted), 1000)?.at_most_under_way(8);
+    eventually("requests are answered", PATIENCE, || all_answered(&probe))?;
+    Ok(probe)
+}
+
 /// What was asked since the last look, none of which may have failed.
 fn all_answered(probe: &Probe) -> Result<Window> {
     let window = probe.take()?;

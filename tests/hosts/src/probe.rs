@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
@@ -41,6 +41,7 @@ struct Shared {
     requests: Mutex<Requests>,
     /// Requests a second.
     rate: AtomicU32,
+    under_way_max: AtomicUsize,
     deadline: Duration,
     stop: AtomicBool,
 }
@@ -70,6 +71,7 @@ impl Probe {
             targets: Mutex::new(targets),
             requests: Mutex::default(),
             rate: AtomicU32::new(per_second),
+            under_way_max: AtomicUsize::new(usize::MAX),
             deadline,
             stop: AtomicBool::new(false),
         });
@@ -88,6 +90,14 @@ impl Probe {
         });
         let threads = vec![pacing, asking];
         Ok(Self { shared, threads })
+    }
+
+    /// Begins no request while so many are unanswered, so that a machine that is too slow for the rate gets
+    /// fewer. Each one that is sent still has its deadline, but a pause is no longer seen at its full length.
+    #[must_use]
+    pub fn at_most_under_way(self, requests: usize) -> Self {
+        self.shared.under_way_max.store(requests, Ordering::SeqCst);
+        self
     }
 
     /// Sends to these from now on.
@@ -164,9 +174,11 @@ impl Shared {
                 return;
             }
             let per_second = self.rate.load(Ordering::SeqCst);
+            let under_way = lock(&self.requests).under_way.len();
+            let has_room = under_way < self.under_way_max.load(Ordering::SeqCst);
             let target = {
                 let targets = lock(&self.targets);
-                let sends = per_second > 0 && !targets.is_empty();
+                let sends = per_second > 0 && has_room && !targets.is_empty();
                 sends.then(|| targets[number % targets.len()])
             };
             if let Some(target) = target {

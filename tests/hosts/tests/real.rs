@@ -121,6 +121,26 @@ fn a_probe_counts_what_fails_while_a_server_is_away() -> Result<()> {
 }
 
 #[test]
+fn a_probe_that_holds_back_still_counts_what_is_never_answered() -> Result<()> {
+    let hosts = Hosts::with_engines(&Setup::engines(1))?;
+    let host = &hosts[0];
+    host.sh("iptables --insert INPUT --protocol tcp --dport 80 --jump DROP")?
+        .ok()?;
+    let probe = Probe::start(hosts.client(), Vec::new(), 1000)?.at_most_under_way(1);
+    probe.aim(vec![SocketAddr::new(IpAddr::V4(host.address()), 80)]);
+    let window = eventually("something is asked", SOON, || {
+        let window = probe.take()?;
+        ensure!(window.sent > 0, "{window}");
+        Ok(window)
+    })?;
+    assert_eq!(window.failed, window.sent, "{window}");
+    // The first look has waited for a deadline, in which two thousand were due.
+    let meanwhile = probe.take()?;
+    assert!(meanwhile.sent < 100, "{meanwhile}");
+    Ok(())
+}
+
+#[test]
 fn a_panic_leaves_no_process_file_or_cgroup() -> Result<()> {
     let mut name = String::new();
     let mut pid = 0;
