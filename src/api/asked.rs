@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt as _;
-use hyper::body::Incoming;
 use hyper::header::HeaderMap;
 use hyper::http::request::Parts;
 use hyper::{Method, Request, StatusCode};
@@ -12,6 +11,7 @@ use tokio::time::timeout;
 
 use super::error::ApiError;
 use super::query::{ApiVersion, Query};
+use super::upload::Upload;
 
 /// To read a request's body.
 pub(super) const DEADLINE: Duration = Duration::from_secs(30);
@@ -41,7 +41,7 @@ impl Asked {
     pub(super) async fn read(
         version: ApiVersion,
         path: &str,
-        request: Request<Incoming>,
+        request: Request<Upload>,
     ) -> Result<Self, ApiError> {
         let (parts, body) = request.into_parts();
         let (most, deadline) = match BACKUPS.contains(&path) {
@@ -73,7 +73,7 @@ impl Asked {
 /// Reads a body that has at most so many bytes.
 pub(super) async fn read_within(
     deadline: Duration,
-    body: Incoming,
+    body: Upload,
     most: usize,
 ) -> Result<Bytes, ApiError> {
     let read = timeout(deadline, read_body(body, most)).await;
@@ -88,7 +88,7 @@ pub(super) async fn read_within(
 
 /// Reads a body of moderate size; one that is too large is read to its end, within reason, and
 /// refused.
-async fn read_body(mut body: Incoming, most: usize) -> Result<Bytes, ApiError> {
+async fn read_body(mut body: Upload, most: usize) -> Result<Bytes, ApiError> {
     let mut kept = BytesMut::new();
     let mut length = 0;
     while let Some(frame) = body.frame().await {

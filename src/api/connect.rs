@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use hyper::body::Incoming;
 use hyper::header::{self, HeaderMap, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
@@ -19,6 +18,7 @@ use super::admit::engine_message;
 use super::engine::{Engine, empty, wants_upgrade};
 use super::error::ApiError;
 use super::query::{Query, encode};
+use super::upload::Upload;
 
 /// Such connections at once on this node. More would leave a manager's other requests no streams.
 static PLACES: Semaphore = Semaphore::const_new(128);
@@ -34,7 +34,7 @@ const PIECE_BYTES: usize = 64 << 10;
 pub(super) async fn connect(
     engine: &Engine,
     container: &str,
-    mut request: Request<Incoming>,
+    mut request: Request<Upload>,
 ) -> Answer {
     let query = Query::parse(request.uri().query());
     let port = query.get("port").unwrap_or_default();

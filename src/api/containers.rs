@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http_body_util::BodyExt as _;
-use hyper::body::Incoming;
 use hyper::header::HeaderMap;
 use hyper::{Method, Request, Response, StatusCode};
 use serde_json::Value;
@@ -18,6 +17,7 @@ use super::error::ApiError;
 use super::query::{ApiVersion, encode, segments};
 use super::server::Api;
 use super::status::name;
+use super::upload::Upload;
 use super::whereabouts::{self, Found, Whereabouts};
 use super::{Answer, Body, connect, guard, reply};
 use crate::access::Look;
@@ -34,7 +34,7 @@ const BEGIN_DEADLINE: Duration = Duration::from_secs(30);
 /// about the container of a task on another one.
 pub(super) async fn hand_on(
     api: &Api,
-    request: Request<Incoming>,
+    request: Request<Upload>,
     version: ApiVersion,
     path: &str,
     look: Look,
@@ -50,7 +50,7 @@ pub(super) async fn hand_on(
 /// A connection to a port of a container, wherever that is.
 pub(super) async fn connect(
     api: &Api,
-    request: Request<Incoming>,
+    request: Request<Upload>,
     version: ApiVersion,
     container: &str,
     look: Look,
@@ -66,7 +66,7 @@ pub(super) async fn connect(
 /// Hands a request to the engine of another node, if that is allowed.
 async fn hand_over(
     api: &Api,
-    request: Request<Incoming>,
+    request: Request<Upload>,
     version: ApiVersion,
     path: &str,
     there: There,

@@ -28,6 +28,7 @@ use super::error::ApiError;
 use super::query::ApiVersion;
 use super::server::Asked;
 use super::status::name;
+use super::upload::Upload;
 use super::{Body, reply};
 use crate::state::Node;
 
@@ -125,7 +126,7 @@ impl Engine {
     /// here: `wait`, `logs -f` and pulls last as long as their client stays.
     pub(super) async fn forward(
         &self,
-        mut request: Request<Incoming>,
+        mut request: Request<Upload>,
         version: ApiVersion,
         path: &str,
     ) -> Result<Response<Body>, EngineError> {

@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use hyper::body::Incoming;
 use hyper::header::{CONTENT_TYPE, HeaderMap, UPGRADE};
 use hyper::{Method, Request, Response};
 use serde_json::Value;
@@ -13,6 +12,7 @@ use super::engine::{Engine, EngineError};
 use super::error::ApiError;
 use super::query::{ApiVersion, Query, encode, segments};
 use super::server::{Api, Asked};
+use super::upload::Upload;
 use super::{admit, lenient};
 use crate::access::{self, Denied, Look};
 use crate::spec::TaskId;
@@ -25,7 +25,7 @@ const LABEL_TASK: &str = "com.docker.swarm.task.id";
 /// A request that may go to an engine.
 pub(super) enum Cleared {
     /// With the body as it comes.
-    Streamed(Request<Incoming>, String),
+    Streamed(Request<Upload>, String),
     /// Read, judged, and written anew.
     Read(Asked),
 }
@@ -48,7 +48,7 @@ impl Cleared {
 pub(super) async fn clear(
     api: &Api,
     engine: &Engine,
-    request: Request<Incoming>,
+    request: Request<Upload>,
     version: ApiVersion,
     path: String,
     look: Look,
@@ -138,7 +138,7 @@ fn refuse_upgrade(headers: &HeaderMap, look: Look) -> Result<(), ApiError> {
 
 async fn read(
     api: &Api,
-    request: Request<Incoming>,
+    request: Request<Upload>,
     version: ApiVersion,
     path: &str,
     judge: impl FnOnce(&mut Value) -> Result<(), Denied>,

@@ -63,6 +63,7 @@ mod tasks;
 mod tokens;
 mod traces;
 mod unique;
+mod upload;
 mod warnings;
 mod webhooks;
 mod whereabouts;

@@ -21,6 +21,7 @@ use super::error::ApiError;
 use super::filters::Filters;
 use super::measured::{self, Measured};
 use super::query::{Query, split_version};
+use super::upload::Upload;
 use super::{Answer, Body, connect, reply};
 use crate::message::engine::Errand;
 use crate::spec::ClusterId;
@@ -86,13 +87,16 @@ impl EngineProxy {
     }
 
     async fn answer(&self, request: Request<Incoming>) -> Response<Body> {
-        self.hand_on(request).await.unwrap_or_else(|error| {
+        let (request, unread) = Upload::lend(request);
+        let mut response = self.hand_on(request).await.unwrap_or_else(|error| {
             tracing::debug!(why = %error.body.message, "a manager was refused");
             error.into_response()
-        })
+        });
+        unread.settle(response.headers_mut()).await;
+        response
     }
 
-    async fn hand_on(&self, mut request: Request<Incoming>) -> Answer {
+    async fn hand_on(&self, mut request: Request<Upload>) -> Answer {
         let uri = request.uri().clone();
         let (version, path) = split_version(uri.path())?;
         let errand = Errand::read(request.method().as_str(), path).ok_or_else(|| {

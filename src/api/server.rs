@@ -35,6 +35,7 @@ use super::metrics::{self, Requests};
 use super::patience::{Answering, Patient};
 use super::remote::Guest;
 use super::traces::{Traced, Tracer};
+use super::upload::Upload;
 use super::{Body, alerts, events, front, refusals, remote, webhooks};
 use crate::access;
 use crate::spec::NodeId;
@@ -266,6 +267,7 @@ async fn answer(
     entrance: Entrance,
     request: Request<Incoming>,
 ) -> Result<Response<Body>, Infallible> {
+    let (request, unread) = Upload::lend(request);
     let id = request_id(&request, &*api.control);
     let span = tracing::info_span!(
         "request",
@@ -331,5 +333,6 @@ async fn answer(
             tracer.follow(&api, traced);
         }
     }
+    unread.settle(response.headers_mut()).await;
     Ok(response)
 }

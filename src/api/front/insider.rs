@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::stream::BoxStream;
-use hyper::body::Incoming;
 use hyper::{Method, Request, StatusCode};
 use tokio::io::duplex;
 use tokio::sync::watch;
@@ -16,6 +15,7 @@ use crate::api::client::{Client, ClientError, Door};
 use crate::api::control::{Consensus, Pipe, StatusReport};
 use crate::api::logs::{self, LogLine, LogWant, Subject};
 use crate::api::server::{self, Api, Entrance};
+use crate::api::upload::Upload;
 use crate::api::wire::ErrorCode;
 use crate::api::wire::planning::Explanation;
 use crate::api::{refusals, status};
@@ -162,7 +162,7 @@ impl Insider {
 }
 
 /// Answers what the page asks on somebody's behalf.
-pub(in crate::api) async fn answer_insider(api: &Api, request: Request<Incoming>) -> Answer {
+pub(in crate::api) async fn answer_insider(api: &Api, request: Request<Upload>) -> Answer {
     let asked = format!("{} {}", request.method(), request.uri().path());
     let answer = server::dispatch(api, request).await;
     if let Err(error) = &answer

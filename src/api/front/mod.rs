@@ -11,7 +11,6 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use hyper::body::Incoming;
 use hyper::header::HeaderMap;
 use hyper::upgrade::OnUpgrade;
 use hyper::{Method, Request, Response};
@@ -26,6 +25,7 @@ use super::caller::Caller;
 use super::engine::wants_upgrade;
 use super::query::Query;
 use super::server::Api;
+use super::upload::Upload;
 use super::{Answer, Body, asked};
 use crate::spec::remote::ClientRole;
 use crate::spec::{ClientId, Nanos, Timestamp};
@@ -155,7 +155,7 @@ pub(super) fn is_for_page(path: &str) -> bool {
     rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
-pub(super) async fn answer(api: &Api, came: Came, mut request: Request<Incoming>) -> Answer {
+pub(super) async fn answer(api: &Api, came: Came, mut request: Request<Upload>) -> Answer {
     let upgrades = wants_upgrade(request.headers());
     let upgrade = upgrades.then(|| hyper::upgrade::on(&mut request));
     let (parts, body) = request.into_parts();

@@ -4,7 +4,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hyper::body::Incoming;
 use hyper::{Method, Request, StatusCode};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -17,6 +16,7 @@ use crate::api::error::ApiError;
 use crate::api::front::{self, Came};
 use crate::api::refusals;
 use crate::api::server::{self, Api, Entrance};
+use crate::api::upload::Upload;
 use crate::api::wire::ErrorCode;
 use crate::spec::{ClientId, Nanos};
 use crate::state::Client;
@@ -117,7 +117,7 @@ async fn locked_out(api: &Api, id: Option<ClientId>) {
 }
 
 /// Answers one request of a guest, by its role at this moment.
-pub(in crate::api) async fn answer(api: &Api, guest: Guest, request: Request<Incoming>) -> Answer {
+pub(in crate::api) async fn answer(api: &Api, guest: Guest, request: Request<Upload>) -> Answer {
     let asked = format!("{} {}", request.method(), request.uri().path());
     let from = guest.from.ip();
     let client = match guest.id {

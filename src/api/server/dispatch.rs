@@ -1,13 +1,13 @@
 //! The way of a request to its handler: the version in the path, who may ask, and the route.
 
 use hyper::Request;
-use hyper::body::Incoming;
 
 use super::Api;
 use crate::api::asked::Asked;
 use crate::api::error::ApiError;
 use crate::api::query::split_version;
 use crate::api::route::{Route, methods_of, route};
+use crate::api::upload::Upload;
 use crate::api::{
     Answer, audit, backup, clients, containers, doctor, events, files, front, images, info, loads,
     logs, metrics, networks, nodes, openapi, registries, reply, services, stale, status, steer,
@@ -15,7 +15,7 @@ use crate::api::{
 };
 use crate::spec::{ConfigSpec, SecretSpec};
 
-pub(in crate::api) async fn dispatch(api: &Api, request: Request<Incoming>) -> Answer {
+pub(in crate::api) async fn dispatch(api: &Api, request: Request<Upload>) -> Answer {
     let (version, path) = split_version(request.uri().path())?;
     let path = path.to_owned();
     let look = api.caller.admit(request.method(), &path)?;

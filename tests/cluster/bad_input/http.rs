@@ -78,3 +78,44 @@ fn requests_that_no_proper_client_sends_are_answered() {
     assert!(said.starts_with("HTTP/1.1 201 "), "{said}");
     assert!(config_names(node).unwrap().contains("heard"));
 }
+
+#[test]
+fn who_is_refused_for_a_head_may_send_the_body_and_ask_again() -> Result<()> {
+    let local = cluster(1, 1)?;
+    // More than a socket holds: the client is still writing when the answer is known.
+    let body = "x".repeat(1 << 20);
+    let next = "GET /_ping HTTP/1.1\r\nHost: docker\r\nConnection: close\r\n\r\n";
+    let heads = [
+        "POST /configs/create HTTP/1.1\r\nIdempotency-Key: two words",
+        "POST /v1.1/configs/create HTTP/1.1",
+    ];
+    judge_all(heads.iter().map(|head| {
+        let length = body.len();
+        let asked =
+            format!("{head}\r\nHost: docker\r\nContent-Length: {length}\r\n\r\n{body}{next}");
+        let said = answer(&local[0], asked.as_bytes())?;
+        let has_both = said.starts_with("HTTP/1.1 400 ") && said.contains("HTTP/1.1 200 ");
+        ensure!(has_both, "{head}: {said}");
+        Ok(())
+    }))
+}
+
+#[test]
+fn who_is_refused_and_not_heard_out_is_told_that_the_connection_ends() -> Result<()> {
+    let local = cluster(1, 1)?;
+    let bodies = [
+        "Content-Length: 1000000000",
+        "Content-Length: 2\r\nExpect: 100-continue",
+        "Content-Length: 2",
+    ];
+    judge_all(bodies.iter().map(|body| {
+        let mut stream = UnixStream::connect(local[0].socket())?;
+        stream.set_read_timeout(Some(BOUNDED))?;
+        let head = "POST /v1.1/configs/create HTTP/1.1\r\nHost: docker";
+        write!(stream, "{head}\r\n{body}\r\n\r\n")?;
+        let said = std::io::read_to_string(stream)?;
+        let is_told = said.starts_with("HTTP/1.1 400 ") && said.contains("connection: close");
+        ensure!(is_told, "{body}: {said}");
+        Ok(())
+    }))
+}
