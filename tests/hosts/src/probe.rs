@@ -1,5 +1,5 @@
-//! An open-loop stream of requests: one every so often, whether or not the
-//! earlier ones were answered, so that a pause is seen at its full length.
+//! A stream of requests. Unless those under way are bounded it is open-loop: one every so often, whether or not
+//! the earlier ones were answered, so that a pause is seen at its full length.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
