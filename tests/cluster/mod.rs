@@ -41,6 +41,6 @@ mod stacks;
 mod tasks;
 mod tokens;
 mod twins;
-mod upgrade;
+pub(crate) mod upgrade;
 mod visitor;
 mod webhooks;

@@ -18,7 +18,7 @@ use super::look::{
 use super::refusal::command;
 
 /// In which managers are replaced, counted from the one that leads.
-const ORDERS: [[usize; 3]; 6] = [
+pub(crate) const ORDERS: [[usize; 3]; 6] = [
     [0, 1, 2],
     [1, 2, 0],
     [1, 0, 2],
@@ -30,11 +30,11 @@ const WORKER: usize = 3;
 /// Between two writes.
 const PAUSE: Duration = Duration::from_millis(100);
 
-fn this() -> &'static Path {
+pub(crate) fn this() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_swarmr"))
 }
 
-fn former() -> PathBuf {
+pub(crate) fn former() -> PathBuf {
     let path = std::env::var_os("SWARMR_FORMER");
     path.expect("scripts/test-upgrade says where it is").into()
 }

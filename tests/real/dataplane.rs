@@ -3,7 +3,6 @@
 use std::net::Ipv6Addr;
 
 use anyhow::{Context as _, Result, ensure};
-use nix::sys::signal::Signal;
 use testhosts::{Host, Hosts, IMAGE_TOOLS, eventually};
 
 use super::{PATIENCE, all_answered, cluster, dense_stream, running, serve};
@@ -53,12 +52,7 @@ fn stops_nothing(hosts: &Hosts) -> Result<()> {
 
     // As an upgrade does it.
     hosts.each(|host| {
-        let daemon = host.daemon().context("no daemon")?;
-        daemon.signal(Signal::SIGTERM);
-        eventually("the daemon ends", PATIENCE, || {
-            ensure!(!daemon.is_alive(), "it goes on");
-            Ok(())
-        })?;
+        host.stop_daemon()?;
         host.start_daemon(&[])
     })?;
     let replaced = all_answered(&probe)?;

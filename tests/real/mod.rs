@@ -24,6 +24,7 @@ mod sources;
 mod stack;
 mod strict;
 mod updates;
+mod upgrade;
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -1,8 +1,12 @@
 //! The swarmr daemon of a host and its command line.
 
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use nix::sys::signal::Signal;
 
 use crate::host::Host;
 use crate::http::Api;
@@ -14,6 +18,7 @@ use crate::wait::eventually;
 
 const SOCKET: &str = "/run/swarmr/docker.sock";
 const START_LIMIT: Duration = Duration::from_secs(30);
+const STOP_LIMIT: Duration = Duration::from_secs(60);
 /// Where [`Host::create_web`] publishes its service.
 pub const WEB_PORT: u16 = 8080;
 
@@ -94,6 +99,23 @@ impl Host {
             ensure!(!daemon.is_alive(), "process {} is there", daemon.pid);
             Ok(())
         })
+    }
+
+    /// Asks the daemon to end, as systemd does, and waits for that.
+    pub fn stop_daemon(&self) -> Result<()> {
+        let daemon = self.daemon().context("no daemon")?;
+        daemon.signal(Signal::SIGTERM);
+        eventually("the daemon ends", STOP_LIMIT, || {
+            ensure!(!daemon.is_alive(), "it goes on");
+            Ok(())
+        })
+    }
+
+    /// Installs another `swarmr`. What runs goes on as it is.
+    pub fn replace_program(&self, swarmr: &Path) -> Result<()> {
+        let installed = self.folder().join("bin/swarmr");
+        fs::remove_file(&installed)?;
+        Ok(symlink(fs::canonicalize(swarmr)?, installed)?)
     }
 
     /// The daemon's process. One that it has just forked bears its name until it becomes another program.

@@ -1,0 +1,90 @@
+//! The previous release and this one take turns under containers that serve. `scripts/test-upgrade` runs this.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use anyhow::{Context as _, Result, ensure};
+use testhosts::{Host, Hosts, IMAGE_WEB_2, Probe, Setup, eventually};
+
+use super::{PATIENCE, RATE, all_answered, form, published, running, serve};
+use crate::cluster::upgrade::{ORDERS, former, this};
+
+const REPLICAS: usize = 6;
+
+#[test]
+#[ignore = "wants the previous release: scripts/test-upgrade"]
+fn no_container_and_no_request_is_lost_on_the_way_to_this_release_and_back() {
+    let hosts = Hosts::with_engines(&Setup::swarmr(3, former())).unwrap();
+    there_and_back(&hosts).unwrap();
+}
+
+fn there_and_back(hosts: &Hosts) -> Result<()> {
+    hosts.each(|host| host.start_daemon(&[]))?;
+    form(hosts)?;
+    at_rest(hosts)?;
+    serve(hosts, REPLICAS)?;
+    let before = containers(hosts)?;
+    let probe = Probe::start(hosts.client(), published(hosts, |_| true), RATE)?;
+    eventually("requests are answered", PATIENCE, || all_answered(&probe))?;
+
+    replace(hosts, &hosts[0], this())?;
+    hosts[0].swarmr(&["update", "--hold-level"])?.ok()?;
+    let former = former();
+    let turns = ORDERS
+        .into_iter()
+        .flat_map(|order| [("up", order, this()), ("down", order, &former)]);
+    for (way, order, program) in turns.chain([("up", ORDERS[0], this())]) {
+        let turn = format!("{way} in the order {order:?}");
+        replace_all(hosts, order, program).context(turn.clone())?;
+        let now = containers(hosts)?;
+        ensure!(now == before, "{turn}: {now:?} run, not {before:?}");
+        println!("{turn}: {}", all_answered(&probe).context(turn.clone())?);
+    }
+
+    // What the former has made is this one's to change.
+    hosts[0].swarmr(&["update", "--hold-level=false"])?.ok()?;
+    let update = ["service", "update", "--image", IMAGE_WEB_2, "web"];
+    let flags = ["--no-resolve-image", "--quiet", "--update-parallelism=3"];
+    hosts[0]
+        .docker_on_swarmr(&[&update[..], &flags].concat())?
+        .ok()?;
+    running(hosts, "web", REPLICAS)?;
+    let now = containers(hosts)?;
+    ensure!(now.is_disjoint(&before), "not all of {now:?} are new");
+    println!("a rolling update afterwards: {}", all_answered(&probe)?);
+    Ok(())
+}
+
+fn replace_all(hosts: &Hosts, order: [usize; 3], program: &Path) -> Result<()> {
+    let leader = hosts[0].swarmr_api()?.leader()?;
+    let led = hosts.iter().position(|host| leader == host.address());
+    let led = led.context("no host has the leader's address")?;
+    order
+        .into_iter()
+        .try_for_each(|place| replace(hosts, &hosts[(led + place) % 3], program))
+}
+
+/// As the package does it.
+fn replace(hosts: &Hosts, host: &Host, program: &Path) -> Result<()> {
+    host.replace_program(program)?;
+    host.stop_daemon()?;
+    host.start_daemon(&[])?;
+    at_rest(hosts)
+}
+
+fn at_rest(hosts: &Hosts) -> Result<()> {
+    eventually("all managers see each other", PATIENCE, || {
+        hosts
+            .each(|host| host.swarmr_api()?.at_rest(3, 3))
+            .map(drop)
+    })
+}
+
+/// Those that run, by their engines' own word.
+fn containers(hosts: &Hosts) -> Result<BTreeSet<String>> {
+    let mut all = BTreeSet::new();
+    for host in hosts.iter() {
+        all.extend(host.service_containers("web")?);
+    }
+    Ok(all)
+}
