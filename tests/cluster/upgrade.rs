@@ -126,9 +126,11 @@ fn managers_go_to_this_release_and_back_in_every_order_and_nothing_is_lost() {
     assert!(written.len() > 50, "only {} writes", written.len());
 
     let held = ["is held", "--hold-level=false"];
-    command("token create --role worker", 4, &held)
-        .judge(&local[1])
-        .unwrap();
+    // A manager tells its level with its session, a moment after it answers.
+    eventually("only the hold is in the way", SOON, || {
+        command("token create --role worker", 4, &held).judge(&local[1])
+    })
+    .unwrap();
     run(&local[1], "update --hold-level=false");
     eventually("what is new can be used", SOON, || {
         local[2]

@@ -327,7 +327,7 @@ pub(crate) fn inside<T: Send>(space: &str, work: impl FnOnce() -> T + Send) -> T
 }
 
 /// Waits until `ready`.
-pub(crate) fn eventually(what: &str, ready: impl Fn() -> bool) {
+pub(crate) fn eventually(what: &str, mut ready: impl FnMut() -> bool) {
     let start = Instant::now();
     while !ready() {
         assert!(start.elapsed() < PATIENCE, "not in time: {what}");

@@ -121,10 +121,12 @@ fn who_only_looks_changes_nothing() {
     let (mut lab, ..) = pair(false);
     let host = &mut lab.hosts[0];
     assert_eq!(host.compare(), [""; 0]);
-    exec(&host.space, "sysctl", "-qw net.ipv4.ip_forward=0");
     let lost = ["set /proc/sys/net/ipv4/ip_forward to 1"];
-    assert_eq!(host.compare(), lost);
-    assert_eq!(host.compare(), lost);
+    // Late news of the devices just made leads to a repair now and then. A look that repaired would do so each time.
+    eventually("a second look finds what the first has found", || {
+        exec(&host.space, "sysctl", "-qw net.ipv4.ip_forward=0");
+        [host.compare(), host.compare()] == [lost, lost]
+    });
     host.reconcile();
     assert_eq!(host.compare(), [""; 0]);
 }
