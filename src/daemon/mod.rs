@@ -163,7 +163,7 @@ async fn serve(options: DaemonOptions) -> anyhow::Result<()> {
     }
     let node = daemon.node.send_replace(None);
     if let Some(node) = node {
-        node.stop(STOP_DEADLINE).await;
+        node.stop_to_exit(STOP_DEADLINE).await;
     }
     if tokio::time::timeout(STOP_DEADLINE, api).await.is_err() {
         tracing::warn!("requests were still open when the daemon stopped");

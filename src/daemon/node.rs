@@ -30,6 +30,9 @@ use crate::spec::{ClusterId, NodeId, Role};
 use crate::state::State;
 use crate::state::assignment::ManagerAddr;
 
+/// For the last packets of a daemon that ends. A peer that misses them is reset by the next daemon.
+const FAREWELL: Duration = Duration::from_millis(200);
+
 /// What a node is built from.
 pub(super) struct NodeParts<'a> {
     pub(super) door: Door,
@@ -237,8 +240,21 @@ impl Node {
         self.disk.save_settings(&settings)
     }
 
-    /// Ends everything; containers go on.
+    /// Ends everything, and frees the port; containers go on.
     pub(super) async fn stop(&self, deadline: Duration) {
+        self.end(deadline, deadline).await;
+    }
+
+    /// The same for a process that ends, perhaps to be started again. A node that is silent for five seconds loses
+    /// its tasks, so what can take long is done while it still speaks, and connections are not waited for.
+    pub(super) async fn stop_to_exit(&self, deadline: Duration) {
+        if let Some(manager) = self.manager() {
+            manager.hand_over().await;
+        }
+        self.end(deadline, FAREWELL).await;
+    }
+
+    async fn end(&self, deadline: Duration, door_deadline: Duration) {
         self.stopping.cancel();
         {
             // One that is just starting is stopped as well.
@@ -253,7 +269,7 @@ impl Node {
         {
             tracing::warn!("tasks of the agent did not end in time");
         }
-        self.door.close(deadline).await;
+        self.door.close(door_deadline).await;
         self.tracker.close();
         if tokio::time::timeout(deadline, self.tracker.wait())
             .await

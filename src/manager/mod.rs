@@ -254,7 +254,17 @@ impl Manager {
         }
     }
 
-    /// Hands leadership over if it has it, then stops.
+    /// Lets another manager lead, if this one does and another can.
+    pub(crate) async fn hand_over(&self) {
+        if self.store.status().is_leader()
+            && let Err(error) = self.store.raft().transfer_leader(None).await
+        {
+            tracing::debug!(%error, "nobody takes over");
+        }
+    }
+
+    /// Stops. One that still leads names a successor, but hears it no more and waits seconds for that: who is in a
+    /// hurry calls [`Self::hand_over`] first.
     pub(crate) async fn stop(&self) {
         self.raft.send_replace(None);
         self.stop.cancel();

@@ -154,6 +154,8 @@ fn a_leader_that_is_told_to_stop_hands_over_and_ends() {
     local[led].kill().unwrap();
     let log = local[led].log(1_000);
     assert!(!log.contains("panicked"), "{log}");
+    // One that waits in vain to hear its successor is silent for so long that a restart costs it its tasks.
+    assert!(!log.contains("could not be handed over in time"), "{log}");
     local[led].start().unwrap();
     settled(&local.iter().collect::<Vec<_>>(), 3).unwrap();
     assert!(config_names(&local[led]).unwrap().contains("after"));

@@ -1,6 +1,7 @@
 //! The previous release and this one take turns under containers that serve. `scripts/test-upgrade` runs this.
 
 use std::collections::BTreeSet;
+use std::fs;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
@@ -64,10 +65,15 @@ fn replace_all(hosts: &Hosts, order: [usize; 3], program: &Path) -> Result<()> {
         .try_for_each(|place| replace(hosts, &hosts[(led + place) % 3], program))
 }
 
-/// As the package does it.
+/// As the README says: this release is asked to end, and the first one, which is slow at that, is killed.
 fn replace(hosts: &Hosts, host: &Host, program: &Path) -> Result<()> {
+    let daemon = host.daemon().context("no daemon")?;
+    let runs = fs::read_link(format!("/proc/{}/exe", daemon.pid))?;
     host.replace_program(program)?;
-    host.stop_daemon()?;
+    match runs == fs::canonicalize(this())? {
+        true => host.stop_daemon()?,
+        false => host.kill_daemon()?,
+    }
     host.start_daemon(&[])?;
     at_rest(hosts)
 }
