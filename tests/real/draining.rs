@@ -74,12 +74,7 @@ fn shut_down(hosts: &Hosts) -> Result<()> {
     // Who asks a machine that is off gets no answer.
     let probe = dense_stream(hosts, stays)?;
 
-    let daemon = host.daemon().context("no daemon")?;
-    daemon.signal(Signal::SIGTERM);
-    eventually("the daemon ends", PATIENCE, || {
-        ensure!(!daemon.is_alive(), "it goes on");
-        Ok(())
-    })?;
+    host.stop_daemon()?;
     let left = host.service_containers("web")?;
     ensure!(left.is_empty(), "left to the engine: {left:?}");
     for engine in host.processes_named(&["dockerd"]) {
