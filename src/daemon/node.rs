@@ -246,22 +246,20 @@ impl Node {
     }
 
     /// The same for a process that ends, perhaps to be started again. A node that is silent for five seconds loses
-    /// its tasks, so what can take long is done while it still speaks, and connections are not waited for.
+    /// its tasks, so connections are not waited for.
     pub(super) async fn stop_to_exit(&self, deadline: Duration) {
-        if let Some(manager) = self.manager() {
-            manager.hand_over().await;
-        }
         self.end(deadline, FAREWELL).await;
     }
 
     async fn end(&self, deadline: Duration, door_deadline: Duration) {
-        self.stopping.cancel();
         {
             // One that is just starting is stopped as well.
             let _one_at_a_time = tokio::time::timeout(deadline, self.changing.lock()).await;
+            // Handing over can take long, so session and gossip go on meanwhile.
             if let Some(manager) = self.manager.send_replace(None) {
                 manager.stop().await;
             }
+            self.stopping.cancel();
         }
         if tokio::time::timeout(deadline, self.agent.close())
             .await

@@ -254,18 +254,9 @@ impl Manager {
         }
     }
 
-    /// Lets another manager lead, if this one does and another can.
-    pub(crate) async fn hand_over(&self) {
-        if self.store.status().is_leader()
-            && let Err(error) = self.store.raft().transfer_leader(None).await
-        {
-            tracing::debug!(%error, "nobody takes over");
-        }
-    }
-
-    /// Stops. One that still leads names a successor, but hears it no more and waits seconds for that: who is in a
-    /// hurry calls [`Self::hand_over`] first.
+    /// Stops. One that leads lets another manager take over first, for which it has to hear that one.
     pub(crate) async fn stop(&self) {
+        self.store.raft().leave_gracefully().await;
         self.raft.send_replace(None);
         self.stop.cancel();
         self.tracker.close();
@@ -275,7 +266,6 @@ impl Manager {
         {
             tracing::warn!("tasks of the manager did not end in time");
         }
-        self.store.raft().leave_gracefully().await;
     }
 }
 
