@@ -1,7 +1,10 @@
 //! What a leader tells one follower, message after message.
 //!
 //! Entries go one message at a time, for they must arrive in their order. What only says which of them are decided
-//! waits for nobody and nobody for it: or each write would wait for the news of the one before it.
+//! waits for no answer and nobody for it: or each write would wait for the news of the one before it. It lingers for
+//! a moment, since the next entries say the same and spare all members a message.
+
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, FuturesUnordered};
@@ -15,6 +18,10 @@ use crate::types::{LogId, TypeConfig};
 
 /// Messages on their way at once.
 const MOST: usize = 4;
+
+/// How long news of what is decided waits for entries to take it along: more than a client on the leader's machine
+/// needs to read its answer and write again.
+const LINGER: Duration = Duration::from_millis(1);
 
 type Request = AppendEntriesRequest<TypeConfig>;
 pub(crate) type Answer = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
@@ -33,6 +40,8 @@ struct Appends<'a, S> {
     awaited: Vec<(u64, Option<LogId>)>,
     /// An answer was kept back, and the next one is to be waited for.
     is_owed: bool,
+    /// Where the last message had entries: up to which index it said that they are decided.
+    told_with_entries: Option<u64>,
 }
 
 struct Answered {
@@ -59,6 +68,7 @@ pub(crate) fn send<'a>(
         count: 0,
         awaited: Vec::new(),
         is_owed: false,
+        told_with_entries: None,
     };
     stream::unfold(appends, Appends::next).boxed()
 }
@@ -85,7 +95,10 @@ impl<S: Stream<Item = Request> + Unpin> Appends<'_, S> {
                 }
                 request = next(self.requests.as_mut().filter(|_| has_room)) => match request {
                     Some(request) => {
+                        let request = self.linger(request).await;
                         self.has_entries = !request.entries.is_empty();
+                        let told = request.leader_commit.map_or(0, |id| id.index);
+                        self.told_with_entries = self.has_entries.then_some(told);
                         self.count += 1;
                         self.awaited.push((self.count, last(&request)));
                         let answered = ask(self.link, self.count, request, self.option.clone());
@@ -96,6 +109,25 @@ impl<S: Stream<Item = Request> + Unpin> Appends<'_, S> {
             }
         }
         None
+    }
+
+    /// What is sent for this request: itself, or the one after it where that comes soon and this one is only news.
+    /// Nothing lingers while an answer is awaited, for that would count for it.
+    async fn linger(&mut self, request: Request) -> Request {
+        let may_wait = request.entries.is_empty() && self.sent.is_empty();
+        let Some(told) = self.told_with_entries.filter(|_| may_wait) else {
+            return request;
+        };
+        let following = tokio::select! {
+            biased;
+            following = next(self.requests.as_mut()) => following,
+            () = self.link.announced_beyond(told) => return request,
+            () = tokio::time::sleep(LINGER) => return request,
+        };
+        following.unwrap_or_else(|| {
+            self.requests = None;
+            request
+        })
     }
 
     /// openraft takes an answer for one to all messages that say no more, and lets the leader's lease begin when
@@ -143,72 +175,4 @@ async fn ask(link: &Link, number: u64, request: Request, option: RPCOption) -> A
 }
 
 #[cfg(test)]
-mod tests {
-    use std::sync::Arc;
-    use std::time::Duration;
-
-    use bytes::Bytes;
-    use futures::poll;
-    use openraft::RaftNetworkFactory as _;
-    use openraft::vote::RaftVote as _;
-    use tokio::sync::{mpsc, oneshot, watch};
-
-    use super::*;
-    use crate::codec;
-    use crate::config::Timing;
-    use crate::member::Member;
-    use crate::network::Network;
-    use crate::status::Status;
-    use crate::transport::{CallKind, Transport, TransportError};
-    use crate::types::{Contact, Vote, log_id};
-
-    type Call = oneshot::Sender<Result<Bytes, TransportError>>;
-
-    /// Hands every call over, to be answered when the test likes.
-    struct Held(mpsc::UnboundedSender<Call>);
-
-    impl Transport for Held {
-        fn call(
-            &self,
-            _: &Member,
-            _: CallKind,
-            _: Bytes,
-            _: Duration,
-        ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
-            let (call, answer) = oneshot::channel();
-            self.0.send(call).unwrap();
-            answer.map(Result::unwrap).boxed()
-        }
-    }
-
-    fn succeed(call: Call) {
-        let answer = codec::Answer::Append(AppendEntriesResponse::Success);
-        call.send(Ok(codec::encode(&answer).unwrap())).unwrap();
-    }
-
-    #[tokio::test]
-    async fn the_answer_to_one_message_counts_for_no_later_one() {
-        let (held, mut calls) = mpsc::unbounded_channel();
-        let (_status, status) = watch::channel(Status::unknown(1));
-        let mut network = Network::new(1, Timing::lan(), Arc::new(Held(held)), status);
-        let link = network.new_client(2, &Contact::default()).await;
-        let news = |committed| Request {
-            vote: Vote::from_leader_id(log_id(1, 1, 0).leader_id, true),
-            prev_log_id: Some(log_id(1, 1, 5)),
-            entries: Vec::new(),
-            leader_commit: Some(log_id(1, 1, committed)),
-        };
-        let requests = stream::iter([news(4), news(5)]).chain(stream::pending());
-        let mut answers = send(&link, requests, RPCOption::new(Duration::from_secs(1)));
-        let mut answer = answers.next();
-        assert!(poll!(&mut answer).is_pending());
-        let [first, second] = [calls.try_recv().unwrap(), calls.try_recv().unwrap()];
-        succeed(first);
-        assert!(
-            poll!(&mut answer).is_pending(),
-            "the second may never arrive"
-        );
-        succeed(second);
-        assert!(answer.await.unwrap().unwrap().is_ok());
-    }
-}
+mod tests;

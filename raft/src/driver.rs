@@ -159,7 +159,8 @@ impl<M: Machine> Engine<M> {
             self.machine.published(index);
             self.applied.send_replace(index);
         }
-        for (responder, reply) in replies {
+        // Whoever carries a batch waits for its first reply: it is woken once, and finds them all.
+        for (responder, reply) in replies.into_iter().rev() {
             responder.send(Reply(reply));
         }
         applied

@@ -41,6 +41,8 @@ pub(crate) struct Network {
     transfers: Arc<AtomicU64>,
     /// Where members are by now. openraft makes a link once and keeps it when an address changes.
     status: watch::Receiver<Status>,
+    /// The highest index that another member waits to hear is decided.
+    announced: watch::Sender<u64>,
 }
 
 /// A link to one member, for one purpose.
@@ -79,7 +81,17 @@ impl Network {
             transport,
             transfers: Arc::default(),
             status,
+            announced: watch::Sender::new(0),
         }
+    }
+
+    /// See [`Raft::announce`](crate::Raft::announce).
+    pub(crate) fn announce(&self, index: u64) {
+        self.announced.send_if_modified(|highest| {
+            let is_higher = index > *highest;
+            *highest = index.max(*highest);
+            is_higher
+        });
     }
 
     /// Asks a member and waits for its answer until the deadline.
@@ -135,6 +147,13 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 impl Link {
     async fn ask(&self, kind: CallKind, ask: Ask, deadline: Duration) -> Result<Answer, CallError> {
         self.network.ask(&self.to, kind, ask, deadline).await
+    }
+
+    /// Returns when an index beyond that one is announced.
+    pub(crate) async fn announced_beyond(&self, index: u64) {
+        let mut announced = self.network.announced.subscribe();
+        // This link has a sender itself, so there is no error.
+        let _ = announced.wait_for(|highest| *highest > index).await;
     }
 
     pub(crate) async fn append(

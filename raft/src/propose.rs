@@ -1,8 +1,8 @@
 //! Proposals on their way to the log: many callers, one queue, few batches.
 //!
-//! One task takes whatever waits and hands it over as one batch, without waiting for the batch
-//! before it; a task per batch carries the replies back. What the disk sees is grouped once more
-//! by the log's writer.
+//! One task takes whatever waits and hands it over as one batch, when the batch before it is answered
+//! or has had [`GATHER`] for that; a task per batch carries the replies back. What the disk sees is grouped
+//! once more by the log's writer.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,6 +35,11 @@ const BATCH_BYTES: usize = 4 << 20;
 /// Bytes of proposals that were handed over and not answered, in units of 1 KiB.
 const IN_FLIGHT_UNITS: usize = 64 << 10;
 const UNIT_BYTES: usize = 1024;
+
+/// How long proposals wait for the batch before them. A follower gets one message of entries at a time, so they
+/// would wait for it anyway, and each small batch costs a flush and wakes every thread on its way. Where disks or
+/// links take longer than this, batches overlap.
+const GATHER: Duration = Duration::from_millis(5);
 
 /// Pause before a batch is offered again to a leader that lacks a quorum for the moment.
 const RETRY_PAUSE: Duration = Duration::from_millis(5);
@@ -156,7 +161,9 @@ impl ProposeTask {
                 }
                 continue;
             };
-            TypeConfig::spawn(self.lane.clone().carry(batch, results, room));
+            let carried = TypeConfig::spawn(self.lane.clone().carry(batch, results, room));
+            // It is carried on whether or not anybody waits.
+            let _ = tokio::time::timeout(GATHER, carried).await;
         }
     }
 }

@@ -117,6 +117,12 @@ impl Raft {
             .unwrap_or(Err(ProposeError::Unknown))
     }
 
+    /// On the leader: tells followers at once that this index is decided, for one of them waits to apply it.
+    /// Otherwise they hear of it with the next entries, or a millisecond or two later.
+    pub fn announce(&self, index: u64) {
+        self.inner.parts.reader.network.announce(index);
+    }
+
     /// On the leader: returns once the local machine shows every write acknowledged so far. Rests
     /// on the leader's lease while that is fresh, on a round trip to a quorum otherwise.
     pub async fn read_barrier(&self) -> Result<u64, ReadError> {

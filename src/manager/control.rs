@@ -52,7 +52,11 @@ pub(super) async fn answer(store: &Store, from: NodeId, question: Ask) -> Answer
 
 async fn propose(store: &Store, proposal: Proposal) -> Answer {
     match store.propose_for(proposal).await {
-        Ok((reply, index)) => Answer::Proposed { reply, index },
+        Ok((reply, index)) => {
+            // Who asks answers its client when it has applied the entry.
+            store.raft().announce(index);
+            Answer::Proposed { reply, index }
+        }
         Err(HereError::NotLeader | HereError::NoQuorum) => not_leader(store),
         Err(HereError::Refused(why) | HereError::TooLarge(why)) => Answer::Refused(why),
         Err(HereError::Unknown(why)) => Answer::Unknown(why),

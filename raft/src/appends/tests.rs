@@ -1,0 +1,148 @@
+//! Which messages a follower gets, and what their answers count for. The clock stands unless all wait for it.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::poll;
+use openraft::RaftNetworkFactory as _;
+use openraft::vote::RaftVote as _;
+use tokio::sync::{mpsc, oneshot, watch};
+
+use super::*;
+use crate::codec::{self, Ask};
+use crate::config::Timing;
+use crate::member::Member;
+use crate::network::Network;
+use crate::status::Status;
+use crate::transport::{CallKind, Transport, TransportError};
+use crate::types::{Contact, Entry, Payload, Vote, log_id};
+
+struct Call {
+    request: Request,
+    answer: oneshot::Sender<Result<Bytes, TransportError>>,
+}
+
+impl Call {
+    fn succeed(self) {
+        let answer = codec::Answer::Append(AppendEntriesResponse::Success);
+        self.answer
+            .send(Ok(codec::encode(&answer).unwrap()))
+            .unwrap();
+    }
+}
+
+/// Hands every call over, to be answered when the test likes.
+struct Held(mpsc::UnboundedSender<Call>);
+
+impl Transport for Held {
+    fn call(
+        &self,
+        _: &Member,
+        _: CallKind,
+        request: Bytes,
+        _: Duration,
+    ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
+        let Ask::Append(request) = codec::decode::<codec::Request>(&request).unwrap().ask else {
+            panic!("only entries and news are sent");
+        };
+        let (answer, answered) = oneshot::channel();
+        assert!(self.0.send(Call { request, answer }).is_ok());
+        answered.map(Result::unwrap).boxed()
+    }
+}
+
+async fn link() -> (Network, Link, mpsc::UnboundedReceiver<Call>) {
+    let (held, calls) = mpsc::unbounded_channel();
+    let (_, status) = watch::channel(Status::unknown(1));
+    let mut network = Network::new(1, Timing::lan(), Arc::new(Held(held)), status);
+    let link = network.new_client(2, &Contact::default()).await;
+    (network, link, calls)
+}
+
+/// Sends these, and then has nothing to say for ever.
+fn send_all<const N: usize>(link: &Link, requests: [Request; N]) -> BoxStream<'_, Answer> {
+    let requests = stream::iter(requests).chain(stream::pending());
+    send(link, requests, RPCOption::new(Duration::from_secs(1)))
+}
+
+/// To a follower that has entry 5.
+fn news(committed: u64) -> Request {
+    Request {
+        vote: Vote::from_leader_id(log_id(1, 1, 0).leader_id, true),
+        prev_log_id: Some(log_id(1, 1, 5)),
+        entries: Vec::new(),
+        leader_commit: Some(log_id(1, 1, committed)),
+    }
+}
+
+/// With the news that the one before it is decided.
+fn entry(index: u64) -> Request {
+    Request {
+        prev_log_id: Some(log_id(1, 1, index - 1)),
+        entries: vec![Entry {
+            log_id: log_id(1, 1, index),
+            payload: Payload::Blank,
+        }],
+        ..news(index - 1)
+    }
+}
+
+/// Lets the first message be answered, and the next request be looked at.
+async fn pass_first(
+    answers: &mut BoxStream<'_, Answer>,
+    calls: &mut mpsc::UnboundedReceiver<Call>,
+) {
+    assert!(poll!(answers.next()).is_pending());
+    calls.try_recv().unwrap().succeed();
+    assert!(answers.next().await.unwrap().unwrap().is_ok());
+    assert!(poll!(answers.next()).is_pending());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_answer_to_one_message_counts_for_no_later_one() {
+    let (_, link, mut calls) = link().await;
+    let mut answers = send_all(&link, [news(4), news(5)]);
+    let mut answer = answers.next();
+    assert!(poll!(&mut answer).is_pending());
+    let [first, second] = [calls.try_recv().unwrap(), calls.try_recv().unwrap()];
+    first.succeed();
+    assert!(
+        poll!(&mut answer).is_pending(),
+        "the second may never arrive"
+    );
+    second.succeed();
+    assert!(answer.await.unwrap().unwrap().is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn entries_that_follow_at_once_take_the_place_of_news() {
+    let (_, link, mut calls) = link().await;
+    let mut answers = send_all(&link, [entry(5), news(5), entry(6)]);
+    pass_first(&mut answers, &mut calls).await;
+    assert_eq!(calls.try_recv().unwrap().request.entries.len(), 1);
+    assert!(calls.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn news_that_nothing_follows_goes_by_itself() {
+    let (network, link, mut calls) = link().await;
+    // That much the entry says already.
+    network.announce(4);
+    let mut answers = send_all(&link, [entry(5), news(5)]);
+    pass_first(&mut answers, &mut calls).await;
+    assert!(calls.is_empty());
+    tokio::time::sleep(2 * LINGER).await;
+    assert!(poll!(answers.next()).is_pending());
+    let sent = calls.try_recv().unwrap();
+    assert_eq!(sent.request.leader_commit, Some(log_id(1, 1, 5)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn news_that_is_announced_goes_at_once() {
+    let (network, link, mut calls) = link().await;
+    let mut answers = send_all(&link, [entry(5), news(5)]);
+    pass_first(&mut answers, &mut calls).await;
+    network.announce(5);
+    assert!(poll!(answers.next()).is_pending());
+    assert!(calls.try_recv().unwrap().request.entries.is_empty());
+}
