@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use futures::FutureExt as _;
 use quinn::{ReadError, RecvStream, SendStream, VarInt, WriteError};
 use thiserror::Error;
 use tokio::sync::Semaphore;
@@ -195,6 +196,9 @@ async fn read(stream: &mut RecvStream, max: usize) -> Result<Bytes, Transfer> {
     loop {
         let whole = frame::take(&mut buffer, max);
         if let Some(message) = whole.map_err(|TooLarge { got }| Transfer::TooLarge { got })? {
+            // The stream's end mostly came with it. Dropped before that is read, it tells its sender to stop,
+            // in a packet that wants an acknowledgement.
+            let _ = stream.read_chunk(1, true).now_or_never();
             return Ok(message);
         }
         let chunk = stream

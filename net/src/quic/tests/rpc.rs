@@ -27,6 +27,21 @@ async fn answers_of_all_sizes_arrive_whole() {
 }
 
 #[tokio::test]
+async fn a_short_call_takes_about_one_packet() {
+    const CALLS: u64 = 1_000;
+    let (_server, _client, connection) = pair(echo_routes()).await;
+    let before = connection.sent().packets;
+    for _ in 0..CALLS {
+        let asking = call(&connection, Bytes::from_static(b"?"), PATIENCE, 100);
+        asking.await.unwrap();
+        // What follows a call has a packet of its own, unless the next call takes it along.
+        tokio::task::yield_now().await;
+    }
+    let packets = connection.sent().packets - before;
+    assert!(packets < CALLS * 3 / 2, "{packets} for {CALLS} calls");
+}
+
+#[tokio::test]
 async fn a_silent_peer_costs_the_caller_its_deadline_and_no_more() {
     let silent = Router::new().route(ECHO, Access::Node, |connection| async move {
         serve_calls(connection, 4, 100, |_, _| std::future::pending()).await;
