@@ -19,7 +19,7 @@ pub type Config = File<ConfigSpec>;
 pub type Secret = File<SecretSpec>;
 
 /// The spec of a secret or a config.
-pub trait FileSpec: Clone + PartialEq + fmt::Debug {
+pub trait FileSpec: Clone + Eq + fmt::Debug {
     type Id: Copy + Ord + fmt::Debug + fmt::Display + Into<FileId>;
     const KIND: Kind;
     fn name(&self) -> &str;
@@ -29,7 +29,9 @@ pub trait FileSpec: Clone + PartialEq + fmt::Debug {
 }
 
 /// One version of a secret or config.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+///
+/// With `Eq`, two `Arc`s of one file are equal without a look at it: states are compared all the time.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(bound(
     serialize = "S: Serialize, S::Id: Serialize",
     deserialize = "S: Deserialize<'de>, S::Id: Deserialize<'de>"

@@ -228,8 +228,8 @@ impl Store {
             }
         }
         if proposal.op.takes_room()
-            && self.status().is_leader()
             && let Some(why) = self.state().no_room()
+            && self.status().is_leader()
         {
             return Err(HereError::Refused(why.to_string()));
         }
