@@ -221,11 +221,12 @@ fn a_worker_gets_what_its_own_tasks_need_and_nothing_else() {
     stolen.kill().unwrap();
     let everybody: Vec<&LocalNode> = local.iter().take(4).collect();
     thief.is_taken_for(Rank::Member, &everybody).unwrap();
-    let leading = &local[leader(&local).unwrap()];
-    gets_nothing_of_others(&thief, leading);
+    gets_nothing_of_others(&thief, &local[leader(&local).unwrap()]);
 
     let lies = thief.lies(victim, &tasks).unwrap();
-    let heard = thief.visitor.report(leading, &lies).unwrap();
+    // A busy machine may take so long over them that another manager leads by then.
+    let lie = || thief.visitor.report(&local[leader(&local)?], &lies);
+    let heard = eventually("a leader has heard the lies", SOON, lie).unwrap();
     let canary = b"canary-in-a-";
     let is_told = |frame: &[u8]| frame.windows(canary.len()).any(|part| part == canary);
     assert!(!heard.iter().any(|frame| is_told(frame)));
@@ -242,6 +243,7 @@ fn a_worker_gets_what_its_own_tasks_need_and_nothing_else() {
     assert!(everybody.iter().all(|node| node.is_running()));
 
     // It may have its own node forgotten.
+    let leading = &local[leader(&local).unwrap()];
     assert!(thief.may(leading, Request::Leave).unwrap());
     victim.kill().unwrap();
     for (node, message) in [(thief.node, "the node left"), (thief.victim, "")] {
