@@ -8,6 +8,10 @@ use swarmr::cli::{self, DaemonArgs, DataplaneArgs, Parsed};
 use swarmr::daemon::dataplane::{self, DataplaneOptions};
 use swarmr::daemon::{self, DaemonOptions, LogFormat};
 
+/// One thread makes each published state and others drop it, which the C library's allocator is slow at.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn main() -> ExitCode {
     match cli::parse() {
         Parsed::Daemon(args) => run_daemon(*args),
