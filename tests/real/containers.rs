@@ -187,8 +187,8 @@ fn terminals(manager: &Host, container: &str, task: &str) -> Result<()> {
         size(&mut terminal, "31 97").with_context(|| explain(&terminal))?;
         terminal.resize((40, 120))?;
         size(&mut terminal, "40 120").with_context(|| explain(&terminal))?;
-        // An interrupt is the command's, not the client's.
-        terminal.press("echo sl''eeps; sleep 600\n")?;
+        // An interrupt is the command's, not the client's. The command has the terminal before it speaks.
+        terminal.press("sh -c 'echo sl\"\"eeps; exec sleep 600'\n")?;
         terminal.wait_for("sleeps", PATIENCE)?;
         terminal.press("\u{3}")?;
         terminal.press("echo $((6 * 7)) left; exit 5\n")?;

@@ -3,7 +3,7 @@
 use anyhow::{Context as _, Result, ensure};
 use testhosts::{Apps, Host, Hosts, IMAGE_WEB_2, Probe, eventually};
 
-use super::{PATIENCE, RATE, all_answered, cluster, published, running, serve};
+use super::{PATIENCE, RATE, all_answered, bear_restarts, cluster, published, running, serve};
 
 pub(super) fn nodes_ready(by: &Host, count: usize) -> Result<()> {
     eventually(&format!("{count} nodes are ready"), PATIENCE, || {
@@ -66,6 +66,7 @@ fn an_update_goes_on_without_the_leader_that_began_it() {
 }
 
 fn goes_on(hosts: &Hosts) -> Result<()> {
+    bear_restarts(&hosts[0])?;
     serve(hosts, 6)?;
     let leads = |host: &&Host| {
         let self_led = [

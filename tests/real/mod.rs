@@ -77,6 +77,12 @@ fn join_as(first: &Host, host: &Host, role: &str) -> Result<()> {
         .with_context(|| format!("{} joins", host.name()))
 }
 
+/// Lets a node keep its tasks while its daemon is away, however long a slow machine takes to bring that back.
+fn bear_restarts(manager: &Host) -> Result<()> {
+    let words = ["update", "--dispatcher-heartbeat", "1m"];
+    manager.swarmr(&words)?.ok().map(drop)
+}
+
 /// Waits until `service` has that many running containers, on all hosts together.
 fn running(hosts: &Hosts, service: &str, count: usize) -> Result<Vec<usize>> {
     eventually(

@@ -95,8 +95,9 @@ fn in_memory(host: &Host) -> Result<bool> {
     let pid = host.daemon().context("no daemon")?.pid;
     let maps = fs::read_to_string(format!("/proc/{pid}/maps"))?;
     let mut memory = File::open(format!("/proc/{pid}/mem"))?;
+    // Most of it was never used, and would be one line of a gigabyte if zeros did not end lines.
     let mut grep = Command::new("grep")
-        .args(["-aqF", CANARY])
+        .args(["-zaqF", CANARY])
         .stdin(Stdio::piped())
         .spawn()?;
     let mut pipe = grep.stdin.take().context("no pipe")?;

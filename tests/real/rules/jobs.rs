@@ -233,10 +233,12 @@ fn scheduled(stage: &Stage) -> Result<String> {
             runs.iter().any(|run| run.ends_with("completed schedule 2")),
             "{runs:?}"
         );
-        Ok((ended(stage, "tick", 0)?, runs))
+        // The next minute's run may be half done.
+        let counts = ended(stage, "tick", 0)?;
+        let sum: usize = counts.iter().sum();
+        ensure!(sum >= 2 && sum.is_multiple_of(2), "{counts:?} have ended");
+        Ok((counts, runs))
     })?;
-    let sum: usize = counts.iter().sum();
-    ensure!(sum >= 2 && sum.is_multiple_of(2), "{counts:?} have ended");
     let first = stage.containers("tick")?;
     let (started, _) = stage.lifetime(&first[0])?;
     Ok(format!(

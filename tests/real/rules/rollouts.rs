@@ -10,7 +10,7 @@ use super::canary::rests;
 use super::stage::Stage;
 use super::web::{app_network, fewest, serve};
 use super::{Rule, canary, show};
-use crate::real::{all_answered, published};
+use crate::real::{all_answered, bear_restarts, published};
 
 const RULES: [Rule; 8] = [
     ("parallelism bounds what is down", parallelism),
@@ -30,6 +30,7 @@ const RULES: [Rule; 8] = [
 fn updates_go_step_by_step_and_return() {
     let stage = Stage::new().unwrap();
     app_network(&stage).unwrap();
+    bear_restarts(&stage.hosts[0]).unwrap();
     let all = [&canary::RULES[..], &RULES].concat();
     show(stage, &all);
 }
@@ -98,11 +99,12 @@ fn never_ready(stage: &Stage) -> Result<String> {
     let before = stage.ids("web")?;
     let failed = stage.tried(
         "service update --quiet --image web:2 --health-cmd 'exit 1' --health-interval 200ms \
-         --health-retries 1000 --health-start-period 60s --update-progress-deadline 2s web",
+         --health-retries 1000 --health-start-period 60s --update-progress-deadline 10s web",
     )?;
     ensure!(failed.code == Some(8), "{failed}");
     let message = stage.update_is("web", "paused")?;
-    let reason = "did not run within 2s: waiting for its health check to pass";
+    // A slow machine has started the container by then too.
+    let reason = "did not run within 10s: waiting for its health check to pass";
     ensure!(message.contains(reason), "{message}");
     rests(stage, (2, 1))?;
     stage.swarmr("service rollback --quiet web")?;
