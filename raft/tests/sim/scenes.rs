@@ -198,6 +198,29 @@ fn a_leader_that_finished_its_own_removal_changes_nothing_more() {
     });
 }
 
+#[test]
+fn proposals_wait_for_the_batch_before_them_but_not_for_long() {
+    play(|cluster| async move {
+        let leader = find(&cluster, 1)?;
+        let before = write(&leader).await?;
+        let metrics = leader.raft.consensus().data_metrics();
+        let appended = || Some(metrics.borrow_watched().last_log?.index - before);
+        // No batch is answered from now on.
+        cluster.network.cut([(1, 2), (1, 3)]);
+        for _ in 0..3 {
+            let leader = leader.clone();
+            steps::spawn(async move { drop(write(&leader).await) });
+            pause(1..=1).await;
+        }
+        let at_first = appended();
+        pause(10..=10).await;
+        match (at_first, appended()) {
+            (Some(1), Some(3)) => Ok(()),
+            seen => Err(format!("appended at first, and in the end: {seen:?}")),
+        }
+    });
+}
+
 /// Writes something through the leader, then puts the disk of member 2 back to before that. Returns the
 /// process of it that ends, and the last entry.
 async fn lose_writes(cluster: &Cluster, leader: &Up) -> Result<(Process, u64), String> {
