@@ -11,11 +11,12 @@ use crate::callers::ask;
 use crate::cluster::{Cluster, Side};
 
 /// All rows with their units, in the order in which they are printed. The names are a contract: scripts read them.
-pub(crate) const ROWS: [(&str, &str); 9] = [
+pub(crate) const ROWS: [(&str, &str); 10] = [
     ("overlay_plain", "Mb/s"),
     ("overlay_plain_ping", "µs"),
     ("overlay_encrypted", "Mb/s"),
     ("overlay_encrypted_ping", "µs"),
+    ("wireguard_alone", "Mb/s"),
     ("vip_connections", "1/s"),
     ("mesh_connections", "1/s"),
     ("mesh_latency_added", "ms"),
@@ -33,6 +34,8 @@ const CREATE: &str = "service create --detach --no-resolve-image --network plain
 const MESH: u16 = 8080;
 const DIRECT: u16 = 8081;
 const UPDATED: u16 = 8082;
+/// Of a tunnel beside swarmr's own.
+const WIREGUARD: u16 = 51820;
 const CALLERS: usize = 8;
 /// Requests a second during an update, and for how long an emulated machine may be busy with other things.
 const RATE: u32 = 5;
@@ -45,6 +48,9 @@ pub(crate) fn all(cluster: &Cluster, samples: &mut Samples) -> Result<()> {
         samples.entry((row, side)).or_default().push(value);
     };
     overlays(cluster, &mut add).context("overlay networks")?;
+    if side == Side::Swarmr {
+        wireguard(cluster, &mut add).context("WireGuard alone")?;
+    }
     vip(cluster, &mut add).context("a service's address")?;
     mesh(cluster, &mut add).context("published ports")?;
     update(cluster, &mut add).context("an update")
@@ -72,6 +78,33 @@ fn overlays(cluster: &Cluster, add: &mut impl FnMut(&'static str, f64)) -> Resul
         add(stream, link.gigabits * 1_000.0 / slowdown);
         add(ping, link.ping_us * slowdown);
     }
+    Ok(())
+}
+
+/// From one machine to another by the kernel's WireGuard, without VXLAN and containers: the most that an encrypted
+/// overlay of swarmr can reach there. Emulation favours some ciphers over others, which this row tells from our own cost.
+fn wireguard(cluster: &Cluster, add: &mut impl FnMut(&'static str, f64)) -> Result<()> {
+    let machines = [0, 1].map(|number| &cluster.machines[number]);
+    let addresses = ["192.168.77.1", "192.168.77.2"];
+    let keys = machines.map(|it| it.run("umask 077; wg genkey | tee key | wg pubkey")?.ok());
+    let keys = keys.into_iter().collect::<Result<Vec<_>>>()?;
+    for (own, other) in [(0, 1), (1, 0)] {
+        let script = format!(
+            "set -e
+            ip link add alone type wireguard
+            wg set alone private-key key listen-port {WIREGUARD} peer {} allowed-ips {} endpoint {}:{WIREGUARD}
+            ip address add {}/24 dev alone
+            ip link set alone up",
+            keys[other].trim(),
+            addresses[other],
+            machines[other].address(),
+            addresses[own],
+        );
+        machines[own].run(&script)?.ok()?;
+    }
+    let [from, to] = [0, 1].map(|number| End::site(machines[number], addresses[number]));
+    let megabits = from.measure(&to)?.gigabits * 1_000.0;
+    add("wireguard_alone", megabits / cluster.machines.slowdown()?);
     Ok(())
 }
 
