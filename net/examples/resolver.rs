@@ -1,7 +1,7 @@
 //! The resolver alone, with as many services as are asked for, for comparisons
 //! (`scripts/bench-network`):
 //!
-//! `resolver ADDRESS SERVICES` answers at ADDRESS, to callers of 127.0.0.0/8,
+//! `resolver ADDRESS SERVICES` answers at ADDRESS, port 61053, to callers of 127.0.0.0/8,
 //! for `s0`, `s1` …, each with an address and ten tasks;
 //! `resolver ADDRESS echo` sends back what comes, which no resolver does for less.
 
@@ -11,7 +11,7 @@ use std::io::{IoSlice, IoSliceMut};
 use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 use std::os::fd::AsRawFd;
 
-use net::dns::{DnsNetwork, DnsServer, Table};
+use net::dns::{DnsNetwork, DnsServer, LISTEN_PORT, Table};
 use net::overlay::Subnet;
 use nix::sys::socket::{MsgFlags, MultiHeaders, SockaddrIn, recvmmsg, sendmmsg};
 
@@ -27,7 +27,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     };
     let address: Ipv4Addr = address.parse()?;
     if what == "echo" {
-        return echo(&UdpSocket::bind((address, 53))?);
+        return echo(&UdpSocket::bind((address, LISTEN_PORT))?);
     }
     let table = table(address, what.parse()?);
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -58,14 +58,16 @@ fn table(gateway: Ipv4Addr, services: u32) -> Table {
     Table {
         networks: vec![DnsNetwork {
             id: "bench".to_owned(),
+            name: "bench".to_owned(),
             subnet: Subnet::new(Ipv4Addr::LOCALHOST, 8).expect("8 is at most 32"),
             gateway,
             internal: true,
             names,
             pointers,
             served: BTreeMap::new(),
+            stacks: BTreeMap::new(),
         }],
-        callers: BTreeMap::new(),
+        ..Table::default()
     }
 }
 

@@ -1,9 +1,10 @@
-//! Connections from within the network of a process, so that they also reach what listens on its loopback
-//! only.
+//! Threads and connections inside the network namespace of a process, which also reach what listens on its
+//! loopback only.
 
 use std::fs::File;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
+use std::os::unix::fs::MetadataExt;
 use std::thread;
 use std::time::Duration;
 
@@ -17,26 +18,53 @@ pub struct Inside {
     namespace: File,
 }
 
+/// Identifies a network namespace for as long as it exists.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct NamespaceId {
+    device: u64,
+    inode: u64,
+}
+
 impl Inside {
     pub fn of_process(pid: i64) -> io::Result<Self> {
         let namespace = File::open(format!("/proc/{pid}/ns/net"))?;
         Ok(Self { namespace })
     }
 
+    pub(crate) fn of_current_thread() -> io::Result<Self> {
+        let namespace = File::open("/proc/thread-self/ns/net")?;
+        Ok(Self { namespace })
+    }
+
+    pub(crate) fn id(&self) -> io::Result<NamespaceId> {
+        let metadata = self.namespace.metadata()?;
+        Ok(NamespaceId {
+            device: metadata.dev(),
+            inode: metadata.ino(),
+        })
+    }
+
+    /// Runs `work` on a new thread, with the result of entering the namespace. The thread is not reused,
+    /// because it never leaves the namespace.
+    pub(crate) fn spawn(
+        self,
+        name: &str,
+        work: impl FnOnce(io::Result<()>) + Send + 'static,
+    ) -> io::Result<()> {
+        let enter = || setns(self.namespace, CloneFlags::CLONE_NEWNET).map_err(io::Error::from);
+        let thread = thread::Builder::new().name(name.to_owned());
+        thread.spawn(move || work(enter())).map(drop)
+    }
+
     /// Connects to a TCP port there: on the loopback, else on an address of its own. Each is given up after
     /// `limit`.
     pub async fn connect(self, port: u16, limit: Duration) -> io::Result<tokio::net::TcpStream> {
         let (sender, connected) = oneshot::channel();
-        // A thread of its own, for it never comes back from there.
-        thread::Builder::new()
-            .name("inside".to_owned())
-            .spawn(move || {
-                let stream = setns(self.namespace, CloneFlags::CLONE_NEWNET)
-                    .map_err(io::Error::from)
-                    .and_then(|()| connect(port, limit));
-                // Whoever asked may have gone.
-                drop(sender.send(stream));
-            })?;
+        self.spawn("inside", move |entered| {
+            let stream = entered.and_then(|()| connect(port, limit));
+            // The caller may have stopped waiting.
+            drop(sender.send(stream));
+        })?;
         let stream = connected.await.map_err(io::Error::other)??;
         stream.set_nonblocking(true)?;
         stream.set_nodelay(true)?;
@@ -54,6 +82,11 @@ fn connect(port: u16, limit: Duration) -> io::Result<TcpStream> {
         }
     }
     Err(refused.unwrap_or_else(|| io::ErrorKind::NotFound.into()))
+}
+
+/// Whether the calling thread's network namespace has `address`.
+pub(crate) fn has_address(address: IpAddr) -> bool {
+    addresses().contains(&address)
 }
 
 /// The loopback's addresses, then all others of the calling thread's network.

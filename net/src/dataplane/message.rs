@@ -17,7 +17,7 @@ use crate::tunnel::{Traffic, TunnelWant};
 /// What this program's data plane does, as a number: raised with each change
 /// of it that is worth replacing a running one, and with each change of the
 /// messages. A process of another generation is replaced.
-pub(super) const GENERATION: u32 = 4;
+pub(super) const GENERATION: u32 = 5;
 /// Of one message, in bytes: the names of a large cluster.
 const LARGEST: u32 = 64 << 20;
 
@@ -141,6 +141,7 @@ fn check(length: u32) -> io::Result<()> {
 mod tests {
     use super::*;
     use crate::balance::{Protocol, ProxyProtocol};
+    use crate::dns::{ClientConfig, DnsNetwork, Served, StackNames};
 
     #[tokio::test]
     async fn messages_come_through_whole() {
@@ -166,6 +167,45 @@ mod tests {
         assert_eq!(cut.unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
     }
 
+    fn name_with_clients() -> Ask {
+        let address = Ipv4Addr::new(10, 0, 1, 11);
+        let server = |last: u8| vec![SocketAddr::from(([192, 0, 2, last], 53))];
+        let served = Served {
+            target: "db".to_owned(),
+            port: 80,
+        };
+        let stack = StackNames {
+            names: BTreeMap::from([("db".to_owned(), vec![address.into()])]),
+            served: BTreeMap::from([("_80._tcp.db".to_owned(), vec![served])]),
+        };
+        let network = DnsNetwork {
+            id: "n".to_owned(),
+            name: "front".to_owned(),
+            subnet: "10.0.1.0/24".parse().unwrap(),
+            gateway: Ipv4Addr::new(10, 0, 1, 1),
+            internal: true,
+            names: BTreeMap::new(),
+            pointers: BTreeMap::new(),
+            served: BTreeMap::new(),
+            stacks: BTreeMap::from([("shop".to_owned(), stack)]),
+        };
+        let client = ClientConfig {
+            stack: Some("shop".to_owned()),
+            upstreams: Some(server(1)),
+            has_external_network: true,
+            intercept: Some(4242),
+        };
+        Ask::Name {
+            upstreams: server(2),
+            table: Table {
+                networks: vec![network],
+                callers: BTreeMap::from([(address, vec!["n".to_owned()])]),
+                upstreams: Some(server(3)),
+                clients: BTreeMap::from([(address, client)]),
+            },
+        }
+    }
+
     /// A process of one release and the daemon of another have no more to say to each other.
     #[test]
     fn what_processes_of_two_releases_say_to_each_other_stays_as_it_is() {
@@ -176,6 +216,7 @@ mod tests {
             ("hand-over", Ask::HandOver),
             ("no-tunnel", Ask::Tunnel(None)),
             ("retire", Ask::Retire),
+            ("name-with-clients", name_with_clients()),
         ] {
             group.hold(name, encode(&said).unwrap(), ask);
         }

@@ -13,6 +13,7 @@ pub(crate) mod fuzzing;
 mod handover;
 mod message;
 mod plane;
+mod port_53;
 mod remote;
 mod server;
 mod services;
@@ -24,5 +25,7 @@ pub use remote::{Launch, Remote, RemoteError};
 pub use server::{ServeError, serve};
 pub(crate) use services::Services;
 
+#[cfg(test)]
+mod resolver_tests;
 #[cfg(test)]
 mod tests;

@@ -5,6 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::os::fd::OwnedFd;
 
 use super::message::PlaneFigures;
+use super::port_53;
 use crate::balance::{HeldSocket, HoldProblem, Holds, PortBinding, RelayWant, SleepWant};
 use crate::dns::{DnsError, DnsServer, ListenProblem, Table};
 use crate::fence::{Fence, FenceWant};
@@ -14,15 +15,9 @@ use crate::tunnel::{Tunnel, TunnelError, TunnelWant};
 #[derive(Debug, Default)]
 pub struct Plane {
     holds: Holds,
-    names: Option<Names>,
+    names: Option<DnsServer>,
     tunnel: Option<Tunnel>,
     fence: Option<Fence>,
-}
-
-#[derive(Debug)]
-struct Names {
-    server: DnsServer,
-    upstreams: Vec<SocketAddr>,
 }
 
 impl Plane {
@@ -50,29 +45,22 @@ impl Plane {
         self.holds.called()
     }
 
-    /// Answers from `table`, on its gateways; what it does not know is asked
-    /// of `upstreams`.
-    pub(super) fn name(
+    /// Answers from `table`, on its gateways and in the containers that it marks
+    /// for interception. `upstreams` apply if the table specifies none.
+    pub(super) async fn name(
         &mut self,
         upstreams: &[SocketAddr],
         table: &Table,
     ) -> Result<Vec<ListenProblem>, DnsError> {
-        let asks_the_same = |names: &Names| names.upstreams == upstreams;
-        // Another one listens beside the former before that is dropped.
-        let mut former = None;
-        if !self.names.as_ref().is_some_and(asks_the_same) {
-            former = self.names.replace(Names {
-                server: DnsServer::start(upstreams)?,
-                upstreams: upstreams.to_vec(),
-            });
-        }
-        let Some(names) = &mut self.names else {
-            return Ok(Vec::new());
+        let server = match &mut self.names {
+            Some(server) => server,
+            none => none.insert(DnsServer::start(upstreams)?),
         };
-        names.server.set_table(table);
+        server.set_fallback_upstreams(upstreams);
+        server.set_table(table);
         let gateways = table.networks.iter().map(|network| network.gateway);
-        let problems = names.server.set_listeners(&gateways.collect());
-        drop(former);
+        let problems = server.set_listeners(&gateways.collect());
+        server.set_interceptions(table).await;
         Ok(problems)
     }
 
@@ -112,7 +100,7 @@ impl Plane {
 
     pub(super) fn figures(&self) -> PlaneFigures {
         PlaneFigures {
-            answered: self.names.as_ref().map(|names| names.server.answered()),
+            answered: self.names.as_ref().map(DnsServer::answered),
             tunnel: self.tunnel.as_ref().map(Tunnel::traffic),
         }
     }
@@ -120,6 +108,13 @@ impl Plane {
     /// Copies of the held sockets, for a successor.
     pub(super) fn share(&self) -> Vec<(HeldSocket, OwnedFd)> {
         self.holds.share()
+    }
+
+    /// Answers on port 53 too, in case the successor's daemon does not redirect it.
+    pub(super) fn prepare_handover(&mut self) {
+        if let Some(names) = &mut self.names {
+            names.listen_on_port_53(port_53::HOLD_LIMIT);
+        }
     }
 
     /// Holds what a predecessor held.
@@ -130,18 +125,25 @@ impl Plane {
     /// Lets running answers finish, for a while, and stops answering.
     pub(super) async fn close_names(&mut self) {
         if let Some(names) = self.names.take() {
-            names.server.close().await;
+            names.close().await;
         }
     }
 
     /// Serves nothing new. Returns when nobody is served any more.
-    pub(super) async fn retire(&mut self) {
+    pub(super) async fn retire(&mut self, successor_binds_port_53: bool) {
         self.tunnel = None;
         self.fence = None;
-        self.close_names().await;
+        let names = self.names.take();
+        let retire_names = async {
+            let Some(names) = names else { return };
+            if successor_binds_port_53 && names.is_listening() {
+                tokio::time::sleep(port_53::LINGER).await;
+            }
+            names.retire().await;
+        };
         self.holds.release(&BTreeSet::new());
         // Nobody says any more who sleeps: who waits here tries at once.
         self.holds.sleep(&SleepWant::default());
-        self.holds.idle().await;
+        tokio::join!(retire_names, self.holds.idle());
     }
 }

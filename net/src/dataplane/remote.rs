@@ -59,8 +59,10 @@ pub struct Remote {
     wanted: Wanted,
     /// Sockets of processes of other generations that still serve what was not said yet.
     former: Vec<PathBuf>,
-    /// The table that it answers from, if it has problems with none.
-    named: Option<Table>,
+    /// Whether the daemon has sent its ports, which it does just before it writes its rules.
+    has_sent_ports: bool,
+    /// Whether it answers from the desired table, without problems.
+    named: bool,
     /// Whether its tunnel is as wanted.
     tunneled: bool,
 }
@@ -74,7 +76,8 @@ impl Remote {
             stream: None,
             wanted: Wanted::default(),
             former: Vec::new(),
-            named: None,
+            has_sent_ports: false,
+            named: false,
             tunneled: false,
         }
     }
@@ -85,9 +88,12 @@ impl Remote {
     ) -> Result<(BTreeSet<PortBinding>, Vec<HoldProblem>), RemoteError> {
         self.wanted.ports.extend(ports);
         if !self.wanted.needs_process() {
+            self.has_sent_ports = true;
             return Ok((BTreeSet::new(), Vec::new()));
         }
-        match self.ask(Ask::Hold(ports.clone())).await? {
+        let answer = self.ask(Ask::Hold(ports.clone())).await;
+        self.has_sent_ports = true;
+        match answer? {
             Answer::Held { held, problems } => Ok((held, problems)),
             other => Err(unexpected(&other)),
         }
@@ -115,13 +121,14 @@ impl Remote {
     pub(super) async fn name(&mut self, table: &Table) -> Result<Vec<ListenProblem>, RemoteError> {
         if self.wanted.table.as_ref() != Some(table) {
             self.wanted.table = Some(table.clone());
-            self.named = None;
+            self.named = false;
         }
         if !self.wanted.needs_process() {
             self.end_if_nothing().await?;
             return Ok(Vec::new());
         }
-        if self.stream.is_some() && self.named.as_ref() == Some(table) {
+        if self.stream.is_some() && self.named {
+            self.retire_former().await;
             return Ok(Vec::new());
         }
         let naming = Ask::Name {
@@ -130,7 +137,7 @@ impl Remote {
         };
         match self.ask(naming).await? {
             Answer::Named { problems } => {
-                self.named = problems.is_empty().then(|| table.clone());
+                self.named = problems.is_empty();
                 self.retire_former().await;
                 Ok(problems)
             }
@@ -183,7 +190,10 @@ impl Remote {
             return Ok(());
         }
         match self.ask(Ask::Sleep(want.clone())).await? {
-            Answer::Done => Ok(()),
+            Answer::Done => {
+                self.retire_former().await;
+                Ok(())
+            }
             other => Err(unexpected(&other)),
         }
     }
@@ -228,7 +238,7 @@ impl Remote {
         if !self.wanted.needs_process() {
             return Ok(());
         }
-        self.named = None;
+        self.named = false;
         self.tunneled = false;
         self.ask(Ask::Hello).await.map(drop)
     }

@@ -14,7 +14,7 @@ use tokio::sync::{Mutex, Semaphore};
 use tokio_util::sync::CancellationToken;
 
 use super::message::{Answer, Ask, GENERATION, receive, send};
-use super::{Plane, handover};
+use super::{Plane, handover, port_53};
 use crate::balance::HeldSocket;
 use crate::in_words;
 
@@ -191,7 +191,7 @@ impl Server {
                 Answer::Done
             }
             Ask::Name { upstreams, table } => {
-                match self.plane.lock().await.name(&upstreams, &table) {
+                match self.plane.lock().await.name(&upstreams, &table).await {
                     Ok(problems) => Answer::Named { problems },
                     Err(error) => Answer::Failed(error.to_string()),
                 }
@@ -232,7 +232,11 @@ impl Server {
     }
 
     async fn hand_over(&self, stream: UnixStream) {
-        let sockets = self.plane.lock().await.share();
+        let sockets = {
+            let mut plane = self.plane.lock().await;
+            plane.prepare_handover();
+            plane.share()
+        };
         let given = match stream.into_std() {
             Ok(stream) => {
                 tokio::task::spawn_blocking(move || handover::give(&stream, &sockets)).await
@@ -247,8 +251,13 @@ impl Server {
 
     async fn retire(&self) {
         self.forget_socket();
+        let successors = self
+            .path
+            .parent()
+            .map(|folder| others_in(folder, self.generation));
+        let binds_port_53 = port_53::is_bound_by_any(&successors.unwrap_or_default());
         let mut plane = self.plane.lock().await;
-        if tokio::time::timeout(LAST_WORDS, plane.retire())
+        if tokio::time::timeout(LAST_WORDS, plane.retire(binds_port_53))
             .await
             .is_err()
         {

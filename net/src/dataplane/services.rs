@@ -74,6 +74,7 @@ impl Services {
         match self {
             Self::Here { plane, upstreams } => plane
                 .name(upstreams, table)
+                .await
                 .map_err(|error| RemoteError::Refused(error.to_string())),
             Self::There(remote) => remote.name(table).await,
         }

@@ -15,12 +15,12 @@ use super::message::GENERATION;
 use super::server::{serve_as, socket_in};
 use super::{Launch, Remote, RemoteError};
 use crate::balance::{PortBinding, Protocol, RelayWant, SleepWant};
-use crate::dns::{DnsNetwork, Table};
+use crate::dns::{DnsNetwork, LISTEN_PORT, Table};
 use crate::fence::FenceWant;
 
-const PATIENCE: Duration = Duration::from_secs(20);
+pub(super) const PATIENCE: Duration = Duration::from_secs(20);
 
-fn start(generation: u32, folder: &Path) -> (JoinHandle<()>, CancellationToken) {
+pub(super) fn start(generation: u32, folder: &Path) -> (JoinHandle<()>, CancellationToken) {
     let stop = CancellationToken::new();
     let (folder, stopped) = (folder.to_owned(), stop.clone());
     let process = tokio::spawn(async move {
@@ -37,13 +37,13 @@ async fn until(what: &str, ready: impl Fn() -> bool) {
     }
 }
 
-async fn listens(generation: u32, folder: &Path) {
+pub(super) async fn listens(generation: u32, folder: &Path) {
     let path = socket_in(folder, generation);
     until("the process listens", || path.exists()).await;
 }
 
 /// A daemon's end that can start nothing.
-fn remote(folder: &Path) -> Remote {
+pub(super) fn remote(folder: &Path) -> Remote {
     let launch = Launch {
         program: "/nonexistent/swarmr".into(),
         arguments: vec!["dataplane".into()],
@@ -81,29 +81,35 @@ fn some_gateway() -> Ipv4Addr {
     Ipv4Addr::new(127, 77, a, b.clamp(1, 254))
 }
 
-fn names(gateway: Ipv4Addr, address: Ipv4Addr) -> Table {
+pub(super) fn names(gateway: Ipv4Addr, address: Ipv4Addr) -> Table {
     let network = DnsNetwork {
         id: "n".to_owned(),
+        name: "n".to_owned(),
         subnet: "127.0.0.0/8".parse().unwrap(),
         gateway,
         internal: true,
         names: BTreeMap::from([("web".to_owned(), vec![address.into()])]),
         pointers: BTreeMap::new(),
         served: BTreeMap::new(),
+        stacks: BTreeMap::new(),
     };
     Table {
         networks: vec![network],
-        callers: BTreeMap::new(),
+        ..Table::default()
     }
 }
 
 /// The address that the resolver at `gateway` says `web` has.
 async fn resolve(gateway: Ipv4Addr) -> Ipv4Addr {
+    resolve_at(gateway, LISTEN_PORT).await
+}
+
+pub(super) async fn resolve_at(gateway: Ipv4Addr, port: u16) -> Ipv4Addr {
     tokio::task::spawn_blocking(move || {
         let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
         socket.set_read_timeout(Some(PATIENCE)).unwrap();
         let question = b"\0\x07\x01\0\0\x01\0\0\0\0\0\0\x03web\0\0\x01\0\x01";
-        socket.send_to(question, (gateway, 53)).unwrap();
+        socket.send_to(question, (gateway, port)).unwrap();
         let mut answer = [0; 512];
         let length = socket.recv(&mut answer).unwrap();
         let address: [u8; 4] = answer[length - 4..length].try_into().unwrap();

@@ -25,12 +25,19 @@ pub(super) struct Wanted {
 impl Wanted {
     /// Whether there is anything to serve, as far as was said.
     pub(super) fn needs_process(&self) -> bool {
-        let (table, fence) = (self.table.as_ref(), self.fence.as_ref());
+        let fence = self.fence.as_ref();
         !self.ports.is_empty()
-            || table.is_some_and(|table| *table != Table::default())
+            || self.has_names()
             || self.tunnel.as_ref().is_some_and(Option::is_some)
             || fence.is_some_and(|fence| !fence.containers.is_empty())
             || self.sleep.as_ref().is_some_and(|it| !it.doors.is_empty())
+    }
+
+    /// Whether the resolver has a network to serve. Upstream servers alone need no process.
+    pub(super) fn has_names(&self) -> bool {
+        self.table
+            .as_ref()
+            .is_some_and(|it| !it.networks.is_empty())
     }
 
     /// Whether everything was said, and it is nothing.

@@ -2,18 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
-use std::sync::atomic::AtomicUsize;
-use std::sync::{Arc, LazyLock};
+use std::sync::LazyLock;
 
-use arc_swap::ArcSwap;
 use futures::FutureExt;
 use hickory_server::net::xfer::Protocol;
 use hickory_server::proto::op::Message;
 
 use super::datagrams::{ANSWER_BYTES, Reply};
-use super::forward::Forwarder;
 use super::handler::{Handler, Shared};
-use super::tally::Tally;
 use super::{DnsNetwork, Index, Served, Table};
 use crate::overlay::Subnet;
 
@@ -37,25 +33,23 @@ static HANDLER: LazyLock<Handler> = LazyLock::new(|| {
     };
     let network = DnsNetwork {
         id: "a".to_owned(),
+        name: "a".to_owned(),
         subnet: Subnet::new(GATEWAY, 24).expect("a subnet has 24 leading bits"),
         gateway: GATEWAY,
         internal: false,
         names: BTreeMap::from(names.map(|(name, addresses)| (name.to_owned(), addresses))),
         pointers: BTreeMap::from([(v4(11), "web.1".to_owned())]),
         served: BTreeMap::from([("_80._tcp.web".to_owned(), vec![served])]),
+        stacks: BTreeMap::new(),
     };
     let table = Table {
         networks: vec![network],
-        callers: BTreeMap::new(),
+        ..Table::default()
     };
     Handler {
         gateway: GATEWAY,
-        shared: Arc::new(Shared {
-            index: ArcSwap::from_pointee(Index::new(&table)),
-            forwarder: Forwarder::new(&[]).expect("there is none to make"),
-            turn: AtomicUsize::new(0),
-            tally: Tally::default(),
-        }),
+        intercepted: None,
+        shared: Shared::new(Index::new(&table), &[]),
     }
 });
 

@@ -1,12 +1,12 @@
 //! One question, through hickory: whatever is asked, however it is asked.
 
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use arc_swap::ArcSwap;
 use hickory_server::net::xfer::Protocol;
-use hickory_server::proto::op::{Edns, MessageType, Metadata, OpCode, ResponseCode};
+use hickory_server::proto::op::{Edns, MessageType, Metadata, OpCode, Query, ResponseCode};
 use hickory_server::proto::rr::rdata::{A, AAAA, PTR, SRV};
 use hickory_server::proto::rr::{Name, RData, Record, RecordType};
 use hickory_server::proto::serialize::binary::BinEncoder;
@@ -14,27 +14,58 @@ use hickory_server::server::Request;
 use hickory_server::zone_handler::MessageResponseBuilder;
 
 use super::datagrams::Reply;
-use super::forward::Forwarder;
+use super::forward::{ForwardedQuery, Forwarder};
 use super::index::canonical;
+use super::intercept::{EMBEDDED_RESOLVER, RELAY_SOURCE};
 use super::question::Question;
+use super::slots::Slots;
 use super::tally::Tally;
 use super::{Answer, Index, Kind, Served, TTL_S, largest_payload, wire};
+
+/// Queries on the slow path, in total and per container.
+const WAITING: usize = 1024;
+const WAITING_EACH: usize = 256;
+/// TCP connections, in total and per container.
+const CONNECTIONS: usize = 512;
+const CONNECTIONS_EACH: usize = 64;
 
 /// Answers on one gateway address.
 #[derive(Clone)]
 pub(super) struct Handler {
     pub(super) gateway: Ipv4Addr,
+    /// Inside a container's network namespace: that container's overlay address.
+    pub(super) intercepted: Option<Ipv4Addr>,
     pub(super) shared: Arc<Shared>,
 }
 
 /// What all gateways answer from.
 pub(super) struct Shared {
     pub(super) index: ArcSwap<Index>,
-    pub(super) forwarder: Forwarder,
+    /// The upstream servers if the table specifies none.
+    pub(super) fallback_upstreams: ArcSwap<Vec<SocketAddr>>,
+    forwarder: Forwarder,
     /// Moves on with each answer, so that all addresses of a name come first
     /// in turn.
-    pub(super) turn: AtomicUsize,
+    turn: AtomicUsize,
     pub(super) tally: Tally,
+    /// UDP queries on the slow path.
+    pub(super) waiting: Slots,
+    /// TCP connections.
+    pub(super) connections: Slots,
+}
+
+impl Shared {
+    pub(super) fn new(index: Index, upstreams: &[SocketAddr]) -> Arc<Self> {
+        Arc::new(Self {
+            index: ArcSwap::from_pointee(index),
+            fallback_upstreams: ArcSwap::from_pointee(upstreams.to_vec()),
+            forwarder: Forwarder::new(),
+            turn: AtomicUsize::new(0),
+            tally: Tally::default(),
+            waiting: Slots::new(WAITING, WAITING_EACH),
+            connections: Slots::new(CONNECTIONS, CONNECTIONS_EACH),
+        })
+    }
 }
 
 /// A code, the records that go with it, and others that help.
@@ -46,13 +77,26 @@ struct Records {
 }
 
 impl Handler {
+    /// The overlay address of the client that sent a query from `from`.
+    pub(super) fn caller(&self, from: SocketAddrV4) -> Ipv4Addr {
+        self.intercepted.unwrap_or(*from.ip())
+    }
+
+    fn lookup<'a>(&self, index: &'a Index, caller: Ipv4Addr, name: &str, kind: Kind) -> Answer<'a> {
+        match index.lookup(caller, self.gateway, name, kind) {
+            // The engine may know the name from the container's other networks.
+            Answer::NotFound | Answer::Refused if self.intercepted.is_some() => Answer::Forward,
+            answer => answer,
+        }
+    }
+
     /// Answers a plain question at once, if it is one and about a name of ours.
     pub(super) fn at_once(&self, from: SocketAddrV4, message: &[u8], buffer: &mut [u8]) -> Reply {
         let Some(question) = Question::read(message) else {
             return Reply::None;
         };
         let index = self.shared.index.load();
-        let answer = index.lookup(*from.ip(), self.gateway, question.name(), question.kind);
+        let answer = self.lookup(&index, self.caller(from), question.name(), question.kind);
         match wire::write(&question, answer, self.next_turn(), buffer) {
             Some(length) => {
                 self.shared.tally.note(answer);
@@ -70,44 +114,60 @@ impl Handler {
         protocol: Protocol,
     ) -> Option<Vec<u8>> {
         let malformed = malformed(&message);
-        let Ok(request) = Request::from_bytes(message, from.into(), protocol) else {
+        let Ok(request) = Request::from_bytes(message.clone(), from.into(), protocol) else {
             return malformed;
         };
         if request.metadata.message_type != MessageType::Query {
             return None;
         }
-        let records = self.records(&request, from).await;
+        let caller = self.caller(from);
+        let records = match question_of(&request) {
+            Err(code) => Records::code(code),
+            Ok(question) => {
+                match self.known(caller, question.name(), kind_of(question.query_type())) {
+                    Some(records) => records,
+                    None => {
+                        let query = ForwardedQuery {
+                            message: &message,
+                            question,
+                            protocol,
+                            max_payload: request.edns.as_ref().map_or(0, Edns::max_payload),
+                            source: self.intercepted.map(|_| RELAY_SOURCE.into()),
+                        };
+                        match self.forward(caller, &query).await {
+                            Ok(response) => return Some(response),
+                            Err(code) => Records::code(code),
+                        }
+                    }
+                }
+            }
+        };
         encode(&request, &records, protocol).or(malformed)
     }
 
-    async fn records(&self, request: &Request, from: SocketAddrV4) -> Records {
-        if request.metadata.op_code != OpCode::Query {
-            return Records::code(ResponseCode::NotImp);
-        }
-        let Ok(info) = request.request_info() else {
-            return Records::code(ResponseCode::FormErr);
+    /// An upstream server's response, or the code to respond with.
+    async fn forward(
+        &self,
+        caller: Ipv4Addr,
+        query: &ForwardedQuery<'_>,
+    ) -> Result<Vec<u8>, ResponseCode> {
+        let configured = self.shared.index.load().upstreams(caller);
+        let fallback = self.shared.fallback_upstreams.load_full();
+        let servers = match self.intercepted {
+            Some(_) => &[SocketAddr::V4(EMBEDDED_RESOLVER)],
+            None => configured.as_deref().unwrap_or(&fallback),
         };
-        if request.edns.as_ref().is_some_and(|edns| edns.version() > 0) {
-            return Records::code(ResponseCode::BADVERS);
+        if servers.is_empty() {
+            return Err(ResponseCode::Refused);
         }
-        let name: Name = info.query.original().name().clone();
-        let asked = info.query.query_type();
-        match self.known(*from.ip(), &name, kind_of(asked)) {
-            Some(records) => records,
-            None => match self.shared.forwarder.ask(name, asked).await {
-                Ok(answers) => Records {
-                    answers,
-                    ..Records::default()
-                },
-                Err(code) => Records::code(code),
-            },
-        }
+        let response = self.shared.forwarder.relay(query, servers).await;
+        response.ok_or(ResponseCode::ServFail)
     }
 
-    /// What the table says; `None` if the host's resolvers are to be asked.
+    /// The answer from the table; `None` if the query has to be forwarded.
     fn known(&self, caller: Ipv4Addr, name: &Name, kind: Kind) -> Option<Records> {
         let index = self.shared.index.load();
-        let find = |name: &str, kind| index.lookup(caller, self.gateway, name, kind);
+        let find = |name: &str, kind| self.lookup(&index, caller, name, kind);
         let mut records = Records::default();
         let answer = find(&canonical(&name.to_ascii()), kind);
         self.shared.tally.note(answer);
@@ -155,6 +215,18 @@ impl Records {
             ..Self::default()
         }
     }
+}
+
+/// The single question of a standard query, or the code that rejects the request.
+fn question_of(request: &Request) -> Result<&Query, ResponseCode> {
+    if request.metadata.op_code != OpCode::Query {
+        return Err(ResponseCode::NotImp);
+    }
+    let info = request.request_info().map_err(|_| ResponseCode::FormErr)?;
+    if request.edns.as_ref().is_some_and(|edns| edns.version() > 0) {
+        return Err(ResponseCode::BADVERS);
+    }
+    Ok(info.query.original())
 }
 
 fn kind_of(asked: RecordType) -> Kind {

@@ -1,24 +1,41 @@
 //! What the resolver answers. Pure.
 
 use std::collections::{BTreeMap, HashMap};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
 
-use super::{DnsNetwork, Served, Table, reverse};
+use super::{ClientConfig, DnsNetwork, Served, Table, reverse};
 use crate::overlay::Subnet;
 
 /// A [`Table`], made ready for lookups.
 #[derive(Debug, Default)]
 pub struct Index {
     networks: Vec<Network>,
-    callers: HashMap<Ipv4Addr, Box<[usize]>>,
+    callers: HashMap<Ipv4Addr, Caller>,
+    upstreams: Option<Arc<[SocketAddr]>>,
 }
+
+/// A local container's networks and settings, found with a single hash lookup.
+#[derive(Debug, Default)]
+struct Caller {
+    /// Positions in `Index::networks`; `None` if the table does not list them.
+    networks: Option<Box<[usize]>>,
+    stack: Option<Box<str>>,
+    upstreams: Option<Arc<[SocketAddr]>>,
+    has_external_network: bool,
+}
+
+type Names = HashMap<Box<str>, Entry>;
 
 #[derive(Debug)]
 struct Network {
+    /// In canonical form.
+    name: Box<str>,
     subnet: Subnet,
     gateway: Ipv4Addr,
     internal: bool,
-    names: HashMap<Box<str>, Entry>,
+    names: Names,
+    stacks: BTreeMap<Box<str>, Names>,
     pointers: HashMap<IpAddr, Box<str>>,
 }
 
@@ -56,7 +73,7 @@ pub enum Answer<'a> {
     Empty,
     /// There is no such name.
     NotFound,
-    /// Ask the host's resolvers.
+    /// Relay the query to the upstream servers.
     Forward,
     /// The caller is none of ours.
     Refused,
@@ -76,14 +93,25 @@ impl Index {
             let positions = ids.iter().map(|id| positions.get(id.as_str()).copied());
             positions.flatten().collect()
         };
+        let clients = table.clients.iter();
+        let mut callers: HashMap<Ipv4Addr, Caller> = clients
+            .map(|(address, config)| (*address, Caller::new(config)))
+            .collect();
+        for (address, ids) in &table.callers {
+            callers.entry(*address).or_default().networks = Some(known(ids));
+        }
         Self {
             networks: table.networks.iter().map(Network::new).collect(),
-            callers: table
-                .callers
-                .iter()
-                .map(|(address, ids)| (*address, known(ids)))
-                .collect(),
+            callers,
+            upstreams: table.upstreams.as_deref().map(Arc::from),
         }
+    }
+
+    /// The upstream servers for `caller`; `None` if the table specifies none.
+    pub(super) fn upstreams(&self, caller: Ipv4Addr) -> Option<Arc<[SocketAddr]>> {
+        let own = self.callers.get(&caller);
+        let own = own.and_then(|caller| caller.upstreams.as_ref());
+        own.or(self.upstreams.as_ref()).cloned()
     }
 
     /// The answer for the container at `caller`, which asked the resolver at
@@ -95,34 +123,45 @@ impl Index {
         name: &str,
         kind: Kind,
     ) -> Answer<'_> {
-        let mut networks = self.networks_of(caller, gateway).peekable();
-        if networks.peek().is_none() {
-            return Answer::Refused;
-        }
-        let mut all_internal = true;
+        let config = self.callers.get(&caller);
+        let listed = config.and_then(|config| config.networks.as_deref());
+        let networks = || self.networks_of(caller, listed, gateway);
         let asked = (kind == Kind::Pointer)
             .then(|| reverse::address_of(name))
             .flatten();
-        for network in networks {
-            all_internal &= network.internal;
-            let known = match asked {
-                Some(address) => network.pointers.get(&address).map(|it| Answer::Pointer(it)),
-                None => network.names.get(name).map(|entry| entry.answer(kind)),
-            };
-            if let Some(known) = known {
-                return known;
-            }
+        let known = match asked {
+            Some(address) => networks()
+                .find_map(|network| network.pointers.get(&address))
+                .map(|name| Answer::Pointer(name)),
+            None => config
+                .and_then(|config| config.stack.as_deref())
+                .and_then(|stack| find(networks, |network| network.stacks.get(stack), name))
+                .or_else(|| find(networks, |network| Some(&network.names), name))
+                .map(|entry| entry.answer(kind)),
+        };
+        if let Some(known) = known {
+            return known;
         }
-        if all_internal || asked.is_some_and(|address| self.is_ours(address)) {
+        if networks().next().is_none() {
+            return Answer::Refused;
+        }
+        let may_forward = config.is_some_and(|config| config.has_external_network)
+            || networks().any(|network| !network.internal);
+        if !may_forward || asked.is_some_and(|address| self.is_ours(address)) {
             return Answer::NotFound;
         }
         Answer::Forward
     }
 
     /// The networks of a caller; the one it asked on first.
-    fn networks_of(&self, caller: Ipv4Addr, gateway: Ipv4Addr) -> impl Iterator<Item = &Network> {
+    fn networks_of<'a>(
+        &'a self,
+        caller: Ipv4Addr,
+        listed: Option<&'a [usize]>,
+        gateway: Ipv4Addr,
+    ) -> impl Iterator<Item = &'a Network> {
         let is_asked = move |network: &&Network| network.gateway == gateway;
-        let listed = self.callers.get(&caller).map(|positions| {
+        let listed = listed.map(|positions| {
             let networks = || positions.iter().filter_map(|at| self.networks.get(*at));
             let others = networks().filter(move |network| !is_asked(network));
             networks().filter(is_asked).chain(others)
@@ -147,33 +186,66 @@ impl Index {
     }
 }
 
+/// Finds `name` among the `names` of each network. An exact match on any network
+/// wins over a match that needs the network's name removed from the end.
+fn find<'a, I: Iterator<Item = &'a Network>>(
+    networks: impl Fn() -> I,
+    names: impl Fn(&'a Network) -> Option<&'a Names>,
+    name: &str,
+) -> Option<&'a Entry> {
+    let exact = networks().find_map(|network| names(network)?.get(name));
+    exact.or_else(|| {
+        networks().find_map(|network| {
+            let short = name.strip_suffix(&*network.name)?.strip_suffix('.')?;
+            names(network)?.get(short)
+        })
+    })
+}
+
+impl Caller {
+    fn new(config: &ClientConfig) -> Self {
+        Self {
+            networks: None,
+            stack: config.stack.as_deref().map(Box::from),
+            upstreams: config.upstreams.as_deref().map(Arc::from),
+            has_external_network: config.has_external_network,
+        }
+    }
+}
+
 impl Network {
     fn new(network: &DnsNetwork) -> Self {
-        let mut names: HashMap<Box<str>, Entry> = HashMap::with_capacity(network.names.len());
-        for (name, addresses) in &network.names {
-            let entry = names.entry(canonical(name)).or_default();
-            for address in addresses {
-                match address {
-                    IpAddr::V4(address) => entry.v4.push(*address),
-                    IpAddr::V6(address) => entry.v6.push(*address),
-                }
-            }
-        }
-        for (name, served) in &network.served {
-            names
-                .entry(canonical(name))
-                .or_default()
-                .served
-                .clone_from(served);
-        }
+        let stacks = network.stacks.iter();
         Self {
+            name: canonical(&network.name),
             subnet: network.subnet,
             gateway: network.gateway,
             internal: network.internal,
-            names,
+            names: entries(&network.names, &network.served),
+            stacks: stacks
+                .map(|(stack, own)| (stack.as_str().into(), entries(&own.names, &own.served)))
+                .collect(),
             pointers: boxed(&network.pointers),
         }
     }
+}
+
+fn entries(names: &BTreeMap<String, Vec<IpAddr>>, served: &BTreeMap<String, Vec<Served>>) -> Names {
+    let mut entries = Names::with_capacity(names.len());
+    for (name, addresses) in names {
+        let entry = entries.entry(canonical(name)).or_default();
+        for address in addresses {
+            match address {
+                IpAddr::V4(address) => entry.v4.push(*address),
+                IpAddr::V6(address) => entry.v6.push(*address),
+            }
+        }
+    }
+    for (name, served) in served {
+        let entry = entries.entry(canonical(name)).or_default();
+        entry.served.clone_from(served);
+    }
+    entries
 }
 
 impl Entry {

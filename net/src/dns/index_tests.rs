@@ -1,6 +1,7 @@
 use std::collections::BTreeMap;
 
 use super::*;
+use crate::dns::StackNames;
 
 const HERE: Ipv4Addr = Ipv4Addr::new(10, 0, 1, 11);
 const BOTH: Ipv4Addr = Ipv4Addr::new(10, 0, 1, 12);
@@ -13,6 +14,7 @@ fn network(id: &str, third: u8, internal: bool, names: &[(&str, &[u8])]) -> DnsN
     let ip = |last: u8| Ipv4Addr::new(10, 0, third, last);
     DnsNetwork {
         id: id.to_owned(),
+        name: id.to_owned(),
         subnet: Subnet::new(ip(0), 24).unwrap(),
         gateway: ip(1),
         internal,
@@ -25,10 +27,11 @@ fn network(id: &str, third: u8, internal: bool, names: &[(&str, &[u8])]) -> DnsN
             .collect(),
         pointers: BTreeMap::from([(ip(21).into(), "web.1".to_owned())]),
         served: BTreeMap::new(),
+        stacks: BTreeMap::new(),
     }
 }
 
-fn index() -> Index {
+fn table() -> Table {
     let mut open = network(
         "a",
         1,
@@ -50,19 +53,20 @@ fn index() -> Index {
     open.served = BTreeMap::from([("_HTTP._tcp.web".to_owned(), served)]);
     let closed = network("b", 2, true, &[("db", &[100]), ("twin", &[8])]);
     let on = |ids: &[&str]| ids.iter().map(|id| (*id).to_owned()).collect();
-    Index::new(&Table {
+    Table {
         networks: vec![open, closed],
         callers: BTreeMap::from([
             (HERE, on(&["a"])),
             (BOTH, on(&["a", "b", "vanished"])),
             (CLOSED, on(&["b"])),
         ]),
-    })
+        ..Table::default()
+    }
 }
 
 /// What the caller is told, as text.
 fn ask(caller: Ipv4Addr, gateway: Ipv4Addr, name: &str, kind: Kind) -> String {
-    let index = index();
+    let index = Index::new(&table());
     format!(
         "{:?}",
         index.lookup(caller, gateway, &canonical(name), kind)
@@ -148,4 +152,91 @@ fn services_say_where_their_ports_are_served() {
     let found = ask(HERE, GATE_A, "_http._TCP.web", Kind::Served);
     assert_eq!(found, r#"Served([Served { target: "web.1", port: 80 }])"#);
     assert_eq!(address(HERE, GATE_A, "_http._tcp.web"), "Empty");
+}
+
+/// The IPv4 lookup of `name` in `table`, as text.
+fn address_in(table: &Table, caller: Ipv4Addr, gateway: Ipv4Addr, name: &str) -> String {
+    format!(
+        "{:?}",
+        Index::new(table).lookup(caller, gateway, name, Kind::V4)
+    )
+}
+
+#[test]
+fn a_network_suffix_selects_that_network_for_its_members() {
+    let mut table = table();
+    table.networks[1].name = "Back.End".to_owned();
+    let address = |caller, name| address_in(&table, caller, GATE_A, name);
+    assert_eq!(address(BOTH, "twin.a"), "V4([10.0.1.7])");
+    assert_eq!(address(BOTH, "twin.back.end"), "V4([10.0.2.8])");
+    assert_eq!(address(BOTH, "tasks.web.a"), "V4([10.0.1.21, 10.0.1.22])");
+    for unknown in ["db.a", "twin.end", "twina", "twin.a.a", "a"] {
+        assert_eq!(address(BOTH, unknown), "Forward", "{unknown}");
+    }
+    assert_eq!(address(HERE, "twin.back.end"), "Forward");
+}
+
+#[test]
+fn the_own_stack_wins_on_all_networks_of_the_caller() {
+    let mut table = table();
+    let own = |last: u8| vec![IpAddr::from([10, 0, 2, last])];
+    let served = Served {
+        target: "web".to_owned(),
+        port: 81,
+    };
+    let names = StackNames {
+        names: BTreeMap::from([("Web".to_owned(), own(50)), ("db".to_owned(), own(51))]),
+        served: BTreeMap::from([("_http._tcp.web".to_owned(), vec![served.clone()])]),
+    };
+    table.networks[1].stacks.insert("shop".to_owned(), names);
+    for (caller, stack) in [(BOTH, "shop"), (HERE, "shop"), (CLOSED, "blog")] {
+        table.clients.entry(caller).or_default().stack = Some(stack.to_owned());
+    }
+    let address = |caller, name| address_in(&table, caller, GATE_A, name);
+    assert_eq!(address(BOTH, "web"), "V4([10.0.2.50])");
+    assert_eq!(address(BOTH, "db.b"), "V4([10.0.2.51])");
+    assert_eq!(address(BOTH, "web.a"), "V4([10.0.1.100])");
+    assert_eq!(address(BOTH, "twin"), "V4([10.0.1.7])");
+    assert_eq!(
+        address(HERE, "web"),
+        "V4([10.0.1.100])",
+        "not on that network"
+    );
+    assert_eq!(address(CLOSED, "db"), "V4([10.0.2.100])", "another stack");
+    let index = Index::new(&table);
+    let found = index.lookup(BOTH, GATE_A, "_http._tcp.web", Kind::Served);
+    assert_eq!(found, Answer::Served(&[served]));
+}
+
+#[test]
+fn an_external_network_enables_forwarding_on_internal_overlays() {
+    let mut table = table();
+    let unlisted = Ipv4Addr::new(10, 0, 2, 99);
+    for caller in [CLOSED, unlisted] {
+        assert_eq!(
+            address_in(&table, caller, GATE_B, "example.com"),
+            "NotFound"
+        );
+        table
+            .clients
+            .entry(caller)
+            .or_default()
+            .has_external_network = true;
+        assert_eq!(address_in(&table, caller, GATE_B, "example.com"), "Forward");
+    }
+}
+
+#[test]
+fn upstreams_of_a_client_replace_those_of_the_node() {
+    let mut table = table();
+    assert_eq!(Index::new(&table).upstreams(HERE), None);
+    let node = vec![SocketAddr::from(([192, 0, 2, 1], 53))];
+    table.upstreams = Some(node.clone());
+    table.clients.entry(HERE).or_default().upstreams = Some(Vec::new());
+    table.clients.entry(BOTH).or_default();
+    let index = Index::new(&table);
+    assert_eq!(index.upstreams(HERE), Some([].into()));
+    for caller in [BOTH, CLOSED] {
+        assert_eq!(index.upstreams(caller).as_deref(), Some(&node[..]));
+    }
 }

@@ -12,7 +12,6 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::handler::Handler;
-use super::slots::Slots;
 
 /// For a question to arrive, and for an answer to be taken.
 const DEADLINE: Duration = Duration::from_secs(5);
@@ -25,7 +24,6 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 pub(super) async fn serve(
     listener: TcpListener,
     handler: Handler,
-    slots: Slots,
     tracker: TaskTracker,
     closing: CancellationToken,
 ) {
@@ -44,7 +42,7 @@ pub(super) async fn serve(
             }
         };
         // Who has too many connections already loses this one.
-        let Some(slot) = slots.take(*from.ip()) else {
+        let Some(slot) = handler.shared.connections.take(handler.caller(from)) else {
             continue;
         };
         let (handler, closing) = (handler.clone(), closing.clone());

@@ -1,7 +1,7 @@
 //! What the resolver knows: plain data, replaced as a whole.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use serde::{Deserialize, Serialize};
 
@@ -16,12 +16,40 @@ pub struct Table {
     /// container that is not listed yet is taken to be on the network that its
     /// address lies in.
     pub callers: BTreeMap<Ipv4Addr, Vec<String>>,
+    /// The node's default upstream servers, in order. `None` keeps those that
+    /// the resolver was started with.
+    #[serde(default)]
+    pub upstreams: Option<Vec<SocketAddr>>,
+    /// Settings of local containers, keyed by each of their overlay addresses.
+    /// A container without an entry has the default settings.
+    #[serde(default)]
+    pub clients: BTreeMap<Ipv4Addr, ClientConfig>,
+}
+
+/// Resolver settings of one local container.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ClientConfig {
+    /// The stack whose names take precedence for this container.
+    pub stack: Option<String>,
+    /// Replaces the node's upstream servers. With an empty list outside names
+    /// are refused, which makes the engine try its next server.
+    pub upstreams: Option<Vec<SocketAddr>>,
+    /// Forward outside names even if all of the container's overlays are internal.
+    pub has_external_network: bool,
+    /// A process of the container. Queries to the engine's embedded resolver in
+    /// its network namespace reach this resolver first. Set on one address per
+    /// container.
+    pub intercept: Option<i64>,
 }
 
 /// The names on one overlay.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DnsNetwork {
     pub id: String,
+    /// Every name also resolves with a dot and this name appended.
+    #[serde(default)]
+    pub name: String,
     pub subnet: Subnet,
     /// Where this network's containers reach the resolver.
     pub gateway: Ipv4Addr,
@@ -34,6 +62,17 @@ pub struct DnsNetwork {
     pub pointers: BTreeMap<IpAddr, String>,
     /// Names such as `_8080._tcp.web` and where that is served (SRV, RFC 2782).
     #[serde(default)]
+    pub served: BTreeMap<String, Vec<Served>>,
+    /// Names that take precedence for the containers of a stack, by stack name.
+    #[serde(default)]
+    pub stacks: BTreeMap<String, StackNames>,
+}
+
+/// The names of one stack on one overlay. The fields are those of [`DnsNetwork`].
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct StackNames {
+    pub names: BTreeMap<String, Vec<IpAddr>>,
     pub served: BTreeMap<String, Vec<Served>>,
 }
 

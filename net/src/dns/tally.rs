@@ -16,7 +16,7 @@ pub struct Answered {
     pub not_found: u64,
     /// Of callers that are none of ours.
     pub refused: u64,
-    /// By the host's resolvers.
+    /// Relayed to upstream servers.
     pub forwarded: u64,
 }
 

@@ -2,19 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
-use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
 
-use arc_swap::ArcSwap;
 use hickory_server::net::xfer::Protocol;
 use hickory_server::proto::op::{Edns, Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_server::proto::rr::{Name, RData, Record, RecordType};
 use proptest::prelude::*;
 
 use super::datagrams::{ANSWER_BYTES, Reply};
-use super::forward::Forwarder;
 use super::handler::{Handler, Shared};
-use super::tally::Tally;
 use super::{DnsNetwork, Index, Served, Table};
 use crate::overlay::Subnet;
 
@@ -40,26 +35,24 @@ fn table() -> Table {
     Table {
         networks: vec![DnsNetwork {
             id: "a".to_owned(),
+            name: "a".to_owned(),
             subnet: Subnet::new(GATEWAY, 24).unwrap(),
             gateway: GATEWAY,
             internal: true,
             names: BTreeMap::from(names.map(|(name, addresses)| (name.to_owned(), addresses))),
             pointers: BTreeMap::from([(v4(11), "web.1".to_owned())]),
             served: BTreeMap::from([("_8080._tcp.web".to_owned(), vec![served(1), served(2)])]),
+            stacks: BTreeMap::new(),
         }],
-        callers: BTreeMap::new(),
+        ..Table::default()
     }
 }
 
 fn handler() -> Handler {
     Handler {
         gateway: GATEWAY,
-        shared: Arc::new(Shared {
-            index: ArcSwap::from_pointee(Index::new(&table())),
-            forwarder: Forwarder::new(&[]).unwrap(),
-            turn: AtomicUsize::new(0),
-            tally: Tally::default(),
-        }),
+        intercepted: None,
+        shared: Shared::new(Index::new(&table()), &[]),
     }
 }
 

@@ -18,6 +18,8 @@ mod firewalls;
 #[cfg(test)]
 mod idle;
 #[cfg(test)]
+mod interception;
+#[cfg(test)]
 mod ipv6;
 #[cfg(test)]
 mod lab;

@@ -1,22 +1,23 @@
 //! Names, asked the way containers ask.
 
 use std::io::{Read, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpStream, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::time::Duration;
 
 use hickory_proto::op::{Message, MessageType, OpCode, Query, ResponseCode};
-use hickory_proto::rr::rdata::A;
+use hickory_proto::rr::rdata::{A, SOA};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 use net::balance::Protocol;
+use net::dns::StackNames;
 
 use crate::containers::{Server, hear};
-use crate::lab::{Lab, PATIENCE, can_build, inside};
+use crate::lab::{Lab, PATIENCE, can_build, eventually, inside};
 use crate::wants::{Overlay, published, vip, want};
 
 const DEADLINE: Duration = Duration::from_secs(5);
 
 /// One host with two overlays, the second one internal.
-fn site(upstreams: &[SocketAddr]) -> (Lab, Overlay, Overlay) {
+pub(crate) fn site(upstreams: &[SocketAddr]) -> (Lab, Overlay, Overlay) {
     let mut open = Overlay::new(1, &[]);
     open.names = vec![("web", vec![100]), ("tasks.web", vec![11, 12, 13])];
     let mut closed = Overlay::new(2, &[]);
@@ -30,43 +31,40 @@ fn site(upstreams: &[SocketAddr]) -> (Lab, Overlay, Overlay) {
     (lab, open, closed)
 }
 
-fn question(name: &str, kind: RecordType) -> Vec<u8> {
+pub(crate) fn question(name: &str, kind: RecordType) -> Vec<u8> {
     let mut message = Message::new(77, MessageType::Query, OpCode::Query);
     message.metadata.recursion_desired = true;
     message.add_query(Query::query(Name::from_ascii(name).unwrap(), kind));
     message.to_vec().unwrap()
 }
 
-fn ask(space: &str, server: Ipv4Addr, name: &str, kind: RecordType) -> Message {
-    let question = question(name, kind);
+pub(crate) fn ask(space: &str, server: Ipv4Addr, name: &str, kind: RecordType) -> Message {
+    try_ask(space, server, &question(name, kind), DEADLINE).expect("a response")
+}
+
+fn try_ask(space: &str, server: Ipv4Addr, query: &[u8], limit: Duration) -> Option<Message> {
     inside(space, || {
         let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
-        socket.set_read_timeout(Some(DEADLINE)).unwrap();
-        socket.send_to(&question, (server, 53)).unwrap();
+        socket.set_read_timeout(Some(limit)).unwrap();
+        socket.send_to(query, (server, 53)).unwrap();
         let mut datagram = [0; 4000];
-        let length = socket.recv(&mut datagram).unwrap();
-        Message::from_vec(&datagram[..length]).unwrap()
+        let length = socket.recv(&mut datagram).ok()?;
+        Some(Message::from_vec(&datagram[..length]).unwrap())
     })
 }
 
-fn ask_tcp(space: &str, server: Ipv4Addr, name: &str) -> Message {
+pub(crate) fn ask_tcp(space: &str, server: Ipv4Addr, name: &str) -> Message {
     let question = question(name, RecordType::A);
     inside(space, || {
         let address = SocketAddr::from((server, 53));
         let mut stream = TcpStream::connect_timeout(&address, DEADLINE).unwrap();
         stream.set_read_timeout(Some(DEADLINE)).unwrap();
-        let length = u16::try_from(question.len()).unwrap();
-        stream.write_all(&length.to_be_bytes()).unwrap();
-        stream.write_all(&question).unwrap();
-        let mut length = [0; 2];
-        stream.read_exact(&mut length).unwrap();
-        let mut answer = vec![0; usize::from(u16::from_be_bytes(length))];
-        stream.read_exact(&mut answer).unwrap();
-        Message::from_vec(&answer).unwrap()
+        write_framed(&mut stream, &question);
+        Message::from_vec(&read_framed(&mut stream)).unwrap()
     })
 }
 
-fn addresses(message: &Message) -> Vec<Ipv4Addr> {
+pub(crate) fn addresses(message: &Message) -> Vec<Ipv4Addr> {
     let addresses = message.answers.iter().map(|record| match &record.data {
         RData::A(A(address)) => *address,
         other => panic!("not an address: {other:?}"),
@@ -74,7 +72,7 @@ fn addresses(message: &Message) -> Vec<Ipv4Addr> {
     addresses.collect()
 }
 
-fn code(message: &Message) -> ResponseCode {
+pub(crate) fn code(message: &Message) -> ResponseCode {
     message.metadata.response_code
 }
 
@@ -156,8 +154,8 @@ fn a_caller_on_two_networks_sees_both_and_others_see_their_own() {
     let found = ask(&both, open.ip(1), "db.", RecordType::A);
     assert_eq!(addresses(&found), [closed.ip(100)]);
     let unknown = ask(&one, open.ip(1), "db.", RecordType::A);
-    // Passed on, and there is nobody to ask.
-    assert_eq!(code(&unknown), ResponseCode::ServFail);
+    // It would be forwarded, but there are no upstream servers.
+    assert_eq!(code(&unknown), ResponseCode::Refused);
 }
 
 #[test]
@@ -167,37 +165,157 @@ fn outside_names_are_passed_on_but_not_for_internal_networks() {
     }
     let upstream = SocketAddr::from((Ipv4Addr::new(192, 168, 77, 99), 5300));
     let (mut lab, open, closed) = site(&[upstream]);
-    answer_everything(&lab.outside(), upstream);
+    mock_resolver(&lab.outside(), upstream, 1);
     let caller = lab.add_container(0, &[("dpbr1", open.ip(11))]);
     let answer = ask(&caller, open.ip(1), "example.com.", RecordType::A);
-    assert_eq!(addresses(&answer), [Ipv4Addr::new(203, 0, 113, 1)]);
+    assert_eq!(addresses(&answer), [outside_address(1)]);
     let missing = ask(&caller, open.ip(1), "missing.example.com.", RecordType::A);
     assert_eq!(code(&missing), ResponseCode::NXDomain);
+    assert_eq!(missing.authorities, [soa()]);
+    let over_tcp = ask_tcp(&caller, open.ip(1), "example.com.");
+    assert_eq!(addresses(&over_tcp), [outside_address(1)]);
     let inner = lab.add_container(0, &[("dpbr2", closed.ip(11))]);
     let answer = ask(&inner, closed.ip(1), "example.com.", RecordType::A);
     assert_eq!(code(&answer), ResponseCode::NXDomain);
 }
 
-/// An outside resolver: every name is 203.0.113.1, unless it begins with
-/// `missing`.
-fn answer_everything(space: &str, address: SocketAddr) {
+pub(crate) const fn outside_address(mark: u8) -> Ipv4Addr {
+    Ipv4Addr::new(203, 0, 113, mark)
+}
+
+fn soa() -> Record {
+    let zone = Name::from_ascii("example.com.").unwrap();
+    let soa = SOA::new(zone.clone(), zone.clone(), 1, 2, 3, 4, 900);
+    Record::from_rdata(zone, 900, RData::SOA(soa))
+}
+
+/// A resolver on UDP and TCP: every name has the [`outside_address`] of `mark`,
+/// unless it begins with `missing`.
+pub(crate) fn mock_resolver(space: &str, address: SocketAddr, mark: u8) {
+    let respond = move |query: &[u8]| {
+        let mut message = Message::from_vec(query).unwrap();
+        message.metadata.message_type = MessageType::Response;
+        let name = message.queries[0].name().clone();
+        if name.to_ascii().to_ascii_lowercase().starts_with("missing") {
+            message.metadata.response_code = ResponseCode::NXDomain;
+            message.add_authority(soa());
+        } else {
+            let data = RData::A(A(outside_address(mark)));
+            message.add_answer(Record::from_rdata(name, 60, data));
+        }
+        message.to_vec().unwrap()
+    };
     let socket = inside(space, || UdpSocket::bind(address).unwrap());
     socket.set_read_timeout(Some(PATIENCE)).unwrap();
     std::thread::spawn(move || {
         let mut datagram = [0; 2000];
         while let Ok((length, client)) = socket.recv_from(&mut datagram) {
-            let mut message = Message::from_vec(&datagram[..length]).unwrap();
-            message.metadata.message_type = MessageType::Response;
-            let name = message.queries[0].name().clone();
-            if name.to_ascii().to_ascii_lowercase().starts_with("missing") {
-                message.metadata.response_code = ResponseCode::NXDomain;
-            } else {
-                let data = RData::A(A(Ipv4Addr::new(203, 0, 113, 1)));
-                message.add_answer(Record::from_rdata(name, 60, data));
-            }
-            let _ = socket.send_to(&message.to_vec().unwrap(), client);
+            let _ = socket.send_to(&respond(&datagram[..length]), client);
         }
     });
+    let listener = inside(space, || TcpListener::bind(address).unwrap());
+    // The timeout also applies to `accept`, and so ends the thread.
+    socket2::SockRef::from(&listener)
+        .set_read_timeout(Some(PATIENCE))
+        .unwrap();
+    std::thread::spawn(move || {
+        while let Ok((mut stream, _)) = listener.accept() {
+            let query = read_framed(&mut stream);
+            write_framed(&mut stream, &respond(&query));
+        }
+    });
+}
+
+fn read_framed(stream: &mut TcpStream) -> Vec<u8> {
+    let mut length = [0; 2];
+    stream.read_exact(&mut length).unwrap();
+    let mut message = vec![0; usize::from(u16::from_be_bytes(length))];
+    stream.read_exact(&mut message).unwrap();
+    message
+}
+
+fn write_framed(stream: &mut TcpStream, message: &[u8]) {
+    let length = u16::try_from(message.len()).unwrap();
+    stream.write_all(&length.to_be_bytes()).unwrap();
+    stream.write_all(message).unwrap();
+}
+
+#[test]
+fn upstream_servers_follow_the_table() {
+    if !can_build() {
+        return;
+    }
+    let server = |mark: u8| SocketAddr::from(([192, 168, 77, 99], 5300 + u16::from(mark)));
+    let (mut lab, open, closed) = site(&[server(1)]);
+    for mark in 1..=3 {
+        mock_resolver(&lab.outside(), server(mark), mark);
+    }
+    let caller = lab.add_container(0, &[("dpbr1", open.ip(11))]);
+    let outside = || ask(&caller, open.ip(1), "example.com.", RecordType::A);
+    assert_eq!(addresses(&outside()), [outside_address(1)]);
+    let mut want = want(&[open.clone(), closed], 0, 1);
+    // Nothing listens at the first one.
+    want.dns.upstreams = Some(vec![server(4), server(2), server(1)]);
+    lab.hosts[0].apply(want.clone());
+    assert_eq!(addresses(&outside()), [outside_address(2)]);
+    want.dns.clients.entry(open.ip(11)).or_default().upstreams = Some(vec![server(3)]);
+    lab.hosts[0].apply(want.clone());
+    assert_eq!(addresses(&outside()), [outside_address(3)]);
+    want.dns.clients.entry(open.ip(11)).or_default().upstreams = Some(Vec::new());
+    lab.hosts[0].apply(want);
+    assert_eq!(code(&outside()), ResponseCode::Refused);
+}
+
+#[test]
+fn names_resolve_with_a_network_suffix_and_prefer_the_own_stack() {
+    if !can_build() {
+        return;
+    }
+    let (mut lab, open, closed) = site(&[]);
+    let member = lab.add_container(0, &[("dpbr1", open.ip(11))]);
+    let other = lab.add_container(0, &[("dpbr1", open.ip(12))]);
+    let mut want = want(&[open.clone(), closed], 0, 1);
+    let mut shop = StackNames::default();
+    shop.names
+        .insert("web".to_owned(), vec![open.ip(101).into()]);
+    want.dns.networks[0].stacks.insert("shop".to_owned(), shop);
+    want.dns.clients.entry(open.ip(11)).or_default().stack = Some("shop".to_owned());
+    lab.hosts[0].apply(want);
+    for (caller, last) in [(&member, 101), (&other, 100)] {
+        for name in ["web.", "web.NET1."] {
+            let answer = ask(caller, open.ip(1), name, RecordType::A);
+            assert_eq!(addresses(&answer), [open.ip(last)], "{name}");
+            assert_eq!(
+                addresses(&ask_tcp(caller, open.ip(1), name)),
+                [open.ip(last)]
+            );
+        }
+    }
+}
+
+#[test]
+fn port_53_of_the_host_is_free_for_another_server() {
+    if !can_build() {
+        return;
+    }
+    let (mut lab, open, _) = site(&[]);
+    let caller = lab.add_container(0, &[("dpbr1", open.ip(11))]);
+    let host = &lab.hosts[0];
+    mock_resolver(
+        &host.space,
+        SocketAddr::from((Ipv4Addr::UNSPECIFIED, 53)),
+        1,
+    );
+    let answer = ask(&lab.outside(), host.address, "web.", RecordType::A);
+    assert_eq!(addresses(&answer), [outside_address(1)]);
+    for space in [&caller, &host.space] {
+        let answer = ask(space, open.ip(1), "web.", RecordType::A);
+        assert_eq!(addresses(&answer), [open.ip(100)]);
+        assert_eq!(
+            addresses(&ask_tcp(space, open.ip(1), "web.")),
+            [open.ip(100)]
+        );
+    }
 }
 
 #[test]
@@ -208,8 +326,9 @@ fn strangers_get_no_answer_from_a_gateway() {
     let (lab, open, _) = site(&[]);
     let outside = lab.outside();
     crate::lab::ip(&outside, "route add 10.0.1.0/24 via 192.168.77.1");
-    let answer = ask(&outside, open.ip(1), "web.", RecordType::A);
-    assert_eq!(code(&answer), ResponseCode::Refused);
+    let query = question("web.", RecordType::A);
+    let answer = try_ask(&outside, open.ip(1), &query, Duration::from_secs(1));
+    assert_eq!(answer, None);
 }
 
 #[test]
@@ -225,6 +344,11 @@ fn the_resolver_is_where_a_bridge_will_be() {
     assert_eq!(problems, ["network net3 waits for its bridge dpbr3"]);
     lab.add_bridge(0, "dpbr3", late.ip(1));
     let caller = lab.add_container(0, &[("dpbr3", late.ip(11))]);
+    // No further apply: the data path notices the bridge and redirects port 53 on it.
+    let query = question("web.", RecordType::A);
+    eventually("port 53 is redirected", || {
+        try_ask(&caller, late.ip(1), &query, Duration::from_millis(200)).is_some()
+    });
     let answer = ask(&caller, late.ip(1), "web.", RecordType::A);
     assert_eq!(addresses(&answer), [late.ip(100)]);
 }

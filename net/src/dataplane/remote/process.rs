@@ -13,6 +13,7 @@ use tokio::time::Instant;
 
 use super::{Launch, Remote, RemoteError};
 use crate::dataplane::message::{Answer, Ask, GENERATION};
+use crate::dataplane::port_53;
 use crate::dataplane::server::{others_in, socket_in};
 use crate::dataplane::talk::{greet, talk, tell, yield_all};
 
@@ -59,9 +60,7 @@ impl Remote {
             let told = talk(&mut stream, &ask).await;
             accept(told.map_err(RemoteError::Silent)?)?;
         }
-        if self.wanted.table.is_some() {
-            self.retire_former().await;
-        }
+        self.retire_former().await;
         Ok(stream)
     }
 
@@ -95,7 +94,7 @@ impl Remote {
 
     /// One that does not answer holds what its successor needs.
     pub(super) fn give_up(&mut self) {
-        self.named = None;
+        self.named = false;
         self.tunneled = false;
         let Some(stream) = self.stream.take() else {
             return;
@@ -109,8 +108,16 @@ impl Remote {
         }
     }
 
-    /// Whoever served before has a successor now.
+    /// Retires the processes of other generations once this one has the names and the ports.
+    /// A daemon sends its first names before it writes the rules that lead queries to the new
+    /// resolver, and the predecessor has to answer until then.
     pub(super) async fn retire_former(&mut self) {
+        let Some(table) = self.wanted.table.as_ref().filter(|_| self.has_sent_ports) else {
+            return;
+        };
+        if self.wanted.has_names() && port_53::is_bound_by_any(&self.former) {
+            port_53::flush_flows(table).await;
+        }
         for former in std::mem::take(&mut self.former) {
             tell(&former, &Ask::Retire).await;
         }
@@ -121,7 +128,7 @@ impl Remote {
         if !self.wanted.is_nothing() {
             return Ok(());
         }
-        self.named = None;
+        self.named = false;
         self.tunneled = false;
         let stream = match self.stream.take() {
             Some(stream) => Ok(stream),

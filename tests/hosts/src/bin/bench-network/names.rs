@@ -39,6 +39,14 @@ impl Server {
         }
     }
 
+    const fn port(self) -> u16 {
+        match self {
+            // `net::dns::LISTEN_PORT`, to which a node redirects port 53.
+            Self::Swarmr | Self::Echo => 61053,
+            Self::Unbound | Self::Docker => 53,
+        }
+    }
+
     /// How its processes' command lines begin.
     fn command(self) -> Vec<&'static str> {
         match self {
@@ -145,7 +153,7 @@ fn start_container(host: &Host) -> Result<String> {
 
 /// Processor time for each query, in microseconds.
 fn ask(host: &Host, server: Server, container: &str, asked: &Path) -> Result<f64> {
-    let address = server.address();
+    let (address, port) = (server.address(), server.port());
     let asked = asked.display();
     let dnsperf = |seconds: &str| {
         let enter = match server {
@@ -154,7 +162,7 @@ fn ask(host: &Host, server: Server, container: &str, asked: &Path) -> Result<f64
         };
         // Echoed questions are no answers; that they come back is enough.
         host.sh(&format!(
-            "{enter}dnsperf -s {address} -d {asked} -c 8 -q 100 -l {seconds} -t 1"
+            "{enter}dnsperf -s {address} -p {port} -d {asked} -c 8 -q 100 -l {seconds} -t 1"
         ))
     };
     eventually("the server answers", READY_LIMIT, || {

@@ -1,0 +1,41 @@
+//! Handover to and from generations whose resolver binds port 53 itself.
+//!
+//! Upgrade: the old process keeps port 53 until the daemon has sent the names to
+//! the new one and has written the rules that redirect the port.
+//!
+//! Downgrade: the old daemon removes those rules before its process has any
+//! names, so this process listens on port 53 from the handover until it retires.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use crate::balance::Flows;
+use crate::dns::Table;
+
+/// The last generation whose resolver binds port 53.
+const LAST_GENERATION: u32 = 4;
+/// How long port 53 is held for a successor that never completes the handover.
+pub(super) const HOLD_LIMIT: Duration = Duration::from_secs(300);
+/// How long queries that were already redirected get to finish in a downgrade.
+pub(super) const LINGER: Duration = Duration::from_secs(2);
+
+/// Whether any of these control sockets belongs to such a generation.
+pub(super) fn is_bound_by_any(sockets: &[PathBuf]) -> bool {
+    let generation = |socket: &PathBuf| socket.file_stem()?.to_str()?.parse::<u32>().ok();
+    sockets
+        .iter()
+        .filter_map(generation)
+        .any(|it| it <= LAST_GENERATION)
+}
+
+/// Deletes the conntrack entries of earlier queries. NAT rules apply to new flows
+/// only, so a query that reuses a source port would go to the port that is closing.
+pub(super) async fn flush_flows(table: &Table) {
+    let gateways = table.networks.iter().map(|it| it.gateway.into());
+    if let Err(error) = Flows::UnredirectedLookups(gateways.collect())
+        .forget()
+        .await
+    {
+        tracing::warn!(%error, "cannot delete DNS conntrack entries; some lookups may fail until they expire");
+    }
+}

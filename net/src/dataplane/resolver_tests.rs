@@ -1,0 +1,134 @@
+//! The resolver during a handover between generations. Each test runs in a network
+//! namespace of its own, and needs root.
+
+use std::collections::BTreeMap;
+use std::io::Read;
+use std::net::{Ipv4Addr, UdpSocket};
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use nix::sched::{CloneFlags, unshare};
+use tokio::time::timeout;
+
+use super::message::{Ask, GENERATION};
+use super::server::socket_in;
+use super::talk::tell;
+use super::tests::{PATIENCE, listens, names, remote, resolve_at, start};
+use crate::dns::{DNS_PORT, LISTEN_PORT, Table};
+
+const GATEWAY: Ipv4Addr = Ipv4Addr::new(127, 0, 1, 1);
+const WEB: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 1);
+/// A generation whose resolver binds port 53.
+const OLD_GENERATION: u32 = 4;
+
+/// Moves the test's thread, and the threads that it starts, into a new namespace.
+fn isolate() -> bool {
+    if let Err(error) = unshare(CloneFlags::CLONE_NEWNET) {
+        eprintln!("skipped: cannot create a network namespace: {error}");
+        return false;
+    }
+    let up = Command::new("ip")
+        .args(["link", "set", "lo", "up"])
+        .status();
+    assert!(up.unwrap().success());
+    true
+}
+
+async fn send_names(folder: &Path, generation: u32, table: &Table) {
+    listens(generation, folder).await;
+    let (upstreams, table) = (Vec::new(), table.clone());
+    tell(
+        &socket_in(folder, generation),
+        &Ask::Name { upstreams, table },
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn a_predecessor_is_not_retired_by_the_names_that_precede_the_rules() {
+    if !isolate() {
+        return;
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let (folder, table) = (folder.path(), names(GATEWAY, WEB));
+    let (predecessor, _stop) = start(OLD_GENERATION, folder);
+    send_names(folder, OLD_GENERATION, &table).await;
+    let (_successor, _stop) = start(GENERATION, folder);
+    listens(GENERATION, folder).await;
+
+    let mut daemon = remote(folder);
+    daemon.name(&table).await.unwrap();
+    daemon.hold(&BTreeMap::new()).await.unwrap();
+    assert!(socket_in(folder, OLD_GENERATION).exists());
+    assert_eq!(resolve_at(GATEWAY, DNS_PORT).await, WEB);
+
+    daemon.name(&table).await.unwrap();
+    timeout(PATIENCE, predecessor).await.unwrap().unwrap();
+    assert_eq!(resolve_at(GATEWAY, LISTEN_PORT).await, WEB);
+    UdpSocket::bind((Ipv4Addr::UNSPECIFIED, DNS_PORT)).unwrap();
+}
+
+#[tokio::test]
+async fn port_53_is_served_during_a_downgrade() {
+    if !isolate() {
+        return;
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    let (predecessor, _stop) = start(GENERATION, folder);
+    send_names(folder, GENERATION, &names(GATEWAY, WEB)).await;
+    drop(UdpSocket::bind((GATEWAY, DNS_PORT)).unwrap());
+    let (_successor, _stop) = start(OLD_GENERATION, folder);
+    listens(OLD_GENERATION, folder).await;
+    assert_eq!(resolve_at(GATEWAY, DNS_PORT).await, WEB);
+
+    tell(&socket_in(folder, GENERATION), &Ask::Retire).await;
+    assert_eq!(resolve_at(GATEWAY, LISTEN_PORT).await, WEB);
+    timeout(PATIENCE, predecessor).await.unwrap().unwrap();
+}
+
+#[tokio::test]
+async fn interception_rules_are_kept_only_for_a_successor_that_uses_them() {
+    if !isolate() {
+        return;
+    }
+    let address = Ipv4Addr::new(10, 0, 1, 11);
+    let script = format!("ip link set lo up; ip addr add {address} dev lo; echo; exec cat");
+    let mut container = Command::new("unshare")
+        .args(["--net", "sh", "-c", &script])
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    container
+        .stdout
+        .as_mut()
+        .unwrap()
+        .read_exact(&mut [0])
+        .unwrap();
+    let pid = container.id();
+    let has_rules = || {
+        let list = format!("--target {pid} --net nft list tables");
+        let output = Command::new("nsenter").args(list.split(' ')).output();
+        !output.unwrap().stdout.is_empty()
+    };
+    let mut plain = names(GATEWAY, WEB);
+    plain.networks[0].subnet = "10.0.1.0/24".parse().unwrap();
+    let mut intercepting = plain.clone();
+    intercepting.clients.entry(address).or_default().intercept = Some(pid.into());
+
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    let (mut process, _stop) = start(GENERATION, folder);
+    send_names(folder, GENERATION, &intercepting).await;
+    for (step, table, is_kept) in [(1, &intercepting, true), (2, &plain, false)] {
+        let generation = GENERATION + step;
+        let (successor, _stop) = start(generation, folder);
+        send_names(folder, generation, table).await;
+        tell(&socket_in(folder, generation - 1), &Ask::Retire).await;
+        timeout(PATIENCE, process).await.unwrap().unwrap();
+        assert_eq!(has_rules(), is_kept);
+        process = successor;
+    }
+    container.wait().unwrap();
+}

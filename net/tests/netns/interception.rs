@@ -1,0 +1,210 @@
+//! Interception of queries to a mock of the engine's embedded resolver.
+
+use std::io::Read;
+use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
+use std::process::{Child, Command, Stdio};
+
+use hickory_proto::op::{Message, ResponseCode};
+use hickory_proto::rr::RecordType;
+use net::datapath::Want;
+use net::dns::LISTEN_PORT;
+
+use crate::lab::{Lab, PATIENCE, can_build, eventually, exec, inside, ip};
+use crate::names::{addresses, ask, ask_tcp, code, mock_resolver, outside_address, question, site};
+use crate::wants::{Overlay, want};
+
+const EMBEDDED: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);
+/// The mock engine's answer for every name.
+const FROM_ENGINE: Ipv4Addr = outside_address(11);
+
+/// A network namespace with a process in it. The process exits when this is dropped.
+struct Container {
+    space: String,
+    process: Child,
+}
+
+impl Container {
+    /// With an embedded resolver behind NAT rules like the engine's.
+    fn start(lab: &mut Lab, ports: &[(&str, Ipv4Addr)]) -> Self {
+        let space = lab.add_container(0, ports);
+        mock_resolver(&space, SocketAddr::from((EMBEDDED, 40053)), 11);
+        for protocol in ["udp", "tcp"] {
+            for rule in [
+                format!(
+                    "OUTPUT -d {EMBEDDED} -p {protocol} --dport 53 -j DNAT --to {EMBEDDED}:40053"
+                ),
+                format!("POSTROUTING -s {EMBEDDED} -p {protocol} --sport 40053 -j SNAT --to :53"),
+            ] {
+                exec(&space, "iptables", &format!("-t nat -A {rule}"));
+            }
+        }
+        Self::in_namespace(space)
+    }
+
+    fn in_namespace(space: String) -> Self {
+        let mut process = Command::new("ip")
+            .args(["netns", "exec", &space, "sh", "-c", "echo; exec cat"])
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
+        process
+            .stdout
+            .as_mut()
+            .unwrap()
+            .read_exact(&mut [0])
+            .unwrap();
+        Self { space, process }
+    }
+
+    /// The addresses of `name`, which must be the same over UDP and TCP.
+    fn resolve(&self, name: &str) -> Vec<Ipv4Addr> {
+        let found = addresses(&ask(&self.space, EMBEDDED, name, RecordType::A));
+        assert_eq!(addresses(&ask_tcp(&self.space, EMBEDDED, name)), found);
+        found
+    }
+
+    fn has_rules(&self) -> bool {
+        exec(&self.space, "nft", "list tables").contains("swarmr_dns")
+    }
+
+    fn has_listener(&self) -> bool {
+        inside(&self.space, || {
+            UdpSocket::bind((EMBEDDED, LISTEN_PORT)).is_err()
+        })
+    }
+}
+
+impl Drop for Container {
+    fn drop(&mut self) {
+        // `wait` closes its input first.
+        let _ = self.process.wait();
+    }
+}
+
+fn intercepting(overlays: [&Overlay; 2], targets: &[(Ipv4Addr, &Container)]) -> Want {
+    let mut want = want(&overlays.map(Clone::clone), 0, 1);
+    for (address, container) in targets {
+        let client = want.dns.clients.entry(*address).or_default();
+        client.intercept = Some(container.process.id().into());
+    }
+    want
+}
+
+#[test]
+fn overlay_names_come_first_and_the_engine_answers_the_rest() {
+    if !can_build() {
+        return;
+    }
+    let (mut lab, open, closed) = site(&[]);
+    let container = Container::start(
+        &mut lab,
+        &[("dpbr1", open.ip(11)), ("dpbr2", closed.ip(11))],
+    );
+    let overlays = [&open, &closed];
+    assert_eq!(container.resolve("web."), [FROM_ENGINE]);
+
+    lab.hosts[0].apply(intercepting(overlays, &[(open.ip(11), &container)]));
+    assert_eq!(container.resolve("web."), [open.ip(100)]);
+    assert_eq!(container.resolve("example.com."), [FROM_ENGINE]);
+    let missing = ask(&container.space, EMBEDDED, "missing.", RecordType::A);
+    assert_eq!(
+        (code(&missing), missing.authorities.len()),
+        (ResponseCode::NXDomain, 1)
+    );
+
+    // The entry moves to the container's other address, on an internal network.
+    lab.hosts[0].apply(intercepting(overlays, &[(closed.ip(11), &container)]));
+    eventually("the first listener is closed", || {
+        exec(&container.space, "ss", "-Hlun")
+            .matches(&format!(":{LISTEN_PORT}"))
+            .count()
+            == 1
+    });
+    assert_eq!(container.resolve("db."), [closed.ip(100)]);
+    assert_eq!(container.resolve("web."), [FROM_ENGINE]);
+
+    lab.hosts[0].apply(intercepting(overlays, &[]));
+    assert!(!container.has_rules());
+    assert_eq!(container.resolve("db."), [FROM_ENGINE]);
+    eventually("the listener is closed", || !container.has_listener());
+}
+
+#[test]
+fn rules_outlive_the_resolver_and_follow_the_pid() {
+    if !can_build() {
+        return;
+    }
+    let (mut lab, open, closed) = site(&[]);
+    let first = Container::start(&mut lab, &[("dpbr1", open.ip(11))]);
+    let want = intercepting([&open, &closed], &[(open.ip(11), &first)]);
+    lab.hosts[0].apply(want.clone());
+    lab.hosts[0].stop();
+    eventually("the listener is closed", || !first.has_listener());
+    assert!(first.has_rules());
+    lab.hosts[0].apply(want);
+    assert_eq!(first.resolve("web."), [open.ip(100)]);
+
+    let second = Container::start(&mut lab, &[("dpbr1", open.ip(12))]);
+    ip(
+        &second.space,
+        &format!("addr add {}/32 dev lo", open.ip(11)),
+    );
+    lab.hosts[0].apply(intercepting([&open, &closed], &[(open.ip(11), &second)]));
+    assert_eq!(second.resolve("web."), [open.ip(100)]);
+    assert_eq!(first.resolve("web."), [FROM_ENGINE]);
+}
+
+#[test]
+fn wrong_namespaces_are_left_alone_and_failures_are_retried() {
+    if !can_build() {
+        return;
+    }
+    let (mut lab, open, closed) = site(&[]);
+    let on_host = Container::in_namespace(lab.hosts[0].space.clone());
+    let unrelated = Container::start(&mut lab, &[("dpbr1", open.ip(11))]);
+    let good = Container::start(&mut lab, &[("dpbr1", open.ip(12))]);
+    let targets = [
+        (open.ip(1), &on_host),
+        (open.ip(13), &unrelated),
+        (open.ip(12), &good),
+    ];
+    let mut want = intercepting([&open, &closed], &targets);
+    // No process has this pid.
+    want.dns.clients.entry(open.ip(14)).or_default().intercept = Some(i64::MAX);
+    lab.hosts[0].apply(want.clone());
+    assert!(!on_host.has_rules() && !unrelated.has_rules());
+    assert_eq!(good.resolve("web."), [open.ip(100)]);
+
+    ip(
+        &unrelated.space,
+        &format!("addr add {}/24 dev eth0", open.ip(13)),
+    );
+    lab.hosts[0].apply(want);
+    assert_eq!(unrelated.resolve("web."), [open.ip(100)]);
+}
+
+#[test]
+fn a_client_that_reuses_its_source_port_follows_the_rules() {
+    if !can_build() {
+        return;
+    }
+    let (mut lab, open, closed) = site(&[]);
+    let container = Container::start(&mut lab, &[("dpbr1", open.ip(11))]);
+    let socket = inside(&container.space, || UdpSocket::bind("127.0.0.1:0").unwrap());
+    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    let resolve = || {
+        socket
+            .send_to(&question("web.", RecordType::A), (EMBEDDED, 53))
+            .unwrap();
+        let mut response = [0; 512];
+        let length = socket.recv(&mut response).unwrap();
+        addresses(&Message::from_vec(&response[..length]).unwrap())
+    };
+    assert_eq!(resolve(), [FROM_ENGINE]);
+    lab.hosts[0].apply(intercepting([&open, &closed], &[(open.ip(11), &container)]));
+    assert_eq!(resolve(), [open.ip(100)]);
+    lab.hosts[0].apply(intercepting([&open, &closed], &[]));
+    eventually("the listener is closed", || !container.has_listener());
+    assert_eq!(resolve(), [FROM_ENGINE]);
+}
