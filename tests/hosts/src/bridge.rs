@@ -10,6 +10,7 @@ use anyhow::Result;
 use crate::http::{self, Reply};
 use crate::namespace::{self, Namespace};
 use crate::output::Output;
+use crate::topology::Topology;
 
 /// Hosts have the addresses from here on.
 const FIRST_HOST: u8 = 10;
@@ -17,57 +18,78 @@ const CLIENT: u8 = 200;
 const ROUTER: u8 = 1;
 /// The kernel's setting for the ports of those who connect, in the network of who writes it.
 const PORT_RANGE: &str = "/proc/sys/net/ipv4/ip_local_port_range";
+/// Turns forwarding on, and keeps the router's packet filter away from frames that are only bridged.
+const ROUTER_SETTINGS: &str = "cd /proc/sys/net; echo 1 >ipv4/ip_forward; \
+    echo 1 >ipv6/conf/all/forwarding; echo 0 >ipv6/conf/default/accept_dad; \
+    if [ -d bridge ]; then echo 0 >bridge/bridge-nf-call-iptables; fi";
 
-/// A bridge in a network namespace with nothing else in it.
+/// One bridge for each subnet, in a network namespace of their own that also
+/// routes between them.
 #[derive(Debug)]
 pub(crate) struct Bridge {
     namespace: Namespace,
-    /// Third number of the addresses, of 198.18.0.0/15: set aside for tests of
-    /// networks, so neither Docker nor Swarm ever chooses from it.
-    subnet: u8,
+    topology: Topology,
+    /// The network address of each /24.
+    subnets: Vec<Ipv4Addr>,
 }
 
 impl Bridge {
-    pub(crate) fn new(subnet: u8) -> Result<Self> {
+    pub(crate) fn new(topology: Topology, random: u8) -> Result<Self> {
         let bridge = Self {
             namespace: Namespace::network()?,
-            subnet,
+            topology,
+            subnets: topology.subnets(random),
         };
-        let router = bridge.address(ROUTER);
-        bridge.ip(&format!(
-            "link add sw type bridge; ip addr add {router}/24 dev sw; ip link set sw up; \
-             ip link set lo up"
-        ))?;
+        bridge.ip("link set lo up")?;
+        if topology == Topology::Routed {
+            bridge.sh(ROUTER_SETTINGS)?.ok()?;
+        }
+        for subnet in &bridge.subnets {
+            let router = in_subnet(*subnet, ROUTER);
+            let (device, mac) = (device(router), mac(router));
+            bridge.ip(&format!(
+                "link add {device} address {mac} type bridge; \
+                 ip addr add {router}/24 dev {device}; ip link set {device} up"
+            ))?;
+            if topology == Topology::Routed {
+                // A bridge whose MTU was never changed follows its narrowest port. The router
+                // would then report the packets that a narrow link is meant to lose silently.
+                bridge.ip(&format!(
+                    "link set {device} mtu 1499; ip link set {device} mtu 1500; \
+                     ip addr add {}/64 dev {device} nodad",
+                    beside(router)
+                ))?;
+            }
+        }
         Ok(bridge)
     }
 
     /// Address of the host with this number, from 0.
     pub(crate) fn host_address(&self, number: u8) -> Ipv4Addr {
-        self.address(FIRST_HOST + number)
+        let subnet = self.subnets[usize::from(number) % self.subnets.len()];
+        in_subnet(subnet, FIRST_HOST + number)
     }
 
-    fn address(&self, last: u8) -> Ipv4Addr {
-        Ipv4Addr::new(198, 18, self.subnet, last)
-    }
-
-    /// Gives `to` an `eth0` with `address`, joined to the bridge as `port`. Its
-    /// MAC follows from the address, as a machine keeps its own when it is
-    /// turned off and on, or its neighbours would look for the old one.
+    /// Gives `to` an `eth0` with `address`, joined to its subnet's bridge as `port`.
     pub(crate) fn plug(&self, port: &str, to: &Namespace, address: Ipv4Addr) -> Result<()> {
-        let [_, _, subnet, last] = address.octets();
-        let mac = format!("02:53:57:00:{subnet:02x}:{last:02x}");
         self.ip(&format!(
-            "link add {port} type veth peer name eth0 address {mac} netns {}; ip link set {port} master sw up",
-            to.pid()
+            "link add {port} type veth peer name eth0 address {} netns {}; ip link set {port} master {} up",
+            mac(address),
+            to.pid(),
+            device(address)
         ))?;
-        let (router, address6) = (self.address(ROUTER), beside(address));
-        let mut command = to.enter();
-        command.args(["bash", "-ec"]).arg(format!(
+        let (router, address6) = (gateway(address), beside(address));
+        let mut script = format!(
             "ip link set lo up; ip addr add {address}/24 dev eth0; \
              ip addr add {address6}/64 dev eth0 nodad; ip link set eth0 up; \
              ip route add default via {router}"
-        ));
-        Output::of(&mut command)?.ok().map(drop)
+        );
+        if self.topology == Topology::Routed {
+            script += &format!("; ip -6 route add default via {}", beside(router));
+        }
+        Output::of(to.enter().args(["bash", "-ec", &script]))?
+            .ok()
+            .map(drop)
     }
 
     /// Takes the port away; one that is gone already is no error.
@@ -83,16 +105,42 @@ impl Bridge {
     /// A client with an address of its own.
     pub(crate) fn client(&self) -> Result<Client> {
         let namespace = Namespace::network()?;
-        let address = self.address(CLIENT);
+        let address = in_subnet(self.subnets[0], CLIENT);
         self.plug("client", &namespace, address)?;
         Client::new(namespace, address)
     }
 
-    fn ip(&self, words: &str) -> Result<()> {
-        let mut command = self.namespace.enter();
-        command.args(["bash", "-ec"]).arg(format!("ip {words}"));
-        Output::of(&mut command)?.ok().map(drop)
+    /// Runs a shell script in the router's network, up to its first failing command.
+    pub(crate) fn sh(&self, script: &str) -> Result<Output> {
+        Output::of(self.namespace.enter().args(["bash", "-ec", script]))
     }
+
+    fn ip(&self, words: &str) -> Result<()> {
+        self.sh(&format!("ip {words}"))?.ok().map(drop)
+    }
+}
+
+/// The router's address in the subnet of `address`.
+pub(crate) fn gateway(address: Ipv4Addr) -> Ipv4Addr {
+    in_subnet(address, ROUTER)
+}
+
+/// The address that ends in `last`, in the /24 of `address`.
+fn in_subnet(address: Ipv4Addr, last: u8) -> Ipv4Addr {
+    let [first, second, subnet, _] = address.octets();
+    Ipv4Addr::new(first, second, subnet, last)
+}
+
+/// The name of the bridge for the subnet of `address`.
+fn device(address: Ipv4Addr) -> String {
+    format!("sw{}", address.octets()[2])
+}
+
+/// The MAC address follows from the IP address, so that it survives a power cycle
+/// and the neighbours' ARP entries stay valid.
+fn mac(address: Ipv4Addr) -> String {
+    let [_, _, subnet, last] = address.octets();
+    format!("02:53:57:00:{subnet:02x}:{last:02x}")
 }
 
 /// The IPv6 address of who has that of IPv4.
@@ -167,6 +215,11 @@ impl Client {
     #[must_use]
     pub fn command(&self) -> Command {
         self.namespace.enter()
+    }
+
+    /// Runs a shell script in the client's network, up to its first failing command.
+    pub fn sh(&self, script: &str) -> Result<Output> {
+        Output::of(self.command().args(["bash", "-ec", script]))
     }
 
     /// A process in the client's network.

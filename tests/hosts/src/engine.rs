@@ -1,10 +1,12 @@
 //! The Docker engine of a host.
 
+use std::collections::BTreeMap;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
 use crate::host::Host;
@@ -16,10 +18,39 @@ use crate::wait::eventually;
 const SOCKET: &str = "/run/docker.sock";
 /// An idle machine needs two seconds; a loaded one more.
 const START_LIMIT: Duration = Duration::from_secs(90);
+/// The engine gives its containers 10 s to exit, and itself 15 s more.
+const STOP_LIMIT: Duration = Duration::from_secs(60);
+/// Names a directory with engine programs that replace the installed ones.
+const VARIABLE: &str = "SWARMR_TEST_ENGINE";
+
+/// The programs in the directory that `SWARMR_TEST_ENGINE` names, by file name.
+pub(crate) fn selected_programs() -> Result<BTreeMap<String, PathBuf>> {
+    let mut programs = BTreeMap::new();
+    let Some(directory) = std::env::var_os(VARIABLE).filter(|value| !value.is_empty()) else {
+        return Ok(programs);
+    };
+    let context = || format!("{VARIABLE}={}", directory.to_string_lossy());
+    for entry in fs::read_dir(&directory).with_context(context)? {
+        let entry = entry?;
+        let name = entry.file_name().to_string_lossy().into_owned();
+        programs.insert(name, fs::canonicalize(entry.path())?);
+    }
+    ensure!(
+        programs.contains_key("dockerd"),
+        "{}: the directory has no dockerd",
+        context()
+    );
+    Ok(programs)
+}
 
 impl Host {
     /// Starts the engine and waits until it answers.
     pub fn start_engine(&self) -> Result<()> {
+        self.start_engine_with(&json!({}))
+    }
+
+    /// The same with `config` as the engine's `daemon.json`.
+    pub fn start_engine_with(&self, config: &Value) -> Result<()> {
         ensure!(
             !self.engine_is_running(),
             "{} has an engine already",
@@ -27,7 +58,7 @@ impl Host {
         );
         let mut words: Vec<String> = [
             "dockerd",
-            "--config-file=/run/docker/none.json",
+            "--config-file=/run/docker/daemon.json",
             "--exec-root=/run/docker",
             "--pidfile=/run/docker.pid",
             "--host=unix:///run/docker.sock",
@@ -46,7 +77,7 @@ impl Host {
         if self.live_restore {
             words.push("--live-restore".to_owned());
         }
-        fs::write(self.path("/run/docker/none.json")?, "{}")?;
+        fs::write(self.path("/run/docker/daemon.json")?, config.to_string())?;
         self.launch("engine", &words)?;
         let api = self.engine()?.within(Duration::from_secs(5));
         eventually("the engine answers", START_LIMIT, || {
@@ -54,6 +85,21 @@ impl Host {
         })
         .with_context(|| self.logs(30))
         .map(drop)
+    }
+
+    /// Shuts the engine down as a service manager does. Without `live-restore`
+    /// that stops its containers.
+    pub fn stop_engine(&self) -> Result<()> {
+        let engine = self.processes_named(&["dockerd"]);
+        ensure!(!engine.is_empty(), "{} has no engine running", self.name());
+        for process in engine {
+            process.signal(Signal::SIGTERM);
+        }
+        eventually("the engine exits", STOP_LIMIT, || {
+            let left = self.engine_processes().len();
+            ensure!(left == 0, "{left} of its processes still run");
+            Ok(())
+        })
     }
 
     /// Kills the engine and its containerd with SIGKILL. Its containers go on

@@ -11,7 +11,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::bridge::{Bridge, beside};
+use crate::bridge::{Bridge, beside, gateway};
+use crate::engine::selected_programs;
 use crate::hosts::Setup;
 use crate::http::{self, Api, Reply};
 use crate::leftovers;
@@ -86,6 +87,12 @@ impl Host {
     #[must_use]
     pub fn address6(&self) -> Ipv6Addr {
         beside(self.address)
+    }
+
+    /// The next hop of the host's default route.
+    #[must_use]
+    pub fn gateway(&self) -> Ipv4Addr {
+        gateway(self.address)
     }
 
     /// The host's folder on the real disk; the same path on the host itself.
@@ -197,6 +204,16 @@ impl Host {
     /// Runs `work` on a thread whose sockets are the host's.
     pub fn inside<T: Send>(&self, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
         namespace::inside(self.pid()?, work)
+    }
+
+    /// Runs `work` on a thread in the network namespace of one of the host's
+    /// processes, such as a container's. `pid` is the number that the host sees.
+    pub fn inside_process<T: Send>(
+        &self,
+        pid: u64,
+        work: impl FnOnce() -> Result<T> + Send,
+    ) -> Result<T> {
+        namespace::inside_network(&self.path(&format!("/proc/{pid}/ns/net"))?, work)
     }
 
     /// All processes of the host, those in containers too.
@@ -318,9 +335,13 @@ impl Host {
         if let Some(swarmr) = &setup.swarmr {
             place(&fs::canonicalize(swarmr)?, "swarmr")?;
         }
+        let selected = selected_programs()?;
+        for (name, program) in &selected {
+            place(program, name)?;
+        }
         if setup.own_files {
             for name in ENGINE_FILES {
-                if let Some(path) = which(name) {
+                if let Some(path) = which(name).filter(|_| !selected.contains_key(name)) {
                     place(&path, name)?;
                 }
             }

@@ -14,6 +14,8 @@ use nix::unistd::Uid;
 use crate::bridge::{Bridge, Client};
 use crate::host::Host;
 use crate::leftovers::{self, Claim};
+use crate::output::Output;
+use crate::topology::Topology;
 use crate::wait::eventually;
 
 /// Lines of each log that are shown.
@@ -32,6 +34,8 @@ pub struct Setup {
     /// Whether each host runs copies of the engine's and swarmr's files of its
     /// own, so that memory shared with other hosts is not divided by them.
     pub own_files: bool,
+    /// `None` leaves the choice to `SWARMR_TEST_TOPOLOGY`.
+    pub topology: Option<Topology>,
 }
 
 impl Setup {
@@ -52,6 +56,7 @@ impl Setup {
             swarmr: None,
             live_restore: true,
             own_files: false,
+            topology: None,
         }
     }
 }
@@ -63,7 +68,7 @@ pub struct Hosts {
     // In the order of their end: machines, then the wire, then the folder.
     hosts: Vec<Host>,
     client: Client,
-    _bridge: Arc<Bridge>,
+    bridge: Arc<Bridge>,
     claim: Claim,
     _turn: File,
 }
@@ -90,12 +95,13 @@ impl Hosts {
                 swarmr.display()
             );
         }
+        let topology = setup.topology.map_or_else(Topology::from_environment, Ok)?;
         let turn = leftovers::turn()?;
         leftovers::sweep()?;
         let mut random = [0; 1];
         File::open("/dev/urandom")?.read_exact(&mut random)?;
         let claim = Claim::new()?;
-        let bridge = Arc::new(Bridge::new(random[0])?);
+        let bridge = Arc::new(Bridge::new(topology, random[0])?);
         let hosts = (0..setup.hosts)
             .map(|number| Host::new(number, claim.name(), claim.folder(), &bridge, setup))
             .collect::<Result<_>>()?;
@@ -103,7 +109,7 @@ impl Hosts {
         Ok(Self {
             hosts,
             client,
-            _bridge: bridge,
+            bridge,
             claim,
             _turn: turn,
         })
@@ -149,6 +155,11 @@ impl Hosts {
     #[must_use]
     pub fn client(&self) -> &Client {
         &self.client
+    }
+
+    /// Runs a shell script in the network of the hosts' router, up to its first failing command.
+    pub fn on_router(&self, script: &str) -> Result<Output> {
+        self.bridge.sh(script)
     }
 
     /// The host with this address.

@@ -8,6 +8,11 @@
 //! and its link is cut. [`Hosts`] owns them and leaves nothing behind, not even
 //! when a test panics or is killed: each host ends with the pipe to its owner.
 //!
+//! Two environment variables apply to every set of hosts. `SWARMR_TEST_TOPOLOGY`
+//! selects the [`Topology`]. `SWARMR_TEST_ENGINE` names a directory with `dockerd`
+//! and its helper programs, which replace the installed ones;
+//! `scripts/unpack-engine` creates such a directory.
+//!
 //! [`Local`] is the lighter kind: swarmr daemons as plain processes on
 //! 127.0.0.1 with the fake engine. [`Machines`] are the heavier one: virtual
 //! machines with kernels of their own.
@@ -41,6 +46,7 @@ mod report;
 mod sleepers;
 mod swarm;
 mod terminal;
+mod topology;
 mod wait;
 mod window;
 
@@ -67,5 +73,6 @@ pub use report::{Report, quantile};
 pub use sleepers::Sleepers;
 pub use swarm::config_body;
 pub use terminal::Terminal;
+pub use topology::Topology;
 pub use wait::{eventually, patiently};
 pub use window::Window;

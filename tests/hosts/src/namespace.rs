@@ -6,6 +6,7 @@
 
 use std::fs::File;
 use std::io::{BufRead, BufReader};
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::thread;
 
@@ -125,9 +126,17 @@ impl Drop for Namespace {
 /// Runs `work` on a thread of its own whose sockets belong to the network of a
 /// process.
 pub fn inside<T: Send>(pid: i32, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
+    inside_network(&network_of(pid), work)
+}
+
+/// The same for the network namespace at `path`.
+pub(crate) fn inside_network<T: Send>(
+    path: &Path,
+    work: impl FnOnce() -> Result<T> + Send,
+) -> Result<T> {
     thread::scope(|scope| {
         let thread = scope.spawn(move || {
-            join_network(pid)?;
+            join(path)?;
             work()
         });
         thread
@@ -138,7 +147,14 @@ pub fn inside<T: Send>(pid: i32, work: impl FnOnce() -> Result<T> + Send) -> Res
 
 /// Moves the calling thread, for good, into the network of a process.
 pub(crate) fn join_network(pid: i32) -> Result<()> {
-    let path = format!("/proc/{pid}/ns/net");
-    let network = File::open(&path).with_context(|| path.clone())?;
-    setns(network, CloneFlags::CLONE_NEWNET).with_context(|| format!("enter {path}"))
+    join(&network_of(pid))
+}
+
+fn network_of(pid: i32) -> PathBuf {
+    format!("/proc/{pid}/ns/net").into()
+}
+
+fn join(path: &Path) -> Result<()> {
+    let network = File::open(path).with_context(|| format!("open {}", path.display()))?;
+    setns(network, CloneFlags::CLONE_NEWNET).with_context(|| format!("enter {}", path.display()))
 }
