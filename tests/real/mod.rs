@@ -16,6 +16,7 @@ mod losses;
 mod mounts;
 mod narrow;
 mod network;
+mod networking;
 mod page;
 mod registry;
 mod rules;

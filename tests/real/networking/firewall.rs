@@ -1,0 +1,53 @@
+//! Tasks regain their connectivity after the host's firewall is reloaded.
+
+use std::net::Ipv4Addr;
+
+use anyhow::{Context as _, Result, ensure};
+use testhosts::Host;
+
+use super::Check;
+use super::cluster::Cluster;
+use super::container::{Container, Netns as _};
+use super::echo::{PORT, Server};
+use super::ports::publish;
+
+// Each check has a host of its own, whose engine's rules are still intact.
+pub(super) const CHECKS: &[Check] = &[
+    ("traffic returns after iptables -F", |cluster| {
+        let flush = "iptables -F && iptables -t nat -F";
+        recovers(cluster, cluster.manager(), flush)
+    }),
+    ("traffic returns after nft flush ruleset", |cluster| {
+        recovers(cluster, cluster.worker(), "nft flush ruleset")
+    }),
+];
+
+fn recovers(cluster: &Cluster, host: &Host, flush: &str) -> Result<()> {
+    let client = cluster.hosts.client();
+    let network = format!("reload-{}", host.name());
+    cluster.overlay(&network, "")?;
+    let options = format!("--network {network} {}", publish("ingress", 8070, PORT));
+    cluster.service_on(host, "on-overlay", &options)?;
+    cluster.service_on(host, "on-bridge", "")?;
+    let on_overlay = Container::task(host, "on-overlay")?;
+    let _server = on_overlay.listen(PORT)?;
+    let on_bridge = Container::task(host, "on-bridge")?;
+    let _outside = Server::start(client, Ipv4Addr::UNSPECIFIED, PORT)?;
+    let is_connected = || {
+        for task in [&on_overlay, &on_bridge] {
+            let name = &task.name;
+            let source = task.reaches(client.address(), PORT).context(name.clone())?;
+            ensure!(source == host.address(), "{name} left as {source}");
+        }
+        on_overlay.reaches(on_overlay.lookup("on-overlay")?, PORT)?;
+        for node in cluster.hosts.iter() {
+            client.reaches(node.address(), 8070)?;
+        }
+        Ok(())
+    };
+    is_connected().context("before the flush")?;
+    host.sh(flush)?.ok()?;
+    // The sockets belong to the original containers, so an engine restart cannot pass this.
+    is_connected().context("after the flush")?;
+    cluster.reports_health()
+}

@@ -1,0 +1,113 @@
+//! A network's VIPs, task addresses and resolver answer only its members.
+
+use std::net::IpAddr;
+
+use anyhow::{Context as _, Result};
+
+use super::cluster::{Cluster, elements};
+use super::container::Container;
+use super::echo::{PORT, Server};
+use super::matrix::{Destination, Matrix};
+use super::{Check, Revert};
+
+pub(super) const CHECKS: &[Check] = &[("networks are isolated", isolated)];
+
+fn isolated(cluster: &Cluster) -> Result<()> {
+    let (manager, client) = (cluster.manager(), cluster.hosts.client());
+    // Each network has a server on the manager and a member on the worker.
+    for (network, options) in [("red", ""), ("blue", ""), ("inner", "--internal")] {
+        cluster.overlay(network, &format!("--ipv6 {options}"))?;
+        let attached = format!("--network {network}");
+        cluster.service_on(manager, &format!("{network}-server"), &attached)?;
+        cluster.service_on(cluster.worker(), &format!("{network}-member"), &attached)?;
+    }
+    let plain = Container::run(manager, "plain", "")?;
+    let networks = [
+        Network::new(cluster, "red")?,
+        Network::new(cluster, "blue")?,
+        Network::new(cluster, "inner")?,
+    ];
+    let destinations = networks.iter().map(Network::destinations);
+    let destinations = destinations.collect::<Result<Vec<_>>>()?;
+
+    // The outside machine uses the manager as its router for every address under test.
+    let _routes = Revert(|| {
+        client
+            .sh("ip -4 route flush proto 99; ip -6 route flush proto 99")?
+            .ok()
+    });
+    for address in destinations.iter().flatten().map(Destination::ip) {
+        let via: IpAddr = match address {
+            IpAddr::V4(_) => manager.address().into(),
+            IpAddr::V6(_) => manager.address6().into(),
+        };
+        client
+            .sh(&format!("ip route replace {address} via {via} proto 99"))?
+            .ok()?;
+    }
+
+    let mut matrix = Matrix::default();
+    for (network, destinations) in networks.iter().zip(&destinations) {
+        // A node's resolver need not serve the tasks of other nodes.
+        let (_resolver, addresses) = destinations.split_last().context("no destinations")?;
+        matrix.open("a local member", &network.local, destinations);
+        matrix.open("a remote member", &network.remote, addresses);
+        for other in networks.iter().filter(|other| other.name != network.name) {
+            let name = other.name;
+            matrix.closed(
+                &format!("a local task of {name}"),
+                &other.local,
+                destinations,
+            );
+            matrix.closed(
+                &format!("a remote task of {name}"),
+                &other.remote,
+                destinations,
+            );
+        }
+        matrix.closed("a plain container", &plain, destinations);
+        matrix.closed("a routed machine", client, destinations);
+    }
+    matrix.verify()
+}
+
+struct Network<'a> {
+    name: &'static str,
+    /// The task on the manager, which also runs `server`.
+    local: Container<'a>,
+    remote: Container<'a>,
+    server: Server,
+}
+
+impl<'a> Network<'a> {
+    fn new(cluster: &'a Cluster, name: &'static str) -> Result<Self> {
+        let local = Container::task(cluster.manager(), &format!("{name}-server"))?;
+        Ok(Self {
+            name,
+            remote: Container::task(cluster.worker(), &format!("{name}-member"))?,
+            server: local.listen(PORT)?,
+            local,
+        })
+    }
+
+    /// The server's VIP and task address in both families, and last the resolver.
+    fn destinations(&self) -> Result<Vec<Destination<'_>>> {
+        let name = self.name;
+        let mut destinations = Vec::new();
+        for (kind, prefix) in [("VIP", ""), ("task", "tasks.")] {
+            let (label, dns) = (format!("{name}'s {kind}"), format!("{prefix}{name}-server"));
+            for address in [self.local.lookup(&dns)?, self.local.lookup6(&dns)?] {
+                destinations.push(Destination::echo(&label, address, PORT, &self.server));
+            }
+        }
+        // The engine's embedded DNS server forwards to this address.
+        let resolver = elements(&self.local.inspected["HostConfig"]["Dns"])
+            .find_map(|server| server.as_str()?.parse().ok())
+            .context("the task's container has no DNS server")?;
+        destinations.push(Destination::resolver(
+            &format!("{name}'s resolver"),
+            resolver,
+        ));
+        Ok(destinations)
+    }
+}

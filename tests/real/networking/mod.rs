@@ -1,0 +1,133 @@
+//! Networking on ordinary hosts: a manager and a worker in 10.0.0.0/16, in two routed subnets.
+//!
+//! Starting a cluster is slow, so each test runs several checks on one and reports all that fail.
+//! `SWARMR_TEST_CHECK=TEXT` runs only the checks whose name contains TEXT.
+//!
+//! Containers are idle. Servers and clients are sockets that the test opens in their network
+//! namespaces, which is much cheaper than `docker exec` and lets a check decide when a port opens.
+
+mod addresses;
+mod attachable;
+mod cluster;
+mod container;
+mod dns;
+mod echo;
+mod firewall;
+mod forwarding;
+mod health;
+mod host_access;
+mod inspect;
+mod isolation;
+mod matrix;
+mod names;
+mod node_local;
+mod ports;
+mod subnet;
+mod subnets;
+mod upstream;
+
+use std::panic::resume_unwind;
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use cluster::Cluster;
+use testhosts::eventually;
+
+/// The time that a change may take to reach the data path once the containers run.
+const CONVERGENCE: Duration = Duration::from_secs(30);
+
+/// The name of a check, and the check.
+type Check = (&'static str, fn(&Cluster) -> Result<()>);
+
+#[test]
+fn hosts_keep_their_network_and_may_change_their_address() {
+    run(subnets::cluster, &[subnets::CHECKS, addresses::CHANGES]);
+}
+
+#[test]
+fn packets_go_only_where_they_should_and_faults_are_reported() {
+    let checks = [
+        isolation::CHECKS,
+        host_access::CHECKS,
+        ports::CHECKS,
+        health::CHECKS,
+        // Last, because an engine cannot publish ports after its chains were flushed.
+        firewall::CHECKS,
+    ];
+    run(Cluster::new, &checks);
+}
+
+#[test]
+fn names_and_attachments_work_as_in_docker_swarm() {
+    let checks = [
+        names::CHECKS,
+        forwarding::CHECKS,
+        inspect::CHECKS,
+        node_local::CHECKS,
+        attachable::CHECKS,
+    ];
+    run(Cluster::new, &checks);
+}
+
+#[test]
+fn nodes_work_behind_one_to_one_nat() {
+    run(addresses::cluster_behind_nat, &[addresses::NAT]);
+}
+
+/// Runs the checks in order on one cluster. The failures are printed last, below the hosts' logs.
+fn run(create: fn() -> Result<Cluster>, groups: &[&[Check]]) {
+    let filter = std::env::var("SWARMR_TEST_CHECK").unwrap_or_default();
+    let mut checks = groups.concat();
+    checks.retain(|(name, _)| name.contains(&filter));
+    if checks.is_empty() {
+        return;
+    }
+    let cluster = create().unwrap();
+    let mut failures = Vec::new();
+    for (name, check) in &checks {
+        let start = Instant::now();
+        let result = check(&cluster);
+        if result.is_err() {
+            println!("{}", cluster.describe());
+        }
+        let result = result.and(cluster.remove_workloads());
+        let seconds = start.elapsed().as_secs_f64();
+        match result {
+            Ok(()) => println!("{seconds:5.1} s  {name}: ok"),
+            Err(error) => {
+                println!("{seconds:5.1} s  {name}: FAILED: {error:#}");
+                failures.push(format!("{name}: {error:#}"));
+            }
+        }
+    }
+    if failures.is_empty() {
+        return;
+    }
+    println!("{}", cluster.hosts.logs());
+    drop(cluster);
+    let (failed, all) = (failures.len(), checks.len());
+    let summary = format!(
+        "{failed} of {all} checks failed:\n{}",
+        failures.join("\n\n")
+    );
+    println!("\n{summary}");
+    // Fails the test without a backtrace, which would only show this loop.
+    resume_unwind(Box::new(summary));
+}
+
+/// Retries until `attempt` succeeds, for at most [`CONVERGENCE`].
+fn until<T>(what: &str, attempt: impl FnMut() -> Result<T>) -> Result<T> {
+    eventually(what, CONVERGENCE, attempt)
+}
+
+/// Reverts a change to a host when dropped, so that a failed check does not affect the next one.
+#[must_use]
+struct Revert<F: FnMut() -> Result<String>>(F);
+
+impl<F: FnMut() -> Result<String>> Drop for Revert<F> {
+    fn drop(&mut self) {
+        if let Err(error) = self.0() {
+            println!("cannot revert a change: {error:#}");
+        }
+    }
+}
