@@ -108,7 +108,8 @@ fn no_address_for_strangers(host: &Host) -> Result<()> {
     let networks = host.docker(&words)?.ok()?;
     ensure!(!networks.is_empty(), "no engine network is ours");
     for network in networks.lines() {
-        let refused = host.docker(&["run", "--rm", "--network", network, IMAGE_TOOLS, "true"])?;
+        // The command must exist in the image: engine 28 looks for it before it assigns an address.
+        let refused = host.docker(&["run", "--rm", "--network", network, IMAGE_TOOLS, "id"])?;
         ensure!(
             refused.stderr.contains("no available IPv4 addresses"),
             "on {network}: {refused}"
