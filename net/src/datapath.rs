@@ -2,8 +2,9 @@
 //!
 //! The daemon's agent says what should be; a task of its own makes the kernel
 //! follow, in an order in which no packet is sent where nobody is: a path is
-//! built before the balancer uses it and taken down after. Every 30 s, and when
-//! network devices come or go, it compares and repairs.
+//! built before the balancer uses it and taken down after. Every 30 s, when
+//! network devices come or go, and within 5 s after another program has changed
+//! the nftables ruleset, it compares and repairs.
 
 mod carrier;
 mod drift;
@@ -44,6 +45,10 @@ pub struct Want {
     pub overlay: OverlayWant,
     pub balance: BalanceWant,
     pub dns: Table,
+    /// Keep a copy of the Docker engine's iptables rules, and put them back after
+    /// a firewall reload has removed them.
+    #[serde(default)]
+    pub restore_engine_rules: bool,
 }
 
 /// The data path cannot be started.

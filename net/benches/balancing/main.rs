@@ -114,6 +114,7 @@ fn want() -> Want {
                 subnet6: None,
                 gateway: Ipv4Addr::new(10, 0, 0, 1),
                 peers: Vec::new(),
+                peer_sources: Vec::new(),
                 remotes: Vec::new(),
                 vips: vec![Ipv4Addr::from(VIPS)],
                 internal: false,
@@ -125,6 +126,7 @@ fn want() -> Want {
             ..BalanceWant::default()
         },
         dns: Table::default(),
+        restore_engine_rules: false,
     }
 }
 

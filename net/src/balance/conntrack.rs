@@ -42,6 +42,9 @@ pub enum Flows {
     /// All from or to these networks, which are no more: their addresses may
     /// come to mean something else.
     Of(Vec<Range>),
+    /// UDP flows to port 53 of these gateways that are older than the rule that
+    /// redirects them. A lookup from the same source port would miss the resolver.
+    UnredirectedLookups(BTreeSet<IpAddr>),
 }
 
 impl Flows {
@@ -66,7 +69,11 @@ impl Flows {
                 ends.any(|end| origin(ranges, end).is_some())
             }
             Self::Before(protocol, port) => {
-                !is_balanced(flow) && flow.protocol == protocol.number() && flow.port == *port
+                let is_untranslated = !is_balanced(flow) && !flow.dnat;
+                is_untranslated && flow.protocol == protocol.number() && flow.port == *port
+            }
+            Self::UnredirectedLookups(gateways) => {
+                gateways.contains(&flow.asked) && Self::Before(Protocol::Udp, 53).covers(flow)
             }
         }
     }

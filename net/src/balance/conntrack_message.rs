@@ -36,6 +36,8 @@ const DESTINATION_PORT: u16 = 3;
 
 /// In the status: a packet of the other side was seen.
 const SEEN_REPLY: u32 = 0x2;
+/// In the status: the destination address or port was translated.
+const DST_NAT: u32 = 0x20;
 
 /// Of a nested attribute's type, and of one in network order.
 const TYPE_BITS: u16 = 0x3fff;
@@ -54,6 +56,8 @@ pub(super) struct Flow {
     pub(super) answers: IpAddr,
     /// Whether it has answered.
     pub(super) answered: bool,
+    /// Whether its destination address or port was translated.
+    pub(super) dnat: bool,
     /// What names the connection to the kernel, as it came.
     key: Vec<u8>,
 }
@@ -74,6 +78,7 @@ impl Flow {
             protocol: 6,
             answers: answers.into(),
             answered,
+            dnat: false,
             key: Vec::new(),
         }
     }
@@ -180,6 +185,7 @@ fn flow(attributes: &[u8]) -> Option<Flow> {
         protocol: *find(protocol, PROTOCOL_NUMBER)?.first()?,
         answers: address(reply, SOURCE)?,
         answered: u32::from_be_bytes(status.unwrap_or([0; 4])) & SEEN_REPLY != 0,
+        dnat: u32::from_be_bytes(status.unwrap_or([0; 4])) & DST_NAT != 0,
         key,
     })
 }

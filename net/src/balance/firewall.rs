@@ -8,12 +8,15 @@
 //! Our own table lets nothing more through than what was balanced. What another
 //! table of the packet filter drops cannot be accepted by us: it is told.
 
+mod engine;
+mod engine_rules;
 mod rules;
 
 use std::time::Duration;
 
 use thiserror::Error;
 
+pub(crate) use self::engine::EngineRules;
 use self::rules::{Bridges, CHAINS, Standing, bridges, change, differences, read, rules};
 use super::Family;
 use super::obstruction::{self, Obstruction};
@@ -52,7 +55,7 @@ impl Firewall {
         self.v6.put(Family::V6, overlay).await?;
         if unseen {
             let bridges = bridges(Family::V4, overlay);
-            self.obstructions = obstruction::find(bridges.iter().map(|(name, _)| &**name)).await;
+            self.obstructions = obstruction::find(bridges.iter().map(String::as_str)).await;
         }
         Ok(())
     }
@@ -75,7 +78,7 @@ impl Firewall {
                 .map(|what| format!("{what} ({})", Family::V6)),
         );
         let bridges = bridges(Family::V4, overlay);
-        self.obstructions = obstruction::find(bridges.iter().map(|(name, _)| &**name)).await;
+        self.obstructions = obstruction::find(bridges.iter().map(String::as_str)).await;
         Ok(found)
     }
 

@@ -1,215 +1,138 @@
-//! What is let through: between hosts, into containers, and from containers to
-//! their host. Pure.
+//! The input and forward filters, which isolate networks from each other, from the
+//! outside and from the host. Pure.
+//!
+//! Both chains accept established connections early, so the rules in this file see
+//! only the first packet of each.
 
-use std::collections::BTreeSet;
-
-use super::render::quoted;
+use super::marks::{self, FROM_PEER, OWN_SERVICE};
+use super::members::add_dispatch;
+use super::segment::Side;
 use super::sleep::DOOR;
-use super::{Chain, Collection, Ruleset};
-use crate::overlay::NetworkWant;
-use crate::tunnel;
+use super::tunnel_guard::{forward_head, input_head};
+use super::{Address, Chain, Family, Ruleset};
+use crate::dns::LISTEN_PORT;
 
-/// What may be forwarded to containers: what was balanced, or published by the
-/// engine, and what they say among themselves, but nothing into or out of internal
-/// networks. Engines see to that by their own filters, but for those that had to
-/// be opened for what we balance. What was let through once is not looked at
-/// again: this is on the way of every packet between containers.
-const FORWARD: [&str; 6] = [
-    "ct state established,related accept",
-    "iifname @internal oifname != @internal drop",
-    "oifname @internal iifname != @internal drop",
-    "ct status dnat accept",
-    "iifname . oifname @within accept",
-    "oifname @bridges drop",
-];
+pub(super) fn add_filters<A: Address>(side: &Side<'_, A>, ruleset: &mut Ruleset) {
+    add_input(ruleset);
+    add_overlay_input(side, ruleset);
+    add_host_input(side.host_access, ruleset);
+    add_forward(side, ruleset);
+}
 
-/// Tunnel packets: only from the network's hosts and by the device that it
-/// should come by, since the tunnel's socket takes them from anyone. They are
-/// not tracked: every inner flow has an outer port of its own and would fill
-/// the connection table.
-pub(super) fn add_tunnels(networks: &[NetworkWant], ruleset: &mut Ruleset) {
-    let mut all = Collection::new("type ipv4_addr");
-    let mut sealed = Collection::new("type ipv4_addr");
-    let mut leads = Vec::new();
-    for network in networks {
-        let vni = network.vni;
-        let set = format!("vteps_{vni}");
-        let mut vteps = Collection::new("type ipv4_addr");
-        for peer in &network.peers {
-            vteps.insert(peer.vtep);
-            all.insert(peer.vtep);
-            if network.underlay.as_deref() == Some(tunnel::DEVICE) {
-                sealed.insert(peer.vtep);
-            }
-        }
-        let mut rules = Vec::new();
-        if let Some(device) = &network.underlay {
-            rules.push(format!("iifname != {} drop", quoted(device)));
-        }
-        rules.push(format!("ip saddr != @{set} drop"));
-        rules.push("notrack".to_owned());
-        let chain = format!("tunnel_{vni}");
-        leads.push(format!("{vni:#x} : goto {chain}"));
-        ruleset.chains.insert(chain, Chain::plain(rules));
-        ruleset.collections.insert(set, vteps);
+/// Anything that was balanced has left for a container by now, so a published
+/// port that arrives here has no backends. Over IPv6 it is left to the relay.
+fn add_input(ruleset: &mut Ruleset) {
+    let family = ruleset.family;
+    let ip = family.word();
+    let mut input = input_head(family);
+    input.extend([
+        format!("{ip} daddr @gateways goto overlay_input"),
+        format!("{ip} daddr @vip_addresses goto overlay_input"),
+    ]);
+    if family == Family::V4 {
+        input.extend([
+            "meta l4proto . th dport @held goto refuse".to_owned(),
+            "ip daddr . meta l4proto . th dport @held_at goto refuse".to_owned(),
+        ]);
     }
-    ruleset.collections.insert("vteps".to_owned(), all);
-    ruleset
-        .collections
-        .insert("sealed_vteps".to_owned(), sealed);
-    let ports = tunnel_ports(networks);
-    let leads = leads.join(", ");
-    let mut inward = vec![
-        // 127.0.0.0/8 is routed on our bridges so that the host can reach its
-        // own published ports there; containers must not make use of it.
-        "ip saddr 127.0.0.0/8 iifname @bridges drop".to_owned(),
-        "ip daddr 127.0.0.0/8 iifname @bridges drop".to_owned(),
-    ];
-    inward.extend(
-        ports.iter().map(|port| {
-            format!("udp dport {port} fib daddr type local @th,96,24 vmap {{ {leads} }}")
-        }),
-    );
-    // Without its device, what should be encrypted would leave by the default
-    // route.
-    let mut outward = vec![format!(
-        "ip daddr @sealed_vteps oifname != {} drop",
-        quoted(tunnel::DEVICE)
-    )];
-    outward.extend(
-        ports
-            .iter()
-            .map(|port| format!("udp dport {port} ip daddr @vteps notrack")),
-    );
-    let chains = &mut ruleset.chains;
-    chains.insert(
-        "raw_prerouting".to_owned(),
-        Chain::hooked("filter hook prerouting priority -300", inward),
-    );
-    chains.insert(
-        "raw_output".to_owned(),
-        Chain::hooked("filter hook output priority -300", outward),
-    );
-}
-
-fn tunnel_ports(networks: &[NetworkWant]) -> BTreeSet<u16> {
-    networks.iter().map(|network| network.port).collect()
-}
-
-/// What is refused: services without backends, and most of the host to
-/// containers. Anything that was balanced has left for a container by now.
-/// Tunnels are for what hosts put into them: a container's own packets to a
-/// tunnel's end would be taken for its host's.
-pub(super) fn add_limits(networks: &[NetworkWant], host_access: bool, ruleset: &mut Ruleset) {
-    let device = quoted(tunnel::DEVICE);
-    let ports = tunnel_ports(networks);
-    let ports: Vec<String> = ports.iter().map(ToString::to_string).collect();
-    let ports = ports.join(", ");
-    let to_tunnel = format!("iifname {device} goto from_tunnel");
-    let to_door = to_door("ip");
-    let input = [
-        to_tunnel.as_str(),
-        "ct state established,related accept",
-        "meta l4proto . th dport @held ip daddr != @gateways ip daddr != @vip_addresses goto refuse",
-        "ip daddr . meta l4proto . th dport @held_at goto refuse",
-        to_door.as_str(),
-        "meta l4proto != icmp ip daddr @vip_addresses goto refuse",
-        "iifname @bridges goto from_container",
-    ];
+    input.push("iifname @bridges goto from_container".to_owned());
     let refuse = [
-        "meta l4proto tcp reject with tcp reset",
-        "reject with icmp type port-unreachable",
+        "meta l4proto tcp reject with tcp reset".to_owned(),
+        format!("reject with {} type port-unreachable", icmp(family)),
     ];
-    let mut from_container = vec![
-        "iifname != @internal tcp dport @relayed ip daddr != @gateways ip daddr != @vip_addresses accept",
-        "iifname != @internal ip daddr . tcp dport @relayed_at accept",
-        "ip daddr @gateways meta l4proto { tcp, udp } th dport 53 accept",
-        "ip daddr @gateways icmp type echo-request accept",
-        "ip daddr @vip_addresses icmp type echo-request accept",
-    ];
-    if host_access {
-        from_container.push("ip daddr != @gateways ip daddr != @vip_addresses accept");
-    }
-    from_container.push("reject with icmp type admin-prohibited");
-    let from_tunnel = [
-        &format!("udp dport {{ {ports} }} accept"),
-        "icmp type echo-request accept",
-        "drop",
-    ];
-    let into_tunnels = [
-        format!("iifname {device} drop"),
-        format!("oifname {device} drop"),
-        format!("udp dport {{ {ports} }} ip daddr @vteps drop"),
-    ];
-    let mut forward = Vec::new();
-    let mut from_tunnel = from_tunnel.to_vec();
-    if ports.is_empty() {
-        from_tunnel.remove(0);
-    } else {
-        forward.extend(into_tunnels.iter().map(String::as_str));
-    }
-    forward.extend(FORWARD);
-    let hooked = |hook, rules: &[&str]| Chain::hooked(hook, rules.iter().map(ToString::to_string));
-    let plain = |rules: &[&str]| Chain::plain(rules.iter().map(ToString::to_string));
-    let named = [
-        ("input", hooked("filter hook input priority -10", &input)),
-        (
-            "forward",
-            hooked("filter hook forward priority -10", &forward),
-        ),
-        ("refuse", plain(&refuse)),
-        ("from_container", plain(&from_container)),
-        ("from_tunnel", plain(&from_tunnel)),
-    ];
-    for (name, chain) in named {
-        ruleset.chains.insert(name.to_owned(), chain);
-    }
+    let hook = "filter hook input priority -10";
+    ruleset.add_chains([
+        ("input", Chain::hooked(hook, input)),
+        ("refuse", Chain::plain(refuse)),
+    ]);
 }
 
-/// Callers of services that have no task, which were led to their doors.
-fn to_door(ip: &str) -> String {
-    format!("ct status dnat tcp dport {DOOR} iifname . {ip} daddr @asleep accept")
+/// Gateways and VIPs are addresses of this host, so the kernel would accept
+/// packets for them from any interface. They answer only their own network and
+/// the host itself.
+fn add_overlay_input<A: Address>(side: &Side<'_, A>, ruleset: &mut Ruleset) {
+    let family = ruleset.family;
+    let (ip, icmp, accept) = (family.word(), icmp(family), accept_own_service());
+    let overlay = [
+        add_dispatch("member_input", &side.segments, ruleset),
+        format!("iifname \"lo\" {ip} daddr @gateways accept"),
+        format!("iifname \"lo\" {icmp} type echo-request accept"),
+        "goto refuse".to_owned(),
+    ];
+    let member = [
+        match family {
+            Family::V4 => format!(
+                "ct status dnat meta l4proto {{ tcp, udp }} th dport {LISTEN_PORT} \
+                 ip daddr @gateways {accept}"
+            ),
+            Family::V6 => accept_neighbour_discovery(),
+        },
+        format!("{icmp} type echo-request {accept}"),
+        format!("ct status dnat tcp dport {DOOR} iifname . {ip} daddr @asleep {accept}"),
+    ];
+    ruleset.add_chains([
+        ("overlay_input", Chain::plain(overlay)),
+        ("member_input", Chain::plain(member)),
+    ]);
 }
 
-/// The same for IPv6, in which hosts find each other by its control messages.
-/// Published ports that were not balanced are the relay's.
-pub(super) fn add_limits6(host_access: bool, ruleset: &mut Ruleset) {
-    let to_door = to_door("ip6");
-    let input = [
-        "ct state established,related accept",
-        to_door.as_str(),
-        "meta l4proto != ipv6-icmp ip6 daddr @vip_addresses goto refuse",
-        "iifname @bridges goto from_container",
-    ];
-    let refuse = [
-        "meta l4proto tcp reject with tcp reset",
-        "reject with icmpv6 type port-unreachable",
-    ];
-    let mut from_container = vec![
-        "icmpv6 type { nd-router-solicit, nd-neighbor-solicit, nd-neighbor-advert } accept",
-        "iifname != @internal tcp dport @relayed ip6 daddr != @gateways ip6 daddr != @vip_addresses accept",
-        "iifname != @internal ip6 daddr . tcp dport @relayed_at accept",
-        "ip6 daddr @gateways icmpv6 type echo-request accept",
-        "ip6 daddr @vip_addresses icmpv6 type echo-request accept",
-    ];
-    if host_access {
-        from_container.push("ip6 daddr != @gateways ip6 daddr != @vip_addresses accept");
+/// Packets from containers to the host's other addresses.
+fn add_host_input(host_access: bool, ruleset: &mut Ruleset) {
+    let family = ruleset.family;
+    let (ip, accept) = (family.word(), accept_own_service());
+    let reject = format!("reject with {} type admin-prohibited", icmp(family));
+    let mut rules = Vec::new();
+    if family == Family::V6 {
+        rules.push(accept_neighbour_discovery());
     }
-    from_container.push("reject with icmpv6 type admin-prohibited");
-    let rules = |rules: &[&str]| rules.iter().map(ToString::to_string).collect::<Vec<_>>();
-    let named = [
-        (
-            "input",
-            Chain::hooked("filter hook input priority -10", rules(&input)),
-        ),
-        (
-            "forward",
-            Chain::hooked("filter hook forward priority -10", rules(&FORWARD)),
-        ),
-        ("refuse", Chain::plain(rules(&refuse))),
-        ("from_container", Chain::plain(rules(&from_container))),
-    ];
-    for (name, chain) in named {
-        ruleset.chains.insert(name.to_owned(), chain);
+    rules.extend([
+        format!("iifname @internal {reject}"),
+        // A container of another node that uses this node's gateway as its router.
+        format!("meta mark & {FROM_PEER:#x} != 0 {reject}"),
+        format!("tcp dport @relayed {accept}"),
+        format!("{ip} daddr . tcp dport @relayed_at {accept}"),
+    ]);
+    if host_access {
+        rules.push(match family {
+            Family::V4 => "fib daddr type local accept".to_owned(),
+            // The bridge's link-local address is one more gateway address.
+            Family::V6 => "ip6 daddr != fe80::/10 fib daddr type local accept".to_owned(),
+        });
+    }
+    rules.push(reject);
+    ruleset.add_chains([("from_container", Chain::plain(rules))]);
+}
+
+/// Containers receive connections from their own network, and those that the
+/// balancer or the engine has translated. The engine's filter cannot be relied on
+/// for this: we open it for translated connections, and a reload removes it.
+fn add_forward<A: Address>(side: &Side<'_, A>, ruleset: &mut Ruleset) {
+    let mut rules = forward_head(side);
+    rules.extend([
+        "iifname . oifname @within accept".to_owned(),
+        "iifname @internal drop".to_owned(),
+        // Containers leave an overlay by their own node only.
+        format!("meta mark & {FROM_PEER:#x} != 0 iifname @bridges drop"),
+        "ct status dnat accept".to_owned(),
+        "oifname @bridges drop".to_owned(),
+    ]);
+    let hook = "filter hook forward priority -10";
+    ruleset.add_chains([("forward", Chain::hooked(hook, rules))]);
+}
+
+/// The verdict for packets that the host's own firewall must accept too.
+fn accept_own_service() -> String {
+    format!("{} accept", marks::set(OWN_SERVICE))
+}
+
+fn accept_neighbour_discovery() -> String {
+    let types = "{ nd-router-solicit, nd-neighbor-solicit, nd-neighbor-advert }";
+    format!("icmpv6 type {types} {}", accept_own_service())
+}
+
+const fn icmp(family: Family) -> &'static str {
+    match family {
+        Family::V4 => "icmp",
+        Family::V6 => "icmpv6",
     }
 }

@@ -50,6 +50,8 @@ pub(super) struct Nft<A> {
     /// There is no table of ours, not even one of an earlier process.
     removed: bool,
     edits: Edits,
+    /// Transactions that this process has committed, modulo 2^32.
+    commits: u32,
 }
 
 /// What is in the kernel.
@@ -70,6 +72,7 @@ impl<A> Default for Nft<A> {
             put: None,
             removed: false,
             edits: Edits::default(),
+            commits: 0,
         }
     }
 }
@@ -136,6 +139,7 @@ impl<A: Address> Nft<A> {
             Change::None if change.edits.len() <= EDITS_AT_ONCE => {
                 let applied = self.edits.apply(&change.edits).await;
                 let (before, after) = applied.map_err(NftError::Elements)?;
+                self.commits = self.commits.wrapping_add(1);
                 // Ours is the only change since we knew.
                 let alone = put.generation == Some(before) && after == before.wrapping_add(1);
                 put.generation = Some(after).filter(|_| alone);
@@ -144,16 +148,16 @@ impl<A: Address> Nft<A> {
             Change::Anew => {
                 put.generation = None;
                 put.seen = None;
-                run(&replacement(&frame, &put.places)).await?;
+                self.commit(&replacement(&frame, &put.places)).await?;
             }
             Change::None => {
                 put.generation = None;
-                run(&spelled(&change.edits)).await?;
+                self.commit(&spelled(&change.edits)).await?;
             }
             Change::Script(script) => {
                 put.generation = None;
                 put.seen = None;
-                run(&(script + &spelled(&change.edits))).await?;
+                self.commit(&(script + &spelled(&change.edits))).await?;
             }
         }
         put.frame = frame;
@@ -165,7 +169,7 @@ impl<A: Address> Nft<A> {
         let mut places = Places::default();
         places.follow(side);
         let frame = render(side, places.classes());
-        run(&replacement(&frame, &places)).await?;
+        self.commit(&replacement(&frame, &places)).await?;
         Ok(Put {
             frame,
             places,
@@ -210,9 +214,12 @@ impl<A: Address> Nft<A> {
         let Some(put) = self.put.as_mut().filter(|_| !is_whole) else {
             return Ok(());
         };
-        run(&replacement(&put.frame, &put.places)).await?;
-        put.seen = None;
+        let script = replacement(&put.frame, &put.places);
         put.generation = None;
+        self.commit(&script).await?;
+        if let Some(put) = &mut self.put {
+            put.seen = None;
+        }
         self.look().await;
         Ok(())
     }
@@ -244,9 +251,26 @@ impl<A: Address> Nft<A> {
     pub(super) async fn remove(&mut self) -> Result<(), NftError> {
         self.put = None;
         if !is_absent(A::FAMILY) {
-            run(&removal(A::FAMILY)).await?;
+            self.commit(&removal(A::FAMILY)).await?;
         }
         self.removed = true;
+        Ok(())
+    }
+
+    /// The generation of the whole ruleset: every transaction of any program adds
+    /// one.
+    pub(super) async fn generation(&mut self) -> Option<u32> {
+        self.edits.generation().await.ok()
+    }
+
+    /// How many of these transactions were made here, modulo 2^32.
+    pub(super) fn commits(&self) -> u32 {
+        self.commits
+    }
+
+    async fn commit(&mut self, script: &str) -> Result<(), NftError> {
+        command::run("nft", &["-f", "-"], script, DEADLINE).await?;
+        self.commits = self.commits.wrapping_add(1);
         Ok(())
     }
 }
@@ -290,10 +314,6 @@ fn spelled<A: Address>(edits: &[Edit<A>]) -> String {
         }
     }
     script
-}
-
-async fn run(script: &str) -> Result<String, NftError> {
-    Ok(command::run("nft", &["-f", "-"], script, DEADLINE).await?)
 }
 
 async fn list(family: Family) -> Result<String, NftError> {

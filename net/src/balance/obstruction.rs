@@ -7,7 +7,9 @@ use thiserror::Error;
 
 use super::TABLE;
 use super::firewall::DEADLINE;
+use super::marks::OWN_SERVICE;
 use crate::command;
+use crate::dns::LISTEN_PORT;
 
 /// What the container engine filters its own bridges with: it is told when a
 /// bridge is made.
@@ -52,7 +54,11 @@ pub(super) async fn find(bridges: impl Iterator<Item = &str>) -> Vec<Obstruction
     let mut found = Vec::new();
     for closed in closed(&list("chains").await) {
         let rules = list(&format!("table {}", closed.table)).await;
-        if !bridges.iter().all(|bridge| knows(&rules, bridge)) {
+        let is_open = |bridge: &&str| match closed.hook {
+            Hook::Input => knows(&rules, bridge) && !opens_only_port_53(&rules, bridge),
+            Hook::Forward => knows(&rules, bridge),
+        };
+        if !bridges.iter().all(is_open) {
             found.push(told(closed, bridge));
         }
     }
@@ -107,15 +113,33 @@ fn knows(rules: &str, bridge: &str) -> bool {
     })
 }
 
+/// Whether the rules for a bridge let DNS in by port 53 and not by the port that
+/// it is redirected to, which is the one that an input chain sees.
+fn opens_only_port_53(rules: &str, bridge: &str) -> bool {
+    let any_has = |test: &dyn Fn(&str, &str) -> bool| {
+        let mut own = rules.lines().filter(|rule| knows(rule, bridge));
+        own.any(|rule| rule.split([' ', ',']).any(|word| test(rule, word)))
+    };
+    let (port, mark) = (LISTEN_PORT.to_string(), format!("{OWN_SERVICE:#010x}"));
+    any_has(&|rule, word| word == "53" && rule.contains(" dport "))
+        && !any_has(&|_, word| word == port || word == mark)
+}
+
 fn told(closed: Closed, bridge: &str) -> Obstruction {
     let Closed { table, chain, hook } = closed;
     let all = match bridge.split_once('-') {
         Some((start, _)) => format!("{start}-*"),
         None => bridge.to_owned(),
     };
-    let rule = |way| format!("nft insert rule {table} {chain} {way} '\"{all}\"' accept");
+    let matching = |way| format!("nft insert rule {table} {chain} {way} '\"{all}\"'");
+    let rule = |way| format!("{} accept", matching(way));
     let (what, command) = match hook {
-        Hook::Input => ("ask the resolver", rule("iifname")),
+        Hook::Input => {
+            // Without the mark, the rule would open every port of the host.
+            let marked = format!("meta mark and {OWN_SERVICE:#x} == {OWN_SERVICE:#x}");
+            let command = format!("{} {marked} accept", matching("iifname"));
+            ("ask the resolver", command)
+        }
         Hook::Forward => {
             let both = [rule("iifname"), rule("oifname")];
             ("send and get", both.join(" && "))
@@ -159,7 +183,8 @@ mod tests {
                 format!(
                     "the host's firewall drops what containers ask the resolver (chain in of \
                      table inet own): let them through with {}",
-                    rule("in", "iifname")
+                    "nft insert rule inet own in iifname '\"swr-*\"' \
+                     meta mark and 0x1000 == 0x1000 accept"
                 ),
                 format!(
                     "the host's firewall drops what containers send and get (chain through of \
@@ -169,6 +194,21 @@ mod tests {
                 ),
             ]
         );
+    }
+
+    #[test]
+    fn a_rule_for_port_53_alone_does_not_reach_the_resolver() {
+        let old = "iifname \"swr-*\" udp dport 53 accept\n";
+        let marked = "iifname \"swr-*\" meta mark & 0x00001000 == 0x00001000 accept\n";
+        for (rules, is_closed) in [
+            (old, true),
+            ("iifname \"swr-*\" udp dport { 53, 67 } accept", true),
+            ("iifname \"swr-*\" udp dport { 53, 61053 } accept", false),
+            (&format!("{marked}{old}"), false),
+            ("iifname \"swr-*\" accept\nudp dport 53 accept", false),
+        ] {
+            assert_eq!(opens_only_port_53(rules, "swr-1"), is_closed, "{rules}");
+        }
     }
 
     #[test]

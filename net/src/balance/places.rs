@@ -163,7 +163,7 @@ impl<A: Address> Places<A> {
     fn place_port(&mut self, port: &PublishedWant<A>, change: &mut Change<A>) {
         let key = Key::Port(port.binding());
         let backends = port.backends.iter().copied();
-        let reachable = backends.filter(|it| self.subnets.have_open(*it)).collect();
+        let reachable = backends.filter(|it| self.subnets.have(*it)).collect();
         let placed = self.arranged(key, reachable, port.sticky, &port.name, port.target_port);
         self.place(key, Some(placed), change);
     }

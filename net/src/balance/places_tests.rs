@@ -25,6 +25,7 @@ fn subnet(third: u8, internal: bool) -> Segment<Ipv4Addr> {
     let ip = |last| Ipv4Addr::new(10, 0, third, last);
     Segment {
         bridge: format!("br{third}"),
+        vni: u32::from(third),
         internal,
         mtu: 1450,
         gateway: ip(1),
@@ -48,6 +49,8 @@ fn side(
         relayed: Vec::new(),
         asleep: Vec::new(),
         tunnels: &[],
+        tunnel_ports: BTreeSet::new(),
+        node_addresses: &[],
         host_access: false,
     }
 }
@@ -73,6 +76,7 @@ fn port(number: u16, backends: Vec<Ipv4Addr>) -> PublishedWant {
         backends,
         backends6: Vec::new(),
         sticky: false,
+        masquerade: false,
     }
 }
 
@@ -175,7 +179,7 @@ fn what_cannot_be_reached_is_left_out() {
     let internal = Ipv4Addr::new(10, 0, 2, 11);
     let mut lost = vip(100, &[], false);
     lost.backends = vec![far, internal];
-    let want = balance(vec![lost], vec![port(80, vec![far, internal])]);
+    let want = balance(vec![lost], vec![port(80, vec![far])]);
     places.follow(&side(subnets(), Vec::new(), &want));
     assert_eq!(
         places.elements(),

@@ -3,11 +3,14 @@
 use std::collections::BTreeSet;
 
 use super::element::{Class, Scope, Set};
-use super::guard::{add_limits, add_limits6, add_tunnels};
+use super::guard::add_filters;
+use super::members::add_dispatch;
 use super::segment::{Segment, Side};
 use super::sleep::DOOR;
-use super::ways::{add_narrow, add_return_path, add_self_calls, add_way_out};
+use super::tunnel_guard::{add_tunnel_ports, add_tunnels};
+use super::ways::{add_masqueraded, add_narrow, add_return_path, add_self_calls, add_way_out};
 use super::{Address, Chain, Collection, Family, PortBinding, Ruleset};
+use crate::dns::LISTEN_PORT;
 
 /// Classes that are there from the start: to move among them takes no new rule.
 const PREPARED: u32 = 16;
@@ -35,20 +38,17 @@ pub(super) fn render<A: Address>(
     add_ports(Scope::Address, ports, &mut ruleset);
     add_relayed(&side.relayed, &mut ruleset);
     add_asleep(&side.asleep, &side.segments, &mut ruleset);
-    add_balancing(&mut ruleset);
+    add_balancing(&side.segments, &mut ruleset);
     add_self_calls(&mut ruleset);
+    add_masqueraded(&side.published, &mut ruleset);
     add_return_path(&side.segments, &mut ruleset);
     add_narrow(&side.segments, &mut ruleset);
-    match A::FAMILY {
-        Family::V4 => {
-            add_tunnels(side.tunnels, &mut ruleset);
-            add_limits(side.tunnels, side.host_access, &mut ruleset);
-        }
-        Family::V6 => {
-            add_way_out(&side.segments, &mut ruleset);
-            add_limits6(side.host_access, &mut ruleset);
-        }
+    add_way_out(&side.segments, &mut ruleset);
+    add_tunnel_ports(side, &mut ruleset);
+    if A::FAMILY == Family::V4 {
+        add_tunnels(side, &mut ruleset);
     }
+    add_filters(side, &mut ruleset);
     ruleset
 }
 
@@ -174,7 +174,7 @@ pub(super) fn declare(set: Set, ruleset: &mut Ruleset) {
 
 /// The chains that lead to a backend: for packets from elsewhere and for the
 /// host's own, which pass another hook.
-fn add_balancing(ruleset: &mut Ruleset) {
+fn add_balancing<A: Address>(segments: &[Segment<A>], ruleset: &mut Ruleset) {
     let ip = ruleset.family.word();
     let elsewhere = match ruleset.family {
         Family::V4 => String::new(),
@@ -195,29 +195,44 @@ fn add_balancing(ruleset: &mut Ruleset) {
              {elsewhere}goto ports"
         ),
     ]);
-    let chains = &mut ruleset.chains;
-    chains.insert("balance".to_owned(), balance);
-    let jump = "jump balance".to_owned();
+    // The resolver leaves port 53 to containers that bind it on the host.
+    let resolver = (ruleset.family == Family::V4).then(|| {
+        format!("ip daddr @gateways meta l4proto {{ tcp, udp }} th dport 53 dnat to :{LISTEN_PORT}")
+    });
+    let member = resolver.clone().into_iter().chain([
+        format!("{ip} daddr @vip_addresses jump balance"),
+        // Any port of a service that has no task. The host's own connections are
+        // refused instead, because the relay's would come back to it.
+        format!("iifname . {ip} daddr @asleep meta l4proto tcp dnat to :{DOOR}"),
+    ]);
+    let overlay = [
+        add_dispatch("member_nat", segments, ruleset),
+        // A translation that changes nothing keeps later NAT chains away. The
+        // engine would otherwise serve its published ports at these addresses.
+        format!("dnat to {ip} daddr"),
+    ];
     // A neighbour's packet to a loopback address, which the kernel would drop
     // but for what the balancer makes of it.
-    let strange = match ruleset.family {
-        Family::V4 => Some("ip daddr 127.0.0.0/8 accept".to_owned()),
-        Family::V6 => None,
-    };
-    // Whatever port a container asks a service for that has no task. The host's
-    // own calls are refused: the relay's would come back to it.
-    let wake = format!("iifname . {ip} daddr @asleep meta l4proto tcp dnat to :{DOOR}");
-    chains.insert(
-        "prerouting".to_owned(),
-        Chain::hooked(
-            "nat hook prerouting priority -101",
-            strange.into_iter().chain([jump.clone(), wake]),
+    let strange = (ruleset.family == Family::V4).then(|| "ip daddr 127.0.0.0/8 accept".to_owned());
+    let prerouting = strange.into_iter().chain([
+        format!("{ip} daddr @vip_addresses goto overlay_nat"),
+        format!("{ip} daddr @gateways goto overlay_nat"),
+        "iifname != @internal goto balance".to_owned(),
+    ]);
+    let output = resolver.into_iter().chain(["goto balance".to_owned()]);
+    ruleset.add_chains([
+        ("balance", balance),
+        ("member_nat", Chain::plain(member)),
+        ("overlay_nat", Chain::plain(overlay)),
+        (
+            "prerouting",
+            Chain::hooked("nat hook prerouting priority -101", prerouting),
         ),
-    );
-    chains.insert(
-        "output".to_owned(),
-        Chain::hooked("nat hook output priority -101", [jump]),
-    );
+        (
+            "output",
+            Chain::hooked("nat hook output priority -101", output),
+        ),
+    ]);
 }
 
 pub(super) fn quoted(name: &str) -> String {

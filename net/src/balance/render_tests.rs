@@ -31,6 +31,7 @@ fn network() -> NetworkWant {
             vtep,
             gateway: ip(2),
         }],
+        peer_sources: Vec::new(),
         remotes: vec![RemoteWant::new(ip(21), vtep)],
         vips: vec![ip(100), ip(101)],
         internal: false,

@@ -73,23 +73,28 @@ impl Collection {
 
 impl Chain {
     /// A chain that other chains jump to.
-    pub(super) fn plain(rules: impl IntoIterator<Item = String>) -> Self {
+    pub(super) fn plain(rules: impl IntoIterator<Item = impl Into<String>>) -> Self {
         Self {
             hook: None,
-            rules: rules.into_iter().collect(),
+            rules: rules.into_iter().map(Into::into).collect(),
         }
     }
 
     /// A chain that the kernel calls at `hook`.
-    pub(super) fn hooked(hook: &str, rules: impl IntoIterator<Item = String>) -> Self {
+    pub(super) fn hooked(hook: &str, rules: impl IntoIterator<Item = impl Into<String>>) -> Self {
         Self {
             hook: Some(hook.to_owned()),
-            rules: rules.into_iter().collect(),
+            rules: rules.into_iter().map(Into::into).collect(),
         }
     }
 }
 
 impl Ruleset {
+    pub(super) fn add_chains<const N: usize>(&mut self, chains: [(&str, Chain); N]) {
+        let named = chains.map(|(name, chain)| (name.to_owned(), chain));
+        self.chains.extend(named);
+    }
+
     /// Replaces whatever table of our name there is, in one transaction.
     pub(super) fn replacement(&self) -> String {
         let table = table(self.family);

@@ -1,6 +1,7 @@
 //! The overlays as the table of one address family sees them. Pure.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 use super::family::{Address, Family};
@@ -11,6 +12,7 @@ use crate::overlay::{Mac, NetworkWant, OverlayWant, mac_of};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Segment<A> {
     pub(super) bridge: String,
+    pub(super) vni: u32,
     pub(super) internal: bool,
     /// In bytes.
     pub(super) mtu: u32,
@@ -46,6 +48,10 @@ pub(super) struct Side<'a, A: Address> {
     pub(super) asleep: Vec<A>,
     /// The overlays whose tunnels pass this family's packets.
     pub(super) tunnels: &'a [NetworkWant],
+    /// UDP ports of VXLAN and of the encrypted tunnel.
+    pub(super) tunnel_ports: BTreeSet<u16>,
+    /// Addresses of the cluster's nodes, as far as they are known in this family.
+    pub(super) node_addresses: &'a [A],
     pub(super) host_access: bool,
 }
 
@@ -83,6 +89,8 @@ impl<'a> Side<'a, Ipv4Addr> {
             relayed: relayed(balance, Family::V4),
             asleep: asleep(balance).collect(),
             tunnels: networks,
+            tunnel_ports: tunnel_ports(overlay, balance),
+            node_addresses: &balance.node_addresses,
             host_access: balance.host_access,
         }
     }
@@ -117,9 +125,16 @@ impl<'a> Side<'a, Ipv6Addr> {
             },
             asleep: asleep(balance).filter_map(|it| twins.get(it)).collect(),
             tunnels: &[],
+            tunnel_ports: tunnel_ports(overlay, balance),
+            node_addresses: &[],
             host_access: balance.host_access,
         }
     }
+}
+
+fn tunnel_ports(overlay: &OverlayWant, balance: &BalanceWant) -> BTreeSet<u16> {
+    let vxlan = overlay.networks.iter().map(|network| network.port);
+    vxlan.chain(balance.tunnel_ports.iter().copied()).collect()
 }
 
 /// Whether the kernel balances a port's connections over that family.
@@ -158,6 +173,7 @@ fn segment<A>(
     });
     Some(Segment {
         bridge: network.bridge.clone(),
+        vni: network.vni,
         internal: network.internal,
         mtu: network.mtu,
         gateway: address(network.gateway)?,
@@ -211,6 +227,7 @@ impl<'a> Twins<'a> {
             backends,
             backends6: Vec::new(),
             sticky: port.sticky,
+            masquerade: port.masquerade,
         })
     }
 }
@@ -243,6 +260,7 @@ mod tests {
             backends: vec![ip(third, 11), ip(third, 12)],
             backends6: six.iter().map(|last| ip(third, *last)).collect(),
             sticky: false,
+            masquerade: false,
         };
         BalanceWant {
             vips: vec![vip(1), vip(2)],

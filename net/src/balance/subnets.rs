@@ -5,15 +5,14 @@ use super::segment::Segment;
 /// The subnets of the networks that are in place.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Subnets<A> {
-    /// First and last address, with whether each is internal; by address, and
-    /// they do not overlap.
-    sorted: Vec<(A, A, bool)>,
+    /// First and last address of each, in order. They do not overlap.
+    sorted: Vec<(A, A)>,
 }
 
 impl<A: Copy + Ord> Subnets<A> {
     pub(super) fn of(segments: &[Segment<A>]) -> Self {
         let subnets = segments.iter();
-        subnets.map(|it| (it.first, it.last, it.internal)).collect()
+        subnets.map(|it| (it.first, it.last)).collect()
     }
 
     /// Whether `address` is on one of them.
@@ -21,21 +20,14 @@ impl<A: Copy + Ord> Subnets<A> {
         self.find(address).is_some()
     }
 
-    /// Whether it is, and may be reached from outside.
-    pub(super) fn have_open(&self, address: A) -> bool {
-        self.find(address).is_some_and(|(_, _, internal)| !internal)
-    }
-
     /// Whether both are on the same one.
     pub(super) fn join(&self, one: A, other: A) -> bool {
         self.find(one)
-            .is_some_and(|(first, last, _)| first <= other && other <= last)
+            .is_some_and(|(first, last)| first <= other && other <= last)
     }
 
-    fn find(&self, address: A) -> Option<(A, A, bool)> {
-        let after = self
-            .sorted
-            .partition_point(|(first, _, _)| *first <= address);
+    fn find(&self, address: A) -> Option<(A, A)> {
+        let after = self.sorted.partition_point(|(first, _)| *first <= address);
         let found = self.sorted.get(after.checked_sub(1)?)?;
         (address <= found.1).then_some(*found)
     }
@@ -47,8 +39,8 @@ impl<A> Default for Subnets<A> {
     }
 }
 
-impl<A: Copy + Ord> FromIterator<(A, A, bool)> for Subnets<A> {
-    fn from_iter<I: IntoIterator<Item = (A, A, bool)>>(subnets: I) -> Self {
+impl<A: Copy + Ord> FromIterator<(A, A)> for Subnets<A> {
+    fn from_iter<I: IntoIterator<Item = (A, A)>>(subnets: I) -> Self {
         let mut sorted: Vec<_> = subnets.into_iter().collect();
         sorted.sort_unstable();
         Self { sorted }
@@ -64,11 +56,9 @@ mod tests {
     #[test]
     fn an_address_is_found_between_its_neighbours() {
         let ip = |third, last| Ipv4Addr::new(10, 0, third, last);
-        let subnets =
-            Subnets::from_iter([(ip(1, 0), ip(1, 255), false), (ip(4, 0), ip(7, 255), true)]);
+        let subnets = Subnets::from_iter([(ip(1, 0), ip(1, 255)), (ip(4, 0), ip(7, 255))]);
         assert!(subnets.have(ip(1, 0)) && subnets.have(ip(7, 255)));
         assert!(!subnets.have(ip(0, 255)) && !subnets.have(ip(2, 0)) && !subnets.have(ip(8, 0)));
-        assert!(subnets.have_open(ip(1, 9)) && !subnets.have_open(ip(5, 9)));
         assert!(subnets.join(ip(4, 1), ip(7, 1)) && !subnets.join(ip(4, 1), ip(1, 1)));
     }
 }

@@ -69,6 +69,13 @@ impl Tables {
         self.v4.is_unseen() || self.v6.is_unseen()
     }
 
+    /// A number that changes whenever another program, iptables included, changes
+    /// the nftables ruleset. Costs one netlink request.
+    pub(crate) async fn foreign_generation(&mut self) -> Option<u32> {
+        let own = self.v4.commits().wrapping_add(self.v6.commits());
+        Some(self.v4.generation().await?.wrapping_sub(own))
+    }
+
     /// Removes the tables.
     pub async fn remove(&mut self) -> Result<(), NftError> {
         self.v4.remove().await?;

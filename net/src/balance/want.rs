@@ -23,9 +23,17 @@ pub struct BalanceWant {
     /// connects to it waits. Elsewhere, and over UDP, connections are refused.
     #[serde(default)]
     pub waking: BTreeSet<Ipv4Addr>,
-    /// Containers may connect to this host's own outside addresses. If not,
-    /// they reach the resolver on their gateway and nothing else of the host.
+    /// Containers on networks that are not internal may connect to this host's
+    /// own addresses, except loopback and gateway addresses. If not, they reach
+    /// only the resolver and published ports.
     pub host_access: bool,
+    /// Every known address of every cluster node.
+    #[serde(default)]
+    pub node_addresses: Vec<Ipv4Addr>,
+    /// UDP ports of VXLAN and of the encrypted tunnel. They are closed to
+    /// containers, on this host and at `node_addresses`.
+    #[serde(default)]
+    pub tunnel_ports: Vec<u16>,
 }
 
 /// A service address inside an overlay.
@@ -62,9 +70,8 @@ pub struct PublishedWant<A = Ipv4Addr> {
     /// The service's own address on that overlay, by which this host passes on
     /// what the kernel cannot balance.
     pub service: Ipv4Addr,
-    /// Container addresses, each on the overlay that its container's default
-    /// route uses; one that stands there twice gets twice as many. None:
-    /// connections are refused.
+    /// Container addresses on an overlay; one that is listed twice gets twice as
+    /// many connections. None: connections are refused.
     pub backends: Vec<A>,
     /// Those of them that connections over IPv6 go to, by their twins. None:
     /// these are relayed over IPv4, so far as this host holds the port.
@@ -72,6 +79,10 @@ pub struct PublishedWant<A = Ipv4Addr> {
     pub backends6: Vec<A>,
     /// A client comes to the same backend each time, by whichever host.
     pub sticky: bool,
+    /// The entry node replaces the client's address with its gateway address. For
+    /// backends whose replies to the client would leave by a node-local network.
+    #[serde(default)]
+    pub masquerade: bool,
 }
 
 /// What a published port speaks.
@@ -112,17 +123,17 @@ impl BalanceWant {
         published.map(|port| (port.protocol, port.port)).collect()
     }
 
-    /// What this host has to hold. Nothing is passed on into internal networks,
-    /// nor into those that are not in place.
+    /// What this host has to hold. Nothing is relayed into networks that are not
+    /// in place.
     pub(crate) fn holds(&self, overlay: &OverlayWant) -> BTreeMap<PortBinding, RelayWant> {
         let networks = overlay.networks.iter();
         let subnets: Subnets<Ipv4Addr> = networks
-            .map(|it| (it.subnet.network(), it.subnet.last(), it.internal))
+            .map(|it| (it.subnet.network(), it.subnet.last()))
             .collect();
         let published = self.published.iter();
         let holds = published.map(|port| {
             let to = SocketAddrV4::new(port.service, port.target_port);
-            let to = subnets.have_open(port.service).then_some(to);
+            let to = subnets.have(port.service).then_some(to);
             let proxy = port.proxy;
             let wakes = self.waking.contains(&port.service);
             (port.binding(), RelayWant { to, proxy, wakes })

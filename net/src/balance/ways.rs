@@ -3,7 +3,7 @@
 use super::element::Set;
 use super::render::{declare, quoted};
 use super::segment::Segment;
-use super::{Address, Chain, Collection, Family, Ruleset};
+use super::{Address, Chain, Collection, Family, Protocol, PublishedWant, Ruleset};
 
 /// What encrypted networks have where hosts have 1,500 bytes; others have more.
 const USUAL_MTU: u32 = 1390;
@@ -26,6 +26,46 @@ pub(super) fn add_self_calls(ruleset: &mut Ruleset) {
     ));
     let postrouting = Chain::hooked("nat hook postrouting priority 99", rules);
     ruleset.chains.insert("postrouting".to_owned(), postrouting);
+}
+
+/// Masquerades connections to the published ports that ask for it. Extends the
+/// chain of [`add_self_calls`].
+pub(super) fn add_masqueraded<A: Address>(published: &[PublishedWant<A>], ruleset: &mut Ruleset) {
+    let (ip, kind) = (ruleset.family.word(), ruleset.family.kind());
+    let mut everywhere = Collection::new("type inet_proto . inet_service");
+    let mut at = Collection::new(&format!("type {kind} . inet_proto . inet_service"));
+    for port in published.iter().filter(|port| port.masquerade) {
+        let key = format!("{} . {}", port.protocol.number(), port.port);
+        match port.binding().address() {
+            None => everywhere.insert(key),
+            Some(address) => at.insert(format!("{address} . {key}")),
+        }
+    }
+    if everywhere.elements.is_empty() && at.elements.is_empty() {
+        return;
+    }
+    // `nft` knows the type of the original port only after a match of one protocol.
+    let key = "meta l4proto . ct original proto-dst";
+    let protocols = [Protocol::Tcp, Protocol::Udp, Protocol::Sctp];
+    let rules = protocols.into_iter().flat_map(|protocol| {
+        [
+            format!("meta l4proto {protocol} {key} @masqueraded masquerade"),
+            format!(
+                "meta l4proto {protocol} ct original {ip} daddr . {key} @masqueraded_at masquerade"
+            ),
+        ]
+    });
+    let chains = &mut ruleset.chains;
+    chains.insert("published_snat".to_owned(), Chain::plain(rules));
+    if let Some(postrouting) = chains.get_mut("postrouting") {
+        postrouting.rules.push(format!(
+            "ct status dnat oifname @bridges ct original {ip} daddr != @vip_addresses \
+             goto published_snat"
+        ));
+    }
+    let collections = &mut ruleset.collections;
+    collections.insert("masqueraded".to_owned(), everywhere);
+    collections.insert("masqueraded_at".to_owned(), at);
 }
 
 /// Replies go back by the host that forwarded the request, which alone can
@@ -106,8 +146,9 @@ pub(super) fn add_narrow<A: Address>(segments: &[Segment<A>], ruleset: &mut Rule
     }
 }
 
-/// Containers call the outside by this host's own address: theirs mean nothing
-/// there. Engines before 27 see to that for IPv4 only.
+/// Masquerades outbound traffic. The engine does that too, but engines before 27
+/// only for IPv4, and no engine after a firewall reload. The chain runs after
+/// iptables' (priority 100), so that an operator's own SNAT wins.
 pub(super) fn add_way_out<A: Address>(segments: &[Segment<A>], ruleset: &mut Ruleset) {
     let ip = ruleset.family.word();
     let kind = format!("type {}; flags interval", ruleset.family.kind());
@@ -117,9 +158,8 @@ pub(super) fn add_way_out<A: Address>(segments: &[Segment<A>], ruleset: &mut Rul
     }
     let collections = &mut ruleset.collections;
     collections.insert("open_subnets".to_owned(), subnets);
-    if let Some(postrouting) = ruleset.chains.get_mut("postrouting") {
-        postrouting.rules.push(format!(
-            "oifname != @bridges {ip} saddr @open_subnets masquerade"
-        ));
-    }
+    // By input interface too: the host's own addresses may overlap a subnet.
+    let rule = format!("oifname != @bridges iifname @bridges {ip} saddr @open_subnets masquerade");
+    let outbound = Chain::hooked("nat hook postrouting priority 110", [rule]);
+    ruleset.chains.insert("outbound".to_owned(), outbound);
 }

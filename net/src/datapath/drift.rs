@@ -18,7 +18,7 @@ pub enum Part {
     Tunnel,
     /// The packet filter's table of ours.
     Rules,
-    /// Our rules in the container engine's own filter.
+    /// Our rules in the container engine's filter, and the engine's own.
     Firewall,
     /// What filters of others drop: only the operator can open them.
     HostFirewall,

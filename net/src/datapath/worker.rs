@@ -2,6 +2,7 @@
 
 mod apply;
 mod compare;
+mod reload;
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -14,13 +15,15 @@ use super::carrier::Carrier;
 use super::drift::Memory;
 use super::leftovers::Leftovers;
 use super::{Comparison, Figures, Problem, StartError, Want};
-use crate::balance::{Firewall, Tables};
+use crate::balance::{EngineRules, Firewall, Tables};
 use crate::dataplane::Services;
 use crate::fence::FenceWant;
 use crate::overlay::{LinkEvents, Overlay};
 
 /// Between two comparisons with the kernel.
 const COMPARE_EVERY: Duration = Duration::from_secs(30);
+/// Between two checks whether another program has changed the nftables ruleset.
+const POLL_RULESET_EVERY: Duration = Duration::from_secs(5);
 /// Devices come in bursts: a container's port is several events.
 const EVENTS_SETTLE: Duration = Duration::from_millis(5);
 
@@ -56,12 +59,17 @@ pub(super) struct Worker {
     events: LinkEvents,
     tables: Tables,
     firewall: Firewall,
+    engine_rules: EngineRules,
+    /// [`Tables::foreign_generation`] before the first apply or the last reconcile.
+    foreign_generation: Option<u32>,
     /// Names and held ports.
     services: Services,
     carrier: Carrier,
     leftovers: Leftovers,
     /// The last want; nothing is touched before the first one.
     want: Option<Want>,
+    /// Whether any want was applied. `want` is empty while it is applied again.
+    has_applied: bool,
     /// UDP ports that the balancer serves.
     balanced_udp: BTreeSet<u16>,
     /// Why ports are not published that should be: somebody else has them.
@@ -91,10 +99,13 @@ impl Worker {
             events: LinkEvents::open()?,
             tables: Tables::default(),
             firewall: Firewall::default(),
+            engine_rules: EngineRules::default(),
+            foreign_generation: None,
             services,
             carrier: Carrier::default(),
             leftovers: Leftovers::default(),
             want: None,
+            has_applied: false,
             balanced_udp: BTreeSet::new(),
             unheld: Vec::new(),
             problems,
@@ -109,6 +120,8 @@ impl Worker {
     pub(super) async fn run(mut self, mut inbox: mpsc::Receiver<Request>) {
         let mut compare = interval_at(Instant::now() + COMPARE_EVERY, COMPARE_EVERY);
         compare.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut poll = interval_at(Instant::now() + POLL_RULESET_EVERY, POLL_RULESET_EVERY);
+        poll.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut listen = interval(LISTEN_EVERY);
         listen.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut quiet = Instant::now() + QUIET;
@@ -139,7 +152,9 @@ impl Worker {
                         let _ = answer.send(self.reconcile().await);
                     }
                     Some(Request::Compare(answer)) => {
-                        let _ = answer.send(self.compare().await);
+                        let mut comparison = self.compare().await;
+                        comparison.found.extend(self.lost_engine_rules().await);
+                        let _ = answer.send(comparison);
                     }
                     Some(Request::Count(answer)) => {
                         let _ = answer.send(self.count().await);
@@ -164,6 +179,13 @@ impl Worker {
                 }
                 _ = compare.tick() => {
                     self.reconcile().await;
+                }
+                _ = poll.tick(), if self.want.is_some() => {
+                    if !self.has_ruleset_changed().await {
+                        continue;
+                    }
+                    self.reconcile().await;
+                    compare.reset();
                 }
                 () = self.services.gone() => {
                     // One that dies at once is not started without a pause.
@@ -200,12 +222,18 @@ impl Worker {
 
     /// Compares everything with the kernel and repairs.
     async fn reconcile(&mut self) -> Vec<Problem> {
-        self.note().await;
+        self.foreign_generation = self.tables.foreign_generation().await;
+        let were_rules_damaged = self.note().await;
         self.carrier.doubt(&mut self.services);
         let repaired = self.tables.repair().await;
+        if were_rules_damaged {
+            self.forget_unredirected_lookups().await;
+        }
+        let restored = self.restore_engine_rules().await;
         let there = self.services.reconcile().await;
         let mut problems = self.again().await;
         problems.extend(repaired.err().map(Problem::from));
+        problems.extend(restored.err().map(Problem::from));
         problems.extend(there.err().map(Problem::from));
         problems
     }

@@ -219,7 +219,8 @@ fn diff_tunnel(want: &NetworkWant, have: &Have, plan: &mut Plan) {
     let fresh = TunnelHave {
         vni: want.vni,
         port: want.port,
-        local_vtep: Some(want.local_vtep),
+        // The kernel reports no local address for a device that has `0.0.0.0`.
+        local_vtep: Some(want.local_vtep).filter(|address| !address.is_unspecified()),
         mtu: want.mtu,
         up: true,
         learning: false,

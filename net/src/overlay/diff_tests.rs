@@ -32,6 +32,7 @@ fn network() -> NetworkWant {
             vtep: Ipv4Addr::new(192, 0, 2, 2),
             gateway: Ipv4Addr::new(10, 0, 1, 2),
         }],
+        peer_sources: Vec::new(),
         remotes: vec![RemoteWant::new(
             Ipv4Addr::new(10, 0, 1, 21),
             Ipv4Addr::new(192, 0, 2, 2),

@@ -25,7 +25,9 @@ pub struct NetworkWant {
     pub vni: u32,
     /// UDP port of the tunnel, the same on every host.
     pub port: u16,
-    /// This host's end of the tunnels.
+    /// This host's end of the tunnels. `0.0.0.0` lets the route to each peer
+    /// choose the source address, for a host whose advertised address is on none
+    /// of its interfaces.
     pub local_vtep: Ipv4Addr,
     /// The device that this network's packets must come in by, such as the
     /// encrypting one. What comes in by another is dropped. `None`: any device.
@@ -40,12 +42,16 @@ pub struct NetworkWant {
     pub gateway: Ipv4Addr,
     /// The other hosts on this network.
     pub peers: Vec<PeerWant>,
+    /// Source addresses, besides the peers' VTEPs, from which this network's
+    /// VXLAN packets are accepted: the private addresses of peers behind NAT.
+    #[serde(default)]
+    pub peer_sources: Vec<Ipv4Addr>,
     /// The containers on other hosts.
     pub remotes: Vec<RemoteWant>,
     /// Service addresses that the bridge answers for.
     pub vips: Vec<Ipv4Addr>,
-    /// Nothing from outside the network reaches it, not even by a published
-    /// port.
+    /// No connection leaves the network, and none enters it except through a
+    /// published port.
     pub internal: bool,
 }
 

@@ -3,17 +3,18 @@
 use std::collections::BTreeSet;
 
 use crate::balance::Family;
+use crate::balance::marks::OWN_SERVICE;
 use crate::overlay::{NetworkWant, OverlayWant};
 
 /// The engine's chain for others.
-const ENGINES: &str = "DOCKER-USER";
+pub(super) const ENGINES: &str = "DOCKER-USER";
 /// Where rules of ours may be.
 pub(super) const CHAINS: [&str; 3] = ["INPUT", "FORWARD", ENGINES];
 /// How our rules are told from others in a chain.
-const COMMENT: &str = "swarmr";
+pub(super) const COMMENT: &str = "swarmr";
 
-/// Our bridges, by whether they are internal.
-pub(super) type Bridges = BTreeSet<(String, bool)>;
+/// The names of our bridges.
+pub(super) type Bridges = BTreeSet<String>;
 
 /// What the filter of one family holds.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -29,9 +30,7 @@ pub(super) struct Standing {
 pub(super) fn bridges(family: Family, overlay: &OverlayWant) -> Bridges {
     let speaks = |it: &&NetworkWant| family == Family::V4 || it.subnet6.is_some();
     let networks = overlay.networks.iter().filter(speaks);
-    networks
-        .map(|network| (network.bridge.clone(), network.internal))
-        .collect()
+    networks.map(|network| network.bridge.clone()).collect()
 }
 
 /// The rules for `bridges`, each after the name of its chain, in the order in
@@ -39,16 +38,17 @@ pub(super) fn bridges(family: Family, overlay: &OverlayWant) -> Bridges {
 pub(super) fn rules(bridges: &Bridges, standing: &Standing) -> Vec<String> {
     let end = format!("-m comment --comment {COMMENT} -j ACCEPT");
     let mut rules = Vec::new();
-    let all = || bridges.iter().map(|(name, _)| name);
-    let open = || bridges.iter().filter(|(_, internal)| !internal);
+    let all = || bridges.iter();
     if standing.input {
-        // For names. Our own table refuses the rest.
-        rules.extend(all().map(|bridge| format!("INPUT -i {bridge} {end}")));
+        // Only what our own table has marked. The host's firewall decides about
+        // the rest.
+        let marked = format!("-m mark --mark {OWN_SERVICE:#x}/{OWN_SERVICE:#x}");
+        rules.extend(all().map(|bridge| format!("INPUT -i {bridge} {marked} {end}")));
     }
     if standing.forward == Some(ENGINES) {
         // Between containers of one network, here or on another host.
         rules.extend(all().map(|bridge| format!("{ENGINES} -i {bridge} -o {bridge} {end}")));
-        for (bridge, _) in open() {
+        for bridge in all() {
             // What was balanced, and the replies to it. The engine judges the
             // rest.
             for way in ["-o", "-i"] {
@@ -149,6 +149,7 @@ mod tests {
             subnet6: None,
             gateway: Ipv4Addr::new(10, 0, 1, 1),
             peers: Vec::new(),
+            peer_sources: Vec::new(),
             remotes: Vec::new(),
             vips: Vec::new(),
             internal,
@@ -164,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn an_internal_bridge_is_open_to_itself_only() {
+    fn every_bridge_is_open_to_itself_and_to_translated_connections() {
         let mut want = OverlayWant {
             networks: vec![network("b", false), network("a", true)],
         };
@@ -174,13 +175,19 @@ mod tests {
         want.networks[1].subnet6 = Some("fd00::/64".parse().unwrap());
         assert_eq!(
             rules(&bridges(Family::V6, &want), &engine),
-            [format!("DOCKER-USER -i a -o a {end}")]
+            [
+                format!("DOCKER-USER -i a -o a {end}"),
+                format!("DOCKER-USER -o a -m conntrack --ctstate DNAT {end}"),
+                format!("DOCKER-USER -i a -m conntrack --ctstate DNAT {end}"),
+            ]
         );
         assert_eq!(
             rules(&bridges(Family::V4, &want), &engine),
             [
                 format!("DOCKER-USER -i a -o a {end}"),
                 format!("DOCKER-USER -i b -o b {end}"),
+                format!("DOCKER-USER -o a -m conntrack --ctstate DNAT {end}"),
+                format!("DOCKER-USER -i a -m conntrack --ctstate DNAT {end}"),
                 format!("DOCKER-USER -o b -m conntrack --ctstate DNAT {end}"),
                 format!("DOCKER-USER -i b -m conntrack --ctstate DNAT {end}"),
             ]
@@ -189,13 +196,13 @@ mod tests {
 
     #[test]
     fn without_an_engine_the_hosts_own_filter_is_opened() {
-        let bridges = BTreeSet::from([("b".to_owned(), false)]);
+        let bridges = BTreeSet::from(["b".to_owned()]);
         let end = "-m comment --comment swarmr -j ACCEPT";
         assert_eq!(rules(&bridges, &standing(None, false)), [""; 0]);
         assert_eq!(
             rules(&bridges, &standing(Some("FORWARD"), true)),
             [
-                format!("INPUT -i b {end}"),
+                format!("INPUT -i b -m mark --mark 0x1000/0x1000 {end}"),
                 format!("FORWARD -i b {end}"),
                 format!("FORWARD -o b {end}"),
             ]

@@ -9,10 +9,7 @@ use socket2::{Domain, Socket, Type};
 
 use crate::balance::sleep::DOOR;
 use crate::balance::{PortBinding, Protocol};
-
-/// Our own resolver has this port at the gateways, beside which a service may
-/// be published. Everywhere else a shared port would hold nothing.
-const RESOLVER_PORT: u16 = 53;
+use crate::dns::LISTEN_PORT;
 
 /// What has to be bound so that nobody else takes connections there.
 pub(super) fn addresses(binding: PortBinding) -> Vec<IpAddr> {
@@ -44,8 +41,10 @@ pub(super) fn bind(protocol: Protocol, address: SocketAddr) -> io::Result<Socket
         // counts.
         socket.set_reuse_address(true)?;
     }
-    // Another generation of this process has the same doors for a while.
-    if matches!(address.port(), RESOLVER_PORT | DOOR) {
+    // The resolver has its port at the gateways, beside which a service may be
+    // published, and the previous data plane process keeps the scale-to-zero
+    // listeners for a while. Any other port would not be held if it were shared.
+    if matches!(address.port(), LISTEN_PORT | DOOR) {
         setsockopt(&socket, sockopt::ReusePort, &true)?;
     }
     socket.bind(&address.into())?;

@@ -19,18 +19,29 @@ impl Worker {
     /// Makes the kernel follow `want`.
     pub(super) async fn apply(&mut self, want: Want) -> (Vec<Problem>, Change) {
         let mut problems = Vec::new();
+        let is_first = !std::mem::replace(&mut self.has_applied, true);
         if want.tunnel.is_some() {
             self.tunnel(&want, &mut problems).await;
         }
         let plan = self.build(&want.overlay, &mut problems).await;
         let ready = in_place(&want.overlay, plan.as_ref());
-        if let Err(error) = self.firewall.put(&ready).await {
-            problems.push(error.into());
-        }
-        let obstructions = self.firewall.obstructions().iter().cloned();
-        problems.extend(obstructions.map(Problem::from));
-        let outcome = self.balance(&want, &ready, &mut problems).await;
-        self.name(&want, &mut problems).await;
+        let outcome = if is_first {
+            // The rules in the kernel may be those of a release whose resolver
+            // listened on port 53. No lookup is lost if the resolver listens before
+            // lookups are redirected, and they are marked before the host's
+            // firewall requires the mark.
+            self.foreign_generation = self.tables.foreign_generation().await;
+            self.name(&want, &mut problems).await;
+            let outcome = self.balance(&want, &ready, &mut problems).await;
+            self.open_firewall(&ready, &mut problems).await;
+            outcome
+        } else {
+            self.open_firewall(&ready, &mut problems).await;
+            let outcome = self.balance(&want, &ready, &mut problems).await;
+            self.name(&want, &mut problems).await;
+            outcome
+        };
+        self.engine_rules.follow(want.restore_engine_rules, &ready);
         if let Some(plan) = plan {
             let shrunk = self.overlay.shrink(&want.overlay, &plan).await;
             problems.extend(shrunk.into_iter().map(Problem::from));
@@ -40,6 +51,9 @@ impl Worker {
             self.tunnel(&want, &mut problems).await;
         }
         let before = self.want.replace(want);
+        if is_first {
+            self.forget_unredirected_lookups().await;
+        }
         self.tell(&problems);
         (problems, Change { before, outcome })
     }
@@ -51,6 +65,7 @@ impl Worker {
     pub(super) async fn follow_devices(&mut self) {
         if let Some(want) = self.want.take() {
             drop(self.apply(want).await);
+            self.copy_engine_rules().await;
         }
     }
 
@@ -64,6 +79,15 @@ impl Worker {
         self.leftovers.end(before, want, change.outcome).await;
         // Letting go of a large one takes a while, for which nobody waits.
         drop(tokio::task::spawn_blocking(|| drop(change.before)));
+        self.copy_engine_rules().await;
+    }
+
+    async fn open_firewall(&mut self, ready: &OverlayWant, problems: &mut Vec<Problem>) {
+        if let Err(error) = self.firewall.put(ready).await {
+            problems.push(error.into());
+        }
+        let obstructions = self.firewall.obstructions().iter().cloned();
+        problems.extend(obstructions.map(Problem::from));
     }
 
     /// The growing half of the overlays.

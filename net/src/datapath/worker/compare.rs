@@ -89,8 +89,8 @@ impl Worker {
     }
 
     /// Takes note of everything that is not as it was left. What was never done
-    /// is none of it.
-    pub(super) async fn note(&mut self) {
+    /// is none of it. Returns whether our nftables tables were damaged.
+    pub(super) async fn note(&mut self) -> bool {
         let known = self.firewall.is_known();
         let mut found = self.compare().await.found;
         found.retain(|drift| match drift.part {
@@ -99,10 +99,15 @@ impl Worker {
             Part::HostFirewall | Part::Port => false,
             _ => true,
         });
+        let are_rules_damaged = found.iter().any(|drift| drift.part == Part::Rules);
         self.memory.add(found);
+        are_rules_damaged
     }
 }
 
-fn drifts(part: Part, found: impl IntoIterator<Item = String>) -> impl Iterator<Item = Drift> {
+pub(super) fn drifts(
+    part: Part,
+    found: impl IntoIterator<Item = String>,
+) -> impl Iterator<Item = Drift> {
     found.into_iter().map(move |what| Drift::new(part, what))
 }

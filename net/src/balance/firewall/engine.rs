@@ -1,0 +1,122 @@
+//! A copy of the Docker engine's iptables rules, restored after a firewall reload.
+//!
+//! The engine writes its rules once and does not notice when they are flushed.
+//! Without them containers on its bridges have no outbound traffic, its published
+//! ports are not forwarded, and it cannot create networks until it is restarted.
+
+use std::time::Duration;
+
+use nix::net::if_::if_nametoindex;
+
+use super::engine_rules::{Restore, Snapshot, is_legacy};
+use super::rules::{Bridges, bridges};
+use super::{DEADLINE, FirewallError};
+use crate::balance::Family;
+use crate::command::{self, CommandError};
+use crate::overlay::OverlayWant;
+
+/// Between the two looks that must both find a table empty. A starting engine
+/// removes its rules and writes them again, and a reload may take several steps.
+const CONFIRM_AFTER: Duration = Duration::from_millis(500);
+
+/// The copies of both families.
+#[derive(Debug, Default)]
+pub(crate) struct EngineRules {
+    /// Our bridges at the last apply; `None` while no copy is wanted.
+    bridges: Option<Bridges>,
+    /// The bridges have changed since the copies were taken.
+    is_outdated: bool,
+    /// The nftables generation at which nothing was left to restore.
+    checked: Option<u32>,
+    /// Changes through the legacy backend of iptables do not show in that generation.
+    is_legacy: bool,
+    v4: Snapshot,
+    v6: Snapshot,
+}
+
+impl EngineRules {
+    /// Takes note of an applied want.
+    pub(crate) fn follow(&mut self, is_wanted: bool, overlay: &OverlayWant) {
+        if !is_wanted {
+            *self = Self::default();
+            return;
+        }
+        let bridges = Some(bridges(Family::V4, overlay));
+        self.is_outdated |= self.bridges != bridges;
+        self.bridges = bridges;
+    }
+
+    /// Refreshes the copies if the bridges have changed. Restores nothing.
+    pub(crate) async fn copy_if_outdated(&mut self) -> Result<(), FirewallError> {
+        if std::mem::take(&mut self.is_outdated) {
+            self.refresh().await?;
+        }
+        Ok(())
+    }
+
+    /// What would be restored, in words. Read errors are left to
+    /// [`restore`](Self::restore) to report.
+    pub(crate) async fn compare(&mut self) -> Vec<String> {
+        let lost = self.refresh().await.unwrap_or_default();
+        lost.iter().map(describe).collect()
+    }
+
+    /// Refreshes the copies and restores the tables that have lost the engine's
+    /// rules, unless `generation` shows that nothing has changed. Adds what was
+    /// done to `restored`.
+    pub(crate) async fn restore(
+        &mut self,
+        generation: Option<u32>,
+        restored: &mut Vec<String>,
+    ) -> Result<(), FirewallError> {
+        if generation.is_some() && generation == self.checked && !self.is_legacy {
+            return Ok(());
+        }
+        if !self.refresh().await?.is_empty() {
+            tokio::time::sleep(CONFIRM_AFTER).await;
+            for lost in self.refresh().await? {
+                super::restore(lost.0, &lost.1.script).await?;
+                restored.push(describe(&lost));
+            }
+        }
+        self.checked = generation;
+        Ok(())
+    }
+
+    /// Updates the copies from the kernel and returns what has to be restored.
+    async fn refresh(&mut self) -> Result<Vec<(Family, Restore)>, FirewallError> {
+        let mut lost = Vec::new();
+        if self.bridges.is_none() {
+            return Ok(lost);
+        }
+        for (family, copy) in [(Family::V4, &mut self.v4), (Family::V6, &mut self.v6)] {
+            let Some(saved) = save(family).await? else {
+                continue;
+            };
+            self.is_legacy |= is_legacy(&saved);
+            let tables = copy.update(&saved, |bridge| if_nametoindex(bridge).ok());
+            lost.extend(tables.into_iter().map(|table| (family, table)));
+        }
+        Ok(lost)
+    }
+}
+
+fn describe((family, lost): &(Family, Restore)) -> String {
+    let table = &lost.table;
+    format!("restore the Docker engine's rules in table {table} ({family})")
+}
+
+/// `None` where the host has no iptables for that family.
+async fn save(family: Family) -> Result<Option<String>, FirewallError> {
+    let program = match family {
+        Family::V4 => "iptables-save",
+        Family::V6 => "ip6tables-save",
+    };
+    match command::run(program, &[], "", DEADLINE).await {
+        Ok(saved) => Ok(Some(saved)),
+        Err(CommandError::Missing { .. }) => Ok(None),
+        // A kernel without IPv6.
+        Err(CommandError::Failed { .. }) if family == Family::V6 => Ok(None),
+        Err(error) => Err(error.into()),
+    }
+}

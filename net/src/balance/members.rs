@@ -1,0 +1,27 @@
+//! The test whether a packet's destination is in the network of the bridge that
+//! it came in by. Pure.
+
+use super::render::quoted;
+use super::segment::Segment;
+use super::{Address, Chain, Collection, Ruleset};
+
+/// Returns a rule that calls the chain `target` for packets that pass the test.
+/// It costs one lookup and one comparison, however many networks there are.
+pub(super) fn add_dispatch<A: Address>(
+    target: &str,
+    segments: &[Segment<A>],
+    ruleset: &mut Ruleset,
+) -> String {
+    let ip = ruleset.family.word();
+    let mut by_bridge = Collection::new("type ifname : verdict");
+    for segment in segments {
+        let name = format!("{target}_{}", segment.vni);
+        by_bridge.map(quoted(&segment.bridge), format!("jump {name}"));
+        let rule = format!("{ip} daddr {} goto {target}", segment.subnet);
+        ruleset.chains.insert(name, Chain::plain([rule]));
+    }
+    let map = format!("{target}_by_bridge");
+    let rule = format!("iifname vmap @{map}");
+    ruleset.collections.insert(map, by_bridge);
+    rule
+}

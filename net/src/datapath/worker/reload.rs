@@ -1,0 +1,60 @@
+//! Recovery from firewall reloads.
+
+use super::Worker;
+use super::compare::drifts;
+use crate::balance::{FirewallError, Flows};
+use crate::datapath::{Drift, Part};
+use crate::in_words;
+
+impl Worker {
+    /// Whether another program has changed the nftables ruleset since the last
+    /// reconcile.
+    pub(super) async fn has_ruleset_changed(&mut self) -> bool {
+        let now = self.tables.foreign_generation().await;
+        now.is_some() && now != self.foreign_generation
+    }
+
+    /// Refreshes the copy of the engine's rules, and puts back those that were
+    /// flushed.
+    pub(super) async fn restore_engine_rules(&mut self) -> Result<(), FirewallError> {
+        let mut restored = Vec::new();
+        let generation = self.foreign_generation;
+        let result = self.engine_rules.restore(generation, &mut restored).await;
+        if !restored.is_empty() {
+            // Our own rules belong in a chain that may just have come back.
+            self.firewall.doubt();
+            self.memory.add(drifts(Part::Firewall, restored).collect());
+        }
+        result
+    }
+
+    /// Refreshes the copy if bridges have changed, without waiting for the next
+    /// poll: a reload may come first.
+    pub(super) async fn copy_engine_rules(&mut self) {
+        if let Err(error) = self.engine_rules.copy_if_outdated().await {
+            tracing::warn!("cannot copy the engine's rules: {}", in_words(&error));
+        }
+    }
+
+    /// What [`restore_engine_rules`](Self::restore_engine_rules) would put back.
+    pub(super) async fn lost_engine_rules(&mut self) -> impl Iterator<Item = Drift> + use<> {
+        drifts(Part::Firewall, self.engine_rules.compare().await)
+    }
+
+    /// Removes the conntrack entries of lookups that were made while port 53 was
+    /// not redirected.
+    pub(super) async fn forget_unredirected_lookups(&mut self) {
+        let Some(want) = self.want.as_ref() else {
+            return;
+        };
+        let networks = &want.overlay.networks;
+        if networks.is_empty() {
+            return;
+        }
+        let gateways = networks.iter().map(|network| network.gateway.into());
+        let flows = Flows::UnredirectedLookups(gateways.collect());
+        if let Err(error) = flows.forget().await {
+            tracing::warn!(%error, "cannot remove the conntrack entries of earlier DNS lookups");
+        }
+    }
+}
