@@ -3,8 +3,11 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
 
+use net::balance::ProxyProtocol;
+
 use crate::containers::{Server, call, hear};
 use crate::lab::{PATIENCE, can_build, exec, inside, ip};
+use crate::reach::{self, Kind, Probe};
 use crate::site::{DRAWS, Site, said, set};
 
 /// Loads rules on every host.
@@ -131,6 +134,20 @@ fn a_host_that_drops_by_iptables_is_opened_for_our_bridges_alone() {
     assert!(asks(container, site.overlay.ip(1)));
     let _own = Server::start(&site.lab.hosts[0].space, 9100, "host");
     assert!(call(container, site.lab.hosts[0].address, 9100).is_err());
+    // Host access does not open the host's firewall: the operator does.
+    let mut relayed = site.port(81, &[12]);
+    relayed.proxy = Some(ProxyProtocol::V1);
+    let mut want = site.want(0, &[site.vip(&[12])], &[relayed]);
+    want.balance.host_access = true;
+    site.lab.hosts[0].apply(want);
+    let host = &site.lab.hosts[0];
+    let probe = |port, is_open| Probe::new(container, Kind::Tcp, (host.address, port), is_open);
+    reach::check(&[probe(81, true), probe(9100, false)]);
+    let allow = "-A ufw-before-input -p tcp --dport 9100 -j ACCEPT";
+    exec(&host.space, "iptables", allow);
+    reach::check(&[probe(9100, true)]);
+    exec(&host.space, "iptables", &allow.replace("-A", "-D"));
+    assert_eq!(site.lab.hosts[0].compare(), [""; 0]);
     assert_ne!(rules(&site), before);
     for host in &mut site.lab.hosts {
         host.remove();

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use net::datapath::{DataPath, Want};
+use net::datapath::{Comparison, DataPath, Want};
 use nix::sched::{CloneFlags, setns};
 use tokio::runtime::{Builder, Runtime};
 
@@ -240,14 +240,24 @@ impl Host {
 
     /// What is not as it was wanted, in words.
     pub(crate) fn compare(&mut self) -> Vec<String> {
+        let found = self.comparison().found.into_iter();
+        found.map(|drift| drift.what).collect()
+    }
+
+    /// The drift that was repaired, in words.
+    pub(crate) fn repaired(&mut self) -> Vec<String> {
+        let repaired = self.comparison().mended.into_iter();
+        repaired.map(|it| it.drift.what).collect()
+    }
+
+    fn comparison(&mut self) -> Comparison {
         let path = self.path.take().unwrap();
         let (path, comparison) = self.run(async move {
             let comparison = path.compare().await.unwrap();
             (path, comparison)
         });
         self.path = Some(path);
-        let found = comparison.found.into_iter();
-        found.map(|drift| drift.what).collect()
+        comparison
     }
 
     /// Ends the data path and leaves the kernel as it is, like a daemon that

@@ -22,13 +22,25 @@ mod interception;
 #[cfg(test)]
 mod ipv6;
 #[cfg(test)]
+mod isolation;
+#[cfg(test)]
 mod lab;
 #[cfg(test)]
 mod names;
 #[cfg(test)]
+mod nat;
+#[cfg(test)]
+mod nodes;
+#[cfg(test)]
 mod overlay;
 #[cfg(test)]
+mod ports;
+#[cfg(test)]
 mod proxy;
+#[cfg(test)]
+mod reach;
+#[cfg(test)]
+mod reload;
 #[cfg(test)]
 mod site;
 #[cfg(test)]

@@ -1,6 +1,5 @@
 //! Containers on different hosts, and what becomes of the hosts.
 
-use std::net::Ipv4Addr;
 use std::slice::from_ref;
 
 use net::datapath::Want;
@@ -255,29 +254,4 @@ fn a_daemon_that_died_before_a_network_went_away_cleans_up_after() {
     let addresses = exec(space, "ip", "-o -4 addr show dev dpbr1");
     assert!(addresses.contains("10.0.1.1/24"), "{addresses}");
     assert!(!addresses.contains("/32"), "{addresses}");
-}
-
-#[test]
-fn networks_stay_apart() {
-    if !can_build() {
-        return;
-    }
-    let one = Overlay::new(1, &[(11, 0)]);
-    let two = Overlay::new(2, &[(11, 1)]);
-    let mut lab = Lab::new(2);
-    for host in 0..2 {
-        let last = 1 + u8::try_from(host).unwrap();
-        lab.add_bridge(host, "dpbr1", Ipv4Addr::new(10, 0, 1, last));
-        lab.add_bridge(host, "dpbr2", Ipv4Addr::new(10, 0, 2, last));
-    }
-    let caller = lab.add_container(0, &[("dpbr1", one.ip(11))]);
-    let other = lab.add_container(1, &[("dpbr2", two.ip(11))]);
-    let _server = Server::start(&other, 8080, "other");
-    for host in 0..2 {
-        lab.hosts[host].apply(want(&[one.clone(), two.clone()], host, 2));
-        // The engine's part: its bridges are fenced off from each other.
-        let fence = "add table ip fence; add chain ip fence f { type filter hook forward priority 0 ; }; add rule ip fence f iifname dpbr1 oifname dpbr2 drop";
-        exec(&lab.hosts[host].space, "nft", fence);
-    }
-    assert!(call(&caller, two.ip(11), 8080).is_err());
 }

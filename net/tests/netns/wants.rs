@@ -99,6 +99,7 @@ impl Overlay {
                     gateway: self.gateway(peer),
                 })
                 .collect(),
+            peer_sources: Vec::new(),
             remotes: self
                 .containers
                 .iter()
@@ -137,6 +138,7 @@ impl Overlay {
         };
         DnsNetwork {
             id: format!("net{}", self.number),
+            name: format!("net{}", self.number),
             subnet: Subnet::new(self.ip(0), 24).unwrap(),
             gateway: self.gateway(host),
             internal: self.internal,
@@ -147,6 +149,7 @@ impl Overlay {
                 .collect(),
             pointers: BTreeMap::new(),
             served: BTreeMap::new(),
+            stacks: BTreeMap::new(),
         }
     }
 }
@@ -162,9 +165,10 @@ pub(crate) fn want(overlays: &[Overlay], host: usize, hosts: usize) -> Want {
             networks: overlays.iter().map(|it| it.want(host, hosts)).collect(),
         },
         balance: BalanceWant::default(),
+        restore_engine_rules: false,
         dns: Table {
             networks: overlays.iter().map(|it| it.table(host)).collect(),
-            callers: BTreeMap::new(),
+            ..Table::default()
         },
     }
 }
@@ -193,6 +197,7 @@ pub(crate) fn published(protocol: Protocol, port: u16, backends: &[Ipv4Addr]) ->
         backends: backends.to_vec(),
         backends6: backends.to_vec(),
         sticky: false,
+        masquerade: false,
     }
 }
 

@@ -1,0 +1,97 @@
+//! Firewall reloads, which remove our rules and the engine's.
+
+use std::net::Ipv4Addr;
+
+use crate::containers::{Server, hear};
+use crate::lab::{can_build, eventually, exec, ip};
+use crate::nodes::{APP, ENGINES, Nodes};
+use crate::reach::{Kind, Probe, check};
+
+const OUTSIDE: Ipv4Addr = Ipv4Addr::new(192, 168, 77, 99);
+
+/// The rules of iptables, without the two kinds that are not restored: the
+/// engine's hairpin rules and its default content of `DOCKER-USER`.
+fn iptables_rules(space: &str) -> Vec<String> {
+    let tables = ["filter", "nat", "raw"].map(|it| exec(space, "iptables", &format!("-t {it} -S")));
+    let rules = tables.iter().flat_map(|table| table.lines());
+    let rules = rules.filter(|it| it.starts_with("-A ") && *it != "-A DOCKER-USER -j RETURN");
+    let rules = rules.filter(|it| !it.ends_with("--dport 80 -j MASQUERADE"));
+    rules.map(str::to_owned).collect()
+}
+
+#[test]
+fn outbound_traffic_needs_no_engine_rule_and_an_operators_snat_wins() {
+    if !can_build() {
+        return;
+    }
+    let mut nodes = Nodes::new();
+    let task = nodes.add_task(0, &[APP], 11);
+    let _server = Server::start(&nodes.lab.outside(), 9100, "outside");
+    nodes.load_engine_rules(ENGINES[0]);
+    nodes.apply(|_| {});
+    let host = nodes.lab.hosts[0].space.clone();
+    exec(&host, "nft", "flush ruleset");
+    nodes.lab.hosts[0].reconcile();
+    assert_eq!(hear(&task, OUTSIDE, 9100), "outside 192.168.77.1");
+    assert_eq!(iptables_rules(&host), [""; 0], "no copy was asked for");
+    ip(&host, "addr add 192.168.77.50/24 dev eth0");
+    let snat = "-t nat -A POSTROUTING -s 10.0.1.0/24 -o eth0 -j SNAT --to 192.168.77.50";
+    exec(&host, "iptables", snat);
+    assert_eq!(hear(&task, OUTSIDE, 9100), "outside 192.168.77.50");
+}
+
+#[test]
+fn the_engines_rules_are_restored_after_every_kind_of_flush() {
+    if !can_build() {
+        return;
+    }
+    for engine in ENGINES {
+        let mut nodes = Nodes::new();
+        let (task, plain) = (nodes.add_task(0, &[APP], 11), nodes.add_plain());
+        let outside = nodes.lab.outside();
+        let _servers = [&task, &outside].map(|space| Server::start(space, 80, "a"));
+        nodes.load_engine_rules(engine);
+        nodes.apply(|want| want.restore_engine_rules = true);
+        let host = &mut nodes.lab.hosts[0];
+        let before = iptables_rules(&host.space);
+        for (program, flushes) in [
+            ("iptables", &["-F"][..]),
+            ("iptables", &["-t nat -F POSTROUTING", "-t nat -F"]),
+            ("nft", &["flush ruleset"]),
+        ] {
+            for flush in flushes {
+                exec(&host.space, program, flush);
+                host.reconcile();
+            }
+            assert_eq!(iptables_rules(&host.space), before, "{flushes:?}");
+            check(&[
+                Probe::new(&task, Kind::Tcp, (OUTSIDE, 80), true),
+                Probe::new(&plain, Kind::Tcp, (OUTSIDE, 80), true),
+                Probe::new(&outside, Kind::Tcp, (host.address, 8001), true),
+            ]);
+        }
+        let repaired = host.repaired();
+        for table in ["filter", "nat"] {
+            let what = format!("restore the Docker engine's rules in table {table} (IPv4)");
+            assert_eq!(repaired.iter().filter(|it| **it == what).count(), 2);
+        }
+        assert_eq!(host.compare(), [""; 0]);
+    }
+}
+
+/// `eventually` gives up before the comparison that runs every 30 s.
+#[test]
+fn a_flush_is_noticed_without_a_request() {
+    if !can_build() {
+        return;
+    }
+    let mut nodes = Nodes::new();
+    nodes.load_engine_rules(ENGINES[1]);
+    nodes.apply(|want| want.restore_engine_rules = true);
+    let host = &nodes.lab.hosts[0].space;
+    let before = iptables_rules(host);
+    exec(host, "nft", "flush ruleset");
+    eventually("both rulesets are back", || {
+        exec(host, "nft", "list tables").contains("ip6 swarmr") && iptables_rules(host) == before
+    });
+}
