@@ -12,10 +12,12 @@ pub mod fence;
 #[doc(hidden)]
 pub mod fuzzing;
 pub mod gossip;
+pub mod host;
 pub mod identity;
 pub mod inside;
 pub mod membership;
 pub mod overlay;
+pub mod probe;
 pub mod quic;
 pub mod tls;
 pub mod tunnel;

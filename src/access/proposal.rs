@@ -50,7 +50,12 @@ fn of_operator(op: &Op, state: &State) -> Result<(), Denied> {
                 false => Err(Denied::unless_admin("it makes a manager or unmakes one")),
             }
         }
+        Op::CreateLocalNetwork { .. } => Err(Denied::unless_admin(
+            "a node-local network connects containers to the networks of the hosts",
+        )),
         Op::InitCluster(_)
+        | Op::ReserveAttachment { .. }
+        | Op::ChangeAttachments { .. }
         | Op::UpdateCluster { .. }
         | Op::AddNode(_)
         | Op::RemoveNode { .. }

@@ -14,11 +14,12 @@ use super::container::ContainerWant;
 use super::measure::Counters;
 use super::runtime::{
     ContainerView, EngineNetwork, EngineNetworkWant, ListedContainer, ListenedPorts, PullPolicy,
-    Runtime, RuntimeError, RuntimeEvent,
+    Runtime, RuntimeError, RuntimeEvent, StandaloneContainer,
 };
 use crate::spec::ClusterId;
 use crate::spec::extension::MetricsEndpoint;
 use crate::spec::secret::SecretPayload;
+use crate::state::LocalNetwork;
 use crate::state::node::NodeDescription;
 use crate::state::task::ContainerStatus;
 
@@ -207,5 +208,22 @@ impl Runtime for Bounded {
             self.inner.list_networks(cluster),
         )
         .await
+    }
+
+    async fn ensure_local_network(&self, network: &LocalNetwork) -> Result<(), RuntimeError> {
+        let call = self.inner.ensure_local_network(network);
+        within("create network", self.deadlines.change, call).await
+    }
+
+    async fn standalone_containers(
+        &self,
+        networks: &[String],
+    ) -> Result<Vec<StandaloneContainer>, RuntimeError> {
+        let call = self.inner.standalone_containers(networks);
+        within("list containers", self.deadlines.list, call).await
+    }
+
+    async fn watch_standalone(&self) -> Result<BoxStream<'static, ()>, RuntimeError> {
+        within("watch", self.deadlines.look, self.inner.watch_standalone()).await
     }
 }

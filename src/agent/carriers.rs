@@ -11,10 +11,11 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::backoff::Backoff;
-use super::order::{bridge_name, engine_name};
 use super::runtime::{EngineNetwork, EngineNetworkWant, Runtime, RuntimeError};
 use super::wants::{Paths, Underlay, overlay_mtu};
+use crate::spec::engine_network::{bridge_name, engine_name};
 use crate::spec::{ClusterId, NetworkId};
+use crate::state::LocalNetwork;
 use crate::state::assignment::{AssignedNetwork, Assignment};
 
 /// How soon something that failed is tried again, at first and at most.
@@ -32,8 +33,24 @@ pub(super) struct Carriers {
     listing: bool,
 }
 
+/// An engine network that the node needs.
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum DesiredNetwork {
+    Overlay(EngineNetworkWant),
+    Local(Arc<LocalNetwork>),
+}
+
+impl DesiredNetwork {
+    fn id(&self) -> NetworkId {
+        match self {
+            Self::Overlay(overlay) => overlay.network,
+            Self::Local(network) => network.id,
+        }
+    }
+}
+
 struct Carrier {
-    want: EngineNetworkWant,
+    want: DesiredNetwork,
     state: CarrierState,
     backoff: Backoff,
 }
@@ -52,7 +69,7 @@ enum CarrierState {
 }
 
 enum Done {
-    Ensured(EngineNetworkWant, Result<(), RuntimeError>),
+    Ensured(DesiredNetwork, Result<(), RuntimeError>),
     Listed(Result<Vec<EngineNetwork>, RuntimeError>),
     Removed(NetworkId, Result<(), RuntimeError>),
 }
@@ -79,17 +96,21 @@ impl Carriers {
     /// Starts whatever the assignment needs that is not there or under way.
     pub(super) fn follow(&mut self, assignment: &Assignment) {
         let now = Instant::now();
-        for network in &assignment.networks {
-            let want = self.want(network);
-            if !self.removing.contains(&network.id) && self.is_due(&want, now) {
+        let overlays = assignment.networks.iter();
+        let overlays = overlays.map(|network| DesiredNetwork::Overlay(self.want(network)));
+        let local = assignment.local_networks.iter().cloned();
+        let desired: Vec<_> = overlays.chain(local.map(DesiredNetwork::Local)).collect();
+        for want in desired {
+            let id = want.id();
+            if !self.removing.contains(&id) && self.is_due(&want, now) {
                 let backoff = self
                     .known
-                    .remove(&network.id)
+                    .remove(&id)
                     .map_or_else(|| Backoff::new(RETRY.0, RETRY.1), |known| known.backoff);
                 self.ask(&want);
                 let state = CarrierState::Asked { was_present: false };
                 self.known.insert(
-                    network.id,
+                    id,
                     Carrier {
                         want,
                         state,
@@ -126,8 +147,8 @@ impl Carriers {
         }
     }
 
-    fn is_due(&self, want: &EngineNetworkWant, now: Instant) -> bool {
-        match self.known.get(&want.network) {
+    fn is_due(&self, want: &DesiredNetwork, now: Instant) -> bool {
+        match self.known.get(&want.id()) {
             None => true,
             Some(carrier) if carrier.want != *want => true,
             Some(carrier) => {
@@ -136,10 +157,13 @@ impl Carriers {
         }
     }
 
-    fn ask(&mut self, want: &EngineNetworkWant) {
+    fn ask(&mut self, want: &DesiredNetwork) {
         let (runtime, want) = (self.runtime.clone(), want.clone());
         self.jobs.spawn(async move {
-            let result = runtime.ensure_network(&want).await;
+            let result = match &want {
+                DesiredNetwork::Overlay(overlay) => runtime.ensure_network(overlay).await,
+                DesiredNetwork::Local(network) => runtime.ensure_local_network(network).await,
+            };
             Done::Ensured(want, result)
         });
     }
@@ -245,8 +269,8 @@ impl Carriers {
         }
     }
 
-    fn note_ensured(&mut self, asked: &EngineNetworkWant, result: Result<(), RuntimeError>) {
-        let known = self.known.get_mut(&asked.network);
+    fn note_ensured(&mut self, asked: &DesiredNetwork, result: Result<(), RuntimeError>) {
+        let known = self.known.get_mut(&asked.id());
         let Some(carrier) = known.filter(|carrier| carrier.want == *asked) else {
             // It has left the assignment, or changed, while the engine was at it.
             return;
@@ -283,7 +307,8 @@ impl Carriers {
     }
 }
 
-fn ids(assignment: &Assignment) -> BTreeSet<NetworkId> {
-    let networks = assignment.networks.iter();
-    networks.map(|network| network.id).collect()
+pub(super) fn ids(assignment: &Assignment) -> BTreeSet<NetworkId> {
+    let overlays = assignment.networks.iter().map(|network| network.id);
+    let local = assignment.local_networks.iter().map(|network| network.id);
+    overlays.chain(local).collect()
 }

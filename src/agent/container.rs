@@ -5,11 +5,13 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use super::devices;
 use super::order::Order;
+use super::resolver::split_name_servers;
 use super::runtime::{LABEL_CLUSTER, LABEL_TASK};
 use crate::spec::ContainerSpec;
 use crate::spec::device::{DeviceMapping, DeviceRequest};
 use crate::spec::extension::HostConfig;
 use crate::spec::generic::environment;
+use crate::spec::network::DEFAULT_BRIDGE;
 use crate::spec::service::{Labels, LogDriver, PortConfig, Resources};
 use crate::spec::template::{TemplateError, TemplateFields, expand};
 use crate::state::node::NodeDescription;
@@ -29,6 +31,9 @@ pub struct ContainerWant {
     pub host_config: HostConfig,
     pub log_driver: Option<LogDriver>,
     pub networking: Networking,
+    /// Node-local networks that it is connected to as well. Without an overlay, the first one
+    /// replaces the engine's default bridge.
+    pub local_networks: Vec<LocalEndpoint>,
     /// Who answers names, first choice first.
     pub name_servers: Vec<String>,
     /// Ports of this node that lead to the container.
@@ -79,6 +84,14 @@ pub struct ContainerNetwork {
     pub internal: bool,
 }
 
+/// A container's connection to a network on which the engine assigns the address.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LocalEndpoint {
+    pub engine_name: String,
+    pub aliases: Vec<String>,
+    pub driver_opts: Labels,
+}
+
 /// Why no container can be made of an order.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ContainerError {
@@ -114,6 +127,7 @@ pub(super) fn container_want(
         host_config: host_config.unwrap_or_default(),
         log_driver: template.log_driver.clone(),
         networking: networking(order),
+        local_networks: local_endpoints(order),
         name_servers: name_servers(order, &spec),
         // Nobody is to be sent to what only prepares.
         host_ports: match order.init_at(stage) {
@@ -225,25 +239,40 @@ fn networking(order: &Order) -> Networking {
     }
 }
 
-/// The node's resolver on each of the task's networks, then the user's own. Engines ask no more
-/// than three, and the next only when one does not answer.
+fn local_endpoints(order: &Order) -> Vec<LocalEndpoint> {
+    let has_other = order.network_ids().next().is_some();
+    let endpoints = order.spec.networks().iter().filter_map(|named| {
+        let mut networks = order.local_networks.iter();
+        let (engine_name, aliases) = match networks.find(|it| it.id.to_string() == named.target) {
+            Some(network) => (network.engine_name(), named.aliases.clone()),
+            // The engine refuses aliases on its default bridge.
+            None if named.target == DEFAULT_BRIDGE && has_other => {
+                (named.target.clone(), Vec::new())
+            }
+            None => return None,
+        };
+        Some(LocalEndpoint {
+            engine_name,
+            aliases,
+            driver_opts: named.driver_opts.clone(),
+        })
+    });
+    endpoints.collect()
+}
+
+/// The node's resolver, if the task is on an overlay, followed by the user's servers.
 fn name_servers(order: &Order, spec: &ContainerSpec) -> Vec<String> {
-    let ours = order
-        .networks
-        .iter()
-        .map(|network| network.gateway.to_string());
-    let users = spec
-        .dns_config
-        .iter()
-        .flat_map(|dns| dns.nameservers.iter().cloned());
-    let mut servers: Vec<String> = Vec::new();
-    for server in ours.chain(users) {
-        if !servers.contains(&server) {
-            servers.push(server);
+    let requested = spec.dns_config.as_ref();
+    let requested = requested.map_or(&[][..], |dns| &dns.nameservers);
+    match order.networks.first() {
+        Some(network) => {
+            let rest = split_name_servers(requested).1.iter().cloned();
+            std::iter::once(network.gateway.to_string())
+                .chain(rest)
+                .collect()
         }
+        None => requested.to_vec(),
     }
-    servers.truncate(3);
-    servers
 }
 
 #[cfg(test)]
@@ -279,6 +308,8 @@ mod tests {
             files: Vec::new(),
             logins: Vec::new(),
             since: Stamp::default(),
+            level: crate::state::Level::NEWEST,
+            local_networks: Vec::new(),
         }
     }
 
@@ -352,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_asked_for_on_each_network_first() {
+    fn the_nodes_resolver_comes_before_the_users_name_servers() {
         let mut order = order(
             serde_json::from_value(serde_json::json!({
                 "DNSConfig": {"Nameservers": ["192.0.2.53", "192.0.2.54"]},
@@ -363,7 +394,7 @@ mod tests {
         order.networks = vec![network(1), network(2)];
         assert_eq!(
             made(&order).name_servers,
-            ["10.0.1.3", "10.0.2.3", "192.0.2.53"]
+            ["10.0.1.3", "192.0.2.53", "192.0.2.54"]
         );
     }
 

@@ -43,7 +43,6 @@ pub(super) enum EngineNews {
 
 pub(super) struct Watcher {
     pub(super) cluster: ClusterId,
-    pub(super) hostname: String,
     pub(super) inventory: Inventory,
     pub(super) runtime: Arc<dyn Runtime>,
     pub(super) clock: Arc<dyn Clock>,
@@ -108,9 +107,10 @@ impl Watcher {
     /// Devices come and go while the engine stays.
     fn describe(&self, described: NodeDescription) {
         let mut machine = self.inventory.complete(described);
-        machine.hostname.clone_from(&self.hostname);
         self.machine.send_if_modified(|known| {
             // The engine knows nothing of it.
+            machine.hostname.clone_from(&known.hostname);
+            machine.host_network.clone_from(&known.host_network);
             machine.tunnel.clone_from(&known.tunnel);
             machine.certificate.clone_from(&known.certificate);
             machine.condition.clone_from(&known.condition);

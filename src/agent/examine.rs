@@ -8,19 +8,24 @@ use std::time::Duration;
 
 use swarmr_net::datapath::{self, Part};
 use tokio::sync::watch;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
+use super::carriers;
+use super::conflicts::without;
+use super::health::probes::Prober;
 use super::network::NetworkDriver;
-use super::order::engine_name;
 use super::progress::Signals;
 use super::runtime::{ContainerView, EngineNetwork, Phase, Runtime, RuntimeError};
 use crate::clock::timestamp;
 use crate::message::examination::{Drift, Examination, Mended};
+use crate::spec::engine_network::engine_name;
 use crate::spec::{ClusterId, NetworkId, TaskId};
 use crate::state::assignment::{Assignment, Want};
 
 /// How long mending may take before what is left is told.
 const MEND_WITHIN: Duration = Duration::from_secs(10);
+/// The limit for all probes together.
+const PROBE_WITHIN: Duration = Duration::from_secs(30);
 /// Between two looks at what is being mended.
 const LOOK_AGAIN: Duration = Duration::from_millis(250);
 
@@ -31,6 +36,7 @@ pub(super) struct Examiner {
     pub(super) driver: Arc<dyn NetworkDriver>,
     pub(super) assignment: watch::Receiver<Option<Arc<Assignment>>>,
     pub(super) signals: Arc<Signals>,
+    pub(super) prober: Arc<Prober>,
 }
 
 impl fmt::Debug for Examiner {
@@ -56,17 +62,41 @@ impl Examiner {
             true => Some(self.mend().await),
             false => None,
         };
-        let (remaining, problems) = match last {
+        let (mut remaining, problems) = match last {
             Some(last) => (last.drift, last.problems),
             None => (first.drift.clone(), first.problems),
         };
+        let failed = self.probe().await;
+        remaining.extend(failed.iter().cloned());
         Examination {
-            found: first.drift,
+            found: first.drift.into_iter().chain(failed).collect(),
             remaining,
             mended: first.mended,
             encryption: first.encryption,
             problems,
         }
+    }
+
+    /// Tests the data path with real packets, and lists the networks that conflict with the host.
+    /// The node cannot repair either by itself.
+    async fn probe(&self) -> Vec<Drift> {
+        let peers = self.prober.probe_peers(self.prober.peer_targets());
+        let probes = async { tokio::join!(peers, self.prober.probe_ports()) };
+        let (peers, ports) = timeout(PROBE_WITHIN, probes).await.unwrap_or_else(|_| {
+            let fault = "the probes did not finish in time: many peers or ports do not reply";
+            (Vec::new(), vec![fault.to_owned()])
+        });
+        let failed = peers.into_iter().map(|(_, fault)| fault).chain(ports);
+        let progress = self.prober.progress.borrow();
+        let refused = progress.refused.iter();
+        let refused = refused.filter_map(|network| progress.problems.get(network).cloned());
+        let all = refused.map(|what| ("host-network", what));
+        all.chain(failed.map(|what| ("probe", what)))
+            .map(|(part, what)| Drift {
+                part: part.to_owned(),
+                what,
+            })
+            .collect()
     }
 
     /// Has everything made again that is not as wanted; returns how it is then.
@@ -97,7 +127,8 @@ impl Examiner {
             Err(error) => look.problems.push(error.to_string()),
         }
         let assignment = self.assignment.borrow().clone();
-        if let Some(assignment) = assignment
+        let refused = self.prober.progress.borrow().refused.clone();
+        if let Some(assignment) = assignment.as_deref().map(|it| without(it, &refused))
             && let Err(error) = self.look_at_engine(&assignment, &mut look.drift).await
         {
             look.problems.push(error.to_string());
@@ -151,11 +182,19 @@ fn mended(mended: datapath::Mended) -> Mended {
 fn of_networks(assignment: &Assignment, found: &[EngineNetwork]) -> Vec<Drift> {
     let part = Part::EngineNetwork.to_string();
     let there: BTreeSet<NetworkId> = found.iter().filter_map(|it| it.network).collect();
-    let wanted: BTreeSet<NetworkId> = assignment.networks.iter().map(|it| it.id).collect();
-    let missing = assignment.networks.iter();
-    let missing = missing
-        .filter(|network| !there.contains(&network.id))
-        .map(|network| format!("make the engine's network for {}", network.name));
+    let wanted = carriers::ids(assignment);
+    let overlays = assignment
+        .networks
+        .iter()
+        .map(|it| (it.id, it.name.as_str()));
+    let local = assignment
+        .local_networks
+        .iter()
+        .map(|it| (it.id, it.name()));
+    let missing = overlays
+        .chain(local)
+        .filter(|(id, _)| !there.contains(id))
+        .map(|(_, name)| format!("make the engine's network for {name}"));
     let left_over = found
         .iter()
         .filter(|it| it.network.is_some_and(|id| !wanted.contains(&id)))

@@ -22,6 +22,7 @@ use super::measure::Meter;
 use super::network::Figures;
 use super::paths;
 use super::runtime::RuntimeError;
+use super::standalone::Tracker;
 use super::wants::{Paths, spoken};
 use crate::message::examination::Examination;
 use crate::message::image::HeldImage;
@@ -31,6 +32,7 @@ use crate::state::assignment::{Assignment, Stamp};
 use crate::state::certificate::NodeCertificate;
 use crate::state::command::TaskReport;
 use crate::state::condition::Condition;
+use crate::state::host_network::HostNetwork;
 use crate::state::node::NodeDescription;
 
 pub use start::AgentConfig;
@@ -60,6 +62,7 @@ pub struct Agent {
     paths: watch::Sender<Arc<Paths>>,
     outputs: Outputs,
     examiner: Examiner,
+    standalone: Arc<Tracker>,
     images: Option<Arc<Images>>,
     meter: Arc<Meter>,
     work: Group,
@@ -270,6 +273,20 @@ impl Agent {
     /// The same, for whoever wants to hear of changes.
     pub fn descriptions(&self) -> watch::Receiver<NodeDescription> {
         self.outputs.machine.subscribe()
+    }
+
+    /// Updates the host's name and network in this node's description.
+    pub fn set_host(&self, hostname: String, host_network: HostNetwork) {
+        self.outputs.machine.send_if_modified(|machine| {
+            let changed = machine.hostname != hostname || machine.host_network != host_network;
+            (machine.hostname, machine.host_network) = (hostname, host_network);
+            changed
+        });
+    }
+
+    /// The tracker of this node's standalone containers.
+    pub(crate) const fn standalone(&self) -> &Arc<Tracker> {
+        &self.standalone
     }
 
     /// What this node says of its certificate from now on.

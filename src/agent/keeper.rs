@@ -15,16 +15,20 @@ use tokio_util::sync::CancellationToken;
 use super::backoff::Backoff;
 use super::board::Board;
 use super::carriers::Carriers;
+use super::conflicts::{refused_networks, without};
 use super::engine::EngineState;
 use super::hearsay::{Hearsay, Out};
 use super::network::{Concern, NetworkDriver, NetworkError, NetworkProblem, NetworkWants};
-use super::order::bridge_name;
 use super::progress::{Progress, Signals};
+use super::resolver::{self, LocalContainers};
 use super::runtime::Runtime;
+use super::standalone::Scan;
 use super::tunnel_keys::TunnelKeys;
 use super::wants::{Paths, Underlay, wants};
+use crate::spec::engine_network::bridge_name;
 use crate::spec::{ClusterId, NetworkId};
 use crate::state::assignment::{Assignment, Stamp};
+use crate::state::node::NodeDescription;
 
 /// How soon wants that could not be applied are tried again, at first and at most.
 const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
@@ -41,6 +45,8 @@ pub(super) struct Keeper {
     pub(super) assignment: watch::Receiver<Option<Arc<Assignment>>>,
     pub(super) engine: watch::Receiver<EngineState>,
     pub(super) hearsay: watch::Receiver<Arc<Hearsay>>,
+    pub(super) machine: watch::Receiver<NodeDescription>,
+    pub(super) standalone: watch::Receiver<Arc<Scan>>,
     pub(super) signals: Arc<Signals>,
     pub(super) progress: watch::Sender<Progress>,
     pub(super) applied: watch::Sender<Stamp>,
@@ -62,6 +68,10 @@ struct Tables {
     backoff: Backoff,
     /// Apply although nothing changed, not before then.
     again_at: Option<Instant>,
+    /// Assigned networks that conflict with the host, with the reasons.
+    refused: BTreeMap<NetworkId, String>,
+    /// The number of the scan of standalone containers that the wants are based on.
+    scan: u64,
     /// The engine came back: compare with the kernel once its networks are there.
     reconcile: bool,
 }
@@ -77,6 +87,8 @@ impl Keeper {
             error: None,
             backoff: Backoff::new(RETRY.0, RETRY.1),
             again_at: None,
+            refused: BTreeMap::new(),
+            scan: 0,
             reconcile: false,
         };
         let mut epoch = 0;
@@ -87,13 +99,26 @@ impl Keeper {
             let hearsay = self.hearsay.borrow_and_update().clone();
             self.underlay.paths = self.paths.borrow_and_update().clone();
             carriers.set_paths(self.underlay.paths.clone());
+            let machine = self.machine.borrow_and_update().clone();
+            let scan = self.standalone.borrow_and_update().clone();
+            let assignment = assignment.as_deref().map(|assignment| {
+                tables.refused = refused_networks(assignment, &machine, |task| {
+                    let facts = self.board.facts_of(task);
+                    facts.is_some_and(|it| it.was_started() && !it.has_ended())
+                });
+                without(assignment, &tables.refused.keys().copied().collect())
+            });
             if let Some(assignment) = &assignment {
                 self.follow_engine(&mut epoch, &mut carriers, &mut tables);
                 carriers.follow(assignment);
                 // Containers can be created while the tables are being written.
                 self.publish(&carriers, &tables, None);
                 let out = Out::new(self.board.dead(), &hearsay, assignment);
-                let stamp = self.apply(&carriers, &mut tables, assignment, &out).await;
+                let wanted = self.desired(assignment, &out, &machine, &scan);
+                let stamp = self.apply(&carriers, &mut tables, assignment, wanted).await;
+                if stamp.is_some() {
+                    tables.scan = scan.number;
+                }
                 self.publish(&carriers, &tables, stamp);
             }
             let next_try = carriers.next_try().into_iter().chain(tables.again_at).min();
@@ -105,6 +130,8 @@ impl Keeper {
                 Ok(()) = self.hearsay.changed() => {}
                 Ok(()) = self.keys.changed() => {}
                 Ok(()) = self.paths.changed() => {}
+                Ok(()) = self.machine.changed() => {}
+                Ok(()) = self.standalone.changed() => {}
                 Ok(()) = self.engine.changed() => {}
                 () = self.signals.missing.notified() => carriers.ask_again(),
                 () = self.signals.released.notified() => carriers.released(),
@@ -130,23 +157,40 @@ impl Keeper {
         }
     }
 
+    /// The desired state of the data path.
+    fn desired(
+        &mut self,
+        assignment: &Assignment,
+        out: &Out,
+        machine: &NodeDescription,
+        scan: &Scan,
+    ) -> NetworkWants {
+        self.underlay.tunnel_keys = self.keys.borrow_and_update().secrets();
+        self.underlay.is_behind_nat = machine.host_network.lacks(assignment.data_path_addr);
+        let mut desired = wants(assignment, out, &self.underlay);
+        let running = self.board.running().into_iter();
+        let containers = LocalContainers {
+            task_pids: running.map(|(task, it)| (task, it.pid)).collect(),
+            standalone: &scan.containers,
+        };
+        resolver::configure(&mut desired.dns, assignment, machine, &containers);
+        desired
+    }
+
     /// Brings the driver up to date and returns the stamp that is in force then.
     async fn apply(
         &mut self,
         carriers: &Carriers,
         tables: &mut Tables,
         assignment: &Assignment,
-        out: &Out,
+        wanted: NetworkWants,
     ) -> Option<Stamp> {
-        self.underlay.tunnel_keys = self.keys.borrow_and_update().secrets();
-        let wanted = wants(assignment, out, &self.underlay);
         let present = carriers.present();
         tables.in_force.retain(|network| present.contains(network));
         let unchanged = tables.wants.as_ref() == Some(&wanted);
-        let due = match tables.again_at {
-            Some(at) => at <= Instant::now(),
-            None => !present.is_subset(&tables.in_force),
-        };
+        let is_retrying = tables.error.is_some() || !tables.problems.is_empty();
+        let due = tables.again_at.is_some_and(|at| at <= Instant::now())
+            || !is_retrying && !present.is_subset(&tables.in_force);
         let reconcile = tables.reconcile && !carriers.is_asking();
         if unchanged && !due && !reconcile {
             return tables.error.is_none().then_some(assignment.stamp);
@@ -213,7 +257,9 @@ impl Keeper {
             .copied()
             .collect();
         if tables.problems.is_empty() {
-            tables.again_at = None;
+            // A published port that another program holds may be free by then.
+            let is_incomplete = !tables.general_problems.is_empty();
+            tables.again_at = is_incomplete.then(|| Instant::now() + RETRY.1);
             tables.backoff.reset();
         } else {
             // The engine made the bridge once and it is gone: have it made again.
@@ -225,6 +271,7 @@ impl Keeper {
     fn publish(&self, carriers: &Carriers, tables: &Tables, stamp: Option<Stamp>) {
         let mut problems = tables.problems.clone();
         problems.extend(carriers.problems());
+        problems.extend(tables.refused.clone());
         self.publish_troubles(tables, &problems);
         let present = carriers.present();
         let in_force = tables.in_force.intersection(&present).copied().collect();
@@ -235,6 +282,8 @@ impl Keeper {
                 present,
                 in_force,
                 problems,
+                refused: tables.refused.keys().copied().collect(),
+                scan: tables.scan,
             };
             replace(progress, next)
         });

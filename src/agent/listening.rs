@@ -1,4 +1,4 @@
-//! Which TCP ports something in a container listens on, as the kernel tells it of a process.
+//! Which ports something in a container listens on, according to the kernel.
 
 use std::io;
 
@@ -7,6 +7,8 @@ use super::runtime::ListenedPorts;
 /// States in the kernel's table: of a listening socket, and of a connection that it was asked for.
 const LISTEN: &str = "0A";
 const ASKED: &str = "03";
+/// The state of a UDP socket that is bound but not connected.
+const UNCONNECTED: &str = "07";
 
 /// What is listened on in the network of process `pid`, on addresses other than the loopback's.
 /// `None` where it cannot be seen: the process has gone, or is none of this machine.
@@ -15,7 +17,7 @@ pub(super) async fn listened_ports(pid: i64) -> Option<ListenedPorts> {
     for table in ["tcp", "tcp6"] {
         match tokio::fs::read_to_string(format!("/proc/{pid}/net/{table}")).await {
             Ok(text) => {
-                for (port, ipv6) in parse(&text) {
+                for (port, ipv6) in parse(&text, LISTEN) {
                     ports.all.insert(port);
                     ports.ipv6.extend(ipv6.then_some(port));
                 }
@@ -26,17 +28,24 @@ pub(super) async fn listened_ports(pid: i64) -> Option<ListenedPorts> {
             Err(_) => return None,
         }
     }
+    for table in ["udp", "udp6"] {
+        let text = tokio::fs::read_to_string(format!("/proc/{pid}/net/{table}")).await;
+        let text = text.unwrap_or_default();
+        ports
+            .udp
+            .extend(parse(&text, UNCONNECTED).map(|(port, _)| port));
+    }
     Some(ports)
 }
 
 /// Ports, each with whether it is one of IPv6. Lines as of proc(5): `sl local_address rem_address
 /// st …`, addresses as `HEX:PORT`.
-fn parse(table: &str) -> impl Iterator<Item = (u16, bool)> + '_ {
-    table.lines().skip(1).filter_map(|line| {
+fn parse<'a>(table: &'a str, wanted: &'a str) -> impl Iterator<Item = (u16, bool)> + 'a {
+    table.lines().skip(1).filter_map(move |line| {
         let mut words = line.split_whitespace().skip(1);
         let (address, port) = words.next()?.split_once(':')?;
         let state = words.nth(1)?;
-        let listens = state == LISTEN && !is_loopback(address);
+        let listens = state == wanted && !is_loopback(address);
         let port = u16::from_str_radix(port, 16).ok().filter(|_| listens)?;
         Some((port, is_ipv6(address)))
     })
@@ -90,10 +99,13 @@ mod tests {
 
     #[test]
     fn only_what_others_can_connect_to_counts() {
-        assert_eq!(parse(TABLE).collect::<Vec<_>>(), [(80, false), (81, false)]);
-        let six: Vec<_> = parse(TABLE_6).collect();
+        assert_eq!(
+            parse(TABLE, LISTEN).collect::<Vec<_>>(),
+            [(80, false), (81, false)]
+        );
+        let six: Vec<_> = parse(TABLE_6, LISTEN).collect();
         assert_eq!(six, [(9090, true), (81, false)]);
-        assert_eq!(parse("").count(), 0);
+        assert_eq!(parse("", LISTEN).count(), 0);
     }
 
     #[test]

@@ -10,7 +10,8 @@
 //! `hearsay` takes out of the tables; `memory` holds the secrets and configs of containers; `engine`
 //! watches the container engine; `board` collects what is to be reported; `fence` says whether tasks
 //! may run that must not run twice; `images` gets images from other nodes; `measure` knows what all of it uses;
-//! `store` keeps it on disk.
+//! `store` keeps it on disk. `standalone` tracks containers that are not tasks on attachable networks,
+//! and `health` probes the data path.
 //!
 //! [`Assignment`]: crate::state::assignment::Assignment
 //! [`TaskReport`]: crate::state::command::TaskReport
@@ -21,6 +22,7 @@ mod bounded;
 mod carriers;
 mod clock_check;
 mod closing;
+mod conflicts;
 pub mod container;
 mod core;
 pub mod devices;
@@ -32,6 +34,7 @@ mod fence;
 mod files;
 pub(crate) mod fuzzing;
 mod handle;
+mod health;
 mod hearsay;
 mod images;
 mod inventory;
@@ -49,8 +52,10 @@ mod order;
 mod paths;
 mod progress;
 mod registry;
+mod resolver;
 pub mod runtime;
 pub(crate) mod session;
+pub(crate) mod standalone;
 mod steer;
 mod step;
 mod store;
@@ -59,6 +64,7 @@ mod tunnel_keys;
 pub mod wants;
 mod worker;
 
+pub use crate::spec::engine_network::{bridge_name, engine_name};
 pub use bounded::Deadlines;
 pub use docker::Docker;
 pub use engine::EngineState;
@@ -73,7 +79,6 @@ pub use measure::Counters;
 pub use memory::clear_memory;
 pub use net_driver::NetDriver;
 pub use network::{FakeNetworkDriver, NetworkDriver, NetworkWants};
-pub use order::{bridge_name, engine_name};
 pub use runtime::{Runtime, RuntimeError};
 pub use store::{SEALED, StoreError, Vault};
 pub use wants::{Paths, Underlay};

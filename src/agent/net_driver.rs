@@ -1,8 +1,10 @@
 //! The [`NetworkDriver`] of a real node: the kernel and the resolver, through the `net` crate.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv4Addr};
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use swarmr_net::datapath::{DataPath, Problem};
@@ -10,11 +12,17 @@ use swarmr_net::dataplane::RemoteError;
 use swarmr_net::fence::FenceWant;
 use swarmr_net::in_words;
 use swarmr_net::overlay::OverlayProblem;
+use swarmr_net::probe::{self, Echo};
+use tokio::net::TcpStream;
 use tokio::sync::watch;
+use tokio::time::timeout;
 
 use super::network::{
     Comparison, Concern, Figures, NetworkDriver, NetworkError, NetworkProblem, NetworkWants,
 };
+
+/// Long enough for one retransmitted SYN, and for the handshake of an idle encrypted tunnel.
+const PROBE_DEADLINE: Duration = Duration::from_millis(2_400);
 
 /// The data path in this process.
 #[derive(Debug, Clone)]
@@ -65,6 +73,26 @@ impl NetworkDriver for NetDriver {
         counted
             .inspect_err(|error| tracing::debug!(%error, "callers are not counted"))
             .ok()
+    }
+
+    fn problems(&self) -> Vec<String> {
+        self.path.problems().borrow().clone()
+    }
+
+    async fn echo(&self, requests: &[Echo]) -> Option<Vec<bool>> {
+        let answered = probe::echo(requests, PROBE_DEADLINE).await;
+        answered
+            .inspect_err(|error| tracing::debug!(%error, "cannot probe the overlays"))
+            .ok()
+    }
+
+    async fn connect(&self, to: SocketAddr) -> Option<io::Result<()>> {
+        Some(
+            match timeout(PROBE_DEADLINE, TcpStream::connect(to)).await {
+                Ok(connected) => connected.map(drop),
+                Err(_) => Err(io::ErrorKind::TimedOut.into()),
+            },
+        )
     }
 }
 

@@ -5,7 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::net::{IpAddr, Ipv4Addr};
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use async_trait::async_trait;
@@ -15,6 +16,7 @@ use async_trait::async_trait;
 pub use swarmr_net::datapath::Want as NetworkWants;
 pub use swarmr_net::datapath::{Comparison, Figures};
 use swarmr_net::fence::FenceWant;
+use swarmr_net::probe::Echo;
 use tokio::sync::watch;
 
 /// The data path of this node.
@@ -42,6 +44,22 @@ pub trait NetworkDriver: Send + Sync + fmt::Debug {
     /// How many connections others have to each of these containers, or had within the last two minutes; `None`
     /// where that cannot be seen.
     async fn callers(&self, containers: BTreeSet<IpAddr>) -> Option<BTreeMap<IpAddr, u64>>;
+
+    /// The current faults of the data path, including those found since the last `apply`.
+    fn problems(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Sends echo requests across the overlays and returns which were answered. `None` if this
+    /// driver carries no packets or cannot probe.
+    async fn echo(&self, _requests: &[Echo]) -> Option<Vec<bool>> {
+        None
+    }
+
+    /// Opens and closes a TCP connection. `None` if this driver carries no packets.
+    async fn connect(&self, _to: SocketAddr) -> Option<io::Result<()>> {
+        None
+    }
 }
 
 /// What a problem is a problem of.

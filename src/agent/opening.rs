@@ -7,6 +7,7 @@ use tokio::time::Instant;
 use super::backoff::Backoff;
 use super::order::Order;
 use super::runtime::{ListenedPorts, Runtime};
+use crate::spec::service::Protocol;
 
 /// How soon it is looked at again, at first and at most.
 const POLL: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(200));
@@ -22,6 +23,7 @@ pub(super) struct Opening {
     poll: Backoff,
     done: bool,
     takes_ipv6: bool,
+    open_ports: Vec<(Protocol, u16)>,
 }
 
 /// What a look at an application has shown.
@@ -45,6 +47,7 @@ impl Opening {
             poll: Backoff::new(POLL.0, POLL.1),
             done: false,
             takes_ipv6: false,
+            open_ports: Vec::new(),
         }
     }
 
@@ -54,7 +57,12 @@ impl Opening {
         self.done
     }
 
-    /// The application was seen to listen over IPv6 on every published port.
+    /// The published ports that the application listens on while it is waited for.
+    pub(super) fn open_ports(&self) -> &[(Protocol, u16)] {
+        &self.open_ports
+    }
+
+    /// The application was seen to listen over IPv6 on every published TCP port that is open.
     pub(super) const fn takes_ipv6(&self) -> bool {
         self.takes_ipv6
     }
@@ -68,11 +76,13 @@ impl Opening {
         within: Duration,
     ) -> Look {
         let since = *self.since.get_or_insert_with(Instant::now);
-        let published: Vec<u16> = order.published_ports().collect();
+        let is_tcp = |(protocol, port)| (protocol == Protocol::Tcp).then_some(port);
+        let published: Vec<u16> = order.published_ports().filter_map(is_tcp).collect();
+        let all: Vec<u16> = order.published_ports().map(|(_, port)| port).collect();
         let listened = if published.is_empty() {
             Some(ListenedPorts::default())
         } else {
-            runtime.listened_ports(pid, &published).await
+            runtime.listened_ports(pid, &all).await
         };
         let Some(listened) = listened else {
             if since.elapsed() < UNSEEN {
@@ -82,7 +92,15 @@ impl Opening {
             self.done = true;
             return Look::Open;
         };
-        self.takes_ipv6 = published.iter().all(|port| listened.ipv6.contains(port));
+        let is_open = |(protocol, port): &(Protocol, u16)| match protocol {
+            Protocol::Tcp => listened.all.contains(port),
+            Protocol::Udp => listened.udp.contains(port),
+            Protocol::Sctp => false,
+        };
+        self.open_ports = order.published_ports().filter(is_open).collect();
+        let open_tcp: Vec<u16> = self.open_ports.iter().copied().filter_map(is_tcp).collect();
+        self.takes_ipv6 = open_tcp.is_empty() == published.is_empty()
+            && open_tcp.iter().all(|port| listened.ipv6.contains(port));
         let closed = published.iter().find(|port| !listened.all.contains(port));
         match closed.filter(|_| since.elapsed() < within) {
             Some(port) => Look::Closed {

@@ -5,6 +5,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
 use crate::spec::ContainerSpec;
+use crate::spec::engine_network::engine_name;
 use crate::spec::extension::init::InitContainer;
 use crate::spec::generic::GenericResource;
 use crate::spec::service::{PortConfig, Protocol, PublishMode};
@@ -14,6 +15,7 @@ use crate::state::assignment::{
     Want,
 };
 use crate::state::task::Slot;
+use crate::state::{Level, LocalNetwork};
 
 /// Between a task's name and the number of its init container, in that one's name.
 const INIT: &str = ".init-";
@@ -64,6 +66,10 @@ pub(super) struct Order {
     pub(super) spec: Arc<ServiceSpec>,
     pub(super) host_ports: Vec<PortConfig>,
     pub(super) networks: Vec<OrderNetwork>,
+    /// Its node-local networks, in the order of the spec.
+    pub(super) local_networks: Vec<Arc<LocalNetwork>>,
+    /// The cluster's level.
+    pub(super) level: Level,
     pub(super) resources: Vec<GenericResource>,
     pub(super) devices: Vec<AssignedDevice>,
     /// What its container mounts, as far as that is still to be made.
@@ -130,12 +136,17 @@ impl Order {
         }
     }
 
-    /// The container's TCP ports that every node publishes.
-    pub(super) fn published_ports(&self) -> impl Iterator<Item = u16> + '_ {
-        let ports = self.spec.ports().iter().filter(|port| {
-            port.protocol == Protocol::Tcp && port.publish_mode == PublishMode::Ingress
-        });
-        ports.map(|port| port.target_port)
+    /// The container's ports that every node publishes.
+    pub(super) fn published_ports(&self) -> impl Iterator<Item = (Protocol, u16)> + '_ {
+        let ports = self.spec.ports().iter();
+        let ports = ports.filter(|port| port.publish_mode == PublishMode::Ingress);
+        ports.map(|port| (port.protocol, port.target_port))
+    }
+
+    /// The overlays and node-local networks that must exist before its container is created.
+    pub(super) fn network_ids(&self) -> impl Iterator<Item = NetworkId> + '_ {
+        let overlays = self.networks.iter().map(|network| network.id);
+        overlays.chain(self.local_networks.iter().map(|network| network.id))
     }
 }
 
@@ -187,6 +198,8 @@ pub(super) fn orders(
                 spec: spec.spec.clone(),
                 host_ports: spec.host_ports.clone(),
                 networks,
+                local_networks: local_networks_of(assignment, &spec.spec),
+                level: assignment.level,
                 resources: task.resources.clone(),
                 devices: task.devices.clone(),
                 files: files_of(assignment, &spec.spec),
@@ -203,6 +216,18 @@ pub(super) fn orders(
         .collect()
 }
 
+/// The node-local networks of the assignment that a spec names.
+pub(super) fn local_networks_of(
+    assignment: &Assignment,
+    spec: &ServiceSpec,
+) -> Vec<Arc<LocalNetwork>> {
+    let named = spec.networks().iter().filter_map(|named| {
+        let mut networks = assignment.local_networks.iter();
+        networks.find(|network| network.id.to_string() == named.target)
+    });
+    named.cloned().collect()
+}
+
 fn files_of(assignment: &Assignment, spec: &ServiceSpec) -> Vec<AssignedFile> {
     if assignment.files.is_empty() {
         return Vec::new();
@@ -216,31 +241,6 @@ fn files_of(assignment: &Assignment, spec: &ServiceSpec) -> Vec<AssignedFile> {
         .collect()
 }
 
-/// Characters of a network's id that name its bridge and its engine network.
-const ID_PREFIX: usize = 10;
-
-/// The engine's name for the network that carries an overlay on this node.
-///
-/// The overlay's name is in it for whoever reads `docker network ls`, a part of its id keeps it
-/// from clashing with a local network or with a former overlay of that name. Engines before API
-/// 1.48 take a container's default route from the network whose name sorts first: `_` sorts after
-/// `-`, so a network without a way out never gets it while there is another.
-pub fn engine_name(name: &str, id: NetworkId, internal: bool) -> String {
-    let mark = if internal { '_' } else { '-' };
-    format!("swarmr{mark}{name}-{}", id_prefix(id))
-}
-
-/// The interface name of the bridge that carries an overlay: 14 characters of the 15 allowed.
-pub fn bridge_name(id: NetworkId) -> String {
-    format!("swr-{}", id_prefix(id))
-}
-
-fn id_prefix(id: NetworkId) -> String {
-    let mut text = id.to_string();
-    text.truncate(ID_PREFIX);
-    text
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -250,12 +250,5 @@ mod tests {
         assert_eq!(stage_of("web.1.abc"), u32::MAX);
         assert_eq!(stage_of("web.1.abc.init-1"), 0);
         assert_eq!(stage_of("web.1.abc.init-12"), 11);
-    }
-
-    #[test]
-    fn names_of_engine_networks_fit_and_sort() {
-        let id = NetworkId::from_bits(u128::MAX / 7);
-        assert_eq!(bridge_name(id).len(), 14);
-        assert!(engine_name("zeta", id, false) < engine_name("alpha", id, true));
     }
 }

@@ -33,22 +33,26 @@ pub(super) struct Progress {
     pub(super) in_force: BTreeSet<NetworkId>,
     /// What keeps a network from being either.
     pub(super) problems: BTreeMap<NetworkId, String>,
+    /// Networks that are not installed because they conflict with the host. `problems` has the
+    /// reasons.
+    pub(super) refused: BTreeSet<NetworkId>,
+    /// The newest scan of standalone containers that the resolver knows.
+    pub(super) scan: u64,
 }
 
 impl Progress {
     /// As far as one task needs them.
     pub(super) fn ready_for(&self, order: &Order) -> NetworksReady {
-        let lacking = |set: &BTreeSet<NetworkId>| {
-            order
-                .networks
-                .iter()
-                .find(|network| network.engine_name.is_empty() || !set.contains(&network.id))
-        };
-        if let Some(network) = lacking(&self.present) {
+        let lacking = |set: &BTreeSet<NetworkId>| order.network_ids().find(|id| !set.contains(id));
+        let mut overlays = order.networks.iter();
+        if let Some(network) = overlays.find(|network| network.engine_name.is_empty()) {
             return NetworksReady::Missing(self.problems.get(&network.id).cloned());
         }
+        if let Some(network) = lacking(&self.present) {
+            return NetworksReady::Missing(self.problems.get(&network).cloned());
+        }
         if let Some(network) = lacking(&self.in_force) {
-            let reason = self.problems.get(&network.id).or(self.apply_error.as_ref());
+            let reason = self.problems.get(&network).or(self.apply_error.as_ref());
             return NetworksReady::Behind(reason.cloned());
         }
         if order.networks.is_empty() || self.applied >= order.since {

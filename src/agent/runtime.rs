@@ -21,6 +21,7 @@ use crate::spec::network::Subnet;
 use crate::spec::secret::SecretPayload;
 use crate::spec::subnet6::Subnet6;
 use crate::spec::{ClusterId, NetworkId, TaskId};
+use crate::state::LocalNetwork;
 use crate::state::node::NodeDescription;
 use crate::state::task::ContainerStatus;
 
@@ -64,7 +65,7 @@ pub trait Runtime: Send + Sync + fmt::Debug {
     /// Looks at one container by id or name; `None` when there is none.
     async fn inspect(&self, container: &str) -> Result<Option<ContainerView>, RuntimeError>;
 
-    /// Which of these TCP ports something in the container of process `pid` listens on, for others
+    /// Which of these ports something in the container of process `pid` listens on, for others
     /// than itself. `None` where that cannot be seen. Asks the kernel, not the engine.
     async fn listened_ports(&self, pid: i64, among: &[u16]) -> Option<ListenedPorts>;
 
@@ -94,8 +95,31 @@ pub trait Runtime: Send + Sync + fmt::Debug {
     /// Removes an engine network; [`RuntimeError::NetworkInUse`] while a container is connected.
     async fn remove_network(&self, name: &str) -> Result<(), RuntimeError>;
 
-    /// Every engine network with the cluster's label.
+    /// Every engine network with the cluster's label, and every instance of a node-local network.
     async fn list_networks(&self, cluster: ClusterId) -> Result<Vec<EngineNetwork>, RuntimeError>;
+
+    /// Creates this node's instance of a node-local network, unless it exists.
+    async fn ensure_local_network(&self, network: &LocalNetwork) -> Result<(), RuntimeError> {
+        Err(RuntimeError::Refused(format!(
+            "this engine cannot create the node-local network {}",
+            network.name()
+        )))
+    }
+
+    /// The containers that are not tasks and are connected to any of these engine networks,
+    /// including stopped ones. The default is for engines that run only tasks.
+    async fn standalone_containers(
+        &self,
+        _networks: &[String],
+    ) -> Result<Vec<StandaloneContainer>, RuntimeError> {
+        Ok(Vec::new())
+    }
+
+    /// Yields whenever the result of [`standalone_containers`](Self::standalone_containers) may
+    /// have changed. Ends when the engine goes away.
+    async fn watch_standalone(&self) -> Result<BoxStream<'static, ()>, RuntimeError> {
+        Ok(Box::pin(futures::stream::pending()))
+    }
 }
 
 /// When an image is asked for at its registry.
@@ -129,7 +153,31 @@ pub struct ContainerView {
     pub addresses: BTreeMap<String, Ipv4Addr>,
 }
 
-/// TCP ports that are listened on.
+/// A container that is not a task.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct StandaloneContainer {
+    pub id: String,
+    pub name: String,
+    pub hostname: String,
+    /// Its first process; `None` if it does not run.
+    pub pid: Option<i64>,
+    /// The name servers in its configuration.
+    pub name_servers: Vec<String>,
+    /// The name servers that its user asked for; `None` if swarmr did not set `name_servers`.
+    pub requested_name_servers: Option<Vec<String>>,
+    /// By the name of the engine network.
+    pub endpoints: BTreeMap<String, StandaloneEndpoint>,
+}
+
+/// A standalone container's connection to one engine network.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct StandaloneEndpoint {
+    pub address: Option<Ipv4Addr>,
+    pub mac: Option<[u8; 6]>,
+    pub aliases: Vec<String>,
+}
+
+/// Ports that a container listens on. All but `udp` are about TCP.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ListenedPorts {
     pub all: BTreeSet<u16>,
@@ -137,6 +185,7 @@ pub struct ListenedPorts {
     pub ipv6: BTreeSet<u16>,
     /// Connections to any port that wait to be accepted.
     pub unaccepted: usize,
+    pub udp: BTreeSet<u16>,
 }
 
 /// What a container is doing.

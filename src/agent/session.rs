@@ -2,6 +2,7 @@
 //!
 //! With no manager at all it keeps trying and everything else goes on: what runs keeps running.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -59,7 +60,7 @@ pub(crate) struct SessionConfig {
     pub(crate) agent: Arc<Agent>,
     pub(crate) pool: Pool,
     /// The address that others dial, as this node knows it now.
-    pub(crate) addr: String,
+    pub(crate) addr: watch::Receiver<SocketAddr>,
     /// Where managers are; kept up to date from assignments.
     pub(crate) managers: watch::Sender<Vec<ManagerAddr>>,
     /// Every assignment that was taken, for those who follow the node's role and managers.
@@ -169,8 +170,9 @@ async fn hold(config: &SessionConfig, manager: &ManagerAddr) -> End {
         return End::Lost;
     };
     let (mut sender, receiver) = stream.split();
+    let mut advertised = config.addr.clone();
     let hello = ToManager::Hello {
-        addr: config.addr.clone(),
+        addr: advertised.borrow_and_update().to_string(),
         description: config.agent.describe(),
         applied: *config.agent.applied().borrow(),
         is_twin: false,
@@ -192,6 +194,11 @@ async fn hold(config: &SessionConfig, manager: &ManagerAddr) -> End {
     tokio::select! {
         end = hear(config, receiver) => end,
         () = tell(config, manager.node, &mut sender) => End::Lost,
+        // Only a session's first message carries the address.
+        Ok(()) = advertised.changed() => {
+            connection.close("the node's address has changed");
+            End::Redirected(None)
+        }
     }
 }
 

@@ -13,17 +13,17 @@ use swarmr_net::balance::{
 };
 use swarmr_net::dns::Table;
 use swarmr_net::overlay::{
-    NetworkWant, OverlayWant, PeerWant, RemoteWant, Subnet as NetSubnet, Subnet6 as NetSubnet6,
+    Mac, NetworkWant, OverlayWant, PeerWant, RemoteWant, Subnet as NetSubnet, Subnet6 as NetSubnet6,
 };
 use swarmr_net::tunnel::{DEVICE, PrivateKey};
 
 use super::hearsay::{Out, Silence};
 use super::names;
 use super::network::NetworkWants;
-use super::order::bridge_name;
 use super::steer;
 use super::tunnel;
 use crate::spec::NodeId;
+use crate::spec::engine_network::bridge_name;
 use crate::spec::extension::ProxyProtocol;
 use crate::spec::network::{Subnet, TUNNEL_PORT};
 use crate::spec::service::Protocol;
@@ -50,6 +50,8 @@ pub struct Underlay {
     pub tunnel_keys: Vec<PrivateKey>,
     /// Whether the tunnels do without the kernel's WireGuard, also where it has it.
     pub in_user_space: bool,
+    /// The node's advertised address is not on any of its interfaces.
+    pub is_behind_nat: bool,
 }
 
 impl Default for Underlay {
@@ -61,6 +63,7 @@ impl Default for Underlay {
             tunnel_port: TUNNEL_PORT,
             tunnel_keys: Vec::new(),
             in_user_space: false,
+            is_behind_nat: false,
         }
     }
 }
@@ -123,15 +126,15 @@ pub fn wants(assignment: &Assignment, out: &Out, underlay: &Underlay) -> Network
                 .filter(|service| service.wakes)
                 .filter_map(|service| service.virtual_address)
                 .collect(),
-            host_access: false,
+            host_access: assignment.host_access,
+            node_addresses: assignment.node_addresses.clone(),
+            tunnel_ports: vec![assignment.data_path_port, underlay.tunnel_port],
         },
+        restore_engine_rules: !assignment.networks.is_empty() || !assignment.tasks.is_empty(),
         dns: Table {
-            networks: assignment
-                .networks
-                .iter()
-                .map(|network| names::of(network, out))
-                .collect(),
+            networks: names::of(&assignment.networks, out),
             callers: callers(assignment),
+            ..Table::default()
         },
     }
 }
@@ -159,7 +162,8 @@ fn overlay(network: &AssignedNetwork, assignment: &Assignment, underlay: &Underl
         bridge: bridge_name(network.id),
         vni: network.vni,
         port: assignment.data_path_port,
-        local_vtep: local_vtep(network, assignment),
+        local_vtep: local_vtep(network, assignment, underlay),
+        peer_sources: network.peer_sources.clone(),
         underlay: match network.encrypted {
             true => Some(DEVICE.to_owned()),
             false => underlay.device.clone(),
@@ -184,6 +188,11 @@ fn overlay(network: &AssignedNetwork, assignment: &Assignment, underlay: &Underl
                 let vtep = vteps.get(&endpoint.node)?;
                 Some(RemoteWant::new(endpoint.address, *vtep))
             })
+            .chain(network.containers.iter().filter_map(|(node, container)| {
+                let remote = RemoteWant::new(container.address?, *vteps.get(node)?);
+                let mac = container.mac.map_or(remote.mac, Mac);
+                Some(RemoteWant { mac, ..remote })
+            }))
             .collect(),
         vips: network
             .services
@@ -195,8 +204,10 @@ fn overlay(network: &AssignedNetwork, assignment: &Assignment, underlay: &Underl
 }
 
 /// Without an end of the encrypted tunnels an encrypted network has nowhere to send to.
-fn local_vtep(network: &AssignedNetwork, assignment: &Assignment) -> Ipv4Addr {
+fn local_vtep(network: &AssignedNetwork, assignment: &Assignment, underlay: &Underlay) -> Ipv4Addr {
     match (network.encrypted, &assignment.tunnel) {
+        // The kernel chooses the source address, and the NAT translates it.
+        (false, _) if underlay.is_behind_nat => Ipv4Addr::UNSPECIFIED,
         (false, _) => assignment.data_path_addr,
         (true, Some(tunnel)) => tunnel.addr,
         (true, None) => Ipv4Addr::UNSPECIFIED,
@@ -231,7 +242,7 @@ fn net_subnet6(subnet: Subnet6) -> NetSubnet6 {
 }
 
 /// Whether, and how, an endpoint's node is missed.
-fn silence(endpoint: &NetworkEndpoint, out: &Out) -> Option<Silence> {
+pub(super) fn silence(endpoint: &NetworkEndpoint, out: &Out) -> Option<Silence> {
     out.silent.get(&endpoint.node).copied()
 }
 
@@ -305,6 +316,7 @@ fn published(
         backends6: six.copied().collect(),
         backends,
         sticky: service.is_some_and(|service| service.sticky),
+        masquerade: port.masquerade,
     }
 }
 

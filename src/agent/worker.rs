@@ -29,6 +29,7 @@ use super::runtime::{Health, ListedContainer, Phase, Runtime, RuntimeError};
 use super::step::{Facts, Init, NetworksReady, News, Sight, Situation, Step, step};
 use crate::clock::Clock;
 use crate::spec::{ClusterId, TaskId};
+use crate::state::Level;
 use crate::state::assignment::Assignment;
 use crate::state::node::NodeDescription;
 use crate::state::task::TaskState;
@@ -279,6 +280,7 @@ impl Worker {
             Look::Open => {
                 if let Some(container) = &mut self.facts.container {
                     container.takes_ipv6 = self.opening.takes_ipv6();
+                    container.open_ports.clear();
                 }
             }
             Look::Unseen { until } => {
@@ -286,9 +288,24 @@ impl Worker {
                 self.sight = Sight::Unknown;
             }
             Look::Closed { reason, until } => {
+                self.report_open_ports(order);
                 self.explain(reason);
                 self.changed(Some(until)).await;
             }
+        }
+    }
+
+    /// Lets each published port be served as soon as it is open. The task itself stays `starting`
+    /// until all of them are, so that a rolling update does not stop its predecessor too early.
+    fn report_open_ports(&mut self, order: &Order) {
+        // Older managers would drop the list, and so disagree with newer ones about the task.
+        let container = self.facts.container.as_mut();
+        if let Some(container) = container.filter(|_| order.level >= Level::THIRD)
+            && container.open_ports != self.opening.open_ports()
+        {
+            container.open_ports = self.opening.open_ports().to_vec();
+            container.takes_ipv6 = self.opening.takes_ipv6();
+            self.shared.board.put(self.task, &self.facts);
         }
     }
 

@@ -26,7 +26,7 @@ const MAX_DISCARDED_BYTES: usize = 256 << 20;
 
 /// One request on its way to a handler, read whole: a client that is still writing when the answer
 /// comes would take it for a broken connection.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Asked {
     pub(super) version: ApiVersion,
     pub(super) method: Method,

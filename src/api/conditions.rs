@@ -1,6 +1,8 @@
 //! What nodes find wrong with their machines, for the status report and for whoever looks at one of them.
 
-use super::alerts::{CLOCK_OFF, DISK_FILLING, DISK_FULL, KEY_EXPOSED, Kind};
+use super::alerts::{
+    CLOCK_OFF, DISK_FILLING, DISK_FULL, KEY_EXPOSED, Kind, NETWORK_CONFLICT, NETWORK_FAULT,
+};
 use super::control::{Consensus, StatusProblem, StatusReport};
 use super::status::name;
 use crate::spec::Nanos;
@@ -23,6 +25,10 @@ pub(super) fn describe(state: &State, consensus: &Consensus, report: &mut Status
         let name = name(node);
         for Remark { kind, what, next } in clock.map(off).into_iter().chain(others(node)) {
             report.warning(kind, name, &format!("node {name}: {what}"), next);
+        }
+        for Remark { kind, what, next } in network_remarks(node) {
+            let what = format!("node {name}: {}", with_host_names(&what, state));
+            report.problem(kind, (name, None), what, next.to_owned());
         }
     }
     if let Some(leader) = blamed {
@@ -47,6 +53,7 @@ pub(in crate::api) fn remarks(node: &Node) -> Vec<String> {
     }
     let clock = node.description.condition.clock_ahead;
     let all = clock.map(off).into_iter().chain(others(node));
+    let all = all.chain(network_remarks(node));
     all.map(|Remark { what, next, .. }| format!("{what}: {next}"))
         .collect()
 }
@@ -66,6 +73,42 @@ fn others(node: &Node) -> Vec<Remark> {
         next: "keep it elsewhere",
     });
     shortage.into_iter().chain(keys).collect()
+}
+
+/// At most one of each kind, because an alert is identified by its kind and its node.
+fn network_remarks(node: &Node) -> Vec<Remark> {
+    let blocked: Vec<_> = node
+        .blocked_networks
+        .values()
+        .map(ToString::to_string)
+        .collect();
+    let conflict = Remark {
+        kind: NETWORK_CONFLICT,
+        what: blocked.join("; "),
+        next: "it takes no new tasks on that network. Recreate the network with another --subnet, \
+               or upgrade or readdress the node",
+    };
+    let fault = Remark {
+        kind: NETWORK_FAULT,
+        what: node.description.condition.network_faults.join("; "),
+        next: "run \"swarmr network doctor\" for details",
+    };
+    let all = [conflict, fault].into_iter();
+    all.filter(|remark| !remark.what.is_empty()).collect()
+}
+
+/// Replaces node ids by host names, which agents do not know.
+pub(super) fn with_host_names(text: &str, state: &State) -> String {
+    let words = text.split_inclusive(|c: char| !c.is_ascii_alphanumeric());
+    let words = words.map(|word| {
+        let id = word.trim_end_matches(|c: char| !c.is_ascii_alphanumeric());
+        let node = id.parse().ok().and_then(|id| state.node(id));
+        match node.filter(|node| node.id.to_string() == id) {
+            Some(node) => word.replacen(id, name(node), 1),
+            None => word.to_owned(),
+        }
+    });
+    words.collect()
 }
 
 fn off(ahead: Nanos) -> Remark {
@@ -134,6 +177,23 @@ mod tests {
         let mut report = StatusReport::default();
         describe(&state, &consensus, &mut report);
         report
+    }
+
+    #[test]
+    fn a_network_fault_is_a_problem_that_names_both_hosts() {
+        let mut node = add_node(1, Role::Manager);
+        let fault = format!("no reply from {} (10.57.0.3)", node.id);
+        node.description.condition.network_faults = vec![fault];
+        let mut state = State::default();
+        let init = Op::InitCluster(Box::new(begun_by(node)));
+        state.apply(1, Command::new(Timestamp(1), init));
+        let mut report = StatusReport::default();
+        describe(&state, &Consensus::default(), &mut report);
+        assert_eq!(
+            report.problems[0].what,
+            "node n1: no reply from n1 (10.57.0.3)"
+        );
+        assert_eq!(report.alerts[0].id, "network-fault");
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Containers: this node's by its own engine and, from a manager, those of tasks on all other nodes.
 
+mod key_order;
 mod list;
 
 use std::sync::Arc;
@@ -11,9 +12,11 @@ use hyper::{Method, Request, Response, StatusCode};
 use serde_json::Value;
 use tokio::time::timeout;
 
+use self::key_order::{KeyOrder, Ordered};
 pub(super) use self::list::list;
 use super::engine::Engine;
 use super::error::ApiError;
+use super::networks::{self, Catalog, Translation};
 use super::query::{ApiVersion, encode, segments};
 use super::server::Api;
 use super::status::name;
@@ -42,9 +45,32 @@ pub(super) async fn hand_on(
     if let Some(there) = elsewhere(api, path).await? {
         return hand_over(api, request, version, path, there, look).await;
     }
-    let path = path.to_owned();
-    let cleared = guard::clear(api, &api.engine, request, version, path, look).await?;
-    Ok(cleared.send(&api.engine, version).await?)
+    let (method, parts) = (request.method().clone(), segments(path));
+    let parts: Vec<&str> = parts.iter().map(String::as_str).collect();
+    let cleared = guard::clear(api, &api.engine, request, version, path.to_owned(), look).await?;
+    if (&method, parts.as_slice()) == (&Method::POST, &["containers", "create"][..]) {
+        return networks::create_container(api, cleared.into_buffered(version).await?).await;
+    }
+    let response = cleared.send(&api.engine, version).await?;
+    match (method.as_str(), parts.as_slice()) {
+        _ if !response.status().is_success() => Ok(response),
+        ("GET", ["containers", _, "json"]) => {
+            with_cluster_networks(api, &api.engine, response).await
+        }
+        ("POST", ["containers", _, "start" | "restart" | "rename"]) => {
+            networks::register_started(api).await;
+            Ok(response)
+        }
+        _ => Ok(response),
+    }
+}
+
+/// Rewrites the result of inspecting a container so that it names the cluster's networks.
+async fn with_cluster_networks(api: &Api, engine: &Engine, response: Response<Body>) -> Answer {
+    let bytes = engine.read_bytes(response).await?;
+    let (mut container, order): (Value, KeyOrder) = (engine.parse(&bytes)?, engine.parse(&bytes)?);
+    Translation::new(&Catalog::cached(api)).apply(&mut container);
+    reply::ok(&Ordered(&container, &order))
 }
 
 /// A connection to a port of a container, wherever that is.
@@ -102,6 +128,9 @@ async fn hand_over(
     match errand {
         Errand::Container { action: "exec", .. } if answer.status().is_success() => {
             with_node(answer, there.node.id).await
+        }
+        Errand::Container { action: "json", .. } if answer.status().is_success() => {
+            with_cluster_networks(api, &engine, answer).await
         }
         _ => Ok(answer),
     }

@@ -15,6 +15,7 @@ use super::figures::Figures;
 use super::wire::doctor::Examination;
 use super::wire::planning::{Explanation, Rehearsal};
 use crate::backup::Backup;
+use crate::message::attachment::{AttachError, OverlayAddress, ReservedAttachment};
 use crate::message::image::HeldImage;
 use crate::message::load::{HistoryWant, LoadHistory, Loads};
 use crate::post::Target;
@@ -22,6 +23,8 @@ use crate::spec::network::Subnet;
 use crate::spec::{
     Availability, ClusterId, ClusterSpec, NodeId, Role, ServiceId, Timestamp, UnlockKey,
 };
+use crate::state::assignment::Assignment;
+use crate::state::standalone::AttachRequest;
 use crate::state::{Alert, Op, Origin, Rejected, Reply, Service, State};
 
 /// A connection that carries bytes both ways.
@@ -106,6 +109,16 @@ pub trait Control: Send + Sync + std::fmt::Debug + 'static {
     /// seconds; else why there is none.
     async fn reach_engine(&self, node: NodeId, addr: &str) -> Result<Pipe, String>;
 
+    /// This node's current assignment. It is all that a worker knows of the cluster's networks.
+    fn assignment(&self) -> Option<Arc<Assignment>> {
+        None
+    }
+
+    /// Attaches this node's standalone containers; `None` outside a cluster.
+    fn standalone(&self) -> Option<Arc<dyn StandaloneControl>> {
+        None
+    }
+
     /// The images of a node's engine; else why they are not known.
     async fn images(&self, node: NodeId, addr: &str) -> Result<Vec<HeldImage>, String>;
 
@@ -164,6 +177,20 @@ pub trait Control: Send + Sync + std::fmt::Debug + 'static {
     fn certificate_trouble(&self) -> Option<String> {
         None
     }
+}
+
+/// Attaches containers that are not tasks to the cluster's networks.
+#[async_trait]
+pub trait StandaloneControl: Send + Sync {
+    /// Reserves an address, and returns when the network is installed on this node.
+    async fn reserve(&self, request: AttachRequest) -> Result<ReservedAttachment, AttachError>;
+
+    /// The name servers for a new container on `overlay` whose user asked for `requested`.
+    fn name_servers(&self, overlay: &OverlayAddress, requested: &[String]) -> Vec<String>;
+
+    /// Waits a few seconds at most until the resolver and the managers know the engine's current
+    /// standalone containers.
+    async fn refresh(&self);
 }
 
 /// This node's part in a cluster.

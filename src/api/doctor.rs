@@ -2,6 +2,7 @@
 
 use futures::StreamExt;
 
+use super::conditions::with_host_names;
 use super::control::Standing;
 use super::server::{Api, Asked};
 use super::status::name;
@@ -65,10 +66,18 @@ async fn report(api: &Api, patient: Patient, mend: bool) -> NodeReport {
         true => Err("the node is down".to_owned()),
         false => api.control.examine(patient.node, &patient.addr, mend).await,
     };
-    let (examination, error) = match examined {
+    let (mut examination, error) = match examined {
         Ok(examination) => (examination, String::new()),
         Err(error) => (Default::default(), error),
     };
+    let state = api.control.local_state();
+    for drift in examination
+        .found
+        .iter_mut()
+        .chain(&mut examination.remaining)
+    {
+        drift.what = with_host_names(&drift.what, &state);
+    }
     NodeReport {
         node: patient.node.to_string(),
         hostname: patient.hostname,

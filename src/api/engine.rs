@@ -9,11 +9,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
-use http_body_util::{BodyExt, Limited};
+use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper::header::{self, HeaderMap, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -203,7 +204,7 @@ impl Engine {
         let answer = async {
             let uri = self.versioned(version, path, query).await?;
             let request = self.request(method, &uri, end_to_end(headers, false), empty())?;
-            self.collect(self.send(request).await?).await
+            self.read(boxed(self.send(request).await?)).await
         };
         timeout(limit, answer)
             .await
@@ -226,22 +227,42 @@ impl Engine {
         Ok(answer)
     }
 
-    async fn collect(
+    /// The newest API version that the local engine speaks.
+    pub(super) async fn newest_version(&self) -> Result<ApiVersion, EngineError> {
+        Ok(self.versions().await?.newest)
+    }
+
+    /// Reads a whole JSON response of this engine.
+    pub(super) async fn read(
         &self,
-        response: Response<Incoming>,
+        response: Response<Body>,
     ) -> Result<(StatusCode, Value), EngineError> {
         let status = response.status();
-        let bytes = Limited::new(response.into_body(), MAX_ANSWER_BYTES)
-            .collect()
-            .await
-            .map_err(|error| self.broken(error))?
-            .to_bytes();
-        let value = if bytes.is_empty() {
-            Value::Null
-        } else {
-            serde_json::from_slice(&bytes).map_err(|error| self.broken(error))?
-        };
-        Ok((status, value))
+        let bytes = self.read_bytes(response).await?;
+        match bytes.is_empty() {
+            true => Ok((status, Value::Null)),
+            false => Ok((status, self.parse(&bytes)?)),
+        }
+    }
+
+    pub(super) async fn read_bytes(
+        &self,
+        response: Response<Body>,
+    ) -> Result<Vec<u8>, EngineError> {
+        let (mut body, mut bytes) = (response.into_body(), Vec::new());
+        while let Some(frame) = body.frame().await {
+            let frame = frame.map_err(|error| self.broken(error))?;
+            bytes.extend_from_slice(frame.data_ref().map_or(&[][..], |data| data));
+            if bytes.len() > MAX_ANSWER_BYTES {
+                return Err(self.broken(format!("it exceeds {MAX_ANSWER_BYTES} bytes")));
+            }
+        }
+        Ok(bytes)
+    }
+
+    /// Parses the body of a response of this engine.
+    pub(super) fn parse<T: DeserializeOwned>(&self, bytes: &[u8]) -> Result<T, EngineError> {
+        serde_json::from_slice(bytes).map_err(|error| self.broken(error))
     }
 
     /// The path in the lower of the version that was asked and the one that the engine speaks.
@@ -269,7 +290,7 @@ impl Engine {
             return Ok(*known);
         }
         let request = self.request(Method::GET, "/version", HeaderMap::new(), empty())?;
-        let answer = async { self.collect(self.send(request).await?).await };
+        let answer = async { self.read(boxed(self.send(request).await?)).await };
         let (_, value) = timeout(CONNECT_DEADLINE, answer)
             .await
             .unwrap_or_else(|_| Err(self.slow(CONNECT_DEADLINE)))?;
@@ -349,4 +370,8 @@ impl Engine {
             reason: reason.to_string(),
         }
     }
+}
+
+fn boxed(response: Response<Incoming>) -> Response<Body> {
+    response.map(|body| body.map_err(Into::into).boxed_unsync())
 }

@@ -164,6 +164,7 @@ impl From<Rejected> for ApiError {
             | Rejected::SubnetOverlaps { .. }
             | Rejected::Subnet6Overlaps { .. }
             | Rejected::PoolExhausted { .. }
+            | Rejected::PoolOverlapsHosts { .. }
             | Rejected::AddressesExhausted { .. }
             | Rejected::LastManager { .. }
             | Rejected::StillManager { .. }

@@ -31,6 +31,14 @@ pub(super) enum Cleared {
 }
 
 impl Cleared {
+    /// The request with its whole body in memory.
+    pub(super) async fn into_buffered(self, version: ApiVersion) -> Result<Asked, ApiError> {
+        match self {
+            Self::Streamed(request, path) => Asked::read(version, &path, request).await,
+            Self::Read(asked) => Ok(asked),
+        }
+    }
+
     pub(super) async fn send(
         self,
         engine: &Engine,

@@ -273,7 +273,7 @@ async fn resolve_networks(api: &Api, spec: &mut ServiceSpec) -> Result<(), ApiEr
     let state = api.read().await?;
     for network in &mut spec.task_template.networks {
         if matches!(
-            state.find_network(&network.target),
+            state.find_any_network(&network.target),
             Err(FindError::NotFound { .. })
         ) && let Some(name) = nodes_network(api, &network.target).await
         {

@@ -63,6 +63,14 @@ pub(crate) fn interfaces() -> Vec<Interface> {
         .collect()
 }
 
+/// The interface that has `address`. `None` for a loopback address, which never changes.
+pub(crate) fn interface_of(address: IpAddr) -> Option<String> {
+    let mut all = interfaces().into_iter().filter(|_| !address.is_loopback());
+    let label = all.find(|interface| interface.address == address)?.name;
+    // An address label such as `eth0:1` refers to the interface before the colon.
+    label.split(':').next().map(str::to_owned)
+}
+
 /// Where to listen: all addresses unless told otherwise.
 pub(crate) fn listen(text: &str, interfaces: &[Interface]) -> Result<SocketAddr, AddressError> {
     if text.is_empty() {

@@ -7,8 +7,10 @@ use async_trait::async_trait;
 use swarmr_net::identity::{Ca, Token};
 use tokio::sync::watch;
 
+use super::attachments::Attachments;
 use super::node::Node;
 use super::{Daemon, lifecycle, planning, reach, trail};
+use crate::api::control::StandaloneControl;
 use crate::api::control::{
     Consensus, Control, InitRequest, JoinRequest, Lag, LifecycleError, Pipe, ProposeError,
     RestoreRequest, Standing, Unavailable,
@@ -24,6 +26,7 @@ use crate::message::load::{HistoryWant, LoadHistory, Loads};
 use crate::plan;
 use crate::post::Target;
 use crate::spec::{NodeId, Role, ServiceId, Timestamp, UnlockKey};
+use crate::state::assignment::Assignment;
 use crate::state::{Op, Origin, Rejected, Reply, Service, State};
 
 /// A voter that the leader has not heard of for this long is shown as unreachable.
@@ -250,6 +253,18 @@ impl Control for Daemon {
             Answer::Examined(examination) => Ok(*examination),
             other => Err(unasked(&other)),
         }
+    }
+
+    fn assignment(&self) -> Option<Arc<Assignment>> {
+        self.here().ok()?.agent.assignment()
+    }
+
+    fn standalone(&self) -> Option<Arc<dyn StandaloneControl>> {
+        let node = self.here().ok()?;
+        Some(Arc::new(Attachments {
+            tracker: node.agent.standalone().clone(),
+            managers: node.manager_client(),
+        }))
     }
 
     async fn images(&self, node: NodeId, addr: &str) -> Result<Vec<HeldImage>, String> {

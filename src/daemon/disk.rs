@@ -43,6 +43,12 @@ pub(crate) struct Settings {
     /// Where the node lives whose disk this one is a copy of.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) twin_of: Option<String>,
+    /// The interface that had the advertised address; `None` if none ever had it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) advertise_interface: Option<String>,
+    /// The same for `data_path_addr`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) data_path_interface: Option<String>,
 }
 
 /// The directory, locked.

@@ -1,15 +1,17 @@
 //! The container engine of this machine: Docker's, or the fake one; and the data path beside it.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::Context as _;
 use swarmr_net::datapath::DataPath;
 use swarmr_net::quic::Pool;
+use tokio::sync::watch;
 
 use super::dataplane;
 use super::disk::StateDirectory;
+use super::host::{self, Host};
 use super::options::DaemonOptions;
 use crate::agent::{
     Agent, AgentConfig, Docker, FakeNetworkDriver, FakeRuntime, ImageEngine, ImageSharing,
@@ -17,11 +19,8 @@ use crate::agent::{
 };
 use crate::api::EngineAddress;
 use crate::spec::{ClusterId, NodeId};
+use crate::state::host_network::HostNetwork;
 use crate::state::node::NodeDescription;
-
-/// Where the host says which resolvers it uses.
-const RESOLV_CONF: &str = "/etc/resolv.conf";
-const DNS_PORT: u16 = 53;
 
 /// What runs containers here, and what carries their packets.
 #[derive(Debug, Clone)]
@@ -32,7 +31,7 @@ pub(super) struct Engine {
     driver: Arc<dyn NetworkDriver>,
     /// `None` beside the fake engine, which has none to hand on.
     images: Option<Arc<dyn ImageEngine>>,
-    hostname: String,
+    host: watch::Receiver<Arc<Host>>,
     inventory: Inventory,
     encrypt_in_user_space: bool,
     /// `None` beside the fake engine, whose containers read nothing.
@@ -46,16 +45,14 @@ impl Engine {
         options: &DaemonOptions,
         disk: &StateDirectory,
     ) -> anyhow::Result<Self> {
-        let hostname = nix::unistd::gethostname()
-            .context("cannot read this machine's name")?
-            .to_string_lossy()
-            .into_owned();
+        let host = host::watch().await?;
         let mut images: Option<Arc<dyn ImageEngine>> = None;
         let (runtime, driver): (Arc<dyn Runtime>, Arc<dyn NetworkDriver>) = match &options.engine {
             Some(socket) => {
                 let launch =
                     dataplane::launch(disk.root(), &options.log_level, options.log_format)?;
-                let path = DataPath::start_beside(&upstreams(), launch)
+                // The agent passes the upstream name servers with each table.
+                let path = DataPath::start_beside(&[], launch)
                     .context("cannot reach the kernel's network tables: swarmr must run as root")?;
                 let runtime = Docker::new(&socket.to_string_lossy());
                 images = Some(Arc::new(runtime.clone()));
@@ -73,7 +70,7 @@ impl Engine {
             runtime,
             driver,
             images,
-            hostname,
+            host,
             inventory: options.inventory.clone(),
             encrypt_in_user_space: options.encrypt_in_user_space,
             memory_dir: options.engine.is_some().then(|| disk.memory()),
@@ -82,8 +79,29 @@ impl Engine {
     }
 
     /// This machine's name.
-    pub(super) fn hostname(&self) -> &str {
-        &self.hostname
+    pub(super) fn hostname(&self) -> String {
+        self.host.borrow().name.clone()
+    }
+
+    /// The host's name and network, kept current.
+    pub(super) fn host(&self) -> watch::Receiver<Arc<Host>> {
+        self.host.clone()
+    }
+
+    /// The host's network as this node reports it.
+    pub(super) fn host_network(&self, data_path_addr: Ipv4Addr) -> HostNetwork {
+        HostNetwork {
+            data_path_addr: Some(data_path_addr),
+            ..self.reported_network()
+        }
+    }
+
+    /// The fake engine installs no networks, so none can conflict with the host's.
+    fn reported_network(&self) -> HostNetwork {
+        match self.socket {
+            Some(_) => self.host.borrow().network.clone(),
+            None => HostNetwork::default(),
+        }
     }
 
     /// Where the API hands on what is not swarmr's.
@@ -100,9 +118,10 @@ impl Engine {
         cluster: ClusterId,
         disk: &StateDirectory,
         pool: &Pool,
+        data_path_addr: Ipv4Addr,
     ) -> anyhow::Result<Agent> {
-        let mut config =
-            AgentConfig::new(node, cluster, self.hostname.clone(), disk.root().to_owned());
+        let mut config = AgentConfig::new(node, cluster, self.hostname(), disk.root().to_owned());
+        config.host_network = self.host_network(data_path_addr);
         config.inventory = self.inventory.clone();
         config.underlay.in_user_space = self.encrypt_in_user_space;
         config.memory_dir = self.memory_dir.clone();
@@ -127,7 +146,8 @@ impl Engine {
             )
         })?;
         Ok(NodeDescription {
-            hostname: self.hostname.clone(),
+            hostname: self.hostname(),
+            host_network: self.reported_network(),
             start: self.start,
             ..self.inventory.complete(described)
         })
@@ -144,14 +164,4 @@ impl Engine {
             tracing::warn!(%error, "secrets and configs stay in memory");
         }
     }
-}
-
-/// The host's own resolvers, to which names that are not the cluster's are handed on.
-fn upstreams() -> Vec<SocketAddr> {
-    let text = std::fs::read_to_string(RESOLV_CONF).unwrap_or_default();
-    text.lines()
-        .filter_map(|line| line.trim().strip_prefix("nameserver"))
-        .filter_map(|address| address.trim().parse::<IpAddr>().ok())
-        .map(|address| SocketAddr::new(address, DNS_PORT))
-        .collect()
 }

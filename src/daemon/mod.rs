@@ -6,6 +6,7 @@
 
 mod address;
 mod admission;
+mod attachments;
 mod certificate;
 mod condition;
 mod control;
@@ -16,6 +17,7 @@ mod figures;
 pub(crate) mod fuzzing;
 mod gossip;
 mod group;
+mod host;
 mod introduction;
 mod keyring;
 mod lifecycle;
@@ -26,6 +28,7 @@ mod options;
 mod paths;
 pub mod planning;
 mod reach;
+mod readdress;
 mod role;
 mod shutdown;
 mod socket;

@@ -15,10 +15,12 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use super::attachments::ManagerClient;
 use super::disk::{Settings, StateDirectory};
 use super::engine::Engine;
 use super::{
-    STOP_DEADLINE, certificate, condition, gossip, introduction, keyring, paths, role, trail,
+    STOP_DEADLINE, certificate, condition, gossip, introduction, keyring, paths, readdress, role,
+    trail,
 };
 use crate::agent::Agent;
 use crate::agent::session::{self, SessionConfig};
@@ -102,7 +104,8 @@ impl Node {
             .parse()
             .context("the certificate names no cluster")?;
         let pool = Pool::new(&door, PoolOptions::default());
-        let agent = Arc::new(engine.start_agent(id, cluster, disk, &pool)?);
+        let agent = engine.start_agent(id, cluster, disk, &pool, settings.data_path_addr);
+        let agent = Arc::new(agent?);
         let (tracker, stopping) = (TaskTracker::new(), CancellationToken::new());
         let membership = gossip::start(&agent, &pool, &tracker, &stopping);
         let node = Arc::new(Self {
@@ -155,11 +158,22 @@ impl Node {
             node.states.subscribe(),
             node.stopping.clone(),
         ));
+        let (advertised, addr) = watch::channel(settings.advertise);
+        node.tracker.spawn(readdress::follow(
+            Arc::downgrade(&node),
+            engine.clone(),
+            advertised,
+            node.stopping.clone(),
+        ));
+        let (standalone, stopping) = (agent.standalone().clone(), node.stopping.clone());
+        let managers = node.manager_client();
+        node.tracker
+            .spawn(async move { standalone.run(&managers, stopping).await });
         let assigned = watch::Sender::new(None);
         let config = SessionConfig {
             agent,
             pool,
-            addr: settings.advertise.to_string(),
+            addr,
             managers: node.managers.clone(),
             assigned: assigned.clone(),
             clock,
@@ -207,6 +221,15 @@ impl Node {
     /// Where managers are, as this node heard last.
     pub(super) fn known_managers(&self) -> Vec<ManagerAddr> {
         self.managers.borrow().clone()
+    }
+
+    pub(super) fn manager_client(&self) -> ManagerClient {
+        ManagerClient {
+            node: self.id,
+            pool: self.pool.clone(),
+            local: self.manager.subscribe(),
+            managers: self.managers.subscribe(),
+        }
     }
 
     /// Who is there, as far as this node hears.

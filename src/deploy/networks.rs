@@ -66,6 +66,8 @@ fn body(network: &StackNetwork) -> NetworkCreate {
         name: spec.name,
         check_duplicate: true,
         driver: network.driver.clone(),
+        // Without it, a driver other than overlay would create a network on one node only.
+        scope: "swarm".to_owned(),
         enable_ipv6: spec.enable_ipv6,
         ipam: Some(NetworkIpam {
             driver: spec.ipam.driver,

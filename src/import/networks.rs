@@ -52,12 +52,12 @@ pub(super) fn items(old: &Swarm, here: &Swarm, wishes: &Wishes, is_alongside: bo
 }
 
 fn refusal(network: &Network) -> Option<String> {
-    if network.config_only || !network.config_from.network.is_empty() {
-        return Some("swarmr makes no networks from configurations of nodes".to_owned());
-    }
     let driver = &network.driver;
     (driver != OVERLAY).then(|| {
-        format!("its driver is {driver}, and swarmr's networks between nodes are overlays")
+        format!(
+            "its driver is {driver}, and an engine cannot have two copies of it: stop its services in Docker's \
+             Swarm, create it with \"swarmr network create --scope swarm\", and import again"
+        )
     })
 }
 

@@ -7,6 +7,7 @@ use crate::spec::{Nanos, NodeId, Role};
 use crate::state::Reply;
 use crate::state::command::{NodeObservation, Op};
 use crate::state::node::{NodeState, NodeStatus};
+use crate::state::standalone::NAME_BYTES_MAX;
 
 use super::authority;
 use super::returning::hexadecimal;
@@ -29,6 +30,17 @@ pub(super) async fn answer(store: &Store, from: NodeId, question: Ask) -> Answer
         Ask::Renew { csr_pem } => renew(store, from, &csr_pem).await,
         Ask::Leave { force } => leave(store, from, force).await,
         Ask::ShutDown => shut_down(store, from).await,
+        Ask::ReserveAttachment(request) if request.network.len() <= NAME_BYTES_MAX => {
+            let (node, request) = (from, Box::new(request));
+            propose_for_node(store, Op::ReserveAttachment { node, request }).await
+        }
+        Ask::ChangeAttachments(changes) if changes.is_within_limits() => {
+            let (node, changes) = (from, Box::new(changes));
+            propose_for_node(store, Op::ChangeAttachments { node, changes }).await
+        }
+        Ask::ReserveAttachment(_) | Ask::ChangeAttachments(_) => {
+            Answer::Refused("the request exceeds the limits for container attachments".to_owned())
+        }
         Ask::IsMember { raft_id } => is_member(store, from, raft_id).await,
         Ask::HandOver { to } => match store.hand_over_from_here(to).await {
             Ok(()) => Answer::Done,
@@ -60,6 +72,17 @@ async fn propose(store: &Store, proposal: Proposal) -> Answer {
         Err(HereError::NotLeader | HereError::NoQuorum) => not_leader(store),
         Err(HereError::Refused(why) | HereError::TooLarge(why)) => Answer::Refused(why),
         Err(HereError::Unknown(why)) => Answer::Unknown(why),
+    }
+}
+
+/// Proposes a change to a node's own objects, through whichever manager leads.
+async fn propose_for_node(store: &Store, op: Op) -> Answer {
+    match store.propose(op, None).await {
+        Ok(reply) => Answer::Proposed {
+            reply,
+            index: store.state().index(),
+        },
+        Err(error) => Answer::Unknown(error.to_string()),
     }
 }
 

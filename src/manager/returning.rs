@@ -137,6 +137,7 @@ mod tests {
             drain_deadline: None,
             availability_since: Timestamp::default(),
             shutdown: None,
+            blocked_networks: [].into(),
         }
     }
 

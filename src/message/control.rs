@@ -6,6 +6,7 @@ use super::examination::Examination;
 use super::image::HeldImage;
 use crate::spec::NodeId;
 use crate::state::assignment::ManagerAddr;
+use crate::state::standalone::{AttachRequest, AttachmentChanges};
 use crate::state::{Level, Op, Origin, Reply};
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -57,6 +58,10 @@ pub enum Ask {
     /// From any node: my machine is being shut down. Have my tasks go elsewhere; how many are left? Asked again
     /// until there are none.
     ShutDown,
+    /// From any node to a manager: reserve an address for a standalone container of this node.
+    ReserveAttachment(AttachRequest),
+    /// From any node to a manager: changes to the standalone containers of this node.
+    ChangeAttachments(AttachmentChanges),
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]

@@ -25,7 +25,8 @@ pub struct Examination {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Drift {
-    /// `overlay`, `tunnel`, `rules`, `firewall`, `port`, `data-plane`, `engine-network` or `container`.
+    /// `overlay`, `tunnel`, `rules`, `firewall`, `port`, `data-plane`, `engine-network`, `container`,
+    /// `host-network` or `probe`.
     pub part: String,
     /// What has to be done about it.
     pub what: String,

@@ -14,6 +14,7 @@
 //! | `swarmr/image/1`    | calls: who has an image, and pieces of its layers         |
 //! | `swarmr/raft/1`     | Raft, in the bytes of the `raft` crate                    |
 
+pub mod attachment;
 pub mod control;
 pub mod engine;
 pub mod examination;

@@ -69,7 +69,7 @@ impl<'a> Desk<'a> {
             state,
             service,
             now,
-            needs: moved.then(|| Needs::of(&service.spec)),
+            needs: moved.then(|| Needs::of(state, &service.spec)),
             rollout: service.rollout.clone(),
             job: service.job.clone(),
             ids: ids(state, id),

@@ -29,7 +29,7 @@ pub(super) fn reject_misplaced(desk: &mut Desk<'_>, board: &mut Board<'_>) {
     let specs = &desk.service.specs;
     let needs: BTreeMap<u64, Needs<'_>> = specs
         .iter()
-        .map(|(version, spec)| (*version, Needs::of(spec)))
+        .map(|(version, spec)| (*version, Needs::of(desk.state, spec)))
         .collect();
     for task in placed {
         let Some(node) = task.node.and_then(|node| desk.state.node(node)) else {

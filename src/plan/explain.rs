@@ -93,7 +93,10 @@ fn look_into(desk: &Desk<'_>, board: &Board<'_>, task: &Task, reason: &Waiting) 
 
 fn judge(desk: &Desk<'_>, board: &Board<'_>, task: &Task) -> (Vec<Verdict>, Vec<Remedy>) {
     let spec: &ServiceSpec = desk.placing_spec_of(task);
-    let (needs, neighbours) = (Needs::of(spec), Neighbours::of(desk, board, spec));
+    let (needs, neighbours) = (
+        Needs::of(desk.state, spec),
+        Neighbours::of(desk, board, spec),
+    );
     let own: BTreeMap<NodeId, u64> = own_by_node(desk);
     let (mut verdicts, mut remedies) = (Vec::new(), Vec::new());
     let candidates = desk.state.nodes().filter(|node| {

@@ -45,7 +45,7 @@ impl<'a> Field<'a> {
         spec: &'a ServiceSpec,
         spec_version: u64,
     ) -> Self {
-        let needs = Needs::of(spec);
+        let needs = Needs::of(desk.state, spec);
         let mut view = board.views().take(&Kind::of(spec));
         view.catch_up(desk.state, board, spec, &needs);
         let neighbours = Neighbours::of(desk, board, spec);

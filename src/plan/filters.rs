@@ -1,13 +1,15 @@
 //! Which nodes may run a task of a spec, and why the others may not.
 
 use super::plugins::Plugins;
-use crate::spec::ServiceSpec;
 use crate::spec::constraint::Constraint;
+use crate::spec::network::DEFAULT_BRIDGE;
 use crate::spec::service::Platform;
+use crate::spec::{NetworkId, ServiceSpec};
 use crate::state::claims::{Ask, Shortage};
+use crate::state::host_network::BlockedNetwork;
 use crate::state::task::NodeRejection;
 use crate::state::usage::Reserved;
-use crate::state::{Node, Usage};
+use crate::state::{Level, Node, State, Usage};
 
 /// What a spec asks of a node, made ready for many nodes.
 #[derive(Debug)]
@@ -21,10 +23,14 @@ pub(super) struct Needs<'a> {
     pub(super) platforms: &'a [Platform],
     /// Tasks of the service on one node at most; 0 is no limit.
     pub(super) max_replicas: u64,
+    /// The spec's networks. Left empty while every node can install every network.
+    networks: Vec<NetworkId>,
+    /// Older agents would leave out the default bridge.
+    combines_default_bridge: bool,
 }
 
 impl<'a> Needs<'a> {
-    pub(super) fn of(spec: &'a ServiceSpec) -> Self {
+    pub(super) fn of(state: &State, spec: &'a ServiceSpec) -> Self {
         let template = &spec.task_template;
         let placement = template.placement.as_ref();
         Self {
@@ -38,6 +44,11 @@ impl<'a> Needs<'a> {
                 .collect(),
             platforms: placement.map_or(&[], |placement| &placement.platforms),
             max_replicas: placement.map_or(0, |placement| placement.max_replicas),
+            networks: match state.has_blocked_networks() {
+                true => state.all_networks_of(spec),
+                false => Vec::new(),
+            },
+            combines_default_bridge: spec.combines_default_bridge(),
         }
     }
 
@@ -76,6 +87,8 @@ impl<'a> Needs<'a> {
             Some(NodeRejection::ConstraintNotSatisfied)
         } else if !self.runs_on(node) {
             Some(NodeRejection::UnsupportedPlatform)
+        } else if let Some(blocked) = self.blocked_network(node) {
+            Some(network_rejection(&blocked))
         } else if ports_taken(&self.reserved, usage) {
             Some(NodeRejection::HostPortInUse)
         } else if self.max_replicas > 0 && own >= self.max_replicas {
@@ -88,7 +101,22 @@ impl<'a> Needs<'a> {
     /// Whether a node that suits and has room takes a task of a service that has none there: the
     /// spec asks for nothing besides.
     pub(super) fn are_plain(&self) -> bool {
-        self.ask.is_empty() && self.plugins.is_empty()
+        self.ask.is_empty()
+            && self.plugins.is_empty()
+            && self.networks.is_empty()
+            && !self.combines_default_bridge
+    }
+
+    /// A network of the spec that the node cannot connect tasks to.
+    pub(super) fn blocked_network(&self, node: &Node) -> Option<BlockedNetwork> {
+        if self.combines_default_bridge && node.description.level() < Level::THIRD {
+            return Some(BlockedNetwork {
+                name: DEFAULT_BRIDGE.to_owned(),
+                conflict: None,
+            });
+        }
+        let mut networks = self.networks.iter();
+        networks.find_map(|id| node.blocked_networks.get(id).cloned())
     }
 
     /// Whether a node is of the kind that the spec asks for, whatever runs there.
@@ -148,6 +176,13 @@ fn fits(reserved: &Reserved, node: &Node, usage: &Usage) -> bool {
 fn ports_taken(reserved: &Reserved, usage: &Usage) -> bool {
     let mut ports = reserved.host_ports.iter();
     ports.any(|port| usage.has_port(port))
+}
+
+pub(super) const fn network_rejection(blocked: &BlockedNetwork) -> NodeRejection {
+    match blocked.conflict {
+        Some(_) => NodeRejection::NetworkConflict,
+        None => NodeRejection::NodeTooOld,
+    }
 }
 
 /// Generic resources are resources, as Docker sees it.

@@ -10,7 +10,7 @@ use crate::state::{Node, State};
 
 /// Makes missing tasks, stops those on nodes that no longer qualify. Returns the slots that stay.
 pub(super) fn settle(desk: &mut Desk<'_>) -> Vec<Slot> {
-    let needs = Needs::of(&desk.service.spec);
+    let needs = Needs::of(desk.state, &desk.service.spec);
     let (state, now) = (desk.state, desk.now);
     let qualifies = |node: &Node| {
         let stays = !node.is_draining(now) || has_movable_tasks(state, node);

@@ -3,11 +3,12 @@
 
 use std::fmt;
 
-use super::filters::Needs;
+use super::filters::{Needs, network_rejection};
 use super::neighbours::{Kind, Neighbours};
 use crate::spec::extension::PortBinding;
 use crate::spec::{Availability, NodeId};
 use crate::state::claims::Shortage;
+use crate::state::host_network::BlockedNetwork;
 use crate::state::node::NodeState;
 use crate::state::task::NodeRejection;
 use crate::state::{Node, Usage};
@@ -39,6 +40,7 @@ pub enum Obstacle {
         wanted: Vec<String>,
         has: String,
     },
+    Network(BlockedNetwork),
     HostPort(PortBinding),
     MaxReplicas {
         limit: u64,
@@ -70,6 +72,7 @@ impl Obstacle {
             Self::Plugin { .. } => NodeRejection::MissingPlugin,
             Self::Constraint(_) => NodeRejection::ConstraintNotSatisfied,
             Self::Platform { .. } => NodeRejection::UnsupportedPlatform,
+            Self::Network(blocked) => network_rejection(blocked),
             Self::HostPort(..) => NodeRejection::HostPortInUse,
             Self::MaxReplicas { .. } => NodeRejection::MaxReplicasPerNode,
             Self::Affinity { .. } => NodeRejection::AffinityNotSatisfied,
@@ -104,6 +107,7 @@ impl fmt::Display for Obstacle {
             Self::Platform { wanted, has } => {
                 write!(f, "it is {has}, the image is for {}", wanted.join(", "))
             }
+            Self::Network(blocked) => blocked.fmt(f),
             Self::HostPort(port) => {
                 write!(f, "port {port} is in use")
             }
@@ -185,6 +189,7 @@ pub(super) fn of(
             has: format!("{}/{}", node.description.os, node.description.architecture),
         });
     }
+    found.extend(needs.blocked_network(node).map(Obstacle::Network));
     for port in &needs.reserved.host_ports {
         if usage.has_port(port) {
             found.push(Obstacle::HostPort(*port));

@@ -46,7 +46,10 @@ pub(super) fn place(desk: &mut Desk<'_>, board: &mut Board<'_>) {
 /// Places a task that can be on one node only.
 fn place_on(desk: &mut Desk<'_>, board: &mut Board<'_>, task: &Task, node: NodeId) {
     let spec = desk.placing_spec_of(task);
-    let (needs, neighbours) = (Needs::of(spec), Neighbours::of(desk, board, spec));
+    let (needs, neighbours) = (
+        Needs::of(desk.state, spec),
+        Neighbours::of(desk, board, spec),
+    );
     let own = own_beside(desk, task, node);
     let rejection = match desk.state.node(node) {
         Some(node) => needs

@@ -133,7 +133,7 @@ impl<'a> Nodes<'a> {
             *counts.entry(node).or_default() += 1;
         }
         let spec = &desk.service.spec;
-        let (needs, levels) = (Needs::of(spec), place::levels(spec));
+        let (needs, levels) = (Needs::of(desk.state, spec), place::levels(spec));
         let neighbours = Neighbours::of(desk, board, spec);
         let networks = desk.state.networks_of(spec);
         let place = |node: &'a Arc<Node>| {

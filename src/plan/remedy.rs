@@ -187,6 +187,8 @@ impl Fix {
             Obstacle::Availability(_) => Self::Activate,
             // It is back soon.
             Obstacle::Shutdown => return None,
+            // A network cannot be changed, only replaced.
+            Obstacle::Network(_) => return None,
             Obstacle::Cpus { asked, free } if *free >= MIN_NANO_CPUS => Self::ReserveCpus {
                 less: asked - free,
                 nano: *free,
@@ -327,7 +329,7 @@ pub(super) fn of(
         fix.apply(&mut spec, &mut changed, &mut usage);
     }
     let none = Neighbours::default();
-    let left = obstacles::of(&Needs::of(&spec), &none, &changed, &usage, own);
+    let left = obstacles::of(&Needs::of(state, &spec), &none, &changed, &usage, own);
     (left.is_empty() && neighbours(&spec, &changed)).then(|| Remedy {
         node: node.description.hostname.clone(),
         fixes,

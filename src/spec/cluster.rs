@@ -64,6 +64,12 @@ impl ClusterSpec {
         self.swarmr.as_ref()?.autopilot.as_ref()
     }
 
+    /// Whether the operator has closed the nodes' own addresses to tasks.
+    pub fn denies_task_host_access(&self) -> bool {
+        let extension = self.swarmr.as_ref();
+        extension.is_some_and(|it| it.deny_task_host_access)
+    }
+
     /// Whether the cluster stays at its level.
     pub fn holds_level(&self) -> bool {
         self.swarmr.as_ref().is_some_and(|it| it.hold_level)

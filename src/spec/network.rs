@@ -36,6 +36,15 @@ pub struct NetworkSpec {
 /// Where nodes send the traffic of encrypted networks, over UDP.
 pub const TUNNEL_PORT: u16 = 2378;
 
+/// The engine's default bridge network.
+pub const DEFAULT_BRIDGE: &str = "bridge";
+
+/// The address pool of a cluster that was created without `--default-addr-pool`.
+pub const DEFAULT_POOL: Subnet = Subnet {
+    base: 10 << 24,
+    prefix: 8,
+};
+
 /// Whether a name is that of a network that every node has of its own: its interfaces, its engine's
 /// bridge, or nothing but loopback. Docker's engines name them so.
 pub fn is_nodes_own(name: &str) -> bool {

@@ -83,6 +83,9 @@ pub struct ClusterExtension {
     /// former one.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub hold_level: bool,
+    /// Tasks on overlay networks cannot connect to the addresses of their own node.
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
+    pub deny_task_host_access: bool,
     /// What this version does not know. Refused when it is sent; kept when it is read, for a newer
     /// manager may have written it.
     #[serde(flatten)]

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::extension::{
     Backoff, Connections, Extension, PortBinding, PortExtension, Step, StepSize,
 };
-use super::network::is_nodes_own;
+use super::network::{DEFAULT_BRIDGE, is_nodes_own};
 use super::nullable::{is_default, nullable};
 use super::policy::{RestartPolicy, UpdateConfig, UpdatePolicy};
 use super::schedule::Schedule;
@@ -24,6 +24,9 @@ pub use task::{
     LogDriver, NetworkAttachmentConfig, Placement, PlacementPreference, Platform,
     ResourceRequirements, Resources, SpreadOver, TaskSpec,
 };
+
+/// The label that names the stack of an object.
+pub const STACK_LABEL: &str = "com.docker.stack.namespace";
 
 /// Labels: names and values, in a fixed order.
 pub type Labels = BTreeMap<String, String>;
@@ -99,10 +102,28 @@ impl ServiceSpec {
         }
     }
 
-    /// Whether its tasks are on a network of their node and on none of the cluster's.
+    /// Whether it names `host`, `bridge` or `none`, the networks that every engine has.
     pub fn uses_nodes_network(&self) -> bool {
         let mut networks = self.networks().iter();
         networks.any(|network| is_nodes_own(&network.target))
+    }
+
+    /// Whether its tasks are on the engine's default bridge and also on a network of the cluster.
+    pub fn combines_default_bridge(&self) -> bool {
+        let networks = self.networks();
+        networks.iter().any(|it| it.target == DEFAULT_BRIDGE)
+            && (networks.len() > 1 || self.publishes_in_mesh())
+    }
+
+    /// Whether it publishes a port through the routing mesh.
+    pub fn publishes_in_mesh(&self) -> bool {
+        let mut ports = self.ports().iter();
+        ports.any(|port| port.publish_mode == PublishMode::Ingress)
+    }
+
+    /// The stack that it belongs to.
+    pub fn stack(&self) -> Option<&str> {
+        self.labels.get(STACK_LABEL).map(String::as_str)
     }
 
     /// What an update does, with Docker's defaults filled in.
@@ -163,8 +184,7 @@ impl ServiceSpec {
 
     /// Whether it publishes through the routing mesh and is on no network of its own.
     pub fn needs_ingress(&self) -> bool {
-        let mut ports = self.ports().iter();
-        self.networks().is_empty() && ports.any(|port| port.publish_mode == PublishMode::Ingress)
+        self.networks().is_empty() && self.publishes_in_mesh()
     }
 
     /// What `port` has beyond Docker's, if anything was said about that.

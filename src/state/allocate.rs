@@ -1,6 +1,7 @@
 //! Handing out subnets, VNIs, addresses and published ports. All of it is decided while a command
 //! is applied, so that it cannot be handed out twice.
 
+mod conflicts;
 mod ports;
 mod subnets;
 
@@ -11,7 +12,8 @@ use std::sync::Arc;
 use super::network::Holder;
 use super::rejected::Rejected;
 use super::service::Endpoint;
-use super::{Network, State, Task};
+use super::{LocalNetwork, Network, State, Task};
+use crate::spec::network::is_nodes_own;
 use crate::spec::service::PublishMode;
 use crate::spec::{NetworkId, NetworkSpec, NodeId, ServiceId, ServiceSpec, TaskId};
 
@@ -46,24 +48,33 @@ impl Network {
 }
 
 impl State {
-    /// The networks of the cluster that tasks of such a spec are on. A service that publishes ports and names no
-    /// network is on the ingress network.
+    /// The overlays that tasks of such a spec are on. A service that publishes ports and names no
+    /// overlay is on the ingress network.
     pub fn networks_of(&self, spec: &ServiceSpec) -> Vec<NetworkId> {
-        if spec.uses_nodes_network() {
-            return Vec::new();
-        }
-        let named: Vec<NetworkId> = spec
-            .networks()
-            .iter()
-            .filter_map(|network| network.target.parse().ok())
-            .collect();
-        if !spec.needs_ingress() {
+        let named = named_networks(spec).filter(|id| !self.local_networks.contains_key(id));
+        let named: Vec<NetworkId> = named.collect();
+        if !named.is_empty() || !spec.publishes_in_mesh() {
             return named;
         }
         self.ingress()
             .map(|network| network.id)
             .into_iter()
             .collect()
+    }
+
+    /// The node-local networks that tasks of such a spec are on.
+    pub fn local_networks_of(
+        &self,
+        spec: &ServiceSpec,
+    ) -> impl Iterator<Item = &Arc<LocalNetwork>> {
+        named_networks(spec).filter_map(|id| self.local_networks.get(&id))
+    }
+
+    /// The overlays and node-local networks that tasks of such a spec are on.
+    pub fn all_networks_of(&self, spec: &ServiceSpec) -> Vec<NetworkId> {
+        let mut networks = self.networks_of(spec);
+        networks.extend(self.local_networks_of(spec).map(|network| network.id));
+        networks
     }
 
     /// The network of the routing mesh.
@@ -166,7 +177,7 @@ impl State {
             let others = self
                 .tasks_on(node)
                 .any(|other| other.id != task.id && !other.has_ended() && on_network(other));
-            if !others && !self.is_meshed(id) {
+            if !others && !self.is_attached(node, id) && !self.is_meshed(id) {
                 let gateway = self
                     .networks
                     .get(&id)
@@ -225,6 +236,7 @@ impl State {
             .flat_map(|network| network.held.values())
             .filter_map(|holder| match holder {
                 Holder::Task(task) => self.tasks.get(*task)?.node,
+                Holder::Container(node) => Some(*node),
                 _ => None,
             })
             .filter(|node| self.nodes.contains_key(node))
@@ -279,4 +291,11 @@ impl State {
             next_offset: RESERVED_OFFSET + 1,
         })
     }
+}
+
+/// The ids among a spec's networks. The engine's own networks are stored by name.
+fn named_networks(spec: &ServiceSpec) -> impl Iterator<Item = NetworkId> {
+    let targets = spec.networks().iter().map(|network| &network.target);
+    let targets = targets.filter(|target| !is_nodes_own(target));
+    targets.filter_map(|target| target.parse().ok())
 }

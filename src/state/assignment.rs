@@ -18,14 +18,16 @@ use serde::{Deserialize, Serialize};
 use super::certificate::AssignedTrust;
 use super::level::Level;
 use super::members::ClusterMembers;
+use super::standalone::NodeAttachments;
 use super::tunnel::{AssignedTunnel, TunnelPeer};
-use super::{Node, State, Task};
+use super::{LocalNetwork, Node, State, Task};
+use crate::spec::nullable::is_default;
 use crate::spec::{ClusterId, NodeId, Role, ServiceId, TaskId};
 use tasks::{assigned_task, is_over};
 
 pub use files::AssignedFile;
 pub use logins::AssignedLogin;
-pub use networks::{AssignedNetwork, NetworkEndpoint, NetworkService, Peer, ServicePort};
+pub use networks::{AssignedNetwork, NetworkEndpoint, NetworkService, Peer, SHORT_ID, ServicePort};
 pub use published::PublishedPort;
 pub use tasks::{AssignedDevice, AssignedSpec, AssignedTask, Want};
 
@@ -73,6 +75,18 @@ pub struct Assignment {
     /// The cluster's: what the node's disk is written in.
     #[serde(default)]
     pub level: Level,
+    /// Whether tasks may connect to the node's own addresses.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub host_access: bool,
+    /// The known IPv4 addresses of all nodes. Their tunnel ports are closed to containers.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub node_addresses: Vec<Ipv4Addr>,
+    /// The node-local networks of this node's tasks and standalone containers.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub local_networks: Vec<Arc<LocalNetwork>>,
+    /// This node's own standalone containers and reservations.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub attachments: Option<Arc<NodeAttachments>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -115,7 +129,17 @@ impl State {
         let cluster = self.cluster()?;
         let this = self.node(node)?;
         let tasks: Vec<&Arc<Task>> = self.tasks_on(node).filter(|task| !is_over(task)).collect();
+        let is_recent = cluster.level >= Level::THIRD;
         Some(Assignment {
+            // Closed while managers can still be downgraded: the setting that closes it needs
+            // this level too.
+            host_access: is_recent && !cluster.spec.denies_task_host_access(),
+            node_addresses: match is_recent {
+                true => self.node_addresses(),
+                false => Vec::new(),
+            },
+            local_networks: self.assigned_local_networks(node, &tasks),
+            attachments: self.attachments.get(&node).cloned(),
             stamp,
             cluster: cluster.id,
             node,
@@ -156,11 +180,35 @@ impl State {
 
     /// Whether a task takes new connections: running, wanted, its node not known to be down.
     pub fn is_serving(&self, task: &Task) -> bool {
-        task.is_serving()
-            && task
-                .node
-                .and_then(|node| self.node(node))
-                .is_some_and(|node| !node.is_down())
+        task.is_serving() && self.is_on_live_node(task)
+    }
+
+    fn is_on_live_node(&self, task: &Task) -> bool {
+        let node = task.node.and_then(|node| self.node(node));
+        node.is_some_and(|node| !node.is_down())
+    }
+
+    fn node_addresses(&self) -> Vec<Ipv4Addr> {
+        let addresses = self.nodes().flat_map(|node| {
+            let reported = node.description.host_network.external_addresses();
+            reported.chain([node.data_path_addr])
+        });
+        let addresses: BTreeSet<Ipv4Addr> = addresses.collect();
+        addresses.into_iter().collect()
+    }
+
+    fn assigned_local_networks(
+        &self,
+        node: NodeId,
+        tasks: &[&Arc<Task>],
+    ) -> Vec<Arc<LocalNetwork>> {
+        let is_used = |network: &&Arc<LocalNetwork>| {
+            let live = tasks.iter().filter(|task| !task.has_ended());
+            let specs = live.filter_map(|task| self.spec_of(task));
+            let mut used = specs.flat_map(|spec| self.local_networks_of(spec));
+            self.is_attached(node, network.id) || used.any(|it| it.id == network.id)
+        };
+        self.local_networks().filter(is_used).cloned().collect()
     }
 
     fn assigned_tunnel(&self, this: &Node) -> Option<AssignedTunnel> {

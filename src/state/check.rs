@@ -52,6 +52,7 @@ pub fn check(state: &State) -> Vec<Violation> {
             });
         }
     }
+    attachments(state, &mut found);
     members(state, &mut found);
     found.violations
 }
@@ -126,6 +127,7 @@ fn indexes(state: &State, found: &mut Found) {
     same(fresh.tasks == state.tasks, "tasks");
     same(fresh.drained == state.drained, "drained");
     same(fresh.down == state.down, "down");
+    same(fresh.blocked == state.blocked, "blocked");
     same(fresh.keeping_near == state.keeping_near, "keeping_near");
     same(fresh.keeping_apart == state.keeping_apart, "keeping_apart");
     same(fresh.service_names == state.service_names, "service_names");
@@ -205,6 +207,10 @@ fn addresses(state: &State, network: &Network, found: &mut Found) {
                 !task.has_ended() && attached(task, network.id) == Some(address)
             }),
             Holder::Reserved => true,
+            Holder::Container(node) => state.attachments.get(node).is_some_and(|attachments| {
+                attachments.addresses().contains(&(network.id, address))
+                    && network.gateway(*node).is_some()
+            }),
         };
         found.unless(known, named(network), || {
             format!("{address} is held by {holder:?}, which does not know of it")
@@ -223,6 +229,25 @@ fn addresses(state: &State, network: &Network, found: &mut Found) {
             Object("service", service.name()),
             || format!("has virtual address {address}, which is not its own"),
         );
+    }
+}
+
+/// Every standalone container is on an existing network and holds its address there.
+fn attachments(state: &State, found: &mut Found) {
+    for (node, attachments) in &state.attachments {
+        let object = Object("node", node);
+        for network in attachments.networks() {
+            found.unless(state.any_network(network).is_some(), object, || {
+                format!("has a container on network {network}, which does not exist")
+            });
+        }
+        for (network, address) in attachments.addresses() {
+            let network = state.network(network);
+            let holder = network.and_then(|it| it.held.get(&it.subnet.offset(address)?));
+            found.unless(holder == Some(&Holder::Container(*node)), object, || {
+                format!("has a container at {address}, which is not allocated to it")
+            });
+        }
     }
 }
 

@@ -19,9 +19,11 @@ use super::registry::Credential;
 use super::rejected::Rejected;
 use super::rotation::RootChange;
 use super::scaling::Peak;
+use super::standalone::{AttachRequest, AttachmentChanges};
 use super::task::{ContainerStatus, TaskState};
 use super::token::JoinToken;
 use super::webhook::{Delivered, WebhookWant};
+use crate::spec::local_network::LocalNetworkSpec;
 use crate::spec::network::Subnet;
 use crate::spec::remote::ClientRole;
 use crate::spec::{
@@ -263,6 +265,20 @@ pub enum Op {
     NodeShutsDown {
         node: NodeId,
         limit: Nanos,
+    },
+    CreateLocalNetwork {
+        id: NetworkId,
+        spec: Box<LocalNetworkSpec>,
+    },
+    /// Reserves an address for a standalone container that a node is about to attach.
+    ReserveAttachment {
+        node: NodeId,
+        request: Box<AttachRequest>,
+    },
+    /// A node's report of its standalone containers.
+    ChangeAttachments {
+        node: NodeId,
+        changes: Box<AttachmentChanges>,
     },
 }
 

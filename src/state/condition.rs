@@ -16,6 +16,9 @@ pub struct Condition {
     pub shortage: Option<Shortage>,
     /// Files that lie beside what the keys in them open.
     pub exposed_keys: Vec<String>,
+    /// Lasting faults of its data path, including failed probes of other nodes.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub network_faults: Vec<String>,
 }
 
 /// A file system that is nearly full.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use imbl::ordmap::DiffItem;
 
 use super::files::Files;
-use super::{Config, FileSpec, Network, Node, Secret, Service, State, Table, Task};
+use super::{Config, FileSpec, LocalNetwork, Network, Node, Secret, Service, State, Table, Task};
 
 /// An object as it was and as it is, if it was there and is.
 pub type Difference<'a, T> = (Option<&'a Arc<T>>, Option<&'a Arc<T>>);
@@ -32,6 +32,13 @@ impl State {
         former: &'a Self,
     ) -> impl Iterator<Item = Difference<'a, Network>> {
         between(&former.networks, &self.networks)
+    }
+
+    pub fn changed_local_networks<'a>(
+        &'a self,
+        previous: &'a Self,
+    ) -> impl Iterator<Item = Difference<'a, LocalNetwork>> {
+        between(&previous.local_networks, &self.local_networks)
     }
 
     pub fn changed_secrets<'a>(

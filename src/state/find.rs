@@ -4,8 +4,9 @@ use super::State;
 use super::files::{Config, File, FileSpec, Files, Secret};
 use super::rejected::Kind;
 use super::token::JoinToken;
-use super::{Client, Network, Node, Service, Task};
-use crate::spec::{ServiceId, TaskId};
+use super::{Client, LocalNetwork, Network, Node, Service, Task};
+use crate::spec::engine_network::engine_name;
+use crate::spec::{NetworkId, ServiceId, TaskId};
 use std::sync::Arc;
 
 /// Why a text names no object.
@@ -66,6 +67,69 @@ impl Named for Network {
     const KIND: Kind = Kind::Network;
     fn id_text(&self) -> String {
         self.id.to_string()
+    }
+    fn name_text(&self) -> &str {
+        self.name()
+    }
+}
+
+impl Named for LocalNetwork {
+    const KIND: Kind = Kind::Network;
+    fn id_text(&self) -> String {
+        self.id.to_string()
+    }
+    fn name_text(&self) -> &str {
+        self.name()
+    }
+}
+
+/// A cluster network of either kind.
+#[derive(Debug, Clone, PartialEq)]
+pub enum AnyNetwork {
+    Overlay(Arc<Network>),
+    Local(Arc<LocalNetwork>),
+}
+
+impl AnyNetwork {
+    pub fn id(&self) -> NetworkId {
+        match self {
+            Self::Overlay(network) => network.id,
+            Self::Local(network) => network.id,
+        }
+    }
+
+    pub fn name(&self) -> &str {
+        match self {
+            Self::Overlay(network) => network.name(),
+            Self::Local(network) => network.name(),
+        }
+    }
+
+    pub fn is_attachable(&self) -> bool {
+        match self {
+            Self::Overlay(network) => network.spec.attachable,
+            Self::Local(network) => network.spec.attachable,
+        }
+    }
+
+    /// The name of the engine network that implements it on a node.
+    pub fn engine_name(&self) -> String {
+        match self {
+            Self::Overlay(it) => engine_name(it.name(), it.id, it.spec.internal),
+            Self::Local(network) => network.engine_name(),
+        }
+    }
+
+    /// The one of `networks` that `text` names: by whole id, by name, or by a unique id prefix.
+    pub fn find<'a>(networks: &'a [Arc<Self>], text: &str) -> Result<&'a Arc<Self>, FindError> {
+        find(|| networks.iter(), text)
+    }
+}
+
+impl Named for AnyNetwork {
+    const KIND: Kind = Kind::Network;
+    fn id_text(&self) -> String {
+        self.id().to_string()
     }
     fn name_text(&self) -> &str {
         self.name()
@@ -194,6 +258,23 @@ impl State {
             return Ok(found);
         }
         find(|| self.networks.values(), text)
+    }
+
+    /// All overlays and node-local networks.
+    pub fn all_networks(&self) -> Vec<Arc<AnyNetwork>> {
+        let overlays = self.networks.values().cloned().map(AnyNetwork::Overlay);
+        let local = self.local_networks.values().cloned().map(AnyNetwork::Local);
+        overlays.chain(local).map(Arc::new).collect()
+    }
+
+    pub fn any_network(&self, id: NetworkId) -> Option<AnyNetwork> {
+        let overlay = self.networks.get(&id).cloned().map(AnyNetwork::Overlay);
+        overlay.or_else(|| self.local_networks.get(&id).cloned().map(AnyNetwork::Local))
+    }
+
+    /// Like [`State::find_network`], but it also finds node-local networks.
+    pub fn find_any_network(&self, text: &str) -> Result<Arc<AnyNetwork>, FindError> {
+        AnyNetwork::find(&self.all_networks(), text).cloned()
     }
 
     pub fn find_token(&self, text: &str) -> Result<&Arc<JoinToken>, FindError> {

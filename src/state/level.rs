@@ -32,8 +32,11 @@ impl Level {
     /// tokens with an end, logins of the cluster, going on after a lost quorum, the audit trail, services that
     /// scale by themselves, alerts, webhooks, and machines that go down in good order.
     pub const SECOND: Self = Self(2);
+    /// Subnets that avoid the hosts' networks, node-local networks, standalone containers on
+    /// overlays, changing node addresses, and access of tasks to their host.
+    pub const THIRD: Self = Self(3);
     /// What this program understands.
-    pub const NEWEST: Self = Self::SECOND;
+    pub const NEWEST: Self = Self::THIRD;
 
     pub const fn number(self) -> u32 {
         self.0
@@ -183,9 +186,10 @@ fn is_ready(node: &Node) -> bool {
     node.status.state == NodeState::Ready
 }
 
-/// Managers remember how a service scales by itself.
+/// The level at which all managers treat a service with this spec alike.
 fn needs_of(spec: &ServiceSpec) -> Level {
     match spec.autoscale() {
+        _ if spec.combines_default_bridge() => Level::THIRD,
         Some(_) => Level::SECOND,
         None => Level::FIRST,
     }
@@ -196,6 +200,11 @@ impl Op {
     /// adds an operation has to say it.
     pub fn needs(&self) -> Level {
         match self {
+            Self::UpdateCluster { spec, .. } | Self::ChangeRoot { spec, .. }
+                if spec.denies_task_host_access() =>
+            {
+                Level::THIRD
+            }
             Self::UpdateCluster {
                 spec, unlock_key, ..
             } if unlock_key.is_some() || spec.locks_managers() || spec.autopilot().is_some() => {
@@ -254,6 +263,9 @@ impl Op {
             | Self::RemoveWebhook { .. }
             | Self::NoteDeliveries(_)
             | Self::NodeShutsDown { .. } => Level::SECOND,
+            Self::CreateLocalNetwork { .. }
+            | Self::ReserveAttachment { .. }
+            | Self::ChangeAttachments { .. } => Level::THIRD,
         }
     }
 }

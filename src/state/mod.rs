@@ -23,8 +23,10 @@ mod difference;
 pub mod fence;
 pub mod files;
 mod find;
+pub mod host_network;
 pub mod job;
 pub mod level;
+pub mod local_network;
 pub mod login;
 pub mod members;
 pub mod network;
@@ -41,6 +43,7 @@ pub mod rotation;
 pub mod scaling;
 pub mod service;
 pub mod snapshot;
+pub mod standalone;
 pub mod stay;
 mod subject;
 pub mod task;
@@ -61,9 +64,10 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 
 use self::alert::AlertKey;
+use self::standalone::NodeAttachments;
 use crate::spec::{
     Autopilot, ClientId, ConfigId, ConfigSpec, NetworkId, NodeId, SecretId, SecretSpec, ServiceId,
-    TaskId, Timestamp,
+    ServiceSpec, TaskId, Timestamp,
 };
 
 pub use alert::Alert;
@@ -73,9 +77,10 @@ pub use command::{Change, Command, Op, Reply};
 pub use difference::Difference;
 use files::Files;
 pub use files::{Config, File, FileSpec, Secret};
-pub use find::{FindError, Named};
+pub use find::{AnyNetwork, FindError, Named};
 pub use job::Job;
 pub use level::Level;
+pub use local_network::LocalNetwork;
 pub use login::Login;
 pub use network::Network;
 pub use node::Node;
@@ -110,6 +115,9 @@ pub struct State {
     departed: Table<ServiceId, Service>,
     tasks: Tasks,
     networks: Table<NetworkId, Network>,
+    local_networks: Table<NetworkId, LocalNetwork>,
+    /// Standalone containers on attachable networks.
+    attachments: Table<NodeId, NodeAttachments>,
     secrets: Files<SecretSpec>,
     configs: Files<ConfigSpec>,
     clients: Table<ClientId, Client>,
@@ -125,6 +133,8 @@ pub struct State {
     drained: OrdSet<NodeId>,
     /// Nodes that are down.
     down: OrdSet<NodeId>,
+    /// Nodes that cannot install some network.
+    blocked: OrdSet<NodeId>,
     /// Services with rules that keep others away from their tasks.
     keeping_apart: OrdSet<ServiceId>,
     /// Services whose tasks are to be near to others'.
@@ -261,6 +271,23 @@ impl State {
     /// All networks of the cluster, by id.
     pub fn networks(&self) -> impl Iterator<Item = &Arc<Network>> {
         self.networks.values()
+    }
+
+    /// All node-local networks, by id.
+    pub fn local_networks(&self) -> impl Iterator<Item = &Arc<LocalNetwork>> {
+        self.local_networks.values()
+    }
+
+    /// Whether any node cannot install some network.
+    pub fn has_blocked_networks(&self) -> bool {
+        !self.blocked.is_empty()
+    }
+
+    /// The spec that a task runs, also after its service was removed.
+    pub fn spec_of(&self, task: &Task) -> Option<&Arc<ServiceSpec>> {
+        let service = self.services.get(&task.service);
+        let service = service.or_else(|| self.departed.get(&task.service))?;
+        service.spec_at(task.spec_version)
     }
 
     /// Any version of a config.

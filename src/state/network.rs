@@ -6,6 +6,7 @@ use std::ops::Deref;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
+use super::host_network::Prefix;
 use super::object::Meta;
 use crate::spec::network::Subnet;
 use crate::spec::subnet6::Subnet6;
@@ -40,6 +41,8 @@ pub enum Holder {
     Task(TaskId),
     /// The address that Docker's listings show as the gateway. No node holds it.
     Reserved,
+    /// Standalone containers of that node.
+    Container(NodeId),
 }
 
 /// A network's addresses in use, by their offset in the subnet.
@@ -109,6 +112,11 @@ impl<'a> IntoIterator for &'a Held {
 impl Network {
     pub fn name(&self) -> &str {
         &self.spec.name
+    }
+
+    /// Its IPv4 subnet and, if it has one, its IPv6 subnet.
+    pub fn ranges(&self) -> impl Iterator<Item = Prefix> {
+        Prefix::of_network(self.subnet, self.subnet6)
     }
 
     /// The IPv6 address beside an address of this network.

@@ -1,5 +1,6 @@
 //! A node: what its operator wants of it, what it says of itself, and whether it answers.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::ops::RangeInclusive;
 
@@ -8,14 +9,16 @@ use serde::{Deserialize, Serialize};
 
 use super::certificate::NodeCertificate;
 use super::condition::Condition;
+use super::host_network::{BlockedNetwork, HostNetwork};
 use super::level::Release;
 use super::object::Meta;
 use super::tunnel::TunnelEnd;
 use crate::spec::constraint::NodeFacts;
 use crate::spec::device::Device;
 use crate::spec::generic::GenericResource;
+use crate::spec::nullable::is_default;
 use crate::spec::service::Labels;
-use crate::spec::{Availability, Nanos, NodeId, NodeSpec, Role, Timestamp};
+use crate::spec::{Availability, Nanos, NetworkId, NodeId, NodeSpec, Role, Timestamp};
 
 /// Servers with much memory take minutes before they load a kernel.
 const RESTARTED_WITHIN: Nanos = Nanos::from_secs(10 * 60);
@@ -49,6 +52,9 @@ pub struct Node {
     /// What it has last said of an end of its machine; see [`Node::goes_down`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shutdown: Option<Shutdown>,
+    /// The networks that it cannot run tasks on. Derived from the descriptions of all nodes.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub blocked_networks: BTreeMap<NetworkId, BlockedNetwork>,
 }
 
 /// A machine that is shut down or restarted in good order.
@@ -95,6 +101,11 @@ impl Node {
     fn ip(&self) -> IpAddr {
         let dialled: Option<SocketAddr> = self.addr.parse().ok();
         dialled.map_or(IpAddr::V4(self.data_path_addr), |dialled| dialled.ip())
+    }
+
+    /// The addresses at which other nodes reach its control port and its overlays.
+    pub fn advertised_addresses(&self) -> [IpAddr; 2] {
+        [self.ip(), self.data_path_addr.into()]
     }
 
     /// Since when it takes tasks, where it does.
@@ -208,6 +219,12 @@ pub struct NodeDescription {
     pub start: u64,
     #[serde(default)]
     pub condition: Condition,
+    /// Empty if the node's release does not report it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub host_network: HostNetwork,
+    /// The name servers that its engine is configured to give containers.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub engine_dns: Vec<IpAddr>,
 }
 
 /// Of a node from before there were tunnels.

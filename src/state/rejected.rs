@@ -138,6 +138,11 @@ pub enum Rejected {
     DoneBefore { operation: OperationId },
     #[error("{why}")]
     Denied { why: String },
+    #[error(
+        "no free subnet in the address pools ({pools}): they overlap {with}. Give --subnet, or create the cluster \
+         with another --default-addr-pool"
+    )]
+    PoolOverlapsHosts { pools: String, with: String },
 }
 
 fn users(services: &[String]) -> String {

@@ -69,6 +69,8 @@ impl Op {
             | Self::RunJob { .. }
             | Self::Rebalance { .. }
             | Self::CreateNetwork { .. }
+            | Self::CreateLocalNetwork { .. }
+            | Self::ReserveAttachment { .. }
             | Self::CreateConfig { .. }
             | Self::UpdateConfig { .. }
             | Self::RenewConfig { .. }
@@ -91,6 +93,7 @@ impl Op {
             | Self::SetMember { .. }
             | Self::RemoveService { .. }
             | Self::RemoveNetwork { .. }
+            | Self::ChangeAttachments { .. }
             | Self::RemoveConfig { .. }
             | Self::RemoveSecret { .. }
             | Self::RemoveClient { .. }

@@ -6,9 +6,10 @@ use serde::{Deserialize, Serialize};
 
 use super::alert::AlertKey;
 use super::codec::{self, DecodeError};
+use super::standalone::NodeAttachments;
 use super::{
-    Alert, Client, Cluster, Config, Network, Node, Registry, Secret, Service, State, Table, Task,
-    Trail, Webhook, trail,
+    Alert, Client, Cluster, Config, LocalNetwork, Network, Node, Registry, Secret, Service, State,
+    Table, Task, Trail, Webhook, trail,
 };
 use crate::spec::{ClientId, NetworkId, NodeId, ServiceId, Timestamp};
 
@@ -40,6 +41,10 @@ struct Stored {
     backed_up_at: Option<Timestamp>,
     #[serde(default)]
     trail: trail::Stored,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    local_networks: Vec<Arc<LocalNetwork>>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    attachments: Vec<Arc<NodeAttachments>>,
 }
 
 impl State {
@@ -62,6 +67,8 @@ impl State {
             webhooks: self.webhooks.values().cloned().collect(),
             backed_up_at: self.backed_up_at,
             trail: self.trail.to_stored(),
+            local_networks: self.local_networks.values().cloned().collect(),
+            attachments: self.attachments.values().cloned().collect(),
         })
     }
 
@@ -117,6 +124,16 @@ impl State {
                 .collect::<Table<String, Webhook>>(),
             backed_up_at: stored.backed_up_at,
             trail: Trail::from_stored(stored.trail),
+            local_networks: stored
+                .local_networks
+                .into_iter()
+                .map(|network| (network.id, network))
+                .collect::<Table<NetworkId, LocalNetwork>>(),
+            attachments: stored
+                .attachments
+                .into_iter()
+                .map(|attachments| (attachments.node, attachments))
+                .collect::<Table<NodeId, NodeAttachments>>(),
             ..Self::default()
         };
         state.rebuild_indexes();

@@ -60,6 +60,8 @@ impl State {
             Op::SetMember { node, .. }
             | Op::NodeFenced { node, .. }
             | Op::NodeShutsDown { node, .. }
+            | Op::ReserveAttachment { node, .. }
+            | Op::ChangeAttachments { node, .. }
             | Op::FormerManagerTold { node } => self.about_node("node", *node),
 
             Op::CreateService { id, spec, .. } => Subject::new("service create", id, &*spec.name),
@@ -87,9 +89,10 @@ impl State {
             }
 
             Op::CreateNetwork { id, spec } => Subject::new("network create", id, &*spec.name),
+            Op::CreateLocalNetwork { id, spec } => Subject::new("network create", id, &*spec.name),
             Op::RemoveNetwork { id } => {
-                let network = self.network(*id);
-                let name = network.map_or("", |network| network.name());
+                let network = self.any_network(*id);
+                let name = network.as_ref().map_or("", |network| network.name());
                 Subject::new("network rm", id, name)
             }
             Op::CreateConfig { id, spec } => Subject::new("config create", id, &*spec.name),

@@ -14,6 +14,7 @@ use super::rare::{Rare, Usual};
 use super::stay::Stay;
 use super::text::Text;
 use super::usage::Reserved;
+use crate::spec::service::Protocol;
 use crate::spec::{NetworkId, NodeId, ServiceId, TaskId, Timestamp};
 
 /// One task.
@@ -96,6 +97,14 @@ impl Task {
     /// Whether what its service depends on has not let it start yet.
     pub fn waits_for_dependencies(&self) -> bool {
         self.gate.dependencies && self.desired == DesiredState::Ready
+    }
+
+    /// The ports that take connections while it is still starting.
+    pub fn open_ports(&self) -> &[(Protocol, u16)] {
+        let is_starting =
+            self.desired == DesiredState::Running && self.status.state == TaskState::Starting;
+        let container = self.status.container.as_ref().filter(|_| is_starting);
+        container.map_or(&[], |container| &container.open_ports)
     }
 
     /// Serves requests, as far as its agent has told.
@@ -209,6 +218,9 @@ pub struct ContainerStatus {
     /// It listens over IPv6 too on every port that it publishes.
     #[serde(default)]
     pub takes_ipv6: bool,
+    /// The published target ports that it listens on while its task still waits for others.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub open_ports: Vec<(Protocol, u16)>,
 }
 
 /// A task's address on one network.
@@ -311,6 +323,8 @@ pub enum NodeRejection {
     MaxReplicasPerNode,
     AffinityNotSatisfied,
     AntiAffinity,
+    NetworkConflict,
+    NodeTooOld,
 }
 
 impl fmt::Display for NodeRejection {
@@ -327,6 +341,8 @@ impl fmt::Display for NodeRejection {
             Self::MaxReplicasPerNode => "max replicas per node limit exceed",
             Self::AffinityNotSatisfied => "no task to be near to",
             Self::AntiAffinity => "task to be apart from",
+            Self::NetworkConflict => "network subnet conflicts with the host",
+            Self::NodeTooOld => "swarmr too old for the service's networks",
         })
     }
 }

@@ -157,6 +157,9 @@ impl Fixture {
             peers: Vec::new(),
             services: Vec::new(),
             held: Vec::new(),
+            containers: Vec::new(),
+            peer_sources: Vec::new(),
+            definition: None,
         });
         id
     }
@@ -186,6 +189,9 @@ impl Fixture {
                 node: self.node,
                 serving: false,
                 weight: 1,
+                starting: false,
+                hostname: String::new(),
+                container: String::new(),
             };
             network.held.push(address);
             add_endpoint(network, service, endpoint);
@@ -264,6 +270,10 @@ impl Fixture {
             members: ClusterMembers::default(),
             trust: AssignedTrust::default(),
             level: Level::default(),
+            host_access: false,
+            node_addresses: Vec::new(),
+            local_networks: Vec::new(),
+            attachments: None,
         }
     }
 
@@ -311,6 +321,7 @@ fn add_endpoint(network: &mut AssignedNetwork, service: ServiceId, endpoint: Net
                 sticky: false,
                 prefer_local: false,
                 wakes: false,
+                stack: None,
             });
         }
     }

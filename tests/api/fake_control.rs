@@ -304,6 +304,7 @@ fn container(task: TaskId) -> ContainerStatus {
         pid: 4242,
         exit_code: 0,
         takes_ipv6: false,
+        open_ports: Vec::new(),
     }
 }
 

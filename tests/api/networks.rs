@@ -143,3 +143,83 @@ async fn a_network_is_removed_once_the_last_container_has_stopped() {
     removed.expect(204);
     server.get("/networks/app").await.expect(404);
 }
+
+#[tokio::test]
+async fn a_node_local_network_is_listed_used_and_pruned_like_an_overlay() {
+    let server = Server::manager();
+    let body = json!({"Name": "lan", "Driver": "macvlan", "Scope": "swarm",
+        "IPAM": {"Driver": "default", "Config": []}, "ConfigFrom": {"Network": "lan-config"}});
+    let created = server.post("/networks/create", &body).await.expect(201);
+    let id = created.json()["Id"].clone();
+    let got = server.get("/networks/lan").await.expect(200).json();
+    let shown = [
+        &got["Id"],
+        &got["Driver"],
+        &got["Scope"],
+        &got["ConfigFrom"],
+    ];
+    assert_eq!(
+        shown,
+        [&id, &body["Driver"], &body["Scope"], &body["ConfigFrom"]]
+    );
+    let filters = encoded(r#"{"driver":["macvlan"]}"#);
+    let listed = server.get(&format!("/networks?filters={filters}")).await;
+    assert_eq!(listed.expect(200).json()[0]["Id"], id);
+
+    let spec = json!({"Name": "dhcp",
+        "TaskTemplate": {"ContainerSpec": {"Image": "dhcp"}, "Networks": [{"Target": "lan"}]}});
+    server.post("/services/create", &spec).await.expect(201);
+    let service = server.get("/services/dhcp").await.expect(200).json();
+    assert_eq!(service["Spec"]["TaskTemplate"]["Networks"][0]["Target"], id);
+    let pruned = server.ask("POST", "/networks/prune", "").await.expect(200);
+    assert_eq!(pruned.json()["NetworksDeleted"], json!([]));
+    server.ask("DELETE", "/services/dhcp", "").await.expect(200);
+    let pruned = server.ask("POST", "/networks/prune", "").await.expect(200);
+    assert_eq!(pruned.json()["NetworksDeleted"], json!(["lan"]));
+}
+
+#[tokio::test]
+async fn a_node_local_network_that_no_engine_could_create_is_refused() {
+    let server = Server::manager();
+    for (settings, expected) in [
+        (json!({"Driver": "host"}), "--network host"),
+        (json!({"Ingress": true}), "must use the driver overlay"),
+        (
+            json!({"IPAM": {"Config": [{"Subnet": "192.168.1.0/33"}]}}),
+            "IPAM.Config.Subnet",
+        ),
+        (
+            json!({"ConfigFrom": {"Network": "a"}, "Options": {"parent": "eth0"}}),
+            "--config-only",
+        ),
+    ] {
+        let mut body = json!({"Name": "lan", "Driver": "macvlan", "Scope": "swarm"});
+        for (key, value) in settings.as_object().unwrap() {
+            body[key] = value.clone();
+        }
+        let refused = server.post("/networks/create", &body).await.expect(400);
+        assert!(
+            refused.message().contains(expected),
+            "{}",
+            refused.message()
+        );
+    }
+}
+
+/// Docker's client resolves `--network host` in scope `swarm` and sends the id that it finds.
+#[tokio::test]
+async fn the_predefined_networks_resolve_to_targets_that_services_accept() {
+    let server = Server::manager();
+    for name in ["host", "bridge"] {
+        let found = server.get(&format!("/networks/{name}?scope=swarm")).await;
+        let target = found.expect(200).json()["Id"].clone();
+        let spec = json!({"Name": name,
+            "TaskTemplate": {"ContainerSpec": {"Image": "a"}, "Networks": [{"Target": target}]}});
+        server.post("/services/create", &spec).await.expect(201);
+        let service = server.get(&format!("/services/{name}")).await.json();
+        assert_eq!(
+            service["Spec"]["TaskTemplate"]["Networks"][0]["Target"],
+            name
+        );
+    }
+}

@@ -10,10 +10,11 @@ use swarmr::message::control::{Answer, Ask};
 use swarmr::message::join::{ReturnReply, ReturnRequest};
 use swarmr::message::session::ToManager;
 use swarmr::message::{ENGINE, RETURN};
-use swarmr::spec::{NodeId, OperationId, TaskId, Timestamp};
+use swarmr::spec::{NodeId, OperationId, RequestId, TaskId, Timestamp};
 use swarmr::state::assignment::{ManagerAddr, Stamp};
 use swarmr::state::command::TaskReport;
 use swarmr::state::node::NodeDescription;
+use swarmr::state::standalone::{AttachRequest, AttachmentChanges};
 use swarmr::state::task::TaskState;
 use swarmr::state::{Level, Op, Origin, codec};
 use swarmr_net::identity::{NodeIdentity, Role};
@@ -135,6 +136,13 @@ impl Thief {
             Request::HasTwin => Ask::HasTwin {
                 twin: "me".to_owned(),
             },
+            Request::ReserveAttachment => Ask::ReserveAttachment(AttachRequest {
+                id: RequestId::from_bits(1),
+                network: "ingress".to_owned(),
+                address: None,
+                address6: None,
+            }),
+            Request::ChangeAttachments => Ask::ChangeAttachments(AttachmentChanges::default()),
             Request::Join
             | Request::Return
             | Request::Admit

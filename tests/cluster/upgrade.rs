@@ -10,6 +10,7 @@ use std::{fs, thread};
 
 use anyhow::ensure;
 use serde_json::Value;
+use swarmr::state::Level;
 use testhosts::{Local, LocalNode, Output, eventually};
 
 use super::look::{
@@ -27,6 +28,8 @@ pub(crate) const ORDERS: [[usize; 3]; 6] = [
     [2, 0, 1],
 ];
 const WORKER: usize = 3;
+/// A command that needs the newest format level.
+const NEW_FEATURE: &str = "network create -d macvlan --scope swarm lan";
 /// Between two writes.
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -106,9 +109,7 @@ fn managers_go_to_this_release_and_back_in_every_order_and_nothing_is_lost() {
             replace(&local, 0, this());
             // What is new waits for the others, and the way back stays open.
             let refusal = ["older swarmr runs on manager", "upgrade it there"];
-            command("token create --role worker", 4, &refusal)
-                .judge(&local[0])
-                .unwrap();
+            command(NEW_FEATURE, 4, &refusal).judge(&local[0]).unwrap();
             run(&local[0], "update --hold-level");
             for order in ORDERS {
                 replace_all(&local, order, this());
@@ -128,20 +129,24 @@ fn managers_go_to_this_release_and_back_in_every_order_and_nothing_is_lost() {
     let held = ["is held", "--hold-level=false"];
     // A manager tells its level with its session, a moment after it answers.
     eventually("only the hold is in the way", SOON, || {
-        command("token create --role worker", 4, &held).judge(&local[1])
+        command(NEW_FEATURE, 4, &held).judge(&local[1])
     })
     .unwrap();
     run(&local[1], "update --hold-level=false");
     eventually("what is new can be used", SOON, || {
         local[2]
-            .swarmr(&["token", "create", "--role", "worker"])
+            .swarmr(&NEW_FEATURE.split(' ').collect::<Vec<_>>())
             .and_then(Output::ok)
     })
     .unwrap();
     eventually("all disks say so", SOON, || {
         for node in local.iter() {
             let version = fs::read_to_string(node.state_dir().join("VERSION"))?;
-            ensure!(version.trim() == "2", "{}: {version}", node.name());
+            ensure!(
+                version.trim() == Level::NEWEST.to_string(),
+                "{}: {version}",
+                node.name()
+            );
         }
         Ok(())
     })

@@ -24,6 +24,7 @@ use swarmr::state::node::NodeDescription;
 use swarmr::state::task::TaskState;
 use swarmr::state::{Op, Reply};
 
+use super::networking::{attach_request, attachment_changes};
 use super::samples::{description, network, node, origin};
 use super::states::assignment;
 use super::{hold, hold_all};
@@ -55,6 +56,7 @@ fn in_trouble() -> NodeDescription {
             wanted: 1_000,
         }),
         exposed_keys: vec![text("/raft/key")],
+        network_faults: Vec::new(),
     };
     NodeDescription {
         start: 7,
@@ -101,6 +103,8 @@ fn calls_are_written_as_their_releases_understand_them() {
             twin: text("n1 at 192.0.2.9"),
         },
         Ask::ShutDown,
+        Ask::ReserveAttachment(attach_request(1)),
+        Ask::ChangeAttachments(attachment_changes()),
     ];
     let drift = Drift {
         part: text("overlay"),

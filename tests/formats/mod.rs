@@ -3,6 +3,7 @@
 
 mod later;
 mod messages;
+mod networking;
 mod operations;
 mod samples;
 mod states;

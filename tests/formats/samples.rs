@@ -16,6 +16,7 @@ use swarmr::spec::{
 use swarmr::state::cluster::{Authority, JoinTokens};
 use swarmr::state::command::{AddNode, InitCluster, NewTask, NodeObservation, TaskReport};
 use swarmr::state::condition::Condition;
+use swarmr::state::host_network::HostNetwork;
 use swarmr::state::level::{Level, Release};
 use swarmr::state::node::{NodeDescription, NodeState};
 use swarmr::state::rare::Rare;
@@ -70,6 +71,8 @@ pub(super) fn description(hostname: &str) -> NodeDescription {
         }),
         start: 0,
         condition: Condition::default(),
+        host_network: HostNetwork::default(),
+        engine_dns: Vec::new(),
     }
 }
 
@@ -239,6 +242,7 @@ pub(super) fn story() -> Vec<Op> {
                 pid: 77,
                 exit_code: 0,
                 takes_ipv6: true,
+                open_ports: Vec::new(),
             }),
         }]),
         Op::CreateClient {

@@ -1,12 +1,12 @@
 //! The previous release and this one take turns under containers that serve. `scripts/test-upgrade` runs this.
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use testhosts::{Host, Hosts, IMAGE_WEB_2, Probe, Setup, eventually};
 
+use super::networking::tasks_resolve_each_other;
 use super::{PATIENCE, RATE, all_answered, form, published, running, serve};
 use crate::cluster::upgrade::{ORDERS, former, this};
 
@@ -39,6 +39,7 @@ fn there_and_back(hosts: &Hosts) -> Result<()> {
         replace_all(hosts, order, program).context(turn.clone())?;
         let now = containers(hosts)?;
         ensure!(now == before, "{turn}: {now:?} run, not {before:?}");
+        tasks_resolve_each_other(hosts, "web", REPLICAS).context(turn.clone())?;
         println!("{turn}: {}", all_answered(&probe).context(turn.clone())?);
     }
 
@@ -52,6 +53,7 @@ fn there_and_back(hosts: &Hosts) -> Result<()> {
     running(hosts, "web", REPLICAS)?;
     let now = containers(hosts)?;
     ensure!(now.is_disjoint(&before), "not all of {now:?} are new");
+    tasks_resolve_each_other(hosts, "web", REPLICAS)?;
     println!("a rolling update afterwards: {}", all_answered(&probe)?);
     Ok(())
 }
@@ -65,15 +67,9 @@ fn replace_all(hosts: &Hosts, order: [usize; 3], program: &Path) -> Result<()> {
         .try_for_each(|place| replace(hosts, &hosts[(led + place) % 3], program))
 }
 
-/// As the README says: this release is asked to end, and the first one, which is slow at that, is killed.
 fn replace(hosts: &Hosts, host: &Host, program: &Path) -> Result<()> {
-    let daemon = host.daemon().context("no daemon")?;
-    let runs = fs::read_link(format!("/proc/{}/exe", daemon.pid))?;
     host.replace_program(program)?;
-    match runs == fs::canonicalize(this())? {
-        true => host.stop_daemon()?,
-        false => host.kill_daemon()?,
-    }
+    host.stop_daemon()?;
     host.start_daemon(&[])?;
     at_rest(hosts)
 }

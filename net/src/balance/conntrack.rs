@@ -45,6 +45,9 @@ pub enum Flows {
     /// UDP flows to port 53 of these gateways that are older than the rule that
     /// redirects them. A lookup from the same source port would miss the resolver.
     UnredirectedLookups(BTreeSet<IpAddr>),
+    /// UDP flows to port 53 of these gateways that were redirected to a resolver
+    /// that no longer listens.
+    RedirectedLookups(BTreeSet<IpAddr>),
 }
 
 impl Flows {
@@ -74,6 +77,10 @@ impl Flows {
             }
             Self::UnredirectedLookups(gateways) => {
                 gateways.contains(&flow.asked) && Self::Before(Protocol::Udp, 53).covers(flow)
+            }
+            Self::RedirectedLookups(gateways) => {
+                let is_lookup = flow.protocol == Protocol::Udp.number() && flow.port == 53;
+                is_lookup && flow.dnat && gateways.contains(&flow.asked)
             }
         }
     }

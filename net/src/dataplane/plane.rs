@@ -18,6 +18,8 @@ pub struct Plane {
     names: Option<DnsServer>,
     tunnel: Option<Tunnel>,
     fence: Option<Fence>,
+    /// The addresses on which `names` listens.
+    gateways: BTreeSet<Ipv4Addr>,
 }
 
 impl Plane {
@@ -59,7 +61,8 @@ impl Plane {
         server.set_fallback_upstreams(upstreams);
         server.set_table(table);
         let gateways = table.networks.iter().map(|network| network.gateway);
-        let problems = server.set_listeners(&gateways.collect());
+        self.gateways = gateways.collect();
+        let problems = server.set_listeners(&self.gateways);
         server.set_interceptions(table).await;
         Ok(problems)
     }
@@ -133,11 +136,12 @@ impl Plane {
     pub(super) async fn retire(&mut self, successor_binds_port_53: bool) {
         self.tunnel = None;
         self.fence = None;
-        let names = self.names.take();
+        let (names, gateways) = (self.names.take(), &self.gateways);
         let retire_names = async {
             let Some(names) = names else { return };
             if successor_binds_port_53 && names.is_listening() {
                 tokio::time::sleep(port_53::LINGER).await;
+                port_53::flush_redirected_flows(gateways).await;
             }
             names.retire().await;
         };

@@ -6,6 +6,8 @@
 //! Downgrade: the old daemon removes those rules before its process has any
 //! names, so this process listens on port 53 from the handover until it retires.
 
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -36,6 +38,14 @@ pub(super) async fn flush_flows(table: &Table) {
         .forget()
         .await
     {
+        tracing::warn!(%error, "cannot delete DNS conntrack entries; some lookups may fail until they expire");
+    }
+}
+
+/// The same for a downgrade: deletes the entries that still lead to this process's port.
+pub(super) async fn flush_redirected_flows(gateways: &BTreeSet<Ipv4Addr>) {
+    let gateways = gateways.iter().map(|gateway| (*gateway).into());
+    if let Err(error) = Flows::RedirectedLookups(gateways.collect()).forget().await {
         tracing::warn!(%error, "cannot delete DNS conntrack entries; some lookups may fail until they expire");
     }
 }

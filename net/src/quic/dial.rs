@@ -1,6 +1,6 @@
 //! The calling half of the door.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -79,10 +79,13 @@ pub(crate) async fn dial(
         address: address.to_string(),
         reason,
     };
-    let candidates = timeout_at(until, address.resolve())
-        .await
-        .map_err(|_| unreachable("its name was not resolved in time".to_owned()))?
-        .map_err(unreachable)?;
+    let candidates = match local_address(shared, &call.expect).filter(|_| !is_loopback(address)) {
+        Some(local) => vec![local],
+        None => timeout_at(until, address.resolve())
+            .await
+            .map_err(|_| unreachable("its name was not resolved in time".to_owned()))?
+            .map_err(unreachable)?,
+    };
     let mut last = DialError::Closed;
     for (tried, &candidate) in candidates.iter().enumerate() {
         let left = until.saturating_duration_since(Instant::now());
@@ -98,6 +101,29 @@ pub(crate) async fn dial(
         }
     }
     Err(last)
+}
+
+/// The endpoint's own socket address, if the node is calling itself. Its advertised address may
+/// belong to a NAT that does not loop packets back.
+fn local_address(shared: &Shared, expect: &Expect) -> Option<SocketAddr> {
+    let Expect::Node(node) = expect else {
+        return None;
+    };
+    if shared.credentials.current()?.identity.node_id() != node {
+        return None;
+    }
+    let mut local = shared.endpoint.local_addr().ok()?;
+    match local.ip() {
+        IpAddr::V4(Ipv4Addr::UNSPECIFIED) => local.set_ip(Ipv4Addr::LOCALHOST.into()),
+        IpAddr::V6(Ipv6Addr::UNSPECIFIED) => local.set_ip(Ipv6Addr::LOCALHOST.into()),
+        _ => {}
+    }
+    Some(local)
+}
+
+fn is_loopback(address: &Address) -> bool {
+    let literal = address.to_string().parse::<SocketAddr>();
+    literal.is_ok_and(|address| address.ip().is_loopback())
 }
 
 async fn attempt(

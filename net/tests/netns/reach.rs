@@ -1,4 +1,4 @@
-//! Probes that tell whether a destination can be reached, many at a time.
+//! Probes that check whether a destination can be reached, many at a time.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream, UdpSocket};

@@ -171,6 +171,7 @@ mod tests {
                 pid: 0,
                 exit_code: 1,
                 takes_ipv6: false,
+                open_ports: Vec::new(),
             }),
         }
     }

@@ -71,6 +71,8 @@ table! {
         IsMember         Member    Own
         Leave            Member    Own
         ShutDown         Member    Own
+        ReserveAttachment Member   Own
+        ChangeAttachments Member   Own
         Propose          Manager   Any
         ProposeFor       Manager   Any
         HandOver         Manager   Any
@@ -171,6 +173,8 @@ impl From<&Ask> for Request {
             Ask::FindMe { .. } => Self::FindMe,
             Ask::HasTwin { .. } => Self::HasTwin,
             Ask::ShutDown => Self::ShutDown,
+            Ask::ReserveAttachment(_) => Self::ReserveAttachment,
+            Ask::ChangeAttachments(_) => Self::ChangeAttachments,
         }
     }
 }
@@ -234,6 +238,8 @@ mod tests {
                 IsMember,
                 Leave,
                 ShutDown,
+                ReserveAttachment,
+                ChangeAttachments,
                 Hello,
                 Heartbeat,
                 Reports,

@@ -18,18 +18,19 @@ use swarmr_net::inside::Inside;
 
 use super::create_body::create_request;
 use super::error::{Call, runtime_error};
-use super::{Client, Docker, observe};
+use super::{Client, Docker, observe, standalone};
 use crate::agent::container::ContainerWant;
 use crate::agent::listening::listened_ports;
 use crate::agent::measure::{Counters, Kernel};
 use crate::agent::runtime::{
     ContainerView, EngineNetwork, EngineNetworkWant, LABEL_CLUSTER, ListedContainer, ListenedPorts,
-    PullPolicy, Runtime, RuntimeError, RuntimeEvent,
+    PullPolicy, Runtime, RuntimeError, RuntimeEvent, StandaloneContainer,
 };
 use crate::api::fetch;
 use crate::spec::ClusterId;
 use crate::spec::extension::MetricsEndpoint;
 use crate::spec::secret::SecretPayload;
+use crate::state::LocalNetwork;
 use crate::state::node::NodeDescription;
 use crate::state::task::ContainerStatus;
 
@@ -43,9 +44,11 @@ impl Runtime for Docker {
     async fn describe(&self) -> Result<NodeDescription, RuntimeError> {
         let client = self.client().await?;
         let info = client.bollard.info().await;
-        Ok(observe::description(
-            info.map_err(|error| runtime_error(Call::Other, error))?,
-        ))
+        let info = info.map_err(|error| runtime_error(Call::Other, error))?;
+        Ok(NodeDescription {
+            engine_dns: client.dns.clone(),
+            ..observe::description(info)
+        })
     }
 
     async fn list(&self, cluster: ClusterId) -> Result<Vec<ListedContainer>, RuntimeError> {
@@ -162,6 +165,7 @@ impl Runtime for Docker {
         let mut ports = listened_ports(pid).await?;
         ports.all.retain(|port| among.contains(port));
         ports.ipv6.retain(|port| among.contains(port));
+        ports.udp.retain(|port| among.contains(port));
         Some(ports)
     }
 
@@ -236,6 +240,21 @@ impl Runtime for Docker {
 
     async fn list_networks(&self, cluster: ClusterId) -> Result<Vec<EngineNetwork>, RuntimeError> {
         self.networks_of(cluster).await
+    }
+
+    async fn ensure_local_network(&self, network: &LocalNetwork) -> Result<(), RuntimeError> {
+        self.create_local_network(network).await
+    }
+
+    async fn standalone_containers(
+        &self,
+        networks: &[String],
+    ) -> Result<Vec<StandaloneContainer>, RuntimeError> {
+        standalone::list(&*self.client().await?, networks).await
+    }
+
+    async fn watch_standalone(&self) -> Result<BoxStream<'static, ()>, RuntimeError> {
+        Ok(standalone::watch(&*self.client().await?))
     }
 }
 

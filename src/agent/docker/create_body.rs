@@ -12,7 +12,9 @@ use bollard::models::{
 use swarmr_net::overlay::mac_of;
 
 use super::mounts::mounts;
-use crate::agent::container::{ContainerNetwork, ContainerWant, HostPort, Networking};
+use crate::agent::container::{
+    ContainerNetwork, ContainerWant, HostPort, LocalEndpoint, Networking,
+};
 use crate::agent::runtime::RuntimeError;
 use crate::spec::container::Healthcheck;
 use crate::spec::extension::HostConfig as HostConfigAsked;
@@ -138,7 +140,10 @@ fn network_mode(want: &ContainerWant) -> Option<String> {
         Networking::Overlays(networks) => {
             networks.first().map(|network| network.engine_name.clone())
         }
-        Networking::EngineDefault => None,
+        Networking::EngineDefault => {
+            let first = want.local_networks.first();
+            first.map(|network| network.engine_name.clone())
+        }
         Networking::Host => Some("host".to_owned()),
         Networking::None => Some("none".to_owned()),
     }
@@ -148,21 +153,23 @@ fn endpoints(
     want: &ContainerWant,
     minor: usize,
 ) -> (Option<NetworkingConfig>, Vec<(String, EndpointSettings)>) {
-    let Networking::Overlays(networks) = &want.networking else {
-        return (None, Vec::new());
+    let networks = match &want.networking {
+        Networking::Overlays(networks) => networks.as_slice(),
+        Networking::EngineDefault if !want.local_networks.is_empty() => &[],
+        _ => return (None, Vec::new()),
     };
-    let way_out = networks
-        .iter()
-        .position(|network| !network.internal)
-        .unwrap_or(0);
+    let way_out = networks.iter().position(|network| !network.internal);
+    let way_out = way_out.or(want.local_networks.is_empty().then_some(0));
     let mut all: Vec<(String, EndpointSettings)> = networks
         .iter()
         .enumerate()
         .map(|(place, network)| {
-            let settings = endpoint(network, place == way_out, minor);
+            let settings = endpoint(network, Some(place) == way_out, minor);
             (network.engine_name.clone(), settings)
         })
         .collect();
+    let local = want.local_networks.iter();
+    all.extend(local.map(|it| (it.engine_name.clone(), local_endpoint(it, way_out, minor))));
     let later = if minor < MANY_NETWORKS && !all.is_empty() {
         all.split_off(1)
     } else {
@@ -184,6 +191,17 @@ fn endpoint(network: &ContainerNetwork, way_out: bool, minor: usize) -> Endpoint
         // Older engines derive this very address; newer ones would take a random one.
         mac_address: (minor >= MANY_NETWORKS).then(|| mac_of(network.address).to_string()),
         gw_priority: (way_out && minor >= GATEWAY_PRIORITY).then_some(1),
+        ..EndpointSettings::default()
+    }
+}
+
+/// It has the default route unless an overlay has it.
+fn local_endpoint(local: &LocalEndpoint, overlay: Option<usize>, minor: usize) -> EndpointSettings {
+    let options = &local.driver_opts;
+    EndpointSettings {
+        aliases: list(&local.aliases),
+        driver_opts: (!options.is_empty()).then(|| options.clone().into_iter().collect()),
+        gw_priority: (overlay.is_none() && minor >= GATEWAY_PRIORITY).then_some(1),
         ..EndpointSettings::default()
     }
 }

@@ -24,6 +24,7 @@ fn want(spec: Value) -> ContainerWant {
         host_ports: Vec::new(),
         devices: Vec::new(),
         device_requests: Vec::new(),
+        local_networks: Vec::new(),
     }
 }
 

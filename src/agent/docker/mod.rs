@@ -6,13 +6,16 @@
 
 mod calls;
 mod create_body;
+mod dns_setting;
 mod error;
 mod images;
 mod mounts;
 mod network;
 mod network_body;
 mod observe;
+mod standalone;
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use arc_swap::ArcSwapOption;
@@ -42,6 +45,8 @@ struct Client {
     minor: usize,
     /// The engine filters by tables of its own, which drop what it did not publish itself.
     is_fenced: bool,
+    /// The engine's `dns` setting.
+    dns: Vec<IpAddr>,
 }
 
 impl Docker {
@@ -80,10 +85,12 @@ impl Docker {
         }
         let info = bollard.info().await.map_err(failed)?;
         let driver = info.firewall_backend.and_then(|backend| backend.driver);
+        let dns = tokio::task::spawn_blocking(dns_setting::find).await;
         let client = Arc::new(Client {
             bollard,
             minor: version.minor_version,
             is_fenced: driver.is_some_and(|driver| driver.starts_with("nftables")),
+            dns: dns.unwrap_or_default(),
         });
         self.client.store(Some(client.clone()));
         Ok(client)

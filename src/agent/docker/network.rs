@@ -1,17 +1,18 @@
 //! Engine networks: made, found, replaced when they were made for other settings, removed.
 
-use bollard::query_parameters::{InspectNetworkOptions, ListNetworksOptionsBuilder};
-use std::collections::HashMap;
+use bollard::query_parameters::{InspectNetworkOptions, ListNetworksOptions};
 use swarmr_net::overlay::prepare_ipv6;
 
 use super::error::{Call, runtime_error};
-use super::network_body::{Likeness, likeness, network_request};
+use super::network_body::{Likeness, likeness, local_network_request, network_request};
 use super::{Client, Docker};
 use crate::agent::runtime::{
     EngineNetwork, EngineNetworkWant, LABEL_CLUSTER, LABEL_NETWORK, RuntimeError,
 };
 use crate::spec::ClusterId;
+use crate::spec::engine_network::local_network_id;
 use crate::spec::network::Subnet;
+use crate::state::LocalNetwork;
 
 impl Docker {
     pub(super) async fn make_network(&self, want: &EngineNetworkWant) -> Result<(), RuntimeError> {
@@ -57,6 +58,30 @@ impl Docker {
         }
     }
 
+    pub(super) async fn create_local_network(
+        &self,
+        network: &LocalNetwork,
+    ) -> Result<(), RuntimeError> {
+        let (client, name) = (self.client().await?, network.engine_name());
+        let options = None::<InspectNetworkOptions>;
+        let found = client.bollard.inspect_network(&name, options).await;
+        match found.map_err(|error| runtime_error(Call::Network, error)) {
+            Err(RuntimeError::NoSuchNetwork(_)) => {}
+            found => return found.map(drop),
+        }
+        let created = client
+            .bollard
+            .create_network(local_network_request(network));
+        let created = created.await.map(drop);
+        created.map_err(|error| match runtime_error(Call::CreateNetwork, error) {
+            error if error.is_passing() => error,
+            error => RuntimeError::NetworkConflict(format!(
+                "cannot create network {} on this node: {error}",
+                network.name()
+            )),
+        })
+    }
+
     /// Engines say that something overlaps, not what.
     async fn explain_conflict(
         &self,
@@ -66,7 +91,7 @@ impl Docker {
     ) -> RuntimeError {
         let networks = client
             .bollard
-            .list_networks(None::<bollard::query_parameters::ListNetworksOptions>)
+            .list_networks(None::<ListNetworksOptions>)
             .await
             .unwrap_or_default();
         let taken = networks.into_iter().find_map(|network| {
@@ -106,24 +131,25 @@ impl Docker {
         cluster: ClusterId,
     ) -> Result<Vec<EngineNetwork>, RuntimeError> {
         let client = self.client().await?;
-        let filters = HashMap::from([("label", vec![format!("{LABEL_CLUSTER}={cluster}")])]);
-        let options = ListNetworksOptionsBuilder::default()
-            .filters(&filters)
-            .build();
         let networks = client
             .bollard
-            .list_networks(Some(options))
+            .list_networks(None::<ListNetworksOptions>)
             .await
             .map_err(|error| runtime_error(Call::Other, error))?;
-        Ok(networks
-            .into_iter()
-            .map(|network| EngineNetwork {
+        let cluster = cluster.to_string();
+        let ours = networks.into_iter().filter_map(|network| {
+            let (name, labels) = (network.name?, network.labels.unwrap_or_default());
+            let implements = match labels.get(LABEL_CLUSTER) {
+                Some(owner) if *owner != cluster => return None,
+                Some(_) => labels.get(LABEL_NETWORK).and_then(|id| id.parse().ok()),
+                None => Some(local_network_id(&name)?),
+            };
+            Some(EngineNetwork {
                 id: network.id.unwrap_or_default(),
-                name: network.name.unwrap_or_default(),
-                network: network
-                    .labels
-                    .and_then(|labels| labels.get(LABEL_NETWORK)?.parse().ok()),
+                name,
+                network: implements,
             })
-            .collect())
+        });
+        Ok(ours.collect())
     }
 }

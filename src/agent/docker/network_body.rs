@@ -16,9 +16,11 @@ use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 use std::net::IpAddr;
 
-use bollard::models::{Ipam, IpamConfig, NetworkCreateRequest, NetworkInspect};
+use bollard::models::{ConfigReference, Ipam, IpamConfig, NetworkCreateRequest, NetworkInspect};
 
 use crate::agent::runtime::{EngineNetworkWant, LABEL_CLUSTER, LABEL_NETWORK};
+use crate::spec::service::Labels;
+use crate::state::LocalNetwork;
 
 const BRIDGE: &str = "com.docker.network.bridge.name";
 const MTU: &str = "com.docker.network.driver.mtu";
@@ -47,6 +49,44 @@ pub(super) fn network_request(want: &EngineNetworkWant, is_fenced: bool) -> Netw
             (LABEL_NETWORK.to_owned(), want.network.to_string()),
         ])),
         ..NetworkCreateRequest::default()
+    }
+}
+
+/// This node's instance of a node-local network.
+pub(super) fn local_network_request(network: &LocalNetwork) -> NetworkCreateRequest {
+    let spec = &network.spec;
+    let text = |text: &String| (!text.is_empty()).then(|| text.clone());
+    let map = |map: &Labels| (!map.is_empty()).then(|| map.clone().into_iter().collect());
+    let request = NetworkCreateRequest {
+        name: network.engine_name(),
+        driver: Some(spec.driver.clone()),
+        internal: Some(spec.internal),
+        ..NetworkCreateRequest::default()
+    };
+    // With `ConfigFrom`, the engine refuses every other setting.
+    if let Some(config) = text(&spec.config_from) {
+        return NetworkCreateRequest {
+            config_from: Some(ConfigReference {
+                network: Some(config),
+            }),
+            ..request
+        };
+    }
+    let pools = spec.pools.iter().map(|pool| IpamConfig {
+        subnet: text(&pool.subnet),
+        gateway: text(&pool.gateway),
+        ip_range: text(&pool.ip_range),
+        auxiliary_addresses: map(&pool.auxiliary_addresses),
+    });
+    NetworkCreateRequest {
+        enable_ipv6: Some(spec.enable_ipv6),
+        ipam: Some(Ipam {
+            driver: text(&spec.ipam_driver),
+            config: Some(pools.collect()),
+            options: map(&spec.ipam_options),
+        }),
+        options: map(&spec.options),
+        ..request
     }
 }
 

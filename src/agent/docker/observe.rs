@@ -12,6 +12,7 @@ use crate::agent::runtime::{
 };
 use crate::spec::generic::GenericResource;
 use crate::state::condition::Condition;
+use crate::state::host_network::HostNetwork;
 use crate::state::level::Release;
 use crate::state::node::NodeDescription;
 
@@ -45,7 +46,7 @@ pub(super) fn view(found: ContainerInspectResponse) -> ContainerView {
     }
 }
 
-fn bare_name(name: String) -> String {
+pub(super) fn bare_name(name: String) -> String {
     match name.strip_prefix('/') {
         Some(bare) => bare.to_owned(),
         None => name,
@@ -126,6 +127,8 @@ pub(super) fn description(info: SystemInfo) -> NodeDescription {
         release: Some(Release::of_this_program()),
         start: 0,
         condition: Condition::default(),
+        host_network: HostNetwork::default(),
+        engine_dns: Vec::new(),
         devices: Vec::new(),
         hostname: String::new(),
         architecture: info.architecture.unwrap_or_default(),

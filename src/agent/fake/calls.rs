@@ -20,6 +20,7 @@ use crate::agent::runtime::{
 use crate::spec::ClusterId;
 use crate::spec::extension::MetricsEndpoint;
 use crate::spec::secret::SecretPayload;
+use crate::state::LocalNetwork;
 use crate::state::condition::Condition;
 use crate::state::level::Release;
 use crate::state::node::NodeDescription;
@@ -45,6 +46,7 @@ impl Runtime for FakeRuntime {
             start: 0,
             condition: Condition::default(),
             devices: Vec::new(),
+            ..NodeDescription::default()
         })
     }
 
@@ -252,6 +254,11 @@ impl Runtime for FakeRuntime {
         self.change(|state| state.remove_network(name))
     }
 
+    /// Fake containers have no interfaces, so there is nothing to create.
+    async fn ensure_local_network(&self, _network: &LocalNetwork) -> Result<(), RuntimeError> {
+        Ok(())
+    }
+
     async fn list_networks(&self, cluster: ClusterId) -> Result<Vec<EngineNetwork>, RuntimeError> {
         self.check_up()?;
         let state = lock(&self.inner.state);
@@ -272,7 +279,7 @@ fn both(ports: BTreeSet<u16>) -> ListenedPorts {
     ListenedPorts {
         ipv6: ports.clone(),
         all: ports,
-        unaccepted: 0,
+        ..ListenedPorts::default()
     }
 }
 

@@ -13,6 +13,8 @@ use crate::agent::core::Core;
 use crate::agent::engine::{EngineNews, EngineState, Watcher};
 use crate::agent::examine::Examiner;
 use crate::agent::fence::Fence;
+use crate::agent::health::HealthCheck;
+use crate::agent::health::probes::Prober;
 use crate::agent::hearsay::Hearsay;
 use crate::agent::images::{ImageSharing, Images};
 use crate::agent::inventory::Inventory;
@@ -23,6 +25,7 @@ use crate::agent::memory::Memory;
 use crate::agent::network::NetworkDriver;
 use crate::agent::progress::{Progress, Signals};
 use crate::agent::runtime::Runtime;
+use crate::agent::standalone::Tracker;
 use crate::agent::store::{self, Store, StoreError, Vault};
 use crate::agent::tunnel_keys::{KeyKeeper, TunnelKeys};
 use crate::agent::wants::{Paths, Underlay, spoken};
@@ -30,6 +33,7 @@ use crate::agent::worker::Shared;
 use crate::clock::{Clock, SystemClock};
 use crate::spec::{ClusterId, NodeId, Timestamp};
 use crate::state::assignment::{Assignment, Stamp};
+use crate::state::host_network::HostNetwork;
 use crate::state::node::NodeDescription;
 
 /// Events of the engine that wait to be looked at; the watcher waits when they are more.
@@ -41,6 +45,8 @@ pub struct AgentConfig {
     pub node: NodeId,
     pub cluster: ClusterId,
     pub hostname: String,
+    /// The host's network when the agent starts. Overlays that conflict with it are not installed.
+    pub host_network: HostNetwork,
     /// The node's state directory; the agent keeps its own in `agent` below it.
     pub state_dir: PathBuf,
     pub clock: Arc<dyn Clock>,
@@ -70,6 +76,7 @@ impl AgentConfig {
             node,
             cluster,
             hostname,
+            host_network: HostNetwork::default(),
             state_dir,
             clock: Arc::new(SystemClock),
             underlay: Underlay::default(),
@@ -129,6 +136,7 @@ impl Agent {
         );
         let (outputs, examiner) = (parts.outputs(), parts.examiner(&assignment));
         let images = parts.core.shared.images.clone();
+        let standalone = parts.standalone.clone();
         let meter = Arc::new(Meter::new(
             config.clock.clone(),
             parts.core.shared.runtime.clone(),
@@ -151,6 +159,7 @@ impl Agent {
             paths,
             outputs,
             examiner,
+            standalone,
             images,
             meter,
             work,
@@ -165,6 +174,8 @@ struct Parts {
     keeper: Keeper,
     key_keeper: KeyKeeper,
     watcher: Watcher,
+    prober: Arc<Prober>,
+    standalone: Arc<Tracker>,
 }
 
 impl Parts {
@@ -183,7 +194,6 @@ impl Parts {
         let signals = Arc::new(Signals::default());
         let watcher = Watcher {
             cluster: config.cluster,
-            hostname: config.hostname.clone(),
             inventory: config.inventory.clone(),
             runtime: runtime.clone(),
             clock: config.clock.clone(),
@@ -198,6 +208,7 @@ impl Parts {
                 hostname: config.hostname.clone(),
                 tunnel: Some(keys.end(config.underlay.tunnel_port)),
                 start: config.start,
+                host_network: config.host_network.clone(),
                 ..NodeDescription::default()
             }),
         };
@@ -239,7 +250,25 @@ impl Parts {
             engine: watcher.state.subscribe(),
             news,
         };
+        let prober = Arc::new(Prober {
+            driver: driver.clone(),
+            tunnel_port: config.underlay.tunnel_port,
+            assignment: assignment.subscribe(),
+            progress: progress.subscribe(),
+            hearsay: hearsay.clone(),
+            machine: watcher.machine.subscribe(),
+        });
+        let (scan, scans) = watch::channel(Arc::default());
+        let standalone = Arc::new(Tracker::new(
+            runtime.clone(),
+            assignment.subscribe(),
+            progress.subscribe(),
+            watcher.machine.subscribe(),
+            scan,
+        ));
         let keeper = Keeper {
+            machine: watcher.machine.subscribe(),
+            standalone: scans,
             cluster: config.cluster,
             underlay: config.underlay.clone(),
             keys: key_keeper.keys.subscribe(),
@@ -260,6 +289,8 @@ impl Parts {
             keeper,
             key_keeper,
             watcher,
+            prober,
+            standalone,
         }
     }
 
@@ -279,10 +310,16 @@ impl Parts {
             driver: self.keeper.driver.clone(),
             assignment: assignment.subscribe(),
             signals: self.keeper.signals.clone(),
+            prober: self.prober.clone(),
         }
     }
 
     fn spawn(self, group: &Group) {
+        let health = HealthCheck {
+            prober: self.prober,
+            machine: self.watcher.machine.clone(),
+        };
+        group.tasks.spawn(health.run(group.stop.clone()));
         group.tasks.spawn(self.keeper.run(group.stop.clone()));
         group.tasks.spawn(self.key_keeper.run(group.stop.clone()));
         if let Some(images) = self.core.shared.images.clone() {

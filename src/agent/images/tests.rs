@@ -113,6 +113,10 @@ fn node(cluster: ClusterId, id: NodeId, door: Door, members: &[ClusterMember]) -
         members: ClusterMembers(members.to_vec()),
         trust: AssignedTrust::default(),
         level: Level::default(),
+        host_access: false,
+        node_addresses: Vec::new(),
+        local_networks: Vec::new(),
+        attachments: None,
     };
     let engine = Arc::new(Engine::default());
     let sharing = ImageSharing {

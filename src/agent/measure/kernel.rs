@@ -230,6 +230,7 @@ mod tests {
             pid: PID,
             exit_code: 0,
             takes_ipv6: false,
+            open_ports: Vec::new(),
         }
     }
 

@@ -32,6 +32,9 @@ fn endpoint(number: u64, third: u8, node: NodeId, serving: bool) -> NetworkEndpo
         node,
         serving,
         weight: 1,
+        starting: false,
+        hostname: String::new(),
+        container: String::new(),
     }
 }
 
@@ -46,6 +49,7 @@ fn service(name: &str, virtual_address: Option<Ipv4Addr>) -> NetworkService {
         sticky: false,
         prefer_local: false,
         wakes: false,
+        stack: None,
     }
 }
 
@@ -73,6 +77,9 @@ fn network(id: NetworkId, name: &str, third: u8, services: Vec<NetworkService>) 
             .map(|endpoint| endpoint.address)
             .collect(),
         services,
+        containers: Vec::new(),
+        peer_sources: Vec::new(),
+        definition: None,
     }
 }
 
@@ -133,6 +140,7 @@ pub(in crate::agent) fn assignment() -> Assignment {
             backends6: vec![ip(1, 22)],
             host_ips: Vec::new(),
             proxy_protocol: None,
+            masquerade: false,
         }],
         tunnel: None,
         data_path_port: 4789,
@@ -141,6 +149,10 @@ pub(in crate::agent) fn assignment() -> Assignment {
         members: ClusterMembers::default(),
         trust: AssignedTrust::default(),
         level: Level::default(),
+        host_access: false,
+        node_addresses: Vec::new(),
+        local_networks: Vec::new(),
+        attachments: None,
     }
 }
 

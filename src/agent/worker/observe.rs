@@ -58,6 +58,7 @@ impl Worker {
                 let known = self.facts.container.as_ref().filter(|it| it.id == id);
                 self.facts.container = Some(ContainerStatus {
                     takes_ipv6: known.is_some_and(|it| it.takes_ipv6),
+                    open_ports: known.map(|it| it.open_ports.clone()).unwrap_or_default(),
                     id,
                     pid: view.pid,
                     exit_code: match view.phase {

@@ -22,7 +22,7 @@ use crate::spec::validate::{self, Problem};
 pub(super) use autoscale::{asked_for, scale_changed, scale_new};
 pub(super) use cluster::{cluster, init, join};
 pub(super) use file::{config, config_update, secret, secret_update};
-pub(super) use network::network;
+pub(super) use network::{local_network, network};
 pub(super) use ports::leave_nodes_theirs;
 pub(super) use registry::{registry, registry_name};
 pub(super) use service::{resolve_networks, service, with_name};

@@ -3,9 +3,10 @@
 use crate::api::error::ApiError;
 use crate::api::wire::NetworkCreate;
 use crate::spec::NetworkSpec;
+use crate::spec::local_network::{AddressPool, LocalNetworkSpec};
 use crate::spec::network::{Ipam, IpamConfig};
 use crate::spec::nullable::is_default;
-use crate::spec::validate::validate_network;
+use crate::spec::validate::{validate_local_network, validate_network};
 
 /// A network of the cluster.
 pub(in crate::api) fn network(create: NetworkCreate) -> Result<NetworkSpec, ApiError> {
@@ -43,6 +44,46 @@ pub(in crate::api) fn network(create: NetworkCreate) -> Result<NetworkSpec, ApiE
     Ok(spec)
 }
 
+/// A network of scope `swarm` whose driver works on one node.
+pub(in crate::api) fn local_network(create: NetworkCreate) -> Result<LocalNetworkSpec, ApiError> {
+    if create.ingress {
+        return Err(ApiError::bad_request(format!(
+            "the ingress network must use the driver overlay, not {}",
+            create.driver
+        )));
+    }
+    if create.enable_ipv4 == Some(false) {
+        return Err(ApiError::not_built(
+            "networks of scope swarm without IPv4; put --ipv4=false on a --config-only network",
+        ));
+    }
+    let ipam = create.ipam.unwrap_or_default();
+    let pools = ipam.config.into_iter().map(|config| AddressPool {
+        subnet: config.subnet,
+        gateway: config.gateway,
+        ip_range: config.ip_range,
+        auxiliary_addresses: config.auxiliary_addresses,
+    });
+    let spec = LocalNetworkSpec {
+        name: create.name,
+        labels: create.labels,
+        driver: create.driver,
+        config_from: create.config_from.unwrap_or_default().network,
+        internal: create.internal,
+        attachable: create.attachable,
+        enable_ipv6: create.enable_ipv6,
+        options: create.options,
+        ipam_driver: ipam.driver,
+        ipam_options: ipam.options.unwrap_or_default(),
+        pools: pools.collect(),
+    };
+    let problems = validate_local_network(&spec);
+    if !problems.is_empty() {
+        return Err(ApiError::invalid("network", problems));
+    }
+    Ok(spec)
+}
+
 fn refuse_unbuilt_network(create: &NetworkCreate) -> Result<(), ApiError> {
     let ipam = create.ipam.as_ref();
     let auxiliary = ipam.is_some_and(|ipam| {
@@ -54,16 +95,12 @@ fn refuse_unbuilt_network(create: &NetworkCreate) -> Result<(), ApiError> {
         ipam.is_some_and(|ipam| ipam.options.as_ref().is_some_and(|o| !o.is_empty()));
     for (asked, name) in [
         (
-            !matches!(create.driver.as_str(), "" | "overlay"),
-            format!("the driver {} for networks of the cluster", create.driver),
-        ),
-        (
             create.config_only
                 || create
                     .config_from
                     .as_ref()
                     .is_some_and(|from| !is_default(from)),
-            "networks from configurations (ConfigOnly, ConfigFrom)".to_owned(),
+            "overlay networks from configurations (ConfigOnly, ConfigFrom)".to_owned(),
         ),
         (
             create.enable_ipv4 == Some(false),

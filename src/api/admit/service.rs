@@ -10,7 +10,7 @@ use crate::spec::policy::{FailureAction, UpdateConfig, UpdateOrder};
 use crate::spec::service::{EndpointMode, NetworkAttachmentConfig};
 use crate::spec::validate::{Problem, validate};
 use crate::spec::{Mode, ServiceSpec};
-use crate::state::{FindError, State};
+use crate::state::{AnyNetwork, FindError, State};
 
 /// A service as it is stored, but for the ids of its networks.
 pub(in crate::api) fn service(mut value: Value) -> Result<ServiceSpec, ApiError> {
@@ -48,17 +48,17 @@ pub(in crate::api) fn resolve_networks(
     state: &State,
 ) -> Result<(), ApiError> {
     for network in &mut spec.task_template.networks {
-        let found = match state.find_network(&network.target) {
+        let found = match state.find_any_network(&network.target) {
             Err(FindError::NotFound { .. }) if is_nodes_own(&network.target) => continue,
             found => found?,
         };
-        if found.spec.ingress {
+        if matches!(&*found, AnyNetwork::Overlay(overlay) if overlay.spec.ingress) {
             return Err(ApiError::bad_request(format!(
                 "Service cannot be explicitly attached to the ingress network \"{}\": publish a port instead",
                 found.name()
             )));
         }
-        network.target = found.id.to_string();
+        network.target = found.id().to_string();
     }
     Ok(())
 }

@@ -69,6 +69,10 @@ kinds! {
         "A drained node keeps tasks, for there is no other place for them."
     NETWORK_FULL     "network-full"     Warning  60     600
         "A network has given out 80 % of its addresses."
+    NETWORK_CONFLICT "network-conflict" Warning  60     60
+        "A node cannot install a network, usually because its subnet overlaps the node's own."
+    NETWORK_FAULT    "network-fault"    Warning  30     60
+        "A node's data path is not working: probes of other nodes fail, or a port is not served."
     MANAGERS_MISSING "managers-missing" Warning  300    60
         "The cluster chooses its managers itself, and finds no node for one that is missing."
     BACKUP_OLD       "backup-old"       Warning  0      0

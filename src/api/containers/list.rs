@@ -13,6 +13,7 @@ use crate::api::admit::engine_message;
 use crate::api::engine::Engine;
 use crate::api::error::ApiError;
 use crate::api::filters::Filters;
+use crate::api::networks::{Catalog, Translation};
 use crate::api::query::{ApiVersion, Query, encode};
 use crate::api::server::{Api, Asked};
 use crate::api::status::name;
@@ -32,10 +33,12 @@ const MISSING: HeaderName = HeaderName::from_static("x-swarmr-missing-nodes");
 /// This node's containers as its engine lists them, then those of tasks on other nodes.
 pub(in crate::api) async fn list(api: &Api, asked: &Asked) -> Answer {
     let state = api.control.local_state();
+    let translation = Translation::new(&Catalog::cached(api));
     let Some(here) = api.here().filter(|_| state.nodes().len() > 1) else {
-        return Ok(api.engine.pass(asked).await?);
+        return list_local(api, asked, &translation).await;
     };
-    let wanted = Wanted::read(api, here, &state, asked).await?;
+    let mut wanted = Wanted::read(api, here, &state, asked).await?;
+    translation.extend_filter(&mut wanted.filters);
     let others = state.nodes().filter(|node| {
         node.id != here && wanted.includes(node.id) && state.tasks_on(node.id).next().is_some()
     });
@@ -70,6 +73,7 @@ pub(in crate::api) async fn list(api: &Api, asked: &Asked) -> Answer {
         all.sort_by_key(|container| std::cmp::Reverse(created(container)));
         all.truncate(limit);
     }
+    all.iter_mut().for_each(|it| translation.apply(it));
     let mut answer = reply::ok(&all)?;
     if let Ok(missing) = HeaderValue::from_str(&missing.join(","))
         && !missing.is_empty()
@@ -77,6 +81,28 @@ pub(in crate::api) async fn list(api: &Api, asked: &Asked) -> Answer {
         answer.headers_mut().insert(MISSING, missing);
     }
     Ok(answer)
+}
+
+/// The list on a node that asks no other.
+async fn list_local(api: &Api, asked: &Asked, translation: &Translation) -> Answer {
+    let mut request = asked.clone();
+    // The engine explains what is wrong with filters that cannot be read.
+    if let Ok(mut filters) = Filters::read(asked.query.get("filters"))
+        && filters.has("network")
+    {
+        translation.extend_filter(&mut filters);
+        let query = asked.query.with("filters", &filters.to_json());
+        request.target = format!("/containers/json?{query}");
+    }
+    let response = api.engine.pass(&request).await?;
+    if !response.status().is_success() {
+        return Ok(response);
+    }
+    let (status, mut containers) = api.engine.read(response).await?;
+    for container in containers.as_array_mut().into_iter().flatten() {
+        translation.apply(container);
+    }
+    reply::json(status, &containers)
 }
 
 /// Seconds since 1970.

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use crate::api::wire::{Actor, Event};
 use crate::spec::Timestamp;
 use crate::spec::service::Labels;
-use crate::state::{Alert, Difference, File, FileSpec, Named, Network, Node, Service, State, Task};
+use crate::state::{
+    Alert, Difference, File, FileSpec, LocalNetwork, Named, Network, Node, Service, State, Task,
+};
 use crate::words::word;
 
 /// Kinds of events that Docker does not have.
@@ -25,6 +27,11 @@ pub(super) fn differences(former: &State, state: &State, tasks_max: usize) -> Ve
     let mut events = Vec::new();
     events.extend(state.changed_nodes(former).filter_map(|it| of(it, now)));
     events.extend(state.changed_networks(former).filter_map(|it| of(it, now)));
+    events.extend(
+        state
+            .changed_local_networks(former)
+            .filter_map(|it| of(it, now)),
+    );
     events.extend(state.changed_secrets(former).filter_map(|it| of(it, now)));
     events.extend(state.changed_configs(former).filter_map(|it| of(it, now)));
     events.extend(state.changed_services(former).filter_map(|it| of(it, now)));
@@ -241,6 +248,18 @@ impl Observed for Service {
 }
 
 impl Observed for Network {
+    fn kind(&self) -> &'static str {
+        "network"
+    }
+    fn written(&self) -> (u64, Timestamp) {
+        (self.meta.version, self.meta.updated_at)
+    }
+    fn changes(&self, _: &Self) -> Labels {
+        Labels::new()
+    }
+}
+
+impl Observed for LocalNetwork {
     fn kind(&self) -> &'static str {
         "network"
     }

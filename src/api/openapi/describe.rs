@@ -314,7 +314,7 @@ pub(super) fn describe(route: &Route) -> Operation {
         Route::NetworkList => new("Networks of the cluster, and of this node's engine.")
             .filters(&networks::FILTERS)
             .answers::<Vec<Network>>(),
-        Route::NetworkCreate => new("Makes a network: of the cluster where its driver is overlay.")
+        Route::NetworkCreate => new("Creates a network: in the cluster if its driver is overlay or its scope is swarm.")
             .takes::<NetworkCreate>()
             .status(StatusCode::CREATED)
             .answers::<NetworkCreated>(),

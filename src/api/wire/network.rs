@@ -7,10 +7,12 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::host_of;
+use crate::spec::local_network::LocalNetworkSpec;
 use crate::spec::nullable::{is_default, nullable};
 use crate::spec::service::{Labels, PortConfig};
 use crate::spec::{NetworkId, NodeId, Timestamp};
-use crate::state::{self, State};
+use crate::state::assignment::{AssignedNetwork, Assignment};
+use crate::state::{self, AnyNetwork, LocalNetwork, State};
 
 /// The option that holds a network's VXLAN identifier.
 pub const VNI_OPTION: &str = "com.docker.network.driver.overlay.vxlanid_list";
@@ -228,6 +230,131 @@ pub fn render_whole(
         services: verbose.then(|| services(network, state)),
         ..render(network)
     }
+}
+
+/// An overlay as `inspect` shows it on a worker.
+pub fn render_assigned(
+    network: &state::Network,
+    assignment: &Assignment,
+    verbose: bool,
+) -> Network {
+    let assigned = assignment.networks.iter().find(|it| it.id == network.id);
+    let hosts = assigned.map(|it| hosts(it, assignment)).unwrap_or_default();
+    let peers = hosts.iter().map(|(node, address)| Peer {
+        name: node.to_string(),
+        ip: address.to_string(),
+    });
+    let services = assigned.filter(|_| verbose);
+    Network {
+        peers: Some(peers.collect()),
+        services: services.map(|it| assigned_services(it, &hosts)),
+        ..render(network)
+    }
+}
+
+/// A cluster network of either kind as lists show it.
+pub fn render_any(network: &AnyNetwork) -> Network {
+    match network {
+        AnyNetwork::Overlay(overlay) => render(overlay),
+        AnyNetwork::Local(local) => render_local(local),
+    }
+}
+
+/// `host`, `bridge` or `none` as a network that services can use. Its name serves as its id,
+/// because every engine has another id for it.
+pub fn render_predefined(name: &str) -> Network {
+    let network = LocalNetwork {
+        id: NetworkId::from_bits(0),
+        meta: state::Meta::default(),
+        spec: LocalNetworkSpec {
+            name: name.to_owned(),
+            driver: if name == "none" { "null" } else { name }.to_owned(),
+            ..LocalNetworkSpec::default()
+        },
+    };
+    Network {
+        id: name.to_owned(),
+        ..render_local(&network)
+    }
+}
+
+fn render_local(network: &LocalNetwork) -> Network {
+    let spec = network.spec.clone();
+    let config = spec.pools.into_iter().map(|pool| IpamConfig {
+        subnet: pool.subnet,
+        ip_range: pool.ip_range,
+        gateway: pool.gateway,
+        auxiliary_addresses: pool.auxiliary_addresses,
+    });
+    Network {
+        name: spec.name,
+        id: network.id.to_string(),
+        created: network.meta.created_at,
+        scope: "swarm".to_owned(),
+        driver: spec.driver,
+        enable_ipv4: true,
+        enable_ipv6: spec.enable_ipv6,
+        ipam: NetworkIpam {
+            driver: spec.ipam_driver,
+            options: (!spec.ipam_options.is_empty()).then_some(spec.ipam_options),
+            config: config.collect(),
+        },
+        internal: spec.internal,
+        attachable: spec.attachable,
+        ingress: false,
+        config_from: ConfigFrom {
+            network: spec.config_from,
+        },
+        config_only: false,
+        containers: None,
+        options: spec.options,
+        labels: (!spec.labels.is_empty()).then_some(spec.labels),
+        peers: None,
+        services: None,
+    }
+}
+
+/// The data path addresses of the nodes on a network, this one included.
+fn hosts(network: &AssignedNetwork, assignment: &Assignment) -> BTreeMap<NodeId, Ipv4Addr> {
+    let tunnel_peers = assignment.tunnel.iter().flat_map(|tunnel| &tunnel.peers);
+    let outer: BTreeMap<_, _> = tunnel_peers
+        .map(|it| (it.node, it.data_path_addr))
+        .collect();
+    let peers = network.peers.iter();
+    let peers = peers.map(|peer| (peer.node, *outer.get(&peer.node).unwrap_or(&peer.vtep)));
+    peers
+        .chain([(assignment.node, assignment.data_path_addr)])
+        .collect()
+}
+
+fn assigned_services(
+    network: &AssignedNetwork,
+    hosts: &BTreeMap<NodeId, Ipv4Addr>,
+) -> BTreeMap<String, ServiceInfo> {
+    let services = network.services.iter().map(|service| {
+        let serving = service.endpoints.iter().filter(|it| it.serving);
+        let tasks = serving.map(|endpoint| {
+            let host = hosts.get(&endpoint.node).into_iter();
+            TaskInfo {
+                name: format!("{}.{}.{}", service.name, endpoint.slot, endpoint.task),
+                endpoint_id: endpoint.task.to_string(),
+                endpoint_ip: endpoint.address.to_string(),
+                info: host
+                    .map(|it| ("Host IP".to_owned(), it.to_string()))
+                    .collect(),
+            }
+        });
+        let vip = service.virtual_address.map(|it| it.to_string());
+        let info = ServiceInfo {
+            vip: vip.unwrap_or_default(),
+            // A worker knows published ports only for the routing mesh as a whole.
+            ports: Vec::new(),
+            local_lb_index: u64::from(network.vni),
+            tasks: tasks.collect(),
+        };
+        (service.name.clone(), info)
+    });
+    services.collect()
 }
 
 /// IPv4's first: some clients look at no other.

@@ -16,12 +16,16 @@ pub(crate) struct UpdateArgs {
     /// Whether managers with a newer swarmr can go back to the former one, without what is new
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     hold_level: Option<bool>,
+    /// Whether tasks can connect to the addresses of their own node
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    task_host_access: Option<bool>,
     #[command(flatten)]
     settings: SettingFlags,
 }
 
 pub(crate) async fn run(context: &Context, args: UpdateArgs) -> Result<(), Failure> {
-    if args.autolock.is_none() && args.hold_level.is_none() && !args.settings.any() {
+    let switches = [args.autolock, args.hold_level, args.task_host_access];
+    if switches.iter().all(Option::is_none) && !args.settings.any() {
         return Err(
             Failure::usage("nothing to change: give at least one option")
                 .next("\"swarmr update --help\" lists them."),
@@ -37,6 +41,9 @@ pub(crate) async fn run(context: &Context, args: UpdateArgs) -> Result<(), Failu
     }
     if let Some(hold) = args.hold_level {
         spec.swarmr.get_or_insert_default().hold_level = hold;
+    }
+    if let Some(access) = args.task_host_access {
+        spec.swarmr.get_or_insert_default().deny_task_host_access = !access;
     }
     let version = swarm.meta.version.index.to_string();
     context

@@ -14,7 +14,7 @@ use crate::spec::service::Labels;
 pub(crate) struct CreateArgs {
     #[arg(value_name = "NETWORK")]
     name: String,
-    /// "overlay" makes a network of the cluster, all others are the local engine's
+    /// "overlay" spans the cluster; other drivers create it on this node, or on each with --scope swarm
     #[arg(short, long, default_value = "bridge")]
     driver: String,
     /// Let containers that are no tasks join it

@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 
 use crate::cli::context::{Context, filters};
 use crate::cli::failure::{Exit, Failure};
+use crate::spec::network::is_nodes_own;
 use crate::spec::parse::FileReference;
 use crate::spec::service::NetworkAttachmentConfig;
 
@@ -118,6 +119,11 @@ pub(super) async fn network_ids(
     }
     let mut ids = Vec::new();
     for name in names {
+        // Specs store these by name: their ids differ from node to node.
+        if is_nodes_own(name) {
+            ids.push(name.clone());
+            continue;
+        }
         let network: Network = context.get(&["networks", name], &[]).await?;
         ids.push(network.id);
     }

@@ -58,6 +58,8 @@ fn settings_are_written_as_their_releases_understand_them() {
         }],
         certificates_since: 0,
         twin_of: None,
+        advertise_interface: None,
+        data_path_interface: None,
     };
     let again = |bytes: &[u8]| {
         let settings: Settings = serde_json::from_slice(bytes)?;

@@ -13,7 +13,7 @@ use crate::api::control::{InitRequest, LifecycleError};
 use crate::daemon::disk::Settings;
 use crate::daemon::node::Node;
 use crate::daemon::{Daemon, STOP_DEADLINE};
-use crate::spec::network::Subnet;
+use crate::spec::network::{DEFAULT_POOL, Subnet};
 use crate::spec::{ClusterId, Nanos, NetworkId, NodeId, Role, UnlockKey};
 use crate::state::Level;
 use crate::state::certificate::USUAL_LIFE;
@@ -24,7 +24,6 @@ use crate::state::node::NodeState;
 const FIRST_RAFT_ID: u64 = 1;
 /// For the first node to be heard of by its own manager.
 const READY_DEADLINE: Duration = Duration::from_secs(5);
-const DEFAULT_POOL: &str = "10.0.0.0/8";
 const DEFAULT_DATA_PATH_PORT: u16 = 4789;
 
 impl Daemon {
@@ -72,7 +71,7 @@ impl Daemon {
             },
             unlock_key,
             address_pools: if request.address_pools.is_empty() {
-                DEFAULT_POOL.parse().into_iter().collect()
+                vec![DEFAULT_POOL]
             } else {
                 request.address_pools
             },

@@ -109,6 +109,8 @@ impl Daemon {
             managers: Vec::new(),
             certificates_since: grant.since,
             twin_of: None,
+            advertise_interface: address::interface_of(advertise.ip()),
+            data_path_interface: address::interface_of(data_path_addr.into()),
         };
         let admit = AdmitRequest {
             addr: advertise.to_string(),

@@ -22,6 +22,7 @@ use super::Daemon;
 use super::address::{self, AddressError};
 use super::disk::Settings;
 use super::node::{Node, NodeParts};
+use super::readdress::readdress;
 use crate::api::control::LifecycleError;
 use crate::spec::NodeId;
 use crate::state::Level;
@@ -45,7 +46,7 @@ struct Addresses {
 impl Daemon {
     /// After a restart: takes up the place that the state directory tells of.
     pub(super) async fn resume(&self) -> anyhow::Result<()> {
-        let Some(settings) = self.disk.load_settings()? else {
+        let Some(mut settings) = self.disk.load_settings()? else {
             return Ok(());
         };
         if self.disk.keyring().is_locked() {
@@ -69,6 +70,14 @@ impl Daemon {
         let Some(identity) = self.disk.load_identity()? else {
             return Ok(());
         };
+        let saved = settings.clone();
+        readdress(
+            &mut settings,
+            &self.engine.host().borrow().network.addresses,
+        );
+        if settings != saved {
+            self.disk.save_settings(&settings)?;
+        }
         let door = Door::bind(
             settings.listen,
             Credentials::new(identity.clone()).context("unusable certificate")?,
@@ -161,6 +170,8 @@ impl Place {
             }],
             certificates_since: 0,
             twin_of: None,
+            advertise_interface: address::interface_of(self.advertise.ip()),
+            data_path_interface: address::interface_of(self.data_path_addr.into()),
         }
     }
 }

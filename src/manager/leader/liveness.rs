@@ -107,7 +107,10 @@ impl Liveness {
         addr: Option<String>,
         description: NodeDescription,
     ) {
-        self.known(node).news = Some((addr, description));
+        // A description can follow the session's first message before that one is committed.
+        let news = &mut self.known(node).news;
+        let pending = news.take().and_then(|(addr, _)| addr);
+        *news = Some((addr.or(pending), description));
     }
 
     /// News that were written down.

@@ -114,6 +114,7 @@ pub(super) fn cluster() -> State {
             pid: 42,
             exit_code: 0,
             takes_ipv6: false,
+            open_ports: Vec::new(),
         }),
     };
     apply(Op::Report(vec![running(WEB, first), running(DB, second)]));

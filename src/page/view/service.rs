@@ -20,7 +20,7 @@ use crate::spec::ServiceSpec;
 use crate::spec::file::{FileKind, FileReference};
 use crate::spec::service::PublishMode;
 use crate::state::task::Slot;
-use crate::state::{Service, Task};
+use crate::state::{AnyNetwork, Service, Task};
 use crate::words::planning::explained;
 use crate::words::service::{mode, replicas};
 use crate::words::{ports, word};
@@ -90,8 +90,9 @@ fn networks(scene: &Scene, spec: &ServiceSpec) -> Markup {
     html! {
         @for (place, attached) in spec.networks().iter().enumerate() {
             @if place > 0 { ", " }
-            @match scene.state.find_network(&attached.target) {
-                Ok(network) => (network_link(network)),
+            @match scene.state.find_any_network(&attached.target).as_deref() {
+                Ok(AnyNetwork::Overlay(network)) => (network_link(network)),
+                Ok(AnyNetwork::Local(network)) => (network.name()),
                 Err(_) => (attached.target),
             }
         }

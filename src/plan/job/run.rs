@@ -103,7 +103,7 @@ fn slots_below(desk: &mut Desk<'_>, run: &Run, total: u64) -> Vec<Slot> {
 /// elsewhere is stopped.
 fn nodes(desk: &mut Desk<'_>, run: &Run) -> BTreeSet<NodeId> {
     let spec = desk.service.spec_at(run.spec_version);
-    let needs = Needs::of(spec.unwrap_or(&desk.service.spec));
+    let needs = Needs::of(desk.state, spec.unwrap_or(&desk.service.spec));
     let now = desk.now;
     let qualifies =
         |node: &Node| node.keeps_tasks(now) && !node.is_draining(now) && needs.suits(node);

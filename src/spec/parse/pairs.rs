@@ -46,14 +46,18 @@ pub fn sysctl(text: &str) -> Result<(String, String), ParseError> {
 pub fn host(text: &str) -> Result<String, ParseError> {
     let wrong = || ParseError::new("host", text, "NAME:ADDRESS, such as db:10.0.0.5");
     let (name, address) = text.split_once(':').ok_or_else(wrong)?;
+    if name.is_empty() {
+        return Err(wrong());
+    }
+    // Each node's engine replaces this word with its own address.
+    if address == "host-gateway" {
+        return Ok(format!("{address} {name}"));
+    }
     let address: std::net::IpAddr = address
         .trim_start_matches('[')
         .trim_end_matches(']')
         .parse()
         .map_err(|_| wrong())?;
-    if name.is_empty() {
-        return Err(wrong());
-    }
     Ok(format!("{address} {name}"))
 }
 

@@ -3,6 +3,7 @@
 use super::extension::check_known;
 use super::{Findings, MAX_REPLICAS, quoted};
 use crate::spec::extension::{Autoscale, Bounds, Measure, ScheduledBounds};
+use crate::spec::network::is_nodes_own;
 use crate::spec::schedule::{Clock, ClockError};
 use crate::spec::service::{Protocol, PublishMode};
 use crate::spec::{Mode, ServiceSpec};
@@ -168,7 +169,8 @@ fn can_be_woken(spec: &ServiceSpec) -> bool {
         .ports()
         .iter()
         .any(|port| port.publish_mode == PublishMode::Ingress && port.protocol == Protocol::Tcp);
-    spec.wants_vip() && !spec.uses_nodes_network() && (is_in_mesh || !spec.networks().is_empty())
+    let has_network = spec.networks().iter().any(|it| !is_nodes_own(&it.target));
+    spec.wants_vip() && (is_in_mesh || has_network)
 }
 
 #[cfg(test)]

@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 use super::Nanos;
 
 pub use files::{validate_config, validate_secret};
-pub use objects::{validate_network, validate_node};
+pub use objects::{validate_local_network, validate_network, validate_node};
 pub use service::validate;
 pub(crate) use shown::{quoted, quoted_with};
 

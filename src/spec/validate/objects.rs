@@ -1,8 +1,9 @@
 //! What can be wrong with networks and nodes.
 
-use std::net::{Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use super::{Findings, MAX_LABEL_LENGTH, Problem, is_name_char, quoted};
+use crate::spec::local_network::LocalNetworkSpec;
 use crate::spec::network::{IpamConfig, Subnet, is_nodes_own};
 use crate::spec::subnet6::Subnet6;
 use crate::spec::{NetworkSpec, NodeSpec};
@@ -15,27 +16,7 @@ const LEAST_MTU_OF_IPV6: u16 = 1280;
 /// Everything that is wrong with a network.
 pub fn validate_network(spec: &NetworkSpec) -> Vec<Problem> {
     let mut found = Findings::default();
-    let name_fits = spec
-        .name
-        .starts_with(|first: char| first.is_ascii_alphanumeric())
-        && spec.name.len() <= MAX_LABEL_LENGTH
-        && spec.name.chars().all(is_name_char);
-    if !name_fits {
-        found.name(
-            "Name",
-            &spec.name,
-            is_name_char,
-            "a network name is 1 to 63 letters, digits, '_', '.' and '-' and begins with a letter or digit",
-        );
-    }
-    if is_nodes_own(&spec.name) {
-        found.add(
-            "Name",
-            quoted(&spec.name),
-            "host, bridge and none are networks that every node has of its own",
-            "choose another name",
-        );
-    }
+    check_network_name(&spec.name, &mut found);
     if spec.ingress && (spec.attachable || spec.internal) {
         found.add(
             "Ingress",
@@ -91,6 +72,93 @@ pub fn validate_network(spec: &NetworkSpec) -> Vec<Problem> {
         check_ipam6(config, &mut found);
     }
     found.problems
+}
+
+/// Everything that is wrong with a node-local network. Driver options are checked by each node's
+/// engine when a task needs the network.
+pub fn validate_local_network(spec: &LocalNetworkSpec) -> Vec<Problem> {
+    let mut found = Findings::default();
+    check_network_name(&spec.name, &mut found);
+    if matches!(spec.driver.as_str(), "host" | "null") {
+        found.add(
+            "Driver",
+            quoted(&spec.driver),
+            "every node has exactly one network of this driver",
+            "use --network host or --network none",
+        );
+    }
+    let has_settings = spec.enable_ipv6
+        || !(spec.options.is_empty() && spec.ipam_options.is_empty() && spec.pools.is_empty())
+        || !matches!(spec.ipam_driver.as_str(), "" | "default");
+    if has_settings && !spec.config_from.is_empty() {
+        found.add(
+            "ConfigFrom",
+            quoted(&spec.config_from),
+            "a network with --config-from takes its options and addresses from that network",
+            "give them when you create the --config-only network on each node",
+        );
+    }
+    let is_address = |text: &str| text.parse::<IpAddr>().is_ok();
+    let is_range = |text: &str| {
+        text.split_once('/').is_some_and(|(address, length)| {
+            let most = if address.contains(':') { 128 } else { 32 };
+            is_address(address) && length.parse::<u8>().is_ok_and(|length| length <= most)
+        })
+    };
+    for pool in &spec.pools {
+        for (field, text, is_valid, example) in [
+            (
+                "Subnet",
+                &pool.subnet,
+                is_range(&pool.subnet),
+                "192.168.1.0/24",
+            ),
+            (
+                "IPRange",
+                &pool.ip_range,
+                is_range(&pool.ip_range),
+                "192.168.1.64/26",
+            ),
+            (
+                "Gateway",
+                &pool.gateway,
+                is_address(&pool.gateway),
+                "192.168.1.1",
+            ),
+        ] {
+            if !is_valid && !text.is_empty() {
+                found.add(
+                    format!("IPAM.Config.{field}"),
+                    quoted(text),
+                    "it cannot be parsed",
+                    &format!("write it like {example}"),
+                );
+            }
+        }
+    }
+    found.problems
+}
+
+fn check_network_name(name: &str, found: &mut Findings) {
+    let name_fits = name.starts_with(|first: char| first.is_ascii_alphanumeric())
+        && name.len() <= MAX_LABEL_LENGTH
+        && name.chars().all(is_name_char);
+    if !name_fits {
+        found.name(
+            "Name",
+            name,
+            is_name_char,
+            "a network name is 1 to 63 letters, digits, '_', '.' and '-' and begins with a letter or digit",
+        );
+    }
+    if is_nodes_own(name) {
+        found.add(
+            "Name",
+            quoted(name),
+            "host, bridge and none are networks that every node has of its own",
+            "choose another name",
+        );
+    }
 }
 
 /// Everything that is wrong with a node's settings.

@@ -346,7 +346,8 @@ fn check_networks(spec: &ServiceSpec, found: &mut Findings) {
             );
         }
     }
-    if !spec.uses_nodes_network() {
+    let mut networks = spec.networks().iter();
+    if !networks.any(|it| matches!(it.target.as_str(), "host" | "none")) {
         return;
     }
     let said: Vec<&str> = spec
@@ -358,7 +359,7 @@ fn check_networks(spec: &ServiceSpec, found: &mut Findings) {
         found.add(
             "TaskTemplate.Networks",
             said.join(", "),
-            "host, bridge and none are networks of each node, beside which there can be no other",
+            "the networks host and none cannot be combined with another network",
             "remove them, or the others",
         );
     }

@@ -45,7 +45,7 @@ pub(super) fn container(scope: &Scope<'_>, fields: &mut Fields<'_>) -> Container
         mounts: mounts::mounts(scope, fields),
         stop_grace_period: fields.duration("stop_grace_period"),
         healthcheck: fields.inner("healthcheck").map(healthcheck),
-        hosts: hosts(scope, fields),
+        hosts: fields.parsed_each("extra_hosts", parse::host),
         dns_config: dns(fields),
         secrets: references(scope, Kind::Secret, fields),
         configs: references(scope, Kind::Config, fields),
@@ -121,21 +121,6 @@ fn labels(scope: &Scope<'_>, fields: &mut Fields<'_>) -> Labels {
     }
     labels.extend(fields.pairs("labels"));
     labels
-}
-
-fn hosts(scope: &Scope<'_>, fields: &mut Fields<'_>) -> Vec<String> {
-    let (place, at) = (fields.place().clone(), fields.at().to_owned());
-    let lines = fields.parsed_each("extra_hosts", |text| {
-        if text.ends_with(":host-gateway") {
-            let message = format!(
-                "the extra host {text} is without effect: tasks have no address of their node"
-            );
-            scope.findings.warn(&place, &at, message);
-            return Ok(None);
-        }
-        parse::host(text).map(Some)
-    });
-    lines.into_iter().flatten().collect()
 }
 
 fn dns(fields: &mut Fields<'_>) -> Option<DnsConfig> {

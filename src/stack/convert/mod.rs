@@ -22,7 +22,7 @@ use crate::spec::{NetworkSpec, ServiceSpec};
 use mounts::VolumeDefinition;
 
 /// The label that ties objects to a stack.
-pub const NAMESPACE: &str = "com.docker.stack.namespace";
+pub const NAMESPACE: &str = crate::spec::service::STACK_LABEL;
 /// The image as it was written, for clients that pin digests.
 pub const IMAGE: &str = "com.docker.stack.image";
 

@@ -1,17 +1,22 @@
 //! Handing out subnets and VNIs to networks.
 
 use std::collections::BTreeSet;
-use std::net::Ipv6Addr;
+use std::net::{Ipv4Addr, Ipv6Addr};
 
+use super::conflicts::UsedRanges;
 use crate::spec::NetworkSpec;
-use crate::spec::network::Subnet;
+use crate::spec::network::{DEFAULT_POOL, Subnet};
 use crate::spec::subnet6::Subnet6;
-use crate::state::State;
+use crate::state::host_network::Prefix;
 use crate::state::rejected::Rejected;
+use crate::state::{Level, State};
 
 /// VNIs of overlay networks: Docker's range.
 const FIRST_VNI: u32 = 4_096;
 const LAST_VNI: u32 = (1 << 24) - 1;
+/// Where allocation starts in the default pool. Clouds, offices, VPNs and other container
+/// platforms favour the start of 10.0.0.0/8, round numbers, and 10.128.0.0/9.
+const DEFAULT_POOL_START: Ipv4Addr = Ipv4Addr::new(10, 57, 0, 0);
 
 impl State {
     /// Subnets and VNI for a new network.
@@ -25,14 +30,23 @@ impl State {
             field: "network".to_owned(),
             problem: "every VXLAN network identifier is taken".to_owned(),
         })?;
+        let used = self.used_ranges();
         let subnet = match spec.subnet_asked(false) {
             Some(asked) => self.requested_subnet(asked)?,
-            None => self.free_subnet()?,
+            None => self.free_subnet(&used)?,
         };
         let subnet6 = match spec.enable_ipv6 {
             true => Some(self.allocate_subnet6(spec, subnet, vni)?),
             false => None,
         };
+        for range in Prefix::of_network(subnet, subnet6) {
+            if let Some(with) = used.overlap(range) {
+                return Err(Rejected::Invalid {
+                    field: "IPAM.Config.Subnet".to_owned(),
+                    problem: format!("{range} overlaps {with}; choose another --subnet"),
+                });
+            }
+        }
         Ok((subnet, subnet6, vni))
     }
 
@@ -102,26 +116,36 @@ impl State {
         }
     }
 
-    fn free_subnet(&self) -> Result<Subnet, Rejected> {
+    /// The first subnet of the pools that overlaps neither a network nor a `used` range.
+    pub(super) fn free_subnet(&self, used: &UsedRanges) -> Result<Subnet, Rejected> {
         let (pools, prefix) = self.cluster.as_ref().map_or((&[][..], 24), |cluster| {
             (cluster.address_pools.as_slice(), cluster.subnet_prefix)
         });
-        pools
-            .iter()
-            .flat_map(|pool| pool.split(prefix))
-            .find(|subnet| {
-                !self
-                    .networks
-                    .values()
-                    .any(|network| network.subnet.overlaps(subnet))
-            })
-            .ok_or_else(|| Rejected::PoolExhausted {
-                prefix,
-                pools: pools
-                    .iter()
-                    .map(ToString::to_string)
-                    .collect::<Vec<_>>()
-                    .join(", "),
-            })
+        let is_recent = self.level() >= Level::THIRD;
+        let start = match is_recent && pools == [DEFAULT_POOL] {
+            true => DEFAULT_POOL_START,
+            false => Ipv4Addr::UNSPECIFIED,
+        };
+        let all = || pools.iter().flat_map(|pool| pool.split(prefix));
+        let from_start = all().filter(|subnet| subnet.base() >= start);
+        let candidates = from_start.chain(all().take_while(|subnet| subnet.base() < start));
+        let mut obstacle = None;
+        for subnet in candidates {
+            let mut networks = self.networks.values();
+            match used.overlap(subnet) {
+                Some(with) => obstacle = obstacle.or(Some(with)),
+                None if networks.any(|network| network.subnet.overlaps(&subnet)) => {}
+                None => return Ok(subnet),
+            }
+        }
+        let pools: Vec<String> = pools.iter().map(ToString::to_string).collect();
+        let pools = pools.join(", ");
+        Err(match obstacle {
+            Some(with) => Rejected::PoolOverlapsHosts {
+                pools,
+                with: with.to_owned(),
+            },
+            None => Rejected::PoolExhausted { prefix, pools },
+        })
     }
 }

@@ -63,6 +63,9 @@ impl State {
         check_version(Kind::Cluster, "default", current..=current, version)?;
         let cluster = Arc::make_mut(cluster);
         let life = cluster.certificate_life();
+        if cluster.spec.denies_task_host_access() != spec.denies_task_host_access() {
+            self.touched.everything(index);
+        }
         cluster.spec = spec;
         if cluster.certificate_life() != life && cluster.level >= Level::SECOND {
             cluster.certificates_since = index;

@@ -12,7 +12,7 @@ impl State {
     pub(in crate::state) fn rebuild_indexes(&mut self) {
         let index = self.index;
         self.tasks = self.tasks.iter().cloned().collect();
-        (self.drained, self.down) = (OrdSet::new(), OrdSet::new());
+        (self.drained, self.down, self.blocked) = Default::default();
         let nodes: Vec<NodeId> = self.nodes.keys().copied().collect();
         for node in nodes {
             self.index_node(node);

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use super::Applied;
-use crate::state::State;
 use crate::state::command::{RaiseLevel, Reply};
 use crate::state::rejected::{Kind, Rejected};
+use crate::state::{Level, State};
 
 impl State {
     pub(super) fn raise_level(&mut self, index: u64, raise: RaiseLevel) -> Applied {
@@ -26,10 +26,16 @@ impl State {
         Arc::make_mut(cluster).level = raise.level;
         for (id, description) in raise.nodes {
             if let Some(node) = self.nodes.get_mut(&id) {
-                Arc::make_mut(node).description = description;
+                let node = Arc::make_mut(node);
+                let reported = description.host_network.data_path_addr;
+                if let Some(address) = reported.filter(|_| raise.level >= Level::THIRD) {
+                    node.data_path_addr = address;
+                }
+                node.description = description;
             }
             self.index_node(id);
         }
+        self.host_networks_changed(index);
         self.touched.everything(index);
         Ok(Reply::Done)
     }

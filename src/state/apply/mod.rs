@@ -19,6 +19,7 @@ mod rollback;
 mod rotation;
 mod scaling;
 mod services;
+mod standalone;
 mod steer;
 mod tasks;
 mod tokens;
@@ -200,6 +201,13 @@ impl State {
             Op::RemoveWebhook { name } => self.remove_webhook(&name),
             Op::NoteDeliveries(news) => self.note_deliveries(news),
             Op::NodeShutsDown { node, limit } => self.node_shuts_down(index, at, node, limit),
+            Op::CreateLocalNetwork { id, spec } => self.create_local_network(index, at, id, *spec),
+            Op::ReserveAttachment { node, request } => {
+                self.reserve_attachment(index, node, &request)
+            }
+            Op::ChangeAttachments { node, changes } => {
+                self.change_attachments(index, node, *changes)
+            }
         };
         match applied {
             Ok(reply) => {

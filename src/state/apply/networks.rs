@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use super::{Applied, not_found};
+use crate::spec::local_network::LocalNetworkSpec;
 use crate::spec::{NetworkId, NetworkSpec, Timestamp};
-use crate::state::State;
 use crate::state::command::Reply;
 use crate::state::network::Holder;
 use crate::state::object::Meta;
 use crate::state::rejected::{Kind, Rejected};
+use crate::state::{LocalNetwork, State, Task};
 
 impl State {
     pub(super) fn create_network(
@@ -24,12 +25,7 @@ impl State {
                 version: made.meta.version,
             });
         }
-        if self.network_names.contains_key(&spec.name) {
-            return Err(Rejected::NameTaken {
-                kind: Kind::Network,
-                name: spec.name,
-            });
-        }
+        self.check_network_name(&spec.name)?;
         if spec.ingress
             && let Some(present) = self.ingress()
         {
@@ -40,37 +36,90 @@ impl State {
         let network = self.new_network(id, spec, Meta::new(index, at))?;
         self.network_names.insert(network.spec.name.clone(), id);
         self.networks.insert(id, Arc::new(network));
-        self.touched.everything(index);
+        self.networks_changed(index);
         Ok(Reply::Written { version: index })
     }
 
-    pub(super) fn remove_network(&mut self, id: NetworkId) -> Applied {
-        let network = self
-            .networks
-            .get(&id)
-            .ok_or_else(|| not_found(Kind::Network, &id))?;
-        let user = self
-            .services
-            .values()
-            .find(|service| self.networks_of(&service.spec).contains(&id))
-            .map(|service| format!("service {}", service.name()))
-            .or_else(|| {
-                network.held.values().find_map(|holder| match holder {
-                    Holder::Task(task) => Some(format!("task {task}")),
-                    _ => None,
-                })
+    pub(super) fn create_local_network(
+        &mut self,
+        index: u64,
+        at: Timestamp,
+        id: NetworkId,
+        spec: LocalNetworkSpec,
+    ) -> Applied {
+        // A repeated request whose first reply was lost.
+        if let Some(created) = self.local_networks.get(&id) {
+            return Ok(Reply::Written {
+                version: created.meta.version,
             });
-        if let Some(by) = user {
+        }
+        self.check_network_name(&spec.name)?;
+        let meta = Meta::new(index, at);
+        let network = LocalNetwork { id, meta, spec };
+        self.local_networks.insert(id, Arc::new(network));
+        self.networks_changed(index);
+        Ok(Reply::Written { version: index })
+    }
+
+    fn check_network_name(&self, name: &str) -> Result<(), Rejected> {
+        let mut local = self.local_networks.values();
+        match self.network_names.contains_key(name) || local.any(|it| it.name() == name) {
+            true => Err(Rejected::NameTaken {
+                kind: Kind::Network,
+                name: name.to_owned(),
+            }),
+            false => Ok(()),
+        }
+    }
+
+    pub(super) fn remove_network(&mut self, id: NetworkId) -> Applied {
+        let network = self.any_network(id);
+        let network = network.ok_or_else(|| not_found(Kind::Network, &id))?;
+        if let Some(by) = self.network_user(id) {
             return Err(Rejected::InUse {
                 kind: Kind::Network,
                 name: network.name().to_owned(),
                 by,
             });
         }
+        self.drop_attachments(|_, network| network == id);
+        self.local_networks.remove(&id);
         if let Some(network) = self.networks.remove(&id) {
             self.network_names.remove(&network.spec.name);
         }
-        self.touched.everything(self.index);
+        self.networks_changed(self.index);
         Ok(Reply::Done)
+    }
+
+    /// Names a service, task or container that prevents the removal of a network.
+    pub fn network_user(&self, id: NetworkId) -> Option<String> {
+        let mut services = self.services.values();
+        let service = services.find(|service| self.all_networks_of(&service.spec).contains(&id));
+        let task = || self.tasks_on_network(id).into_iter().next();
+        service
+            .map(|service| format!("service {}", service.name()))
+            .or_else(|| task().map(|task| format!("task {}", task.id)))
+            .or_else(|| self.standalone_user_of(id))
+    }
+
+    /// The tasks on a network that have a node and have not ended.
+    pub fn tasks_on_network(&self, id: NetworkId) -> Vec<&Arc<Task>> {
+        if let Some(overlay) = self.networks.get(&id) {
+            let tasks = overlay.held.values().filter_map(|holder| match holder {
+                Holder::Task(task) => self.task(*task),
+                _ => None,
+            });
+            return tasks.collect();
+        }
+        let uses = |task: &&Arc<Task>| {
+            let spec = self.spec_of(task).filter(|_| task.occupies_node());
+            spec.is_some_and(|spec| self.local_networks_of(spec).any(|it| it.id == id))
+        };
+        self.tasks().filter(uses).collect()
+    }
+
+    fn networks_changed(&mut self, index: u64) {
+        self.touched.everything(index);
+        self.host_networks_changed(index);
     }
 }

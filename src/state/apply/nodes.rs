@@ -1,6 +1,6 @@
 //! Nodes: joining, leaving, and what is seen of them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::state::node::{NodeState, NodeStatus, RaftMember, Shutdown};
 use crate::state::object::Meta;
 use crate::state::rejected::{Kind, Rejected};
 use crate::state::task::{DesiredState, TaskState};
-use crate::state::{Node, Service, State, tunnel};
+use crate::state::{Level, Node, Service, State, tunnel};
 
 impl State {
     pub(super) fn add_node(&mut self, index: u64, at: Timestamp, add: AddNode) -> Applied {
@@ -45,9 +45,11 @@ impl State {
             drain_deadline: None,
             availability_since: at,
             shutdown: None,
+            blocked_networks: BTreeMap::new(),
         };
         self.nodes.insert(add.id, Arc::new(node));
         self.nodes_changed(index, &[(add.id, None)]);
+        self.host_networks_changed(index);
         Ok(Reply::Written { version: index })
     }
 
@@ -140,11 +142,13 @@ impl State {
                 task.desired = task.desired.max(DesiredState::Shutdown);
             });
         }
+        self.drop_attachments(|node, _| node == id);
         let before = self.nodes.remove(&id);
         if let Some(node) = &before {
             self.revoke(at, node);
         }
         self.nodes_changed(index, &[(id, before)]);
+        self.host_networks_changed(index);
         Ok(Reply::Done)
     }
 
@@ -155,6 +159,7 @@ impl State {
         news: Vec<NodeObservation>,
     ) -> Applied {
         let mut seen = Vec::with_capacity(news.len());
+        let follows_addresses = self.level() >= Level::THIRD;
         for observation in news {
             let Some(node) = self.nodes.get_mut(&observation.node) else {
                 continue;
@@ -180,10 +185,28 @@ impl State {
             if let Some(addr) = observation.addr {
                 node.addr = addr;
             }
+            let reported = node.description.host_network.data_path_addr;
+            if let Some(address) = reported.filter(|_| follows_addresses) {
+                node.data_path_addr = address;
+            }
             node.meta.write(index, at);
         }
         self.nodes_changed(index, &seen);
+        let mut pairs = seen
+            .iter()
+            .filter_map(|(id, before)| before.as_ref().zip(self.nodes.get(id)));
+        if pairs.any(|(before, after)| differ_in_network(before, after)) {
+            self.host_networks_changed(index);
+        }
         Ok(Reply::Done)
+    }
+
+    /// Reevaluates the conflicts between hosts and networks after either has changed.
+    pub(super) fn host_networks_changed(&mut self, index: u64) {
+        let changed = self.refresh_blocked_networks();
+        if !changed.is_empty() {
+            self.nodes_changed(index, &changed);
+        }
     }
 
     pub(super) fn node_fenced(&mut self, index: u64, id: NodeId, since: Timestamp) -> Applied {
@@ -320,7 +343,12 @@ impl State {
         let node = self.nodes.get(&id);
         let drained = node.is_some_and(|node| node.is_drained());
         let down = node.is_some_and(|node| node.is_down());
-        for (set, is_in) in [(&mut self.drained, drained), (&mut self.down, down)] {
+        let blocked = node.is_some_and(|node| !node.blocked_networks.is_empty());
+        for (set, is_in) in [
+            (&mut self.drained, drained),
+            (&mut self.down, down),
+            (&mut self.blocked, blocked),
+        ] {
             if is_in {
                 set.insert(id);
             } else {
@@ -328,4 +356,14 @@ impl State {
             }
         }
     }
+}
+
+/// Whether a change of a node can affect which networks it or other nodes can install.
+fn differ_in_network(before: &Node, after: &Node) -> bool {
+    let (old, new) = (&before.description, &after.description);
+    old.host_network != new.host_network
+        || old.engine_dns != new.engine_dns
+        || old.level() != new.level()
+        || before.advertised_addresses() != after.advertised_addresses()
+        || before.status.has_left() != after.status.has_left()
 }

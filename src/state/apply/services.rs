@@ -184,10 +184,9 @@ impl State {
     pub(super) fn check_networks(&self, spec: &ServiceSpec) -> Result<(), Rejected> {
         let named = spec.networks().iter();
         for network in named.filter(|network| !is_nodes_own(&network.target)) {
-            let known = network
-                .target
-                .parse()
-                .is_ok_and(|id: NetworkId| self.networks.contains_key(&id));
+            let known = network.target.parse().is_ok_and(|id: NetworkId| {
+                self.networks.contains_key(&id) || self.local_networks.contains_key(&id)
+            });
             if !known {
                 return Err(Rejected::NotFound {
                     kind: Kind::Network,
@@ -195,7 +194,7 @@ impl State {
                 });
             }
         }
-        if spec.needs_ingress() && self.ingress().is_none() {
+        if spec.publishes_in_mesh() && self.networks_of(spec).is_empty() {
             return Err(Rejected::Invalid {
                 field: "EndpointSpec.Ports".to_owned(),
                 problem: "the routing mesh has no network: make one with docker network create \

@@ -1,6 +1,6 @@
 //! The networks that a node gets: which other nodes are on them, and where services' names lead.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 use serde::{Deserialize, Serialize};
@@ -10,10 +10,15 @@ use crate::spec::network::Subnet;
 use crate::spec::nullable::is_default;
 use crate::spec::service::{PortConfig, Protocol};
 use crate::spec::subnet6::Subnet6;
-use crate::spec::{NetworkId, NodeId, ServiceId, TaskId};
-use crate::state::network::Holder;
-use crate::state::task::Slot;
-use crate::state::{Network, Service, State, Task};
+use crate::spec::template::{TemplateFields, expand};
+use crate::spec::{NetworkId, NetworkSpec, NodeId, ServiceId, TaskId};
+use crate::state::network::{Held, Holder};
+use crate::state::standalone::{AttachedContainer, NAME_BYTES_MAX};
+use crate::state::task::{DesiredState, Slot, TaskState};
+use crate::state::{Level, Meta, Network, Node, Service, State, Task};
+
+/// Characters of a container id that Docker shows, and resolves in DNS.
+pub const SHORT_ID: usize = 12;
 
 /// One network that this node takes part in.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,9 +46,43 @@ pub struct AssignedNetwork {
     /// Of tasks that have not ended and whose node is not down: connections to them stay, also
     /// when they take no new ones.
     pub held: Vec<Ipv4Addr>,
+    /// Running standalone containers on nodes that are not down.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub containers: Vec<(NodeId, AttachedContainer)>,
+    /// The interface addresses of peers that are behind a NAT. Their packets arrive with these
+    /// sources when they do not pass the NAT.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub peer_sources: Vec<Ipv4Addr>,
+    /// The network's definition, so that workers can answer `network inspect`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub definition: Option<(Meta, NetworkSpec)>,
 }
 
 impl AssignedNetwork {
+    /// The network as far as this node knows it: without the holders of its addresses.
+    pub fn to_network(&self) -> Network {
+        let (meta, spec) = self.definition.clone().unwrap_or_else(|| {
+            let spec = NetworkSpec {
+                name: self.name.clone(),
+                internal: self.internal,
+                attachable: self.attachable,
+                ingress: self.ingress,
+                ..NetworkSpec::default()
+            };
+            (Meta::default(), spec)
+        });
+        Network {
+            id: self.id,
+            meta,
+            spec,
+            subnet: self.subnet,
+            subnet6: self.subnet6,
+            vni: self.vni,
+            held: Held::default(),
+            next_offset: 0,
+        }
+    }
+
     /// The IPv6 address beside an address of this network.
     pub fn twin(&self, address: Ipv4Addr) -> Option<Ipv6Addr> {
         Some(self.subnet6?.host(self.subnet.offset(address)?))
@@ -80,6 +119,9 @@ pub struct NetworkService {
     /// While it has no task, whoever connects to it waits for one.
     #[serde(default, skip_serializing_if = "is_default")]
     pub wakes: bool,
+    /// The stack that it belongs to.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub stack: Option<String>,
 }
 
 /// A port of a service's tasks.
@@ -103,6 +145,15 @@ pub struct NetworkEndpoint {
     /// How many times the connections of one of weight 1 it gets.
     #[serde(default = "one")]
     pub weight: u8,
+    /// It should run and its node is up, but it does not serve yet.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub starting: bool,
+    /// The host name from its spec, with placeholders expanded; empty if the spec has none.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub hostname: String,
+    /// The short id of its container; empty until the container is created.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub container: String,
 }
 
 impl State {
@@ -113,11 +164,11 @@ impl State {
     ) -> Option<AssignedNetwork> {
         let gateway = network.gateway(node)?;
         let encrypted = network.spec.is_encrypted();
-        let peers = network
+        let peers: Vec<Peer> = network
             .gateways()
             .filter(|(peer, _)| *peer != node)
             .filter_map(|(peer, gateway)| {
-                let at = self.node(peer)?;
+                let at = self.node(peer).filter(|at| self.installs(at, network.id))?;
                 let vtep = match encrypted {
                     true => at.tunnel_addr,
                     false => at.data_path_addr,
@@ -146,17 +197,69 @@ impl State {
                 .and_then(|mtu| mtu.parse::<u16>().ok())
                 .filter(|mtu| *mtu > 0),
             encrypted,
+            peer_sources: match encrypted {
+                true => Vec::new(),
+                false => self.private_addresses(&peers),
+            },
+            containers: self.running_containers(network.id),
+            definition: (self.level() >= Level::THIRD)
+                .then(|| (network.meta, network.spec.clone())),
             peers,
             services: self.services_on(network),
             held: self.held_on(network),
         })
     }
 
-    fn held_on(&self, network: &Network) -> Vec<Ipv4Addr> {
-        let lives = |task: &Task| {
-            let node = task.node.and_then(|node| self.node(node));
-            !task.has_ended() && node.is_some_and(|node| !node.is_down())
+    /// Whether a node has a network installed. It keeps a conflicting network only for containers
+    /// that were already on it.
+    fn installs(&self, node: &Node, network: NetworkId) -> bool {
+        let is_on_it = |task: &Task| task.attachments.iter().any(|it| it.network == network);
+        !node.blocked_networks.contains_key(&network)
+            || self.is_attached(node.id, network)
+            || self
+                .tasks_on(node.id)
+                .any(|task| !task.has_ended() && is_on_it(task))
+    }
+
+    fn private_addresses(&self, peers: &[Peer]) -> Vec<Ipv4Addr> {
+        let nodes = peers.iter().filter_map(|peer| self.node(peer.node));
+        nodes
+            .filter(|node| node.description.host_network.lacks(node.data_path_addr))
+            .flat_map(|node| node.description.host_network.external_addresses())
+            .collect()
+    }
+
+    fn running_containers(&self, network: NetworkId) -> Vec<(NodeId, AttachedContainer)> {
+        let is_up = |node| self.node(node).is_some_and(|node| !node.is_down());
+        self.attached_to(network)
+            .filter(|(node, container)| container.running && is_up(*node))
+            .map(|(node, container)| (node, container.clone()))
+            .collect()
+    }
+
+    /// The host name that a task's spec gives it. An invalid template fails the task on its node.
+    fn hostname_of(&self, task: &Task, node: NodeId) -> Option<String> {
+        let spec = self.spec_of(task)?;
+        let template = &spec.task_template.container_spec.hostname;
+        let node = self.node(node).filter(|_| !template.is_empty())?;
+        let fields = TemplateFields {
+            service_id: task.service.to_string(),
+            service_name: spec.name.clone(),
+            service_labels: spec.labels.clone(),
+            node_id: node.id.to_string(),
+            node_hostname: node.description.hostname.clone(),
+            node_os: node.description.os.clone(),
+            node_architecture: node.description.architecture.clone(),
+            task_id: task.id.to_string(),
+            task_name: format!("{}.{}.{}", spec.name, task.slot, task.id),
+            task_slot: task.slot.to_string(),
         };
+        let hostname = expand(template, &fields).ok();
+        hostname.filter(|hostname| hostname.len() <= NAME_BYTES_MAX)
+    }
+
+    fn held_on(&self, network: &Network) -> Vec<Ipv4Addr> {
+        let lives = |task: &Task| !task.has_ended() && self.is_on_live_node(task);
         let held = network.held.iter().filter(|(_, holder)| match holder {
             Holder::Task(id) => self.task(*id).is_some_and(|task| lives(task)),
             _ => false,
@@ -168,12 +271,24 @@ impl State {
     /// The services of a network, as its nodes hear of them: their names, and where these lead.
     pub fn services_on(&self, network: &Network) -> Vec<NetworkService> {
         let mut endpoints: BTreeMap<ServiceId, Vec<NetworkEndpoint>> = BTreeMap::new();
+        let mut partly_open = BTreeSet::new();
+        // Names must not come and go with the release of whichever manager leads.
+        let has_new_names = self.level() >= Level::THIRD;
         for (offset, holder) in &network.held {
             let Holder::Task(id) = holder else { continue };
             let (Some(task), Some(address)) = (self.task(*id), network.subnet.host(*offset)) else {
                 continue;
             };
             let Some(node) = task.node else { continue };
+            let starting = task.desired == DesiredState::Running
+                && task.status.state < TaskState::Running
+                && self.is_on_live_node(task);
+            let named = Some(task).filter(|_| has_new_names);
+            let hostname = named.and_then(|task| self.hostname_of(task, node));
+            let container = named.map(|task| short_container_id(task));
+            if starting && !task.open_ports().is_empty() {
+                partly_open.insert(task.id);
+            }
             endpoints
                 .entry(task.service)
                 .or_default()
@@ -184,7 +299,19 @@ impl State {
                     node,
                     serving: self.is_serving(task),
                     weight: self.weight(task, node),
+                    starting: starting && has_new_names,
+                    hostname: hostname.unwrap_or_default(),
+                    container: container.unwrap_or_default(),
                 });
+        }
+        // Relayed published ports go through the virtual IP. If no task listens on all of its
+        // ports yet, those that listen on some of them serve it.
+        for endpoints in endpoints.values_mut() {
+            if !endpoints.iter().any(|endpoint| endpoint.serving) {
+                for endpoint in endpoints {
+                    endpoint.serving = partly_open.contains(&endpoint.task);
+                }
+            }
         }
         self.services()
             .filter(|service| self.networks_of(&service.spec).contains(&network.id))
@@ -199,6 +326,11 @@ impl State {
                 sticky: connections.is_some_and(|it| it.sticky),
                 prefer_local: connections.is_some_and(|it| it.prefer_local),
                 wakes: !service.stopped && service.spec.autoscale().is_some_and(Autoscale::sleeps),
+                stack: service
+                    .spec
+                    .stack()
+                    .filter(|_| has_new_names)
+                    .map(str::to_owned),
             })
             .collect()
     }
@@ -216,6 +348,12 @@ impl State {
 
 const fn one() -> u8 {
     1
+}
+
+fn short_container_id(task: &Task) -> String {
+    let container = task.status.container.as_ref();
+    let id = container.map(|it| it.id.to_string()).unwrap_or_default();
+    id.chars().take(SHORT_ID).collect()
 }
 
 fn service_port(port: &PortConfig) -> ServicePort {

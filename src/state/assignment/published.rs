@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::spec::extension::ProxyProtocol;
+use crate::spec::nullable::is_default;
 use crate::spec::service::{Protocol, PublishMode};
 use crate::spec::{NetworkId, ServiceId};
 use crate::state::{State, Task};
@@ -30,6 +31,10 @@ pub struct PublishedPort {
     /// Nodes pass its connections on themselves and say who the client is.
     #[serde(default)]
     pub proxy_protocol: Option<ProxyProtocol>,
+    /// The entry node replaces the client's address with its own, because replies to the
+    /// client would leave the tasks through another network.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub masquerade: bool,
 }
 
 impl State {
@@ -42,13 +47,25 @@ impl State {
             let speaks_ipv6 = self.network(network).is_some_and(|it| it.subnet6.is_some());
             let serving = self
                 .tasks_of(service.id)
-                .filter(|task| self.is_serving(task))
+                .filter(|task| task.is_serving() || !task.open_ports().is_empty())
+                .filter(|task| self.is_on_live_node(task))
                 .flat_map(|task| task.attachments.iter().map(move |it| (task, it)))
                 .filter(|(_, attachment)| attachment.network == network);
             let serving: Vec<(&Arc<Task>, Ipv4Addr)> =
                 serving.map(|(task, it)| (task, it.address)).collect();
+            let masquerade = service.spec.combines_default_bridge()
+                || self.local_networks_of(&service.spec).next().is_some();
+            // The default route is on the first network that is not internal.
+            let networks = self.networks_of(&service.spec).into_iter();
+            let mut external =
+                networks.filter(|id| self.network(*id).is_some_and(|it| !it.spec.internal));
+            let is_routed_elsewhere = external.next().is_some_and(|id| id != network);
             for port in &service.endpoint.ports {
                 if port.publish_mode == PublishMode::Ingress {
+                    let target = (port.protocol, port.target_port);
+                    let serving = serving.iter().filter(|(task, _)| {
+                        task.is_serving() || task.open_ports().contains(&target)
+                    });
                     published.push(PublishedPort {
                         service: service.id,
                         service_name: service.name().to_owned(),
@@ -61,9 +78,11 @@ impl State {
                             .port_extension(port)
                             .and_then(|said| said.proxy_protocol),
                         network,
-                        backends: serving.iter().map(|(_, address)| *address).collect(),
+                        // A UDP socket answers from the address of the interface that has the route.
+                        masquerade: masquerade
+                            || (is_routed_elsewhere && port.protocol == Protocol::Udp),
+                        backends: serving.clone().map(|(_, address)| *address).collect(),
                         backends6: serving
-                            .iter()
                             .filter(|(task, _)| speaks_ipv6 && takes_ipv6(task, port.protocol))
                             .map(|(_, address)| *address)
                             .collect(),

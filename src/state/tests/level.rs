@@ -88,7 +88,7 @@ fn what_is_newer_waits_for_the_last_manager_which_is_named() {
     assert_eq!(log.state.next_level(), None);
 
     log.upgrade(2);
-    assert_eq!(log.state.next_level(), Some(Level::SECOND));
+    assert_eq!(log.state.next_level(), Some(Level::NEWEST));
     assert!(log.refusal(&newer_op()).contains("about to rise"));
     log.observe(2, NodeState::Down);
     assert_eq!(log.state.next_level(), None, "it may come back as it was");
@@ -98,9 +98,20 @@ fn what_is_newer_waits_for_the_last_manager_which_is_named() {
     log.raise(Level::SECOND, log.state.index());
     assert_eq!(
         (log.state.level(), log.state.next_level()),
-        (Level::SECOND, None)
+        (Level::SECOND, Some(Level::THIRD))
     );
     assert_eq!(log.state.permits(&newer_op()), Ok(()));
+
+    let third = Op::CreateLocalNetwork {
+        id: network(9),
+        spec: Box::default(),
+    };
+    assert!(log.refusal(&third).contains("about to rise"));
+    log.raise(Level::THIRD, log.state.index());
+    assert_eq!(
+        (log.state.permits(&third), log.state.next_level()),
+        (Ok(()), None)
+    );
 }
 
 #[test]

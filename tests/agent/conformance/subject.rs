@@ -78,6 +78,7 @@ impl Subject {
             host_ports: Vec::new(),
             devices: Vec::new(),
             device_requests: Vec::new(),
+            local_networks: Vec::new(),
         };
         (task, want)
     }

@@ -289,7 +289,7 @@ async fn bad_services_are_refused_with_what_is_allowed() {
                 json!([{"Target": "host"}, {"Target": "ingress"}]),
             ),
             400,
-            "networks of each node, beside which there can be no other",
+            "cannot be combined with another network",
         ),
         (
             web_with("/Swarmr", json!({"HostConfig": {"PidMode": "container:x"}})),

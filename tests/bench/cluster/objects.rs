@@ -111,6 +111,7 @@ pub(super) fn report(node: NodeId, task: TaskId, state: TaskState, at: Timestamp
             pid: 4242,
             exit_code: 0,
             takes_ipv6: false,
+            open_ports: Vec::new(),
         }),
     }
 }

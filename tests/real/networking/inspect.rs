@@ -17,10 +17,21 @@ fn shown(cluster: &Cluster) -> Result<()> {
     cluster.service("bystander", "--mode global --network unrelated")?;
     let subnet = cluster.subnet("shown")?;
     cluster.tasks("bystander")?;
-    for task in cluster.tasks("member")? {
+    let members = cluster.tasks("member")?;
+    // A manager lists the tasks of all nodes, its own first. A worker lists only its own.
+    for (task, listed) in members.iter().zip([&members[..], &members[1..]]) {
         let host = task.host.name();
-        in_container(&task, &id, subnet).context(host.to_owned())?;
-        in_network(&task, &id, subnet).context(host.to_owned())?;
+        in_container(task, &id, subnet).context(host.to_owned())?;
+        in_network(task, &id, subnet).context(host.to_owned())?;
+        let expected: Vec<&str> = listed.iter().map(|it| it.id.as_str()).collect();
+        for filter in ["shown", &id] {
+            let list = format!("ps -q --no-trunc --filter network={filter}");
+            let found = docker(task.host, &list)?.ok()?;
+            ensure!(
+                found == expected.join("\n"),
+                "{host}: {list} gave {found:?}, not {expected:?}"
+            );
+        }
     }
     Ok(())
 }
@@ -46,11 +57,6 @@ fn in_container(task: &Container, id: &str, subnet: Subnet) -> Result<()> {
             matches,
             "expected network {id} and address {address}: {endpoint}"
         );
-    }
-    for filter in ["shown", id] {
-        let list = format!("ps -q --no-trunc --filter network={filter}");
-        let found = docker(task.host, &list)?.ok()?;
-        ensure!(found == task.id, "{list} gave {found:?}, not {}", task.id);
     }
     Ok(())
 }

@@ -31,7 +31,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use cluster::Cluster;
-use testhosts::eventually;
+use testhosts::{Hosts, eventually};
 
 /// The time that a change may take to reach the data path once the containers run.
 const CONVERGENCE: Duration = Duration::from_secs(30);
@@ -72,6 +72,22 @@ fn names_and_attachments_work_as_in_docker_swarm() {
 #[test]
 fn nodes_work_behind_one_to_one_nat() {
     run(addresses::cluster_behind_nat, &[addresses::NAT]);
+}
+
+/// Waits until a task of `service` on each host resolves all of its `replicas`.
+pub(super) fn tasks_resolve_each_other(
+    hosts: &Hosts,
+    service: &str,
+    replicas: usize,
+) -> Result<()> {
+    hosts.iter().try_for_each(|host| {
+        let task = container::Container::task(host, service)?;
+        until(&format!("{service} resolves on {}", host.name()), || {
+            let found = task.resolve(&format!("tasks.{service}"))?;
+            anyhow::ensure!(found.len() == replicas, "it has {found:?}");
+            Ok(())
+        })
+    })
 }
 
 /// Runs the checks in order on one cluster. The failures are printed last, below the hosts' logs.

@@ -37,7 +37,8 @@ pub(super) fn cluster() -> Result<Cluster> {
 
 fn defaults(cluster: &Cluster) -> Result<()> {
     cluster.overlay("first", "")?;
-    cluster.service("mesh", &format!("--mode global -p 8080:{PORT}"))?;
+    let ports = super::ports::publish("ingress", 8080, PORT);
+    cluster.service("mesh", &format!("--mode global {ports}"))?;
     cluster.service("app", "--mode global --network first")?;
     let (cloud, vpn): (Subnet, Subnet) = ("10.0.0.0/16".parse()?, VPN.parse()?);
     for network in ["ingress", "first"] {

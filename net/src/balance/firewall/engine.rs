@@ -74,6 +74,9 @@ impl EngineRules {
         }
         if !self.refresh().await?.is_empty() {
             tokio::time::sleep(CONFIRM_AFTER).await;
+            if engine_uses_nftables().await {
+                (self.v4, self.v6) = Default::default();
+            }
             for lost in self.refresh().await? {
                 super::restore(lost.0, &lost.1.script).await?;
                 restored.push(describe(&lost));
@@ -104,6 +107,12 @@ impl EngineRules {
 fn describe((family, lost): &(Family, Restore)) -> String {
     let table = &lost.table;
     format!("restore the Docker engine's rules in table {table} ({family})")
+}
+
+/// An engine that was switched to its nftables backend has removed its iptables rules on purpose.
+async fn engine_uses_nftables() -> bool {
+    let arguments = ["list", "table", "ip", "docker-bridges"];
+    command::run("nft", &arguments, "", DEADLINE).await.is_ok()
 }
 
 /// `None` where the host has no iptables for that family.

@@ -14,7 +14,7 @@ const BUILT_IN: [&str; 4] = ["PREROUTING", "FORWARD", "OUTPUT", "POSTROUTING"];
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Snapshot {
     tables: BTreeMap<String, Table>,
-    /// The engine's bridges with their interface indexes, which tell a bridge from
+    /// The engine's bridges with their interface indexes, which distinguish a bridge from
     /// a later one of the same name.
     bridges: BTreeMap<String, u32>,
 }

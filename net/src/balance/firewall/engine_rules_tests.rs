@@ -53,7 +53,7 @@ fn added(scripts: &str) -> Vec<String> {
 fn every_rule_comes_back_after_the_ruleset_was_flushed() {
     for saved in [OLD, OLD6, NEW, NEW6] {
         let restored = scripts(&update(&mut copy_of(saved), ""));
-        // Hairpin rules name no bridge, so they cannot be told from an operator's.
+        // Hairpin rules name no bridge, so they cannot be distinguished from an operator's.
         let is_hairpin = |line: &str| line.contains("--dport") && line.ends_with("MASQUERADE");
         let expected = without(saved, |_, line| {
             is_hairpin(line) || line.starts_with("-A DOCKER-USER")

@@ -107,3 +107,65 @@ fn on_a_network_with_ipv6_every_name_stands_for_both_and_on_the_meshs_own_for_on
     );
     assert_eq!(without.networks.len(), 2);
 }
+
+fn addresses(third: u8, lasts: &[u8]) -> Vec<IpAddr> {
+    lasts.iter().map(|last| ip(third, *last).into()).collect()
+}
+
+fn wants_of(assignment: &Assignment) -> NetworkWants {
+    wants(assignment, &Out::default(), &Underlay::default())
+}
+
+#[test]
+fn a_starting_task_resolves_only_while_no_serving_task_has_the_name() {
+    let mut assignment = assignment();
+    let endpoints = &mut assignment.networks[0].services[0].endpoints;
+    endpoints[0].hostname = "Primary".to_owned();
+    endpoints[0].container = "0123456789ab".to_owned();
+    endpoints[2].hostname = "primary".to_owned();
+    endpoints[2].starting = true;
+    let made = wants_of(&assignment);
+    assert_eq!(names(&made, 0, "primary"), Some(addresses(1, &[21])));
+    assert_eq!(names(&made, 0, "0123456789ab"), Some(addresses(1, &[21])));
+    assert_eq!(names(&made, 0, "web.3"), Some(addresses(1, &[23])));
+    assert_eq!(names(&made, 0, "tasks.web"), Some(addresses(1, &[21, 22])));
+
+    assignment.networks[0].services[0].endpoints[0].serving = false;
+    let made = wants_of(&assignment);
+    assert_eq!(names(&made, 0, "primary"), Some(addresses(1, &[23])));
+}
+
+#[test]
+fn stacks_that_share_an_alias_each_get_their_own_service() {
+    let member = |stack: &str, last| NetworkService {
+        aliases: vec!["db".to_owned()],
+        stack: Some(stack.to_owned()),
+        ..service(&format!("{stack}_db"), Some(ip(1, last)))
+    };
+    let mut assignment = assignment();
+    assignment.networks[0].services = vec![member("shop", 101), member("blog", 102)];
+    let made = wants_of(&assignment);
+    let stacks = &made.dns.networks[0].stacks;
+    assert_eq!(stacks["shop"].names["db"], addresses(1, &[101]));
+    assert_eq!(stacks["blog"].names["db"], addresses(1, &[102]));
+    assert_eq!(names(&made, 0, "db"), Some(addresses(1, &[101, 102])));
+}
+
+#[test]
+fn a_standalone_container_is_routed_and_resolved_but_cannot_take_a_services_name() {
+    let container = crate::state::standalone::AttachedContainer {
+        id: "abc".to_owned(),
+        network: APP,
+        address: Some(ip(1, 50)),
+        mac: None,
+        names: vec!["debug".to_owned(), "web".to_owned()],
+        running: true,
+    };
+    let mut assignment = assignment();
+    assignment.networks[0].containers = vec![(THERE, container)];
+    let made = wants_of(&assignment);
+    assert_eq!(names(&made, 0, "debug"), Some(addresses(1, &[50])));
+    assert_eq!(names(&made, 0, "web"), Some(addresses(1, &[100])));
+    let remote = RemoteWant::new(ip(1, 50), Ipv4Addr::new(192, 0, 2, 2));
+    assert!(made.overlay.networks[0].remotes.contains(&remote));
+}

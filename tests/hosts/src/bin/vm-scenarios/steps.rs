@@ -49,7 +49,7 @@ fn stack(stage: &mut Stage) -> Result<String> {
     stage.judge()
 }
 
-/// As docs/install.md says for slow machines: an emulated one takes more than 5 s to restart its daemon.
+/// See "Slow hosts" in docs/install.md: an emulated host takes more than 5 s to restart its daemon.
 fn upgrade(stage: &mut Stage) -> Result<String> {
     let before = stage.container_names()?;
     stage.swarmr(stage.leader()?, "update --dispatcher-heartbeat 1m")?;
@@ -72,7 +72,7 @@ fn roll(stage: &Stage) -> Result<()> {
     Ok(())
 }
 
-/// By a plain `reboot`, as docs/install.md says: nobody empties a machine first.
+/// With a plain `reboot` and no drain before it, as in "Reboot a host" in docs/operations.md.
 fn restarts(stage: &mut Stage) -> Result<String> {
     for machine in stage.machines.iter() {
         stage.spread()?;

@@ -1,0 +1,116 @@
+//! ICMP echo probes, which show whether an overlay carries packets to another host.
+
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::time::Duration;
+
+use socket2::{Domain, Protocol, Socket, Type};
+use tokio::net::UdpSocket;
+use tokio::time::{Instant, timeout_at};
+
+const IP_HEADER: usize = 20;
+const ICMP_HEADER: usize = 8;
+/// The longest IP header, followed by the ICMP header: all that is read of a reply.
+const REPLY_BYTES: usize = 60 + ICMP_HEADER;
+const ECHO_REQUEST: u8 = 8;
+const ECHO_REPLY: u8 = 0;
+/// Requests per target, so that one lost packet is not taken for a fault.
+const ATTEMPTS: u32 = 3;
+/// Requests that are outstanding at a time, so that the replies fit into the socket's buffer.
+const BATCH: usize = 64;
+
+/// One echo request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Echo {
+    pub to: Ipv4Addr,
+    /// The size of the IP packet.
+    pub bytes: u16,
+}
+
+/// Sends each request and returns, in the same order, whether it was answered. Every batch of 64
+/// requests gets the time `within`. Needs `CAP_NET_RAW`.
+pub async fn echo(requests: &[Echo], within: Duration) -> io::Result<Vec<bool>> {
+    let socket = Socket::new(Domain::IPV4, Type::RAW, Some(Protocol::ICMPV4))?;
+    socket.set_nonblocking(true)?;
+    // A raw socket sends and receives datagrams like a UDP socket.
+    let socket = UdpSocket::from_std(socket.into())?;
+    let mut answered = Vec::with_capacity(requests.len());
+    for batch in requests.chunks(BATCH) {
+        answered.extend(echo_batch(&socket, batch, within).await?);
+    }
+    Ok(answered)
+}
+
+async fn echo_batch(socket: &UdpSocket, batch: &[Echo], within: Duration) -> io::Result<Vec<bool>> {
+    let identifier: u16 = rand::random();
+    let mut answered = vec![false; batch.len()];
+    let mut buffer = [0; REPLY_BYTES];
+    for _ in 0..ATTEMPTS {
+        let deadline = Instant::now() + within / ATTEMPTS;
+        for ((sequence, echo), _) in (0..).zip(batch).zip(&answered).filter(|(_, done)| !**done) {
+            let packet = request(identifier, sequence, echo.bytes);
+            let sent = socket.send_to(&packet, SocketAddr::from((echo.to, 0)));
+            // A missing route or a filter rule is the kind of fault that a probe looks for.
+            if let Ok(Err(error)) = timeout_at(deadline, sent).await {
+                tracing::debug!(to = %echo.to, %error, "cannot send a probe");
+            }
+        }
+        while answered.contains(&false) {
+            let Ok(received) = timeout_at(deadline, socket.recv_from(&mut buffer)).await else {
+                break;
+            };
+            let (length, from) = received?;
+            if let Some(sequence) = reply_to(identifier, &buffer[..length])
+                && batch.get(sequence).is_some_and(|it| from.ip() == it.to)
+            {
+                answered[sequence] = true;
+            }
+        }
+    }
+    Ok(answered)
+}
+
+fn request(identifier: u16, sequence: u16, bytes: u16) -> Vec<u8> {
+    let mut packet = vec![0; usize::from(bytes).max(IP_HEADER + ICMP_HEADER) - IP_HEADER];
+    // The payload is zeros, so the checksum (RFC 1071) covers these three words only.
+    let words = [u16::from(ECHO_REQUEST) << 8, identifier, sequence];
+    let sum = words.into_iter().fold(0_u16, |sum, word| {
+        let (sum, carry) = sum.overflowing_add(word);
+        sum + u16::from(carry)
+    });
+    let header = [words[0], !sum, identifier, sequence].map(u16::to_be_bytes);
+    packet[..ICMP_HEADER].copy_from_slice(header.as_flattened());
+    packet
+}
+
+/// The sequence number of an IP packet that is an echo reply with this identifier.
+fn reply_to(identifier: u16, packet: &[u8]) -> Option<usize> {
+    let header = usize::from(packet.first()? & 0x0f) * 4;
+    let [kind, _, _, _, id_high, id_low, high, low] = *packet.get(header..)?.first_chunk()?;
+    let is_ours = kind == ECHO_REPLY && u16::from_be_bytes([id_high, id_low]) == identifier;
+    is_ours.then(|| u16::from_be_bytes([high, low]).into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_kernel_answers_requests_of_every_size_in_several_batches() {
+        let to = Ipv4Addr::LOCALHOST;
+        let requests: Vec<Echo> = (0..70).map(|n| Echo { to, bytes: n * 21 }).collect();
+        let answered = echo(&requests, Duration::from_secs(30)).await.unwrap();
+        assert_eq!(answered, [true; 70]);
+    }
+
+    #[test]
+    fn truncated_and_foreign_packets_are_not_replies() {
+        let mut packet = vec![0x45; IP_HEADER];
+        packet.extend([ECHO_REPLY, 0, 0, 0, 0, 7, 0, 3]);
+        assert_eq!(reply_to(7, &packet), Some(3));
+        assert_eq!(reply_to(8, &packet), None);
+        for length in 0..packet.len() {
+            assert_eq!(reply_to(7, &packet[..length]), None);
+        }
+    }
+}

@@ -1,0 +1,176 @@
+//! Samples of what format level 3 added: host networks, node-local networks, standalone containers.
+
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+
+use golden::{Form, Group};
+use serde_json::json;
+use swarmr::spec::local_network::{AddressPool, LocalNetworkSpec};
+use swarmr::spec::service::Protocol;
+use swarmr::spec::{NetworkId, RequestId, Role, ServiceId, Timestamp};
+use swarmr::state::assignment::Stamp;
+use swarmr::state::command::{NodeObservation, RaiseLevel, TaskReport};
+use swarmr::state::host_network::{HostAddress, HostNetwork, HostRoute, Prefix};
+use swarmr::state::level::{Level, Release};
+use swarmr::state::node::NodeDescription;
+use swarmr::state::standalone::{AttachRequest, AttachedContainer, AttachmentChanges};
+use swarmr::state::task::{ContainerStatus, TaskState};
+use swarmr::state::{Command, Op, Reply, State};
+
+use super::hold;
+use super::samples::{add_node, description, network, node, spec, story, task};
+
+const LAN: NetworkId = NetworkId::from_bits(30);
+
+pub(super) fn attach_request(id: u128) -> AttachRequest {
+    AttachRequest {
+        id: RequestId::from_bits(id),
+        network: "app".to_owned(),
+        address: Some(Ipv4Addr::new(10, 7, 0, 99)),
+        address6: None,
+    }
+}
+
+pub(super) fn attachment_changes() -> AttachmentChanges {
+    AttachmentChanges {
+        updated: vec![AttachedContainer {
+            id: "ab".repeat(32),
+            network: network(),
+            address: Some(Ipv4Addr::new(10, 7, 0, 99)),
+            mac: Some([2, 0, 0, 0, 0, 1]),
+            names: vec!["debug".to_owned(), "alias".to_owned()],
+            running: true,
+        }],
+        removed: vec![(network(), "cd".repeat(32))],
+        released: vec![RequestId::from_bits(1)],
+    }
+}
+
+pub(super) fn operations() -> Vec<Op> {
+    let lan = LocalNetworkSpec {
+        name: "lan".to_owned(),
+        driver: "macvlan".to_owned(),
+        options: [("parent".to_owned(), "eth0".to_owned())].into(),
+        pools: vec![AddressPool {
+            subnet: "192.168.1.0/24".to_owned(),
+            auxiliary_addresses: [("router".to_owned(), "192.168.1.2".to_owned())].into(),
+            ..AddressPool::default()
+        }],
+        ..LocalNetworkSpec::default()
+    };
+    vec![
+        Op::CreateLocalNetwork {
+            id: LAN,
+            spec: Box::new(lan),
+        },
+        Op::ReserveAttachment {
+            node: node(2),
+            request: Box::new(attach_request(1)),
+        },
+        Op::ChangeAttachments {
+            node: node(2),
+            changes: Box::new(attachment_changes()),
+        },
+    ]
+}
+
+/// A node behind a NAT.
+fn host(number: u8, resolver: &str) -> NodeDescription {
+    let mut description = description(&format!("n{number}"));
+    description.release = Some(Release {
+        level: Level::THIRD,
+        version: "1.3.0".to_owned(),
+    });
+    description.host_network = HostNetwork {
+        addresses: vec![HostAddress {
+            address: Ipv4Addr::new(172, 31, 0, number).into(),
+            device: "eth0".to_owned(),
+        }],
+        routes: vec![HostRoute {
+            destination: Prefix {
+                length: 16,
+                address: "172.31.0.0".parse().unwrap(),
+            },
+            device: "eth0".to_owned(),
+        }],
+        gateways: vec!["172.31.255.254".parse().unwrap()],
+        resolvers: vec![resolver.parse().unwrap()],
+        data_path_addr: Some(Ipv4Addr::new(192, 0, 2, number)),
+    };
+    description.engine_dns = vec!["2001:db8::53".parse().unwrap()];
+    description.condition.network_faults = vec!["no reply from a peer".to_owned()];
+    description
+}
+
+fn state() -> State {
+    let mut state = State::default();
+    let mut apply = |op: Op| {
+        let (index, said) = (state.index() + 1, format!("{op:?}"));
+        let reply = state.apply(index, Command::new(Timestamp(1_000), op));
+        assert!(!matches!(reply, Reply::Rejected(_)), "{said}: {reply:?}");
+        index
+    };
+    let seen = story().into_iter().map(&mut apply).last().unwrap();
+    let nodes = (1..=3).map(|number| (node(number.into()), host(number, "172.31.0.53")));
+    apply(Op::RaiseLevel(Box::new(RaiseLevel {
+        level: Level::THIRD,
+        seen,
+        nodes: nodes.collect(),
+    })));
+    operations().into_iter().map(&mut apply).last();
+    // Its resolver is inside the overlay's subnet.
+    apply(Op::AddNode(Box::new(add_node(4, Role::Worker))));
+    apply(Op::ObserveNodes(vec![NodeObservation {
+        node: node(4),
+        state: None,
+        description: Some(host(4, "10.7.0.53")),
+        addr: None,
+    }]));
+    apply(Op::ReserveAttachment {
+        node: node(2),
+        request: Box::new(attach_request(2)),
+    });
+    apply(Op::CreateService {
+        id: ServiceId::from_bits(3 << 64 | 3),
+        spec: Box::new(spec(json!({
+            "Name": "shop_dns",
+            "Labels": {"com.docker.stack.namespace": "shop"},
+            "TaskTemplate": {
+                "ContainerSpec": {"Image": "dns:1"},
+                "Networks": [{"Target": network().to_string()}, {"Target": LAN.to_string()}]
+            },
+            "EndpointSpec": {"Ports": [{"Protocol": "udp", "TargetPort": 53, "PublishedPort": 53}]}
+        }))),
+        login: None,
+    });
+    apply(Op::Report(vec![TaskReport {
+        node: node(2),
+        task: task(2),
+        state: TaskState::Starting,
+        at: Timestamp(5_000),
+        message: String::new(),
+        err: String::new(),
+        container: Some(ContainerStatus {
+            id: "12".repeat(32).as_str().into(),
+            pid: 78,
+            exit_code: 0,
+            takes_ipv6: false,
+            open_ports: vec![(Protocol::Tcp, 80)],
+        }),
+    }]));
+    state
+}
+
+#[test]
+fn networking_state_is_written_as_its_releases_understand_it() {
+    let (state, mut group) = (state(), Group::open("networking", Form::Named));
+    assert_eq!(state.level(), Level::THIRD);
+    assert!(state.has_blocked_networks());
+    let again = |bytes: &[u8]| -> anyhow::Result<Vec<u8>> {
+        Ok(State::from_snapshot(bytes)?.to_snapshot()?)
+    };
+    group.hold("snapshot", state.to_snapshot().unwrap(), again);
+    let assignment = state.assignment(node(2), Stamp::default(), &BTreeSet::new());
+    hold(&mut group, "assignment", &assignment.unwrap());
+    group.finish();
+}
