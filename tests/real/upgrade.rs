@@ -28,7 +28,7 @@ fn there_and_back(hosts: &Hosts) -> Result<()> {
     let probe = Probe::start(hosts.client(), published(hosts, |_| true), RATE)?;
     eventually("requests are answered", PATIENCE, || all_answered(&probe))?;
 
-    replace(hosts, &hosts[0], this())?;
+    replace(hosts, &hosts[0], this(), &probe)?;
     hosts[0].swarmr(&["update", "--hold-level"])?.ok()?;
     let former = former();
     let turns = ORDERS
@@ -36,11 +36,10 @@ fn there_and_back(hosts: &Hosts) -> Result<()> {
         .flat_map(|order| [("up", order, this()), ("down", order, &former)]);
     for (way, order, program) in turns.chain([("up", ORDERS[0], this())]) {
         let turn = format!("{way} in the order {order:?}");
-        replace_all(hosts, order, program).context(turn.clone())?;
+        replace_all(hosts, order, program, &probe).context(turn.clone())?;
         let now = containers(hosts)?;
         ensure!(now == before, "{turn}: {now:?} run, not {before:?}");
         tasks_resolve_each_other(hosts, "web", REPLICAS).context(turn.clone())?;
-        println!("{turn}: {}", all_answered(&probe).context(turn.clone())?);
     }
 
     // What the former has made is this one's to change.
@@ -58,20 +57,34 @@ fn there_and_back(hosts: &Hosts) -> Result<()> {
     Ok(())
 }
 
-fn replace_all(hosts: &Hosts, order: [usize; 3], program: &Path) -> Result<()> {
+fn replace_all(hosts: &Hosts, order: [usize; 3], program: &Path, probe: &Probe) -> Result<()> {
     let leader = hosts[0].swarmr_api()?.leader()?;
     let led = hosts.iter().position(|host| leader == host.address());
     let led = led.context("no host has the leader's address")?;
     order
         .into_iter()
-        .try_for_each(|place| replace(hosts, &hosts[(led + place) % 3], program))
+        .try_for_each(|place| replace(hosts, &hosts[(led + place) % 3], program, probe))
 }
 
-fn replace(hosts: &Hosts, host: &Host, program: &Path) -> Result<()> {
+/// Returns when the host serves again and every request that was under way has been answered.
+///
+/// Replacing the data plane restarts the user-space tunnel, which drops packets for a moment. If
+/// the next host followed a second later, it would drop the retransmission of the same SYN.
+fn replace(hosts: &Hosts, host: &Host, program: &Path, probe: &Probe) -> Result<()> {
     host.replace_program(program)?;
     host.stop_daemon()?;
     host.start_daemon(&[])?;
-    at_rest(hosts)
+    at_rest(hosts)?;
+    eventually("the data path is in order", PATIENCE, || {
+        host.swarmr(&["network", "doctor", "--dry-run"])?.ok()
+    })?;
+    println!(
+        "{} runs {}: {}",
+        host.name(),
+        program.display(),
+        all_answered(probe)?
+    );
+    Ok(())
 }
 
 fn at_rest(hosts: &Hosts) -> Result<()> {
