@@ -99,8 +99,11 @@ assert actions[0] == "create" and "update" in actions, actions
 
 assert "not found" in refused(404, client.services.get, "nobody")
 assert "python" in refused(400, client.api.remove_secret, secret["ID"])
+# The library inspects each listed container, and some are being removed.
+on_network = {"filters": {"network": "python"}, "ignore_removed": True}
+assert len(client.containers.list(**on_network)) >= 3
 service.remove()
-eventually("its containers are gone", lambda: not client.containers.list(filters={"network": "python"}))
+eventually("its containers are gone", lambda: not client.containers.list(**on_network))
 client.api.remove_secret(secret["ID"])
 client.api.remove_config(config["ID"])
 network.remove()
