@@ -201,6 +201,15 @@ impl Runtime for Bounded {
         .await
     }
 
+    async fn disconnect_all(&self, name: &str) -> Result<(), RuntimeError> {
+        within(
+            "remove network",
+            self.deadlines.change,
+            self.inner.disconnect_all(name),
+        )
+        .await
+    }
+
     async fn list_networks(&self, cluster: ClusterId) -> Result<Vec<EngineNetwork>, RuntimeError> {
         within(
             "list networks",

@@ -48,6 +48,8 @@ pub async fn remove_everything(
     }
     let mut result: Result<(), RuntimeError> = removed.into_iter().collect();
     for network in runtime.list_networks(cluster).await? {
+        // Standalone containers are the user's, so they keep running without the network.
+        result = result.and(runtime.disconnect_all(&network.name).await);
         result = result.and(runtime.remove_network(&network.name).await);
     }
     result

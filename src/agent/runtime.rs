@@ -95,6 +95,11 @@ pub trait Runtime: Send + Sync + fmt::Debug {
     /// Removes an engine network; [`RuntimeError::NetworkInUse`] while a container is connected.
     async fn remove_network(&self, name: &str) -> Result<(), RuntimeError>;
 
+    /// Disconnects all running containers from an engine network.
+    async fn disconnect_all(&self, _network: &str) -> Result<(), RuntimeError> {
+        Ok(())
+    }
+
     /// Every engine network with the cluster's label, and every instance of a node-local network.
     async fn list_networks(&self, cluster: ClusterId) -> Result<Vec<EngineNetwork>, RuntimeError>;
 

@@ -29,7 +29,7 @@ use crate::spec::RequestId;
 use crate::spec::engine_network::NAME_SERVERS_MAX;
 use crate::state::assignment::Assignment;
 use crate::state::node::NodeDescription;
-use crate::state::standalone::{AttachRequest, AttachmentChanges, Reservation};
+use crate::state::standalone::{AttachRequest, AttachedContainer, AttachmentChanges, Reservation};
 
 /// The limit for installing a network after an address on it was reserved.
 const INSTALL_WITHIN: Duration = Duration::from_secs(30);
@@ -39,6 +39,11 @@ const REFRESH_WITHIN: Duration = Duration::from_secs(3);
 const RESCAN_AFTER: Duration = Duration::from_secs(30);
 /// The least time between two scans.
 const SCAN_PAUSE: Duration = Duration::from_millis(10);
+/// A container that is still unrecorded after this many accepted reports was rejected, because
+/// its address belongs to another one.
+const REPORTS_MAX: u32 = 6;
+/// How long a rejected container is left out of reports.
+const REJECTED_FOR: Duration = Duration::from_secs(600);
 const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(10));
 
 /// The requests that the tracker sends to a manager.
@@ -69,6 +74,8 @@ pub(crate) struct Tracker {
     reported: watch::Sender<u64>,
     /// Reservations whose API request is still in progress.
     pending: Mutex<BTreeSet<RequestId>>,
+    /// Containers that the managers rejected, each with the time of its next report.
+    rejected: watch::Sender<Vec<(AttachedContainer, Instant)>>,
 }
 
 /// Keeps a reservation from being released until it is dropped.
@@ -107,6 +114,7 @@ impl Tracker {
             requested: watch::Sender::new(0),
             reported: watch::Sender::new(0),
             pending: Mutex::default(),
+            rejected: watch::Sender::default(),
         }
     }
 
@@ -237,7 +245,14 @@ impl Tracker {
             };
             backoff.reset();
             let recorded = assignment.as_ref().and_then(|it| it.attachments.clone());
-            let found = changes(&networks, &containers, recorded.as_deref(), &pending);
+            let rejected = self.rejected_now();
+            let found = changes(
+                &networks,
+                &containers,
+                recorded.as_deref(),
+                &pending,
+                &rejected,
+            );
             report.send_if_modified(|known| std::mem::replace(known, (number, found)) != *known);
             self.scan.send_if_modified(|known| {
                 let is_new = known.number != number || known.containers != containers;
@@ -283,15 +298,24 @@ impl Tracker {
         mut differences: watch::Receiver<(u64, AttachmentChanges)>,
     ) {
         let mut backoff = Backoff::new(RETRY.0, RETRY.1);
+        let (mut previous, mut reports) = (Vec::new(), 0);
         loop {
             let (number, changes) = differences.borrow_and_update().clone();
             let mut retry = None;
+            if changes.updated != previous {
+                (previous, reports) = (changes.updated.clone(), 0);
+            }
             if changes.is_empty() {
                 self.reported.send_replace(number);
                 backoff.reset();
             } else {
-                if let Err(error) = registry.change(changes).await {
-                    tracing::debug!(%error, "cannot report standalone containers");
+                match registry.change(changes).await {
+                    Ok(()) => reports += 1,
+                    Err(error) => tracing::debug!(%error, "cannot report standalone containers"),
+                }
+                if reports >= REPORTS_MAX {
+                    self.reject(std::mem::take(&mut previous));
+                    reports = 0;
                 }
                 retry = Some(Instant::now() + backoff.pause());
             }
@@ -301,6 +325,29 @@ impl Tracker {
                 else => return,
             }
         }
+    }
+
+    /// Stops reporting `containers` for a while, so that they do not hold up the others.
+    fn reject(&self, containers: Vec<AttachedContainer>) {
+        for container in containers {
+            tracing::warn!(
+                container = container.name(),
+                address = ?container.address,
+                "the managers do not record this container, probably because its address is in \
+                 use; disconnect it from the network and connect it again"
+            );
+            let entry = (container, Instant::now() + REJECTED_FOR);
+            self.rejected.send_modify(|rejected| rejected.push(entry));
+        }
+        self.request_scan();
+    }
+
+    fn rejected_now(&self) -> Vec<AttachedContainer> {
+        let now = Instant::now();
+        self.rejected
+            .send_modify(|rejected| rejected.retain(|(_, until)| *until > now));
+        let rejected = self.rejected.borrow();
+        rejected.iter().map(|(it, _)| it.clone()).collect()
     }
 
     fn request_scan(&self) -> u64 {

@@ -2,6 +2,8 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
+use crate::state::host_network::HostAddress;
+
 /// Docker's port for the cluster; ours is UDP.
 pub(crate) const DEFAULT_PORT: u16 = 2377;
 
@@ -64,11 +66,12 @@ pub(crate) fn interfaces() -> Vec<Interface> {
 }
 
 /// The interface that has `address`. `None` for a loopback address, which never changes.
-pub(crate) fn interface_of(address: IpAddr) -> Option<String> {
+pub(crate) fn interface_of(address: IpAddr) -> Option<HostAddress> {
     let mut all = interfaces().into_iter().filter(|_| !address.is_loopback());
     let label = all.find(|interface| interface.address == address)?.name;
     // An address label such as `eth0:1` refers to the interface before the colon.
-    label.split(':').next().map(str::to_owned)
+    let device = label.split(':').next()?.to_owned();
+    Some(HostAddress { address, device })
 }
 
 /// Where to listen: all addresses unless told otherwise.

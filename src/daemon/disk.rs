@@ -20,6 +20,7 @@ use super::keyring::Keyring;
 use crate::agent::{self, Vault as _};
 use crate::state::Level;
 use crate::state::assignment::ManagerAddr;
+use crate::state::host_network::HostAddress;
 
 const VERSION: &str = "VERSION";
 /// The log of a group that is over.
@@ -43,12 +44,12 @@ pub(crate) struct Settings {
     /// Where the node lives whose disk this one is a copy of.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) twin_of: Option<String>,
-    /// The interface that had the advertised address; `None` if none ever had it.
+    /// The address that was first advertised, and its interface; `None` if no interface ever had it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) advertise_interface: Option<String>,
+    pub(crate) advertise_interface: Option<HostAddress>,
     /// The same for `data_path_addr`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) data_path_interface: Option<String>,
+    pub(crate) data_path_interface: Option<HostAddress>,
 }
 
 /// The directory, locked.

@@ -19,6 +19,10 @@ const POLL: Duration = Duration::from_secs(1);
 const REREAD: Duration = Duration::from_secs(30);
 /// Changes come in bursts, as when DHCP replaces an address and its routes.
 const SETTLE: Duration = Duration::from_millis(200);
+/// Each change of the description is a replicated write, and routes change all the time on some
+/// hosts. After a burst of this many changes, routes are reported once per `ROUTES_INTERVAL`.
+const ROUTES_BURST: u32 = 20;
+const ROUTES_INTERVAL: Duration = Duration::from_secs(180);
 /// Limits that keep a node's description small. The widest routes are kept.
 const ROUTES_MAX: usize = 384;
 const ADDRESSES_MAX: usize = 128;
@@ -36,10 +40,14 @@ pub(super) struct Host {
 pub(super) async fn watch() -> anyhow::Result<watch::Receiver<Arc<Host>>> {
     let unreadable = "cannot read the host's addresses and routes";
     let mut monitor = HostMonitor::open().context(unreadable)?;
-    let mut tables = monitor.read().await.context(unreadable)?;
+    let mut tables = monitor.read().await.unwrap_or_else(|error| {
+        tracing::warn!(%error, "{unreadable}; new subnets may overlap them");
+        HostTables::default()
+    });
     let (sender, receiver) = watch::channel(Arc::new(read(&tables)?));
     tokio::spawn(async move {
         let mut reread_at = Instant::now() + REREAD;
+        let mut budget = Budget(Instant::now());
         while !sender.is_closed() {
             tokio::select! {
                 () = monitor.changed() => {
@@ -56,12 +64,40 @@ pub(super) async fn watch() -> anyhow::Result<watch::Receiver<Arc<Host>>> {
             }
             if let Ok(host) = read(&tables)
                 && **sender.borrow() != host
+                && (is_urgent(&sender.borrow(), &host) || budget.spend(Instant::now()))
             {
                 sender.send_replace(Arc::new(host));
             }
         }
     });
     Ok(receiver)
+}
+
+/// Whether anything has changed besides routes and the engine's own bridges.
+fn is_urgent(before: &Host, after: &Host) -> bool {
+    let addresses = |host: &Host| {
+        let all = host.network.addresses.iter().map(|it| it.address);
+        let external = host.network.external_addresses().map(IpAddr::from);
+        let addresses = all.filter(IpAddr::is_ipv6).chain(external);
+        addresses.collect::<BTreeSet<_>>()
+    };
+    before.name != after.name
+        || before.network.resolvers != after.network.resolvers
+        || addresses(before) != addresses(after)
+}
+
+/// A token bucket, stored as the time at which it is full again.
+struct Budget(Instant);
+
+impl Budget {
+    fn spend(&mut self, now: Instant) -> bool {
+        let full_at = self.0.max(now) + ROUTES_INTERVAL;
+        let is_allowed = full_at <= now + ROUTES_INTERVAL * ROUTES_BURST;
+        if is_allowed {
+            self.0 = full_at;
+        }
+        is_allowed
+    }
 }
 
 fn read(tables: &HostTables) -> anyhow::Result<Host> {
@@ -125,6 +161,14 @@ mod tests {
                     nameserver 10.0.0.2;x\nnameservers 8.8.8.8\n  nameserver ::1\nnameserver\n";
         let found: Vec<String> = name_servers(text).map(|it| it.to_string()).collect();
         assert_eq!(found, ["10.0.0.9", "10.0.0.2", "::1"]);
+    }
+
+    #[test]
+    fn route_changes_are_limited_after_a_burst() {
+        let now = Instant::now();
+        let mut budget = Budget(now);
+        let mut allowed = |at| (0..100).filter(|_| budget.spend(at)).count();
+        assert_eq!((allowed(now), allowed(now + ROUTES_INTERVAL)), (20, 1));
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Follows a host whose name or address changes.
 //!
 //! A node remembers the interface that has each of its advertised addresses. When the address
-//! disappears, the interface's new address replaces it. An address that was never on an interface
+//! disappears, the interface's new address replaces it until it returns. An address that was never on an interface
 //! belongs to a NAT, and is left alone.
 
 use std::net::{IpAddr, SocketAddr};
@@ -32,15 +32,19 @@ pub(super) fn readdress(settings: &mut Settings, host: &[HostAddress]) {
     }
 }
 
-/// `address` while the host has it or has no replacement, and otherwise its replacement.
-fn current(address: IpAddr, interface: &mut Option<String>, host: &[HostAddress]) -> IpAddr {
-    if let Some(found) = host.iter().find(|it| it.address == address) {
-        *interface = Some(found.device.clone());
-        return address;
+/// The address to use in place of `address`. `origin` is the address that the node was set up
+/// with, and its interface.
+fn current(address: IpAddr, origin: &mut Option<HostAddress>, host: &[HostAddress]) -> IpAddr {
+    let find = |address| host.iter().find(|it| it.address == address);
+    // The original wins when it returns: its replacement may have been a floating address.
+    if let Some(found) = find(origin.as_ref().map_or(address, |it| it.address)) {
+        *origin = Some(found.clone());
+        return found.address;
     }
-    let replacement = host.iter().find(|it| {
-        Some(&it.device) == interface.as_ref() && it.address.is_ipv4() == address.is_ipv4()
-    });
+    let device = origin.as_ref().map(|it| &it.device);
+    let is_candidate =
+        |it: &&HostAddress| Some(&it.device) == device && it.address.is_ipv4() == address.is_ipv4();
+    let replacement = find(address).or_else(|| host.iter().find(is_candidate));
     replacement.map_or(address, |it| it.address)
 }
 
@@ -110,6 +114,20 @@ mod tests {
             current(old, &mut interface, &renewed).to_string(),
             "10.0.0.9"
         );
+    }
+
+    #[test]
+    fn the_original_address_wins_when_it_returns() {
+        let (own, floating) = (("10.0.0.2", "eth0"), ("10.0.0.100", "eth0"));
+        let (mut address, mut origin) = (own.0.parse().unwrap(), None);
+        for (present, expected) in [
+            (&[floating, own][..], own),
+            (&[floating], floating),
+            (&[floating, own], own),
+        ] {
+            address = current(address, &mut origin, &host(present));
+            assert_eq!(address.to_string(), expected.0);
+        }
     }
 
     #[test]

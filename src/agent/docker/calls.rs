@@ -238,6 +238,10 @@ impl Runtime for Docker {
         self.drop_network(name).await
     }
 
+    async fn disconnect_all(&self, network: &str) -> Result<(), RuntimeError> {
+        standalone::disconnect_all(&*self.client().await?, network).await
+    }
+
     async fn list_networks(&self, cluster: ClusterId) -> Result<Vec<EngineNetwork>, RuntimeError> {
         self.networks_of(cluster).await
     }

@@ -3,9 +3,12 @@
 use std::collections::HashMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use bollard::models::{ContainerInspectResponse, EndpointSettings, EventMessage};
+use bollard::models::{
+    ContainerInspectResponse, EndpointSettings, EventMessage, NetworkDisconnectRequest,
+};
 use bollard::query_parameters::{
-    EventsOptionsBuilder, InspectContainerOptions, ListContainersOptionsBuilder,
+    EventsOptionsBuilder, InspectContainerOptions, InspectNetworkOptions,
+    ListContainersOptionsBuilder,
 };
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
@@ -42,6 +45,26 @@ pub(super) async fn list(
         }
     }
     Ok(containers)
+}
+
+pub(super) async fn disconnect_all(client: &Client, network: &str) -> Result<(), RuntimeError> {
+    let failed = |error| runtime_error(Call::Network, error);
+    let options = None::<InspectNetworkOptions>;
+    let found = client.bollard.inspect_network(network, options).await;
+    for container in found
+        .map_err(failed)?
+        .containers
+        .unwrap_or_default()
+        .into_keys()
+    {
+        let request = NetworkDisconnectRequest {
+            container,
+            force: Some(true),
+        };
+        let disconnected = client.bollard.disconnect_network(network, request).await;
+        disconnected.map_err(failed)?;
+    }
+    Ok(())
 }
 
 pub(super) fn watch(client: &Client) -> BoxStream<'static, ()> {

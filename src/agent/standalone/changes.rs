@@ -46,6 +46,7 @@ pub(super) fn changes(
     containers: &[StandaloneContainer],
     recorded: Option<&NodeAttachments>,
     pending: &BTreeSet<RequestId>,
+    rejected: &[AttachedContainer],
 ) -> AttachmentChanges {
     let mut actual = Vec::new();
     for container in containers {
@@ -58,7 +59,7 @@ pub(super) fn changes(
     let present: BTreeSet<_> = actual.iter().map(key).collect();
     let mut updated: Vec<_> = actual
         .into_iter()
-        .filter(|it| !known.contains(it))
+        .filter(|it| !known.contains(it) && !rejected.contains(it))
         .collect();
     let mut removed: Vec<_> = known
         .iter()
@@ -170,22 +171,30 @@ mod tests {
     #[test]
     fn a_container_is_reported_once_and_removed_when_it_is_gone() {
         let (none, mut recorded) = (BTreeSet::new(), reserved(&[]));
-        let first = changes(&networks(), &[container(5)], None, &none);
+        let first = changes(&networks(), &[container(5)], None, &none, &[]);
         assert_eq!(first.updated[0].names, ["c5", "050505050505", "host", "db"]);
         assert_eq!((first.updated.len(), first.updated[0].mac), (1, None));
         recorded.containers = first.updated;
-        assert!(changes(&networks(), &[container(5)], Some(&recorded), &none).is_empty());
-        let gone = changes(&networks(), &[], Some(&recorded), &none);
+        assert!(changes(&networks(), &[container(5)], Some(&recorded), &none, &[]).is_empty());
+        let gone = changes(&networks(), &[], Some(&recorded), &none, &[]);
         assert_eq!(gone.removed, [(APP, container(5).id)]);
+    }
+
+    #[test]
+    fn rejected_containers_do_not_hold_up_the_others() {
+        let (none, many): (_, Vec<_>) = (BTreeSet::new(), (10..17).map(container).collect());
+        let rejected = changes(&networks(), &many, None, &none, &[]).updated;
+        let next = changes(&networks(), &many, Some(&reserved(&[1])), &none, &rejected);
+        assert_eq!((next.updated[0].name(), next.released.len()), ("c16", 1));
     }
 
     #[test]
     fn reservations_are_kept_while_pending_or_while_containers_are_unreported() {
         let (recorded, pending) = (reserved(&[1, 2]), [RequestId::from_bits(2)].into());
         let many: Vec<_> = (10..30).map(container).collect();
-        let batch = changes(&networks(), &many, Some(&recorded), &pending);
+        let batch = changes(&networks(), &many, Some(&recorded), &pending, &[]);
         assert!(batch.is_within_limits() && batch.released.is_empty());
-        let last = changes(&networks(), &many[..1], Some(&recorded), &pending);
+        let last = changes(&networks(), &many[..1], Some(&recorded), &pending, &[]);
         assert_eq!(last.released, [RequestId::from_bits(1)]);
     }
 }

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use self::body::{CreateBody, field, fill_endpoint, requested_addresses};
 use super::Catalog;
-use super::engine::{ENGINE_DEADLINE, is_engine_network, pass_to_engine};
+use super::engine::{ENGINE_DEADLINE, inspect, is_engine_network, pass_to_engine};
 use crate::api::error::ApiError;
 use crate::api::query::{ApiVersion, Query, encode};
 use crate::api::server::{Api, Asked};
@@ -168,6 +168,12 @@ async fn reserve(
         Ok(attachment) => Ok(Some(attachment)),
         Err(AttachError::NoSuchNetwork) => Ok(None),
         Err(AttachError::Rejected(rejected)) => Err(rejected.into()),
+        // A network that the engine knows, such as one of Docker's swarm, needs no managers.
+        Err(AttachError::Unavailable(_))
+            if catalog.find(name)?.is_none() && inspect(api, name).await.is_some() =>
+        {
+            Ok(None)
+        }
         Err(AttachError::Unavailable(why)) => Err(ApiError::new(
             StatusCode::SERVICE_UNAVAILABLE,
             format!("cannot attach a container to network {name}: {why}"),

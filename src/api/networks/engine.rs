@@ -87,7 +87,7 @@ pub(super) async fn engine_networks(api: &Api, filters: Option<&str>) -> Vec<Val
     }
 }
 
-async fn inspect(api: &Api, name: &str) -> Option<Value> {
+pub(super) async fn inspect(api: &Api, name: &str) -> Option<Value> {
     let path = format!("/networks/{}", encode(name));
     let request = api
         .engine

@@ -191,6 +191,13 @@ impl State {
             }
             node.meta.write(index, at);
         }
+        // A node disconnects its standalone containers when it leaves.
+        for (id, _) in &seen {
+            let has_left = self.node(*id).is_some_and(|node| node.status.has_left());
+            if has_left && self.attachments.contains_key(id) {
+                self.drop_attachments(|node, _| node == *id);
+            }
+        }
         self.nodes_changed(index, &seen);
         let mut pairs = seen
             .iter()

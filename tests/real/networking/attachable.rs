@@ -19,6 +19,8 @@ pub(super) const CHECKS: &[Check] = &[
     ("Compose's requests attach to an overlay", compose),
     ("attachments and removals are refused", refusals),
     ("an attachment survives an engine restart", engine_restart),
+    // Last, because the cluster has no worker afterwards.
+    ("a leaving node disconnects its containers", leave),
 ];
 
 /// An attachable overlay with one service, `db`, on the manager. The worker has no task on it.
@@ -210,4 +212,18 @@ fn engine_restart(cluster: &Cluster) -> Result<()> {
         "the fixed address became {address}"
     );
     Ok(())
+}
+
+fn leave(cluster: &Cluster) -> Result<()> {
+    let worker = cluster.worker();
+    cluster.overlay("left", "--attachable")?;
+    Container::run(worker, "stays", "--network left")?;
+    docker(worker, "swarm leave")?.ok()?;
+    Container::running(worker, "stays")?;
+    let networks = worker.docker(&["network", "ls"])?.ok()?;
+    ensure!(!networks.contains("swarmr-left"), "{networks}");
+    until("the network is unused", || {
+        cluster.docker("network rm left")
+    })
+    .map(drop)
 }
