@@ -11,7 +11,7 @@ use serde_json::Value;
 
 /// The keys of an object, or the elements of an array under empty keys, in document order.
 #[derive(Debug, Default)]
-pub(super) struct KeyOrder(Vec<(String, KeyOrder)>);
+pub(super) struct KeyOrder(Vec<(String, Self)>);
 
 /// Serializes a value with its keys in a given order. New keys come last.
 pub(super) struct Ordered<'a>(pub(super) &'a Value, pub(super) &'a KeyOrder);
