@@ -33,6 +33,7 @@ fn of_operator(op: &Op, state: &State) -> Result<(), Denied> {
         | Op::RunJob { .. }
         | Op::SteerService { .. }
         | Op::Rebalance { .. }
+        | Op::ChangeVolume { .. }
         | Op::CreateNetwork { .. }
         | Op::RemoveNetwork { .. }
         | Op::CreateConfig { .. }
@@ -81,6 +82,8 @@ fn of_operator(op: &Op, state: &State) -> Result<(), Denied> {
         | Op::ScaleServices(_)
         | Op::ChangeAlerts { .. }
         | Op::NoteBackup
+        | Op::ReportTransfer { .. }
+        | Op::NoteSilences(_)
         | Op::CreateWebhook { .. }
         | Op::RemoveWebhook { .. }
         | Op::NoteDeliveries(_) => Err(Denied::unless_admin("it changes the cluster itself")),

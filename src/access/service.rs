@@ -133,6 +133,7 @@ fn extension(own: &Extension, allowed: &[String], reasons: &mut Reasons) {
         init_containers: _,
         rebalance: _,
         strict_single: _,
+        replace_after: _,
         connections: _,
         ports: _,
         autoscale: _,

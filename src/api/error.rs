@@ -151,6 +151,7 @@ impl From<Rejected> for ApiError {
             | Rejected::RunGoesOn { .. }
             | Rejected::IngressPresent { .. }
             | Rejected::LevelTooLow { .. }
+            | Rejected::Volume { .. }
             | Rejected::ManagerTooOld { .. } => StatusCode::CONFLICT,
             Rejected::InUse {
                 kind: Kind::Network,
@@ -198,6 +199,7 @@ impl From<Rejected> for ApiError {
             | Rejected::NodeNotDown { .. }
             | Rejected::NodeNotFenced { .. }
             | Rejected::LevelTooLow { .. }
+            | Rejected::Volume { .. }
             | Rejected::ManagerTooOld { .. } => Some(ErrorCode::Conflict),
             _ => None,
         };

@@ -88,7 +88,11 @@ fn hearsay(view: &View) -> Hearsay {
         Absence::Suspected => Silence::Suspected,
         Absence::Silent | Absence::Unresponsive => Silence::Gone,
     };
-    let absent = view.absent.iter();
+    // The containers of a live host keep their traffic until the leader declares the node down.
+    let absent = view
+        .absent
+        .iter()
+        .filter(|(node, _)| !view.live_hosts.contains(node));
     let drains = view
         .tasks
         .iter()

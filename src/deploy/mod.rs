@@ -8,6 +8,7 @@ mod error;
 mod files;
 mod images;
 mod networks;
+mod order;
 mod remove;
 mod services;
 
@@ -68,6 +69,7 @@ pub(crate) async fn place(
     let networks = networks::place(client, &stack.networks, journal).await?;
     let secrets = files::place(client, Kind::Secret, &stack.secrets, journal).await?;
     let configs = files::place(client, Kind::Config, &stack.configs, journal).await?;
+    order::volume_owners_first(&mut stack.services);
     let mut settled = Vec::new();
     let mut names = BTreeSet::new();
     for (mut spec, client) in stack.services.into_iter().zip(&clients) {

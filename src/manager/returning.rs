@@ -129,6 +129,7 @@ mod tests {
                 message: String::new(),
                 since: Timestamp::default(),
                 fenced: false,
+                silent_since: None,
             },
             addr: String::new(),
             data_path_addr: Ipv4Addr::LOCALHOST,

@@ -8,6 +8,7 @@ use crate::spec::{ServiceId, Timestamp};
 use crate::state::assignment::{Assignment, ManagerAddr, Stamp};
 use crate::state::command::TaskReport;
 use crate::state::node::NodeDescription;
+use crate::state::volume::TransferReport;
 
 /// From the agent.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -35,6 +36,8 @@ pub enum ToManager {
     /// Somebody waits here for these services, which have no task. Said again while they do. Only services that
     /// may sleep are called, and where one is all managers know this.
     Called(BTreeSet<ServiceId>),
+    /// The progress of a volume that this node receives.
+    Transfer(TransferReport),
 }
 
 /// From the leader.

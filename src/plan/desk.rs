@@ -11,12 +11,12 @@ use super::filters::Needs;
 use super::kinship::Kinship;
 use super::roster::Roster;
 use super::wait::Wait;
-use super::{Look, rollout};
+use super::{Look, rollout, volumes};
 use crate::spec::id::Ids;
 use crate::spec::policy::RestartCondition;
 use crate::spec::{Nanos, RestartPolicy, ServiceId, ServiceSpec, TaskId, Timestamp};
 use crate::state::service::Rollout;
-use crate::state::task::{DesiredState, Slot, Waiting};
+use crate::state::task::{DesiredState, Slot, TaskState, Waiting};
 use crate::state::{Change, Job, Service, State, Task};
 
 pub(super) use decisions::Successor;
@@ -231,16 +231,32 @@ impl<'a> Desk<'a> {
         most.map_or(self.service.spec_version, |(version, _)| version)
     }
 
-    /// Whether a task's node cannot tell of it: it is gone or down.
+    /// Whether a task's node was removed or is down. On a live host whose daemon does not respond, only
+    /// the tasks that need the daemon are lost: those that it has not started, and fenced ones.
     pub(super) fn is_lost(&self, task: &Task) -> bool {
-        task.node
-            .is_some_and(|node| self.state.node(node).is_none_or(|node| node.is_down()))
+        let Some(node) = task.node else { return false };
+        self.state.node(node).is_none_or(|node| {
+            let needs_daemon = || {
+                task.status.state < TaskState::Starting
+                    || (node.status.fenced && self.state.is_strict(task))
+            };
+            node.is_down() || (node.is_unreachable() && needs_daemon())
+        })
     }
 
     /// Whether nothing that follows a task in its slot need wait for it any more, for its node is gone
-    /// or silent. One of a strict service is waited for until its node has stopped it by itself.
+    /// or silent. One of a strict service is waited for until its node has stopped it by itself, and
+    /// one with a bound volume until its node reports that it has stopped.
     pub(super) fn is_given_up(&self, task: &Task) -> bool {
-        self.is_lost(task) && !self.state.may_run_unseen(task)
+        self.is_lost(task)
+            && !self.state.may_run_unseen(task)
+            && volumes::holding(self, task).is_none()
+    }
+
+    /// Whether a successor must wait until the task's node reports that it has stopped, however long
+    /// that takes.
+    pub(super) fn is_exclusive(&self, task: &Task) -> bool {
+        self.is_strict(task) || volumes::holding(self, task).is_some()
     }
 
     /// Whether a slot never has two tasks running, as far as this task and what follows it go.

@@ -37,7 +37,7 @@ pub(super) fn reject_misplaced(desk: &mut Desk<'_>, board: &mut Board<'_>) {
         };
         let settled = node.spec.availability == Availability::Active && !node.is_down();
         if settled && (!suits(desk, &needs, &task, node) || overcommits(&task, node, board)) {
-            if desk.is_strict(&task) {
+            if desk.is_exclusive(&task) {
                 // It has ended when its node says so.
                 desk.set_desired(task.id, DesiredState::Shutdown);
             } else {

@@ -13,6 +13,7 @@ use super::wait::Wait;
 use crate::spec::{NodeId, ServiceId, ServiceSpec, Timestamp};
 use crate::state::stay::Stay;
 use crate::state::task::{Slot, Waiting};
+use crate::state::volume::VolumeProblem;
 use crate::state::{Node, State, Task};
 
 /// Remedies that are named at most.
@@ -76,9 +77,12 @@ pub fn explain(state: &State, service: ServiceId, now: Timestamp) -> Explanation
 
 fn look_into(desk: &Desk<'_>, board: &Board<'_>, task: &Task, reason: &Waiting) -> WaitingTasks {
     let (nodes, remedies) = match reason {
-        Waiting::NoSuitableNode(_) => judge(desk, board, task),
+        Waiting::NoSuitableNode(_) => judge(desk, board, task, task.slot.node()),
         Waiting::Leaving(Stay::NowhereElse(why)) if matches!(**why, Waiting::NoSuitableNode(_)) => {
-            judge(desk, board, task)
+            judge(desk, board, task, task.slot.node())
+        }
+        Waiting::Volume(wait) if matches!(wait.problem, VolumeProblem::Rejected(_)) => {
+            judge(desk, board, task, Some(wait.node))
         }
         _ => (Vec::new(), Vec::new()),
     };
@@ -91,7 +95,12 @@ fn look_into(desk: &Desk<'_>, board: &Board<'_>, task: &Task, reason: &Waiting) 
     }
 }
 
-fn judge(desk: &Desk<'_>, board: &Board<'_>, task: &Task) -> (Vec<Verdict>, Vec<Remedy>) {
+fn judge(
+    desk: &Desk<'_>,
+    board: &Board<'_>,
+    task: &Task,
+    only: Option<NodeId>,
+) -> (Vec<Verdict>, Vec<Remedy>) {
     let spec: &ServiceSpec = desk.placing_spec_of(task);
     let (needs, neighbours) = (
         Needs::of(desk.state, spec),
@@ -99,10 +108,10 @@ fn judge(desk: &Desk<'_>, board: &Board<'_>, task: &Task) -> (Vec<Verdict>, Vec<
     );
     let own: BTreeMap<NodeId, u64> = own_by_node(desk);
     let (mut verdicts, mut remedies) = (Vec::new(), Vec::new());
-    let candidates = desk.state.nodes().filter(|node| {
-        let only = task.slot.node();
-        only.is_none_or(|only| node.id == only)
-    });
+    let candidates = desk
+        .state
+        .nodes()
+        .filter(|node| only.is_none_or(|only| node.id == only));
     for node in candidates {
         let usage = board.usage(node.id);
         let own = own.get(&node.id).copied().unwrap_or(0);

@@ -84,7 +84,7 @@ impl<'a> Field<'a> {
             let leaves = self
                 .view
                 .node(candidate)
-                .is_none_or(|node| node.is_draining(desk.now));
+                .is_none_or(|node| node.is_draining(desk.now) || node.is_down());
             if !leaves {
                 let tasks = i64::try_from(tally.own).unwrap_or(i64::MAX);
                 *self.counted.entry(self.view.leaf(candidate)).or_default() += tasks;

@@ -55,7 +55,7 @@ fn closed(desk: &Desk<'_>, task: &Task) -> Option<(Waiting, Option<Timestamp>)> 
         if let Some(fence) = fence(desk, predecessor) {
             return Some((Waiting::Fence(Box::new(fence)), None));
         }
-        if desk.is_strict(predecessor) {
+        if desk.is_exclusive(predecessor) {
             return Some((Waiting::Predecessor(predecessor.id), None));
         }
         // A node that is back could not be told to stop it before.
@@ -73,7 +73,9 @@ fn closed(desk: &Desk<'_>, task: &Task) -> Option<(Waiting, Option<Timestamp>)> 
 
 /// What a silent node is waited for that may run the former task still.
 fn fence(desk: &Desk<'_>, former: &Task) -> Option<Fence> {
-    let node = former.node.filter(|_| desk.is_lost(former))?;
+    let node = former
+        .node
+        .filter(|_| desk.is_lost(former) && desk.state.may_run_unseen(former))?;
     Some(Fence {
         task: former.id,
         node,

@@ -3,25 +3,41 @@
 
 use super::desk::Desk;
 use super::filters::Needs;
-use super::{replicas, restart};
+use super::{node_loss, replicas, restart, volumes};
 use crate::state::stay::Stay;
-use crate::state::task::{DesiredState, Slot, Waiting};
+use crate::state::task::{DesiredState, Slot, TaskState, Waiting};
 use crate::state::{Node, State};
 
 /// Makes missing tasks, stops those on nodes that no longer qualify. Returns the slots that stay.
 pub(super) fn settle(desk: &mut Desk<'_>) -> Vec<Slot> {
     let needs = Needs::of(desk.state, &desk.service.spec);
-    let (state, now) = (desk.state, desk.now);
+    let (state, service, now) = (desk.state, desk.service, desk.now);
+    let suits = |node: &Node| needs.suits(node) && volumes::allow_global(state, service, node.id);
     let qualifies = |node: &Node| {
         let stays = !node.is_draining(now) || has_movable_tasks(state, node);
-        node.keeps_tasks(now) && needs.suits(node) && stays
+        node.keeps_tasks(now) && suits(node) && stays
     };
     for slot in desk.slots() {
         match slot.node().and_then(|node| desk.state.node(node)) {
             None => replicas::remove(desk, slot),
             Some(node) if qualifies(node) => {}
-            Some(_) => {
-                for task in desk.wanted(slot) {
+            Some(node) => {
+                let is_outage =
+                    node_loss::may_return(node, now) && !node.is_drained() && suits(node);
+                // No other node can take its place, so stopping it would gain nothing.
+                let mut kept = desk.wanted(slot).into_iter().filter(|task| {
+                    is_outage
+                        && (TaskState::Starting..=TaskState::Running).contains(&task.status.state)
+                });
+                let kept = kept.next().map(|task| task.id);
+                for task in desk
+                    .wanted(slot)
+                    .into_iter()
+                    .filter(|it| Some(it.id) != kept)
+                {
+                    if !task.has_ended() {
+                        node_loss::displace(desk, &task);
+                    }
                     desk.set_desired(task.id, DesiredState::Shutdown);
                 }
             }

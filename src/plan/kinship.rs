@@ -24,9 +24,12 @@ impl Kinship {
         if old.task_template == wanted.task_template {
             return Self::Same;
         }
-        let mut moved = old.task_template.clone();
-        moved.placement.clone_from(&wanted.task_template.placement);
-        if moved == wanted.task_template {
+        let (mut moved, wanted) = (
+            old.task_template.without_pins(),
+            wanted.task_template.without_pins(),
+        );
+        moved.placement.clone_from(&wanted.placement);
+        if moved == wanted {
             Self::Moved
         } else {
             Self::Different

@@ -26,6 +26,7 @@ mod judge;
 mod kinship;
 mod moves;
 mod neighbours;
+mod node_loss;
 mod obstacles;
 mod place;
 mod plugins;
@@ -42,6 +43,7 @@ mod spread;
 mod steps;
 mod stopped;
 mod view;
+mod volumes;
 mod wait;
 
 pub use agenda::{Agenda, Plan};
@@ -80,6 +82,9 @@ fn look(state: &State, service: ServiceId, now: Timestamp, board: &mut Board<'_>
     let Some(mut desk) = Desk::of(state, service, now) else {
         return reap::remains(state, service, now);
     };
+    if node_loss::settle_displaced(&mut desk) {
+        return desk.close();
+    }
     if desk.service.stopped {
         stopped::settle(&mut desk);
         return desk.close();
@@ -94,6 +99,11 @@ fn look(state: &State, service: ServiceId, now: Timestamp, board: &mut Board<'_>
         Mode::Global(_) => Some(global::settle(&mut desk)),
         Mode::ReplicatedJob(_) | Mode::GlobalJob(_) => None,
     };
+    if volumes::bind(&mut desk) {
+        // Everything else depends on the new bindings.
+        return desk.close();
+    }
+    volumes::evict(&mut desk);
     match slots {
         Some(slots) => {
             moves::settle(&mut desk, &slots);

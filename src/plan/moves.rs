@@ -11,11 +11,11 @@ use super::board::Board;
 use super::desk::{Desk, Successor};
 use super::flight::{self, Flight, Progress};
 use super::wait::Wait;
-use super::{place, restart, rollout};
+use super::{place, restart, rollout, volumes};
 use crate::spec::{Nanos, NodeId, Timestamp, UpdateOrder, UpdatePolicy};
 use crate::state::Task;
 use crate::state::stay::Stay;
-use crate::state::task::{DesiredState, Gate, Slot, TaskState, Waiting};
+use crate::state::task::{DesiredState, Gate, Replacement, Slot, TaskState, Waiting};
 
 /// The tasks of a slot that moves start-first.
 #[derive(Debug)]
@@ -137,7 +137,7 @@ fn leave(
     }
     let version = desk.successor_version(task);
     // A place first: what has none takes no room from the others.
-    let node = places.best(desk, board, version)?;
+    let node = places.best(desk, board, task, version)?;
     take_off(desk, flight)?;
     take_place(desk, board, task, node, policy.order);
     places.known.clear();
@@ -179,7 +179,7 @@ fn leave_at_once(
     places: &mut Places,
 ) -> Result<(), Stay> {
     let new = restart::moved(desk, task);
-    let node = places.best(desk, board, new.spec_version)?;
+    let node = places.best(desk, board, task, new.spec_version)?;
     let new = desk.replace(task, DesiredState::Shutdown, new);
     desk.assign(new, node, board);
     places.known.clear();
@@ -197,8 +197,13 @@ impl Places {
         &mut self,
         desk: &Desk<'_>,
         board: &mut Board<'_>,
+        task: &Task,
         version: u64,
     ) -> Result<NodeId, Stay> {
+        let preferred = volumes::preferred_node(desk, board, task);
+        if let Some(node) = preferred.map_err(|why| Stay::NowhereElse(Box::new(why)))? {
+            return Ok(node);
+        }
         let known = self.known.entry(version);
         known
             .or_insert_with(|| place::node_for(desk, board, version))
@@ -266,11 +271,15 @@ fn take_off(desk: &Desk<'_>, flight: &mut Flight) -> Result<(), Stay> {
 /// Whether a task waits for a node and may do so for ever: the service is not what it should be,
 /// but nothing is on its way.
 fn has_no_place(task: &Task) -> bool {
-    task.node.is_none()
-        && matches!(
-            task.waiting.as_deref(),
-            Some(Waiting::NoSuitableNode(_) | Waiting::AddressesExhausted(_))
+    matches!(
+        task.waiting.as_deref(),
+        Some(
+            Waiting::NoSuitableNode(_)
+                | Waiting::AddressesExhausted(_)
+                | Waiting::Volume(_)
+                | Waiting::NodeDown(Replacement::WhenPossible | Replacement::Never)
         )
+    )
 }
 
 /// When the delay ends that a task's own step began.

@@ -8,8 +8,8 @@ use super::desk::Desk;
 use super::field::Field;
 use super::filters::Needs;
 use super::neighbours::Neighbours;
-use super::room;
 use super::spread::Marks;
+use super::{room, volumes};
 use crate::spec::by_id::ById;
 use crate::spec::topology::Topology;
 use crate::spec::{Nanos, NodeId, ServiceSpec};
@@ -39,6 +39,7 @@ pub(super) fn place(desk: &mut Desk<'_>, board: &mut Board<'_>) {
     }
     for mut tasks in groups.into_values() {
         tasks.sort_by_key(|task| (task.slot, task.id));
+        let tasks = volumes::place(desk, board, tasks);
         place_group(desk, board, &tasks);
     }
 }

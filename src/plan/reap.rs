@@ -3,7 +3,7 @@
 use super::Look;
 use super::desk::Desk;
 use super::job;
-use super::restart;
+use super::{restart, volumes};
 use crate::spec::{Nanos, ServiceId, TaskId, Timestamp};
 use crate::state::task::{DesiredState, Slot, TaskState};
 use crate::state::{Change, State, Task};
@@ -60,7 +60,10 @@ fn give_up(desk: &mut Desk<'_>) {
     let stopping: Vec<_> = desk
         .tasks()
         .filter(|task| !task.is_wanted())
-        .filter_map(|task| Some((task.id, given_up_at(desk.state, task)?)))
+        .filter_map(|task| Some((task, given_up_at(desk.state, task)?)))
+        // Its successor would share the volume with it when the node returns.
+        .filter(|(task, _)| volumes::holding(desk, task).is_none())
+        .map(|(task, at)| (task.id, at))
         .collect();
     for (task, at) in stopping {
         if at <= desk.now {

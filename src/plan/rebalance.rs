@@ -15,7 +15,7 @@ use super::board::Board;
 use super::desk::Desk;
 use super::filters::Needs;
 use super::neighbours::{Neighbours, value_of};
-use super::{moves, place, rollout};
+use super::{moves, place, rollout, volumes};
 use crate::spec::extension::{Extension, Rebalance, Strategy};
 use crate::spec::{Mode, Nanos, NodeId, Timestamp};
 use crate::state::service::Rollout;
@@ -44,7 +44,10 @@ pub(super) fn step(desk: &mut Desk<'_>, board: &mut Board<'_>, slots: &[Slot]) {
     if let Some(until) = paused_until(desk) {
         return desk.wake(until);
     }
-    let best = if extension.is_none_or(wants_spread) {
+    let is_bound = running
+        .iter()
+        .any(|task| volumes::holding(desk, task).is_some());
+    let best = if !is_bound && extension.is_none_or(wants_spread) {
         Nodes::of(desk, board, &running, asked).best(desk)
     } else {
         None

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::desk::Desk;
-use super::restart;
+use super::{restart, volumes};
 use crate::spec::NodeId;
 use crate::state::task::{DesiredState, Gate, Slot, TaskState};
 
@@ -52,7 +52,11 @@ fn add(desk: &mut Desk<'_>, held: &[Slot], missing: u64) -> Vec<Slot> {
         let given_up = desk
             .in_slot(*slot)
             .all(|task| task.desired == DesiredState::Remove);
-        if given_up && !desk.service.spec.is_strict_single() {
+        let must_wait = desk.service.spec.is_strict_single()
+            || desk
+                .in_slot(*slot)
+                .any(|task| volumes::holding(desk, task).is_some());
+        if given_up && !must_wait {
             desk.create(*slot, version, Gate::default());
         } else {
             restart::fill(desk, *slot, version);
@@ -62,8 +66,19 @@ fn add(desk: &mut Desk<'_>, held: &[Slot], missing: u64) -> Vec<Slot> {
 }
 
 /// Keeps that many slots. Those that do not run go first, then those on the nodes with the most,
-/// then high numbers, so that the nodes stay even.
+/// then high numbers, so that the nodes stay even. Slots with bound volumes go by number alone, highest
+/// first, so that a service that is deployed again finds the volumes of the slots that were kept.
 fn keep_best(desk: &Desk<'_>, held: &mut Vec<Slot>, count: usize) {
+    let is_bound = |slot: &Slot| {
+        desk.wanted(*slot).iter().any(|task| {
+            volumes::of(desk, task)
+                .iter()
+                .any(|used| used.bound_node().is_some())
+        })
+    };
+    if volumes::are_mounted(desk) && held.iter().any(is_bound) {
+        return held.truncate(count);
+    }
     let mut ranked: Vec<(bool, Slot, Option<NodeId>)> = held
         .iter()
         .map(|slot| {

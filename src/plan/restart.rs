@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::desk::{Desk, Successor};
-use super::flight;
+use super::{flight, node_loss};
 use crate::spec::policy::RestartCondition;
 use crate::spec::{Nanos, RestartPolicy, TaskId, Timestamp};
 use crate::state::Task;
@@ -24,7 +24,11 @@ fn repair_slot(desk: &mut Desk<'_>, slot: Slot) {
     for task in &wanted {
         let successor = if task.has_ended() {
             restarted(desk, task)
+        } else if let Some(reason) = node_loss::reason_to_keep(desk, task) {
+            node_loss::keep(desk, task, reason);
+            continue;
         } else if has_lost_node(desk, task) {
+            node_loss::displace(desk, task);
             moved(desk, task)
         } else {
             continue;
@@ -45,7 +49,9 @@ fn heir(desk: &Desk<'_>, wanted: &[Arc<Task>]) -> Option<TaskId> {
         if task.has_ended() {
             allows_another(task, &policy)
         } else {
-            has_lost_node(desk, task) && moves(task, &policy)
+            has_lost_node(desk, task)
+                && moves(task, &policy)
+                && node_loss::reason_to_keep(desk, task).is_none()
         }
     });
     let newest = due.clone().next_back()?;
@@ -95,16 +101,15 @@ pub(super) fn fill(desk: &mut Desk<'_>, slot: Slot, newcomer_version: u64) {
     desk.create(slot, spec_version, gate);
 }
 
-/// Whether a task cannot stay on its node for another moment: that is gone or silent, or the time is
-/// over that it had to leave. A global service's tasks do not move, so they are not lost in this
-/// sense.
+/// Whether a task's node was removed, is down, or has passed its drain deadline. Always false for
+/// global services, whose tasks do not move. [`node_loss`] decides when such a task is replaced.
 pub(super) fn has_lost_node(desk: &Desk<'_>, task: &Task) -> bool {
     let (None, Some(node)) = (task.slot.node(), task.node) else {
         return false;
     };
     desk.state
         .node(node)
-        .is_none_or(|node| !node.keeps_tasks(desk.now))
+        .is_none_or(|node| !node.keeps_tasks(desk.now) || desk.is_lost(task))
 }
 
 /// Whether another task of the slot makes a successor needless: one of the wanted spec, or any if
@@ -115,7 +120,9 @@ fn has_stand_in(desk: &Desk<'_>, wanted: &[Arc<Task>], task: &Task) -> bool {
     wanted
         .iter()
         .filter(|other| other.id != task.id && !other.has_ended())
-        .filter(|other| !has_lost_node(desk, other))
+        .filter(|other| {
+            !has_lost_node(desk, other) || node_loss::reason_to_keep(desk, other).is_some()
+        })
         .any(|other| paused || !clean || desk.is_clean(other))
 }
 

@@ -49,6 +49,14 @@ impl Default for ClusterSpec {
 }
 
 impl ClusterSpec {
+    pub const DAEMON_TIMEOUT: Nanos = Nanos::from_secs(60);
+
+    /// How long the daemon of a running host may be unreachable before its node is declared down.
+    pub fn daemon_timeout(&self) -> Nanos {
+        let timeout = self.swarmr.as_ref().and_then(|it| it.daemon_timeout);
+        timeout.unwrap_or(Self::DAEMON_TIMEOUT)
+    }
+
     /// Where managers answer clients from elsewhere, if they do.
     pub fn remote_api(&self) -> Option<&RemoteApi> {
         self.swarmr.as_ref()?.remote_api.as_ref()

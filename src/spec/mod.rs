@@ -39,6 +39,7 @@ pub mod time;
 pub mod topology;
 pub mod unlock_key;
 pub mod validate;
+pub mod volume;
 
 pub use autopilot::Autopilot;
 pub use cluster::ClusterSpec;

@@ -86,6 +86,9 @@ pub struct ClusterExtension {
     /// Tasks on overlay networks cannot connect to the addresses of their own node.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub deny_task_host_access: bool,
+    /// How long the daemon of a running host may be unreachable before its node is declared down.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub daemon_timeout: Option<super::Nanos>,
     /// What this version does not know. Refused when it is sent; kept when it is read, for a newer
     /// manager may have written it.
     #[serde(flatten)]
@@ -118,8 +121,12 @@ impl ClusterExtension {
         };
         let mut found = Vec::new();
         for name in self.other.keys() {
-            let allowed = "want RemoteAPI, OperatorMounts, Autopilot or HoldLevel";
+            let allowed = "want RemoteAPI, OperatorMounts, Autopilot, HoldLevel, DenyTaskHostAccess or DaemonTimeout";
             found.push(problem("Swarmr".to_owned(), format!("{name:?}"), allowed));
+        }
+        if let Some(timeout) = self.daemon_timeout.filter(|timeout| timeout.0 < 0) {
+            let field = "Swarmr.DaemonTimeout".to_owned();
+            found.push(problem(field, timeout.to_string(), "want 0 or more"));
         }
         if self.remote_api.as_ref().is_some_and(|api| api.port == 0) {
             let field = "Swarmr.RemoteAPI.Port".to_owned();

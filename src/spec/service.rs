@@ -11,7 +11,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::extension::{
-    Backoff, Connections, Extension, PortBinding, PortExtension, Step, StepSize,
+    Backoff, Connections, Extension, PortBinding, PortExtension, ReplaceAfter, Step, StepSize,
 };
 use super::network::{DEFAULT_BRIDGE, is_nodes_own};
 use super::nullable::{is_default, nullable};
@@ -86,6 +86,25 @@ impl ServiceSpec {
     /// Whether never two tasks of a slot may run at once.
     pub fn is_strict_single(&self) -> bool {
         self.swarmr.as_ref().is_some_and(|it| it.strict_single)
+    }
+
+    /// Whether it has at most one task, or a job at most one completion.
+    pub fn is_single(&self) -> bool {
+        match &self.mode {
+            Mode::Replicated(_) => self.replicas().is_some_and(|replicas| replicas <= 1),
+            Mode::ReplicatedJob(job) => job.total_completions() <= 1,
+            Mode::Global(_) | Mode::GlobalJob(_) => false,
+        }
+    }
+
+    /// Whether it has a task on every eligible node.
+    pub const fn is_global(&self) -> bool {
+        matches!(self.mode, Mode::Global(_) | Mode::GlobalJob(_))
+    }
+
+    /// The `--replace-after` setting, if the default was overridden.
+    pub fn replace_after(&self) -> Option<ReplaceAfter> {
+        self.swarmr.as_ref()?.replace_after
     }
 
     /// Whether what both have beyond Docker's specs makes the same tasks.

@@ -20,6 +20,7 @@ use super::level::Level;
 use super::members::ClusterMembers;
 use super::standalone::NodeAttachments;
 use super::tunnel::{AssignedTunnel, TunnelPeer};
+use super::volume::AssignedTransfer;
 use super::{LocalNetwork, Node, State, Task};
 use crate::spec::nullable::is_default;
 use crate::spec::{ClusterId, NodeId, Role, ServiceId, TaskId};
@@ -87,6 +88,9 @@ pub struct Assignment {
     /// This node's own standalone containers and reservations.
     #[serde(default, skip_serializing_if = "is_default")]
     pub attachments: Option<Arc<NodeAttachments>>,
+    /// The volumes that this node sends or receives.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub volume_transfers: Vec<AssignedTransfer>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -140,6 +144,7 @@ impl State {
             },
             local_networks: self.assigned_local_networks(node, &tasks),
             attachments: self.attachments.get(&node).cloned(),
+            volume_transfers: self.assigned_transfers(node),
             stamp,
             cluster: cluster.id,
             node,

@@ -128,6 +128,7 @@ fn indexes(state: &State, found: &mut Found) {
     same(fresh.drained == state.drained, "drained");
     same(fresh.down == state.down, "down");
     same(fresh.blocked == state.blocked, "blocked");
+    same(fresh.volume_copies == state.volume_copies, "volume_copies");
     same(fresh.keeping_near == state.keeping_near, "keeping_near");
     same(fresh.keeping_apart == state.keeping_apart, "keeping_apart");
     same(fresh.service_names == state.service_names, "service_names");

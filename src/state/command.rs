@@ -22,6 +22,7 @@ use super::scaling::Peak;
 use super::standalone::{AttachRequest, AttachmentChanges};
 use super::task::{ContainerStatus, TaskState};
 use super::token::JoinToken;
+use super::volume::{TransferReport, VolumeAction};
 use super::webhook::{Delivered, WebhookWant};
 use crate::spec::local_network::LocalNetworkSpec;
 use crate::spec::network::Subnet;
@@ -280,6 +281,17 @@ pub enum Op {
         node: NodeId,
         changes: Box<AttachmentChanges>,
     },
+    ChangeVolume {
+        name: String,
+        action: VolumeAction,
+    },
+    /// The progress of a volume move, from its target.
+    ReportTransfer {
+        node: NodeId,
+        report: Box<TransferReport>,
+    },
+    /// How long nodes had been silent when they were declared down.
+    NoteSilences(Vec<(NodeId, Nanos)>),
 }
 
 /// How a user changes a service.

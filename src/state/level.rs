@@ -17,7 +17,7 @@ use super::command::{Change, Op, ServiceChange, Steer};
 use super::find::Named;
 use super::node::{Node, NodeDescription, NodeState};
 use super::rejected::Rejected;
-use crate::spec::{Role, ServiceSpec};
+use crate::spec::{ClusterSpec, Role, ServiceSpec};
 
 /// A step of what managers understand. Each release that writes what the one before it cannot read, or
 /// reads otherwise, takes another.
@@ -33,7 +33,8 @@ impl Level {
     /// scale by themselves, alerts, webhooks, and machines that go down in good order.
     pub const SECOND: Self = Self(2);
     /// Subnets that avoid the hosts' networks, node-local networks, standalone containers on
-    /// overlays, changing node addresses, and access of tasks to their host.
+    /// overlays, changing node addresses, access of tasks to their host, volume bindings and moves, and
+    /// tasks that are kept when their node returns.
     pub const THIRD: Self = Self(3);
     /// What this program understands.
     pub const NEWEST: Self = Self::THIRD;
@@ -188,8 +189,11 @@ fn is_ready(node: &Node) -> bool {
 
 /// The level at which all managers treat a service with this spec alike.
 fn needs_of(spec: &ServiceSpec) -> Level {
+    let pins_a_volume = spec.named_volumes().any(|mount| mount.pin() == Some(true));
     match spec.autoscale() {
-        _ if spec.combines_default_bridge() => Level::THIRD,
+        _ if spec.combines_default_bridge() || spec.replace_after().is_some() || pins_a_volume => {
+            Level::THIRD
+        }
         Some(_) => Level::SECOND,
         None => Level::FIRST,
     }
@@ -201,7 +205,7 @@ impl Op {
     pub fn needs(&self) -> Level {
         match self {
             Self::UpdateCluster { spec, .. } | Self::ChangeRoot { spec, .. }
-                if spec.denies_task_host_access() =>
+                if spec.denies_task_host_access() || spec.daemon_timeout() != ClusterSpec::DAEMON_TIMEOUT =>
             {
                 Level::THIRD
             }
@@ -265,7 +269,10 @@ impl Op {
             | Self::NodeShutsDown { .. } => Level::SECOND,
             Self::CreateLocalNetwork { .. }
             | Self::ReserveAttachment { .. }
-            | Self::ChangeAttachments { .. } => Level::THIRD,
+            | Self::ChangeAttachments { .. }
+            | Self::ChangeVolume { .. }
+            | Self::ReportTransfer { .. }
+            | Self::NoteSilences(_) => Level::THIRD,
         }
     }
 }
@@ -285,6 +292,9 @@ impl Change {
             | Self::SetJob { .. }
             | Self::EndRebalance { .. }
             | Self::RollBack { .. } => Level::FIRST,
+            Self::BindVolumes { .. } | Self::SetDisplaced { .. } | Self::Reinstate { .. } => {
+                Level::THIRD
+            }
         }
     }
 }

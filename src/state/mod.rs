@@ -56,6 +56,7 @@ mod touched;
 pub mod trail;
 pub mod tunnel;
 pub mod usage;
+pub mod volume;
 pub mod webhook;
 
 use std::collections::BTreeSet;
@@ -65,6 +66,7 @@ use imbl::{OrdMap, OrdSet};
 
 use self::alert::AlertKey;
 use self::standalone::NodeAttachments;
+use self::volume::{Volume, VolumeMove};
 use crate::spec::{
     Autopilot, ClientId, ConfigId, ConfigSpec, NetworkId, NodeId, SecretId, SecretSpec, ServiceId,
     ServiceSpec, TaskId, Timestamp,
@@ -126,12 +128,15 @@ pub struct State {
     alerts: Table<AlertKey, Alert>,
     /// By their names.
     webhooks: Table<String, Webhook>,
+    /// By their names.
+    volumes: Table<String, Volume>,
+    volume_moves: Table<u64, VolumeMove>,
     backed_up_at: Option<Timestamp>,
     trail: Trail,
     /// Indexes: rebuilt from the tables above, never stored.
     /// Nodes that are drained.
     drained: OrdSet<NodeId>,
-    /// Nodes that are down.
+    /// Nodes that are down or unreachable.
     down: OrdSet<NodeId>,
     /// Nodes that cannot install some network.
     blocked: OrdSet<NodeId>,
@@ -145,6 +150,8 @@ pub struct State {
     /// Who depends on a service of that name.
     dependents: OrdSet<(String, ServiceId)>,
     network_names: OrdMap<String, NetworkId>,
+    /// The nodes that list a volume of each name, and whether it is network storage there.
+    volume_copies: OrdMap<String, OrdMap<NodeId, bool>>,
     touched: Touched,
 }
 
@@ -229,11 +236,14 @@ impl State {
         self.tasks.services_waiting()
     }
 
-    /// The services that have tasks on nodes that are drained.
+    /// The services that have tasks on drained nodes, or tasks that were kept on nodes that are down.
     pub fn services_leaving_nodes(&self) -> BTreeSet<ServiceId> {
+        let kept = self.down.iter().flat_map(|node| self.tasks_on(*node));
+        let kept = kept.filter(|task| task.is_wanted() && task.slot.node().is_none());
         self.drained
             .iter()
             .flat_map(|node| self.tasks_on(*node))
+            .chain(kept)
             .filter(|task| !task.has_ended())
             .map(|task| task.service)
             .collect()

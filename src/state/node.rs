@@ -13,12 +13,13 @@ use super::host_network::{BlockedNetwork, HostNetwork};
 use super::level::Release;
 use super::object::Meta;
 use super::tunnel::TunnelEnd;
-use crate::spec::constraint::NodeFacts;
+use super::volume::NodeVolume;
+use crate::spec::constraint::{Constraint, NodeFacts};
 use crate::spec::device::Device;
 use crate::spec::generic::GenericResource;
 use crate::spec::nullable::is_default;
 use crate::spec::service::Labels;
-use crate::spec::{Availability, Nanos, NetworkId, NodeId, NodeSpec, Role, Timestamp};
+use crate::spec::{Availability, Nanos, NetworkId, NodeId, NodeSpec, Role, ServiceSpec, Timestamp};
 
 /// Servers with much memory take minutes before they load a kernel.
 const RESTARTED_WITHIN: Nanos = Nanos::from_secs(10 * 60);
@@ -173,6 +174,34 @@ impl Node {
         matches!(self.status.state, NodeState::Down)
     }
 
+    /// Whether its daemon has stopped responding on a live host. It keeps its tasks and their traffic,
+    /// but takes no new ones.
+    pub fn is_unreachable(&self) -> bool {
+        self.status.state == NodeState::Unknown && self.status.message == NodeStatus::UNREACHABLE
+    }
+
+    /// When a node that is down or unreachable stopped responding, at the latest.
+    pub fn silent_since(&self) -> Timestamp {
+        self.status.silent_since.unwrap_or(self.status.since)
+    }
+
+    /// The first of a spec's constraints that it does not meet.
+    pub fn unmet_constraint<'a>(&self, spec: &'a ServiceSpec) -> Option<&'a str> {
+        let facts = self.facts();
+        let mut constraints = spec.task_template.constraints().iter().map(String::as_str);
+        constraints.find(|text| !text.parse::<Constraint>().is_ok_and(|it| it.holds(&facts)))
+    }
+
+    /// Whether the spec's image supports its architecture and operating system.
+    pub fn runs_platform_of(&self, spec: &ServiceSpec) -> bool {
+        let placement = spec.task_template.placement.as_ref();
+        let platforms = placement.map_or(&[][..], |placement| &placement.platforms);
+        let NodeDescription {
+            architecture, os, ..
+        } = &self.description;
+        platforms.is_empty() || platforms.iter().any(|it| it.runs_on(architecture, os))
+    }
+
     pub fn is_manager(&self) -> bool {
         self.spec.role == Role::Manager
     }
@@ -225,6 +254,9 @@ pub struct NodeDescription {
     /// The name servers that its engine is configured to give containers.
     #[serde(default, skip_serializing_if = "is_default")]
     pub engine_dns: Vec<IpAddr>,
+    /// The named volumes of its engine, sorted by name. `None` if it has not reported them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub volumes: Option<Vec<NodeVolume>>,
 }
 
 /// Of a node from before there were tunnels.
@@ -256,12 +288,18 @@ pub struct NodeStatus {
     /// It is down for so long that it has stopped the tasks of strict services by itself.
     #[serde(default)]
     pub fenced: bool,
+    /// When a node that is down was last heard from, if the leader recorded that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub silent_since: Option<Timestamp>,
 }
 
 impl NodeStatus {
     /// The message of a node that went of its own accord. Its id does not come back: who joins
     /// again gets another one.
     pub const LEFT: &'static str = "the node left";
+    /// The message of a node in the state `Unknown` whose host responds although its daemon does not.
+    pub const UNREACHABLE: &'static str =
+        "its daemon does not respond; its containers keep running";
 
     pub fn has_left(&self) -> bool {
         self.state == NodeState::Down && self.message == Self::LEFT
@@ -271,7 +309,7 @@ impl NodeStatus {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum NodeState {
-    /// Not heard of yet.
+    /// It has not connected yet, or its daemon does not respond on a live host.
     Unknown,
     Ready,
     /// Silent for too long; its tasks are replaced.

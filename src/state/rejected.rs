@@ -143,6 +143,8 @@ pub enum Rejected {
          with another --default-addr-pool"
     )]
     PoolOverlapsHosts { pools: String, with: String },
+    #[error("volume {name}: {problem}")]
+    Volume { name: String, problem: String },
 }
 
 fn users(services: &[String]) -> String {
@@ -164,6 +166,7 @@ pub enum Kind {
     Token,
     Registry,
     Webhook,
+    Volume,
 }
 
 impl Kind {
@@ -181,6 +184,7 @@ impl Kind {
             Self::Token => "token",
             Self::Registry => "registry",
             Self::Webhook => "webhook",
+            Self::Volume => "volume",
         }
     }
 }

@@ -94,6 +94,9 @@ impl Op {
             | Self::RemoveService { .. }
             | Self::RemoveNetwork { .. }
             | Self::ChangeAttachments { .. }
+            | Self::ChangeVolume { .. }
+            | Self::ReportTransfer { .. }
+            | Self::NoteSilences(_)
             | Self::RemoveConfig { .. }
             | Self::RemoveSecret { .. }
             | Self::RemoveClient { .. }

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::alert::AlertKey;
 use super::codec::{self, DecodeError};
 use super::standalone::NodeAttachments;
+use super::volume::{Volume, VolumeMove};
 use super::{
     Alert, Client, Cluster, Config, LocalNetwork, Network, Node, Registry, Secret, Service, State,
     Table, Task, Trail, Webhook, trail,
@@ -45,6 +46,10 @@ struct Stored {
     local_networks: Vec<Arc<LocalNetwork>>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     attachments: Vec<Arc<NodeAttachments>>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    volumes: Vec<Arc<Volume>>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    volume_moves: Vec<Arc<VolumeMove>>,
 }
 
 impl State {
@@ -69,6 +74,8 @@ impl State {
             trail: self.trail.to_stored(),
             local_networks: self.local_networks.values().cloned().collect(),
             attachments: self.attachments.values().cloned().collect(),
+            volumes: self.volumes.values().cloned().collect(),
+            volume_moves: self.volume_moves.values().cloned().collect(),
         })
     }
 
@@ -134,6 +141,16 @@ impl State {
                 .into_iter()
                 .map(|attachments| (attachments.node, attachments))
                 .collect::<Table<NodeId, NodeAttachments>>(),
+            volumes: stored
+                .volumes
+                .into_iter()
+                .map(|volume| (volume.name.clone(), volume))
+                .collect::<Table<String, Volume>>(),
+            volume_moves: stored
+                .volume_moves
+                .into_iter()
+                .map(|moving| (moving.id, moving))
+                .collect::<Table<u64, VolumeMove>>(),
             ..Self::default()
         };
         state.rebuild_indexes();

@@ -5,6 +5,7 @@ use std::borrow::Cow;
 
 use super::command::{ServiceChange, Steer};
 use super::rotation::RootChange;
+use super::volume::VolumeAction;
 use super::{Op, State};
 use crate::spec::{Availability, NodeId, NodeSpec, Role, ServiceId};
 
@@ -126,6 +127,16 @@ impl State {
             Op::CreateWebhook { name, .. } => Subject::new("webhook create", &"", &**name),
             Op::RemoveWebhook { name } => Subject::new("webhook rm", &"", &**name),
 
+            Op::ChangeVolume { name, action } => {
+                let action = match action {
+                    VolumeAction::Bind { .. } => "volume bind",
+                    VolumeAction::Release => "volume release",
+                    VolumeAction::Move { .. } => "volume move",
+                    VolumeAction::CancelMove => "volume move --cancel",
+                };
+                Subject::new(action, &"", &**name)
+            }
+
             // The managers' own: nobody asks for them.
             Op::ObserveNodes(_)
             | Op::Report(_)
@@ -135,6 +146,8 @@ impl State {
             | Op::ScaleServices(_)
             | Op::ChangeAlerts { .. }
             | Op::NoteBackup
+            | Op::ReportTransfer { .. }
+            | Op::NoteSilences(_)
             | Op::NoteDeliveries(_) => Subject::new("manage", &"", ""),
         }
     }

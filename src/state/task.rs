@@ -14,6 +14,7 @@ use super::rare::{Rare, Usual};
 use super::stay::Stay;
 use super::text::Text;
 use super::usage::Reserved;
+use super::volume::VolumeWait;
 use crate::spec::service::Protocol;
 use crate::spec::{NetworkId, NodeId, ServiceId, TaskId, Timestamp};
 
@@ -56,12 +57,30 @@ pub struct Task {
     pub restarts: Rare<Restarts>,
     /// Why it has not got further; `None` when nothing holds it.
     pub waiting: Option<Box<Waiting>>,
+    /// Set if it was replaced because its node was declared down.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub displaced: Option<Displaced>,
+}
+
+/// The fate of a task that was replaced because its node was declared down.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Displaced {
+    /// Its replacement is not running yet. If the node returns first, the task is kept.
+    Revocable,
+    Final,
 }
 
 impl Task {
     /// Wanted to run, now or soon.
     pub fn is_wanted(&self) -> bool {
         self.desired <= DesiredState::Running
+    }
+
+    /// Whether it is kept if its node returns now.
+    pub fn may_be_reinstated(&self) -> bool {
+        self.displaced == Some(Displaced::Revocable)
+            && self.desired == DesiredState::Shutdown
+            && !self.has_ended()
     }
 
     /// Waits for a node to be chosen.
@@ -161,7 +180,7 @@ impl fmt::Display for Slot {
     }
 }
 
-/// What the managers want of a task. Only ever moves down this list.
+/// What the managers want of a task. It moves only down this list, except when a displaced task is reinstated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum DesiredState {
@@ -288,6 +307,19 @@ pub enum Waiting {
     CrashLoop(Box<CrashLoop>),
     /// Its strict service's former task may still run, on a node that is silent.
     Fence(Box<Fence>),
+    /// The node of its volume cannot run it, or it cannot leave that node.
+    Volume(Box<VolumeWait>),
+    /// Its node is down, and it has not been replaced.
+    NodeDown(Replacement),
+}
+
+/// When a task on a node that is down will be replaced.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Replacement {
+    At(Timestamp),
+    /// When another node can run it.
+    WhenPossible,
+    Never,
 }
 
 /// A task that may run on a node that nobody hears.
@@ -369,6 +401,20 @@ impl fmt::Display for Waiting {
             }
             Self::Dependency(unmet) => unmet.fmt(f),
             Self::Leaving(stay) => stay.fmt(f),
+            Self::Volume(wait) => wait.fmt(f),
+            Self::NodeDown(Replacement::At(at)) => {
+                let at = at.whole_seconds();
+                write!(
+                    f,
+                    "its node is down; it is replaced at {at} unless the node returns"
+                )
+            }
+            Self::NodeDown(Replacement::WhenPossible) => {
+                f.write_str("its node is down, and no other node can run it")
+            }
+            Self::NodeDown(Replacement::Never) => {
+                f.write_str("its node is down, and the service has --replace-after never")
+            }
             Self::RestartDelay(until) => write!(f, "restart delay until {until}"),
             Self::CrashLoop(crash_loop) => crash_loop.fmt(f),
             Self::Predecessor(task) => write!(f, "waiting for task {task} to stop"),

@@ -271,6 +271,7 @@ impl Fixture {
             trust: AssignedTrust::default(),
             level: Level::default(),
             host_access: false,
+            volume_transfers: Vec::new(),
             node_addresses: Vec::new(),
             local_networks: Vec::new(),
             attachments: None,

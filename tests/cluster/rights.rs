@@ -154,6 +154,7 @@ impl Thief {
             | Request::MayRun
             | Request::AskTime
             | Request::Called
+            | Request::Transfer
             | Request::Gossip
             | Request::MeasurePath
             | Request::FindImage

@@ -73,6 +73,7 @@ pub(super) fn description(hostname: &str) -> NodeDescription {
         condition: Condition::default(),
         host_network: HostNetwork::default(),
         engine_dns: Vec::new(),
+        volumes: None,
     }
 }
 

@@ -6,7 +6,7 @@ use swarmr::plan::{Wait, waits};
 use swarmr::spec::{Mode, Timestamp};
 use swarmr::state::service::{Hold, Rollout, RolloutState};
 use swarmr::state::stay::Stay;
-use swarmr::state::task::{DesiredState, TaskState, Waiting};
+use swarmr::state::task::{DesiredState, Replacement, TaskState, Waiting};
 use swarmr::state::{Service, Task};
 
 use super::runs::local;
@@ -276,7 +276,12 @@ impl World {
                 );
                 self.without_ids(&text)
             }
+            Waiting::NodeDown(Replacement::At(at)) => {
+                format!("node down, replaced at {}", clock(*at))
+            }
             Waiting::NoSuitableNode(_)
+            | Waiting::Volume(_)
+            | Waiting::NodeDown(_)
             | Waiting::Leaving(_)
             | Waiting::Dependency(_)
             | Waiting::Predecessor(_)

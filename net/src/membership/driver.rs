@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use super::hosts::{Hosts, PROBE_INTERVAL};
 use super::kernel::Kernels;
 use super::links::Links;
 use super::{Members, Settings, Told, View};
@@ -30,6 +31,8 @@ pub(super) struct Driver {
     told: Arc<Told>,
     links: Links,
     kernels: Kernels,
+    hosts: Hosts,
+    next_probe: Instant,
     pool: Pool,
     view: View,
     published: watch::Sender<Arc<View>>,
@@ -67,6 +70,8 @@ impl Driver {
             members: Arc::default(),
             told: Arc::default(),
             kernels: Kernels::new(inputs.clone(), tracker.clone()),
+            hosts: Hosts::default(),
+            next_probe: Instant::now(),
             links: Links::new(me, alpn, pool.clone(), inputs, tracker, stop.clone()),
             pool,
             view: View::default(),
@@ -111,6 +116,13 @@ impl Driver {
                         self.take(input);
                     }
                 }
+                () = sleep_until(self.next_probe), if self.hosts.is_probing() => {
+                    self.next_probe = Instant::now() + PROBE_INTERVAL;
+                    for node in self.hosts.next_round() {
+                        self.probe_kernel(node);
+                    }
+                    self.publish();
+                }
                 () = sleep_until(wake) => {
                     let now = self.now();
                     self.gossip.wake(now);
@@ -139,7 +151,11 @@ impl Driver {
                     self.gossip.receive(now, from, &datagram);
                 }
             }
-            Input::KernelAnswered(node) => self.gossip.kernel_answered(now, node),
+            Input::KernelAnswered(node) => {
+                self.gossip.kernel_answered(now, node);
+                self.hosts.answered(node);
+                self.publish();
+            }
             Input::Doubted(node) => self.gossip.doubt(now, node),
         }
     }
@@ -188,12 +204,7 @@ impl Driver {
                         self.links.send(to, &member.name, datagram);
                     }
                 }
-                Output::AskKernel { node } => {
-                    let address = self.members.get(node).and_then(|it| it.address);
-                    if let Some(address) = address {
-                        self.kernels.ask(node, address);
-                    }
-                }
+                Output::AskKernel { node } => self.probe_kernel(node),
                 Output::Event(event) => {
                     tracing::debug!(?event, "gossip");
                     self.view.take(event);
@@ -211,7 +222,17 @@ impl Driver {
         }
     }
 
-    fn publish(&self) {
+    fn probe_kernel(&self, node: NodeId) {
+        if let Some(address) = self.members.get(node).and_then(|it| it.address) {
+            self.kernels.ask(node, address);
+        }
+    }
+
+    fn publish(&mut self) {
+        for node in self.hosts.follow(&self.view.absent) {
+            self.probe_kernel(node);
+        }
+        self.view.live_hosts = self.hosts.live();
         self.published.send_if_modified(|published| {
             let news = **published != self.view;
             if news {

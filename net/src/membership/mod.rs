@@ -9,6 +9,7 @@
 //! when its daemon does not.
 
 mod driver;
+mod hosts;
 mod kernel;
 mod links;
 mod member;

@@ -1,6 +1,6 @@
 //! What this node believes of the others, as far as somebody acts on it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::Members;
 use crate::gossip::{Change, Event, Fact, FactKey, NodeId, Phase, Reason, TaskId};
@@ -21,6 +21,9 @@ pub enum Absence {
 pub struct View {
     /// Who is not there; all other members are.
     pub absent: BTreeMap<NodeId, Absence>,
+    /// The absent nodes whose kernels have answered throughout their absence. Only their daemons are
+    /// missing, so their containers keep running.
+    pub live_hosts: BTreeSet<NodeId>,
     /// What nodes say of their tasks.
     pub tasks: BTreeMap<(NodeId, TaskId), Phase>,
     /// All nodes of the cluster, this one too.

@@ -9,8 +9,10 @@ use crate::state::node::NodeDescription;
 use crate::state::tunnel::TunnelKey;
 use crate::state::{State, codec};
 
-/// Of a description. A node with hundreds of devices has a third of it.
+/// Of a description without its volumes. A node with hundreds of devices has a third of it.
 const DESCRIPTION_BYTES_MAX: usize = 64 << 10;
+/// Of its list of volumes. A longer list is dropped, and the rest of the description is still recorded.
+const VOLUMES_BYTES_MAX: usize = 256 << 10;
 /// Of `HOST:PORT`: names have 255 at most.
 const ADDRESS_BYTES_MAX: usize = 261;
 /// Of each text of a report; the rest is cut off.
@@ -50,9 +52,12 @@ pub fn own_description(
     if known == Some(&said) {
         return Some(said);
     }
+    let volumes = said.volumes.take();
     if codec::encode(&said).ok()?.len() > DESCRIPTION_BYTES_MAX {
         return None;
     }
+    said.volumes =
+        volumes.filter(|it| codec::encode(it).is_ok_and(|it| it.len() <= VOLUMES_BYTES_MAX));
     let known_end = known.and_then(|known| known.tunnel.as_ref());
     if let Some(end) = &mut said.tunnel
         && known_end != Some(&*end)

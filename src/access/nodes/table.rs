@@ -95,6 +95,7 @@ table! {
         AskTime          Member    Own
         // A service wakes for whoever connects to it, which any node lets its containers do.
         Called           Member    Any
+        Transfer         Member    Own
     }
     // A hint: it may keep traffic from others for a moment, and decides nothing.
     GOSSIP {
@@ -190,6 +191,7 @@ impl From<&ToManager> for Request {
             ToManager::MayRun(_) => Self::MayRun,
             ToManager::AskTime(_) => Self::AskTime,
             ToManager::Called(_) => Self::Called,
+            ToManager::Transfer(_) => Self::Transfer,
         }
     }
 }
@@ -248,6 +250,7 @@ mod tests {
                 MayRun,
                 AskTime,
                 Called,
+                Transfer,
                 Gossip,
                 MeasurePath,
                 FindImage,

@@ -129,6 +129,7 @@ pub(super) fn description(info: SystemInfo) -> NodeDescription {
         condition: Condition::default(),
         host_network: HostNetwork::default(),
         engine_dns: Vec::new(),
+        volumes: None,
         devices: Vec::new(),
         hostname: String::new(),
         architecture: info.architecture.unwrap_or_default(),

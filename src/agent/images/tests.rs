@@ -114,6 +114,7 @@ fn node(cluster: ClusterId, id: NodeId, door: Door, members: &[ClusterMember]) -
         trust: AssignedTrust::default(),
         level: Level::default(),
         host_access: false,
+        volume_transfers: Vec::new(),
         node_addresses: Vec::new(),
         local_networks: Vec::new(),
         attachments: None,

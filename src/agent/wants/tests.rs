@@ -150,6 +150,7 @@ pub(in crate::agent) fn assignment() -> Assignment {
         trust: AssignedTrust::default(),
         level: Level::default(),
         host_access: false,
+        volume_transfers: Vec::new(),
         node_addresses: Vec::new(),
         local_networks: Vec::new(),
         attachments: None,

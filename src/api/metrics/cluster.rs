@@ -97,6 +97,8 @@ const fn reason(waiting: &Waiting) -> &'static str {
         Waiting::Leaving(_) => "leaving",
         Waiting::CrashLoop(_) => "crash-loop",
         Waiting::Fence(_) => "fence",
+        Waiting::Volume(_) => "volume",
+        Waiting::NodeDown(_) => "node-down",
     }
 }
 

@@ -221,7 +221,8 @@ pub fn status(service: &state::Service, state: &State) -> ServiceStatus {
 /// How many of a service's tasks are what its rollout leads to.
 pub fn arrived(service: &state::Service, rollout: &Rollout, state: &State) -> usize {
     let tasks = state.tasks_of(service.id);
-    let arrived = tasks.filter(|task| task.is_serving() && task.spec_version == rollout.target);
+    let arrived =
+        tasks.filter(|task| state.is_serving(task) && task.spec_version == rollout.target);
     arrived.count()
 }
 

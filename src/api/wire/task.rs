@@ -177,6 +177,9 @@ fn status(task: &state::Task, state: &State) -> TaskStatus {
     let status = &task.status;
     let err = match &task.waiting {
         Some(waiting) if status.err.is_empty() => waiting.to_string(),
+        _ if task.displaced.is_some() && status.err.is_empty() => {
+            "stopped because its node was declared down".to_owned()
+        }
         _ => status.err.to_string(),
     };
     TaskStatus {

@@ -94,6 +94,9 @@ pub(crate) struct SettingFlags {
     /// Above 5s: a silent node keeps its tasks for this long, for slow or paused machines [default: 5s]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     dispatcher_heartbeat: Option<Nanos>,
+    /// How long a node keeps its tasks while its host runs but its daemon does not [default: 1m]
+    #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
+    daemon_timeout: Option<Nanos>,
     /// How long certificates of nodes are valid [default: 2160h]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     cert_expiry: Option<Nanos>,
@@ -128,6 +131,7 @@ impl SettingFlags {
     pub(crate) const fn any(&self) -> bool {
         self.task_history_limit.is_some()
             || self.dispatcher_heartbeat.is_some()
+            || self.daemon_timeout.is_some()
             || self.cert_expiry.is_some()
             || self.max_snapshots.is_some()
             || self.snapshot_interval.is_some()
@@ -152,6 +156,9 @@ impl SettingFlags {
         }
         if let Some(period) = self.dispatcher_heartbeat {
             spec.dispatcher.heartbeat_period = Some(period);
+        }
+        if let Some(timeout) = self.daemon_timeout {
+            spec.swarmr.get_or_insert_default().daemon_timeout = Some(timeout);
         }
         if let Some(expiry) = self.cert_expiry {
             if expiry < Nanos::from_secs(3600) {

@@ -69,6 +69,9 @@ impl Leader {
                         let own = nodes::own_reports(&self.store.state(), node, reports);
                         self.reporter.report(own);
                     }
+                    ToManager::Transfer(report) => {
+                        self.transfers.report(&self.store.state(), node, report);
+                    }
                     ToManager::Applied(stamp) => {
                         self.sessions.applied(node, stamp);
                         self.assign_again = true;

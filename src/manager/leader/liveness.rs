@@ -13,11 +13,11 @@ use swarmr_net::membership::{Absence, View};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::spec::NodeId;
-use crate::state::State;
+use crate::spec::{ClusterSpec, Nanos, NodeId};
 use crate::state::command::{NodeObservation, Op};
 use crate::state::fence::FENCED_AFTER;
-use crate::state::node::{Node, NodeDescription, NodeState};
+use crate::state::node::{Node, NodeDescription, NodeState, NodeStatus};
+use crate::state::{Level, State};
 
 /// Agents say something every 250 ms (of the leader's own node every 700); who said nothing for so
 /// long is missed here too.
@@ -28,8 +28,9 @@ const MET_WITHIN: Duration = Duration::from_millis(500);
 const SILENT_BEFORE_ELECTION: Duration = Duration::from_millis(300);
 /// A node that said so little as nothing for so long is not known to be well.
 const SILENT_AFTER: Duration = Duration::from_millis(1_000);
-/// A silent node whose kernel answers is down when both its session and its neighbours have missed it for
-/// so long. One without a session is not: where much is lost, agents need seconds to find a new leader.
+/// A node is down when both its session and its neighbours have missed it for this long. If its host is
+/// known to be running, it is only unreachable. A missing session alone is not enough: with packet loss,
+/// agents need seconds to find a new leader.
 const DOWN_AFTER: Duration = Duration::from_secs(5);
 /// Neighbours have heard nothing for so long when they begin to say so.
 const SILENT_BEFORE_SUSPICION: Duration = Duration::from_secs(1);
@@ -134,7 +135,9 @@ impl Liveness {
         let mut fenced = Vec::new();
         for node in state.nodes() {
             let known = self.known(node.id);
-            if !node.is_down() {
+            // An unreachable node gets no lease either.
+            let is_unreachable = node.is_unreachable() && state.level() >= Level::THIRD;
+            if !node.is_down() && !is_unreachable {
                 known.down_since = None;
             } else if !node.status.fenced {
                 let since = *known.down_since.get_or_insert_with(Instant::now);
@@ -147,6 +150,18 @@ impl Liveness {
             }
         }
         fenced
+    }
+
+    /// How long the nodes that these observations declare down have been silent.
+    pub(super) fn silences(&mut self, news: &[NodeObservation]) -> Vec<(NodeId, Nanos)> {
+        let down = news
+            .iter()
+            .filter(|it| matches!(it.state, Some((NodeState::Down, _))));
+        down.map(|it| {
+            let silence = self.known(it.node).heard.elapsed().as_nanos();
+            (it.node, Nanos(i64::try_from(silence).unwrap_or(i64::MAX)))
+        })
+        .collect()
     }
 
     /// News that no quorum took: they are told again.
@@ -171,11 +186,18 @@ impl Liveness {
             .cluster()
             .and_then(|cluster| cluster.spec.dispatcher.tolerated_silence())
             .map_or(Duration::ZERO, |silence| silence.to_std());
+        let daemon_timeout = state
+            .cluster()
+            .map_or(ClusterSpec::DAEMON_TIMEOUT, |it| it.spec.daemon_timeout());
         let news = state
             .nodes()
             .filter_map(|node| {
-                let absence = view.absent.get(&gossip::NodeId(node.id.bits())).copied();
-                self.look_at(node, absence, tolerated, remark(node.id))
+                let id = gossip::NodeId(node.id.bits());
+                let absence = view.absent.get(&id).copied();
+                // A host that announced its shutdown has stopped its containers.
+                let is_live = view.live_hosts.contains(&id) && !node.goes_down();
+                let grace = is_live.then(|| daemon_timeout.to_std());
+                self.look_at(node, (absence, grace), tolerated, remark(node.id))
             })
             .collect();
         self.looked = Instant::now();
@@ -185,7 +207,7 @@ impl Liveness {
     fn look_at(
         &mut self,
         node: &Node,
-        absence: Option<Absence>,
+        (absence, grace): (Option<Absence>, Option<Duration>),
         tolerated: Duration,
         remark: String,
     ) -> Option<NodeObservation> {
@@ -204,12 +226,16 @@ impl Liveness {
         let missed_for = known.missed_since.map(|since| since.elapsed());
         let absence = absence.zip(missed_for);
         let silence = known.heard.elapsed();
-        let verdict = judge(silence, known.met, absence);
+        let verdict = with_grace(judge(silence, known.met, absence), silence, grace);
         let is = node.status.state;
         observation.state = match verdict {
             Verdict::Down(why) if is != NodeState::Down && silence >= tolerated => {
                 known.given_up = true;
                 Some((NodeState::Down, why.to_owned()))
+            }
+            Verdict::Unreachable if is == NodeState::Ready && silence >= tolerated => {
+                known.given_up = true;
+                Some((NodeState::Unknown, NodeStatus::UNREACHABLE.to_owned()))
             }
             // What was heard of one that left was said before it went.
             Verdict::Ready
@@ -218,7 +244,7 @@ impl Liveness {
             {
                 Some((NodeState::Ready, remark))
             }
-            Verdict::Down(_) | Verdict::Ready | Verdict::Unsure => None,
+            Verdict::Down(_) | Verdict::Unreachable | Verdict::Ready | Verdict::Unsure => None,
         };
         let something = observation.state.is_some()
             || observation.description.is_some()
@@ -244,7 +270,17 @@ enum Verdict {
     Ready,
     /// Too silent to be well, not silent enough to be down.
     Unsure,
+    /// Only its daemon is missing.
+    Unreachable,
     Down(&'static str),
+}
+
+/// `grace` is the time that a node has if its host is known to be running.
+fn with_grace(verdict: Verdict, silence: Duration, grace: Option<Duration>) -> Verdict {
+    match verdict {
+        Verdict::Down(_) if grace.is_some_and(|grace| silence < grace) => Verdict::Unreachable,
+        other => other,
+    }
 }
 
 /// What a silence means: in the session since a node was last heard, or since the term began when it
@@ -307,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_whose_kernel_answers_has_five_seconds() {
+    fn a_node_whose_host_is_not_known_to_run_has_five_seconds() {
         for absence in [Absence::Suspected, Absence::Unresponsive] {
             assert_eq!(verdict(4_900, true, Some(absence)), Verdict::Unsure);
             assert!(matches!(
@@ -317,6 +353,19 @@ mod tests {
         }
         let known_before = verdict(600, false, Some(Absence::Unresponsive));
         assert!(matches!(known_before, Verdict::Down(_)));
+    }
+
+    #[test]
+    fn a_stopped_daemon_on_a_live_host_has_the_daemon_timeout() {
+        let grace = Some(ClusterSpec::DAEMON_TIMEOUT.to_std());
+        let after = |milliseconds| {
+            let plain = verdict(milliseconds, true, Some(Absence::Unresponsive));
+            with_grace(plain, Duration::from_millis(milliseconds), grace)
+        };
+        assert_eq!(after(4_900), Verdict::Unsure);
+        assert_eq!(after(5_000), Verdict::Unreachable);
+        assert_eq!(after(59_900), Verdict::Unreachable);
+        assert!(matches!(after(60_000), Verdict::Down(_)));
     }
 
     #[test]

@@ -16,6 +16,7 @@ mod room;
 mod rotation;
 mod scaling;
 mod sessions;
+mod transfers;
 mod twins;
 
 use std::collections::BTreeMap;
@@ -31,6 +32,7 @@ use self::draining::Draining;
 use self::reporter::Reporter;
 use self::scaling::Calls;
 use self::sessions::Sessions;
+use self::transfers::TransferReporter;
 use self::twins::Twins;
 use super::loads::LoadReader;
 use super::store::{HereError, Store};
@@ -42,7 +44,7 @@ use crate::spec::NodeId;
 use crate::state::assignment::Stamp;
 use crate::state::command::{NodeObservation, Op};
 use crate::state::node::NodeState;
-use crate::state::{Reply, State};
+use crate::state::{Level, Reply, State};
 
 pub(super) use self::liveness::Liveness;
 pub(super) use self::sessions::{Outbox, SessionId};
@@ -95,6 +97,7 @@ pub(super) struct Leader {
     draining: Draining,
     liveness: Liveness,
     reporter: Reporter,
+    transfers: TransferReporter,
     /// Nodes that ask whether tasks of strict services may go on, each with when it asked.
     asking: BTreeMap<NodeId, u64>,
     /// Who is to wake.
@@ -121,6 +124,7 @@ pub(super) fn lead(
     let (inbox, events) = mpsc::channel(INBOX);
     let (calls, called) = scaling::calls();
     let reporter = Reporter::start(store.clone(), tracker, over.clone());
+    let transfers = TransferReporter::start(store.clone(), tracker, over.clone());
     tracker.spawn(members::run(store.clone(), me, over.clone()));
     tracker.spawn(autopilot::run(store.clone(), over.clone()));
     tracker.spawn(former::run(store.clone(), term, over.clone()));
@@ -138,6 +142,7 @@ pub(super) fn lead(
         draining: Draining::default(),
         liveness,
         reporter,
+        transfers,
         asking: BTreeMap::new(),
         calls,
         assigned_at: 0,
@@ -267,6 +272,7 @@ impl Leader {
             match self.store.propose_here(op).await {
                 Ok((Reply::Done | Reply::Written { .. } | Reply::Planned { .. }, _)) => {
                     self.liveness.taken(&news);
+                    self.note_silences(state, &news).await;
                 }
                 Ok((Reply::Rejected(why), _)) => tracing::warn!(%why, "news of nodes was refused"),
                 // More than the log takes at once.
@@ -283,6 +289,18 @@ impl Leader {
                 Err(HereError::NoQuorum) => self.liveness.not_taken(news),
                 Err(HereError::NotLeader) => {}
             }
+        }
+    }
+
+    /// Lets `--replace-after` count from a node's last message. If this write is lost, it counts from
+    /// the declaration, which only delays the replacement.
+    async fn note_silences(&mut self, state: &State, news: &[NodeObservation]) {
+        let silences = self.liveness.silences(news);
+        if silences.is_empty() || state.level() < Level::THIRD {
+            return;
+        }
+        if let Err(error) = self.store.propose_here(Op::NoteSilences(silences)).await {
+            tracing::debug!(?error, "cannot record how long nodes were silent");
         }
     }
 

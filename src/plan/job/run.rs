@@ -6,7 +6,7 @@ use super::has_completed;
 use crate::plan::board::Board;
 use crate::plan::desk::Desk;
 use crate::plan::filters::Needs;
-use crate::plan::{moves, replicas, restart};
+use crate::plan::{moves, replicas, restart, volumes};
 use crate::spec::{Mode, NodeId};
 use crate::state::Node;
 use crate::state::job::{End, Outcome, Run};
@@ -104,9 +104,13 @@ fn slots_below(desk: &mut Desk<'_>, run: &Run, total: u64) -> Vec<Slot> {
 fn nodes(desk: &mut Desk<'_>, run: &Run) -> BTreeSet<NodeId> {
     let spec = desk.service.spec_at(run.spec_version);
     let needs = Needs::of(desk.state, spec.unwrap_or(&desk.service.spec));
-    let now = desk.now;
-    let qualifies =
-        |node: &Node| node.keeps_tasks(now) && !node.is_draining(now) && needs.suits(node);
+    let (state, service, now) = (desk.state, desk.service, desk.now);
+    let qualifies = |node: &Node| {
+        node.keeps_tasks(now)
+            && !node.is_draining(now)
+            && needs.suits(node)
+            && volumes::allow_global(state, service, node.id)
+    };
     let slots: Vec<Slot> = desk
         .slots()
         .into_iter()

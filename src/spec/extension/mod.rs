@@ -7,6 +7,7 @@ pub mod dependency;
 mod host;
 pub mod init;
 mod port;
+mod replace_after;
 mod restart;
 mod rolling;
 mod step;
@@ -28,6 +29,7 @@ pub use autoscale::{Autoscale, Bounds, Measure, MetricTarget, MetricsEndpoint, S
 pub use connections::Connections;
 pub use host::{DeviceRate, DeviceWeight, HostConfig};
 pub use port::{PortBinding, PortExtension, ProxyProtocol, overlap};
+pub use replace_after::ReplaceAfter;
 pub use restart::{Backoff, RestartExtension};
 pub use rolling::RollingExtension;
 pub use step::{Step, StepSize};
@@ -90,6 +92,10 @@ pub struct Extension {
     /// Lets it scale by itself.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub autoscale: Option<Autoscale>,
+    /// How long a node may be unreachable before its tasks are replaced. The default depends on the
+    /// mode, the number of replicas and the volumes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replace_after: Option<ReplaceAfter>,
     /// What this version does not know. Refused when it is sent; kept when it is read, for a newer
     /// manager may have written it.
     #[serde(flatten)]

@@ -6,6 +6,7 @@ use serde_json::{Map, Value, json};
 
 use super::{ParseError, fields, quantity, truth};
 use crate::spec::container::Mount;
+use crate::spec::volume::PIN_LABEL;
 
 const KINDS: [&str; 6] = ["volume", "bind", "tmpfs", "npipe", "cluster", "image"];
 const PROPAGATIONS: [&str; 6] = [
@@ -36,6 +37,10 @@ pub fn mount(text: &str) -> Result<Mount, ParseError> {
             }
             ("volume-nocopy", _) => {
                 options.set("VolumeOptions", "NoCopy", flag("volume-nocopy")?);
+            }
+            ("pin", _) => {
+                let label = format!("{PIN_LABEL}={}", flag("pin")?);
+                options.read(text, "volume-label", &label)?;
             }
             (_, None) => return Err(wrong("key=value for every key but readonly")),
             ("type", Some(kind)) => {
@@ -144,7 +149,7 @@ impl Options {
             }
             _ => {
                 return Err(wrong(format!(
-                    "one of the keys type, source, target, readonly, consistency, bind-*, \
+                    "one of the keys type, source, target, readonly, pin, consistency, bind-*, \
                      volume-*, tmpfs-*, image-subpath; {key} is none of them"
                 )));
             }

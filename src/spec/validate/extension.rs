@@ -9,7 +9,7 @@ use super::host::check_host_config;
 use super::inventory::{check_device_requests, check_devices};
 use super::ports::check_ports;
 use crate::spec::extension::{
-    Connections, Extension, RestartExtension, RollingExtension, StepSize,
+    Connections, Extension, ReplaceAfter, RestartExtension, RollingExtension, StepSize,
 };
 use crate::spec::{Mode, RestartPolicy, ServiceSpec, UpdateOrder};
 
@@ -45,6 +45,9 @@ pub(super) fn check_extension(spec: &ServiceSpec, extension: &Extension, found: 
     }
     if let Some(connections) = &extension.connections {
         check_connections(spec, connections, found);
+    }
+    if let Some(setting) = extension.replace_after {
+        check_replace_after(spec, setting, found);
     }
     if extension.strict_single {
         check_strict(spec, found);
@@ -89,6 +92,21 @@ fn check_connections(spec: &ServiceSpec, connections: &Connections, found: &mut 
             "connections of a dnsrr service".to_owned(),
             "only connections to a service's own address and to its ports in the mesh are steered",
             "use the endpoint mode vip, or remove the setting",
+        );
+    }
+}
+
+fn check_replace_after(spec: &ServiceSpec, setting: ReplaceAfter, found: &mut Findings) {
+    let field = "Swarmr.ReplaceAfter";
+    if let ReplaceAfter::Silence(silence) = setting {
+        found.length(field.to_owned(), silence);
+    }
+    if spec.is_global() {
+        found.add(
+            field,
+            setting.to_string(),
+            "the tasks of a global service are never replaced on another node",
+            "remove the setting",
         );
     }
 }

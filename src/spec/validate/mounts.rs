@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use super::Findings;
+use crate::spec::ServiceSpec;
 use crate::spec::container::Mount;
+use crate::spec::volume::{NameScope, PIN_LABEL};
 
 /// Kinds of mounts that Docker knows and no node here can make.
 const UNMOUNTABLE: [(&str, &str); 2] = [
@@ -41,6 +43,32 @@ pub(super) fn check_mounts(mounts: &[Mount], found: &mut Findings) {
             "tmpfs" => check_tmpfs(mount, &at, found),
             _ => {}
         }
+    }
+}
+
+pub(super) fn check_pins(spec: &ServiceSpec, found: &mut Findings) {
+    for (place, mount) in spec.task_template.container_spec.mounts.iter().enumerate() {
+        let Some(text) = mount.pin_text() else {
+            continue;
+        };
+        let problem = match mount.pin() {
+            None => "pin is true or false",
+            Some(false) => continue,
+            Some(true) if !mount.is_named_volume() => {
+                "only a named volume can bind tasks to a node"
+            }
+            Some(true) if spec.is_global() => "the tasks of a global service never change nodes",
+            Some(true) if matches!(mount.name_scope(), NameScope::Node | NameScope::Task) => {
+                "a volume whose name depends on the node or the task cannot bind a slot"
+            }
+            Some(true) => continue,
+        };
+        found.add(
+            format!("TaskTemplate.ContainerSpec.Mounts[{place}].VolumeOptions.Labels.{PIN_LABEL}"),
+            format!("{text:?}"),
+            problem,
+            "correct or remove the pin option",
+        );
     }
 }
 

@@ -6,7 +6,7 @@ use super::extension::check_extension;
 use super::files::check_references;
 use super::inventory::check_generic;
 use super::job::check_job;
-use super::mounts::check_mounts;
+use super::mounts::{check_mounts, check_pins};
 use super::start::{check_dependencies, check_init_containers};
 use super::{
     Findings, MAX_LABEL_LENGTH, MAX_NANO_CPUS, MAX_REPLICAS, MIN_MEMORY_BYTES, MIN_NANO_CPUS,
@@ -47,6 +47,7 @@ pub fn validate(spec: &ServiceSpec) -> Vec<Problem> {
         check_dependencies(&spec.name, extension, &mut found);
         check_init_containers(extension, &mut found);
     }
+    check_pins(spec, &mut found);
     check_job(spec, &mut found);
     check_endpoint(spec, &mut found);
     check_networks(spec, &mut found);

@@ -176,7 +176,8 @@ pub(super) fn circle(services: &[ServiceSpec]) -> Option<Vec<String>> {
 }
 
 /// Keys whose values are lengths of time.
-const DURATIONS: [&str; 6] = [
+const DURATIONS: [&str; 7] = [
+    "replace_after",
     "missed_window",
     "progress_deadline",
     "scale_down_after",

@@ -18,6 +18,7 @@ pub(super) struct VolumeDefinition {
     driver: Option<String>,
     driver_opts: Labels,
     labels: Labels,
+    pin: Option<bool>,
 }
 
 pub(super) fn definition(
@@ -39,9 +40,18 @@ pub(super) fn definition(
         driver: fields.text("driver"),
         driver_opts: fields.pairs("driver_opts"),
         labels: scope.labelled(fields.pairs("labels")),
+        pin: pin(&mut fields),
     };
     fields.end();
     volume
+}
+
+/// `x-swarmr.pin` of a mount or of a volume's definition.
+fn pin(fields: &mut Fields<'_>) -> Option<bool> {
+    let mut own = fields.inner("x-swarmr")?;
+    let pin = own.truth("pin");
+    own.end();
+    pin
 }
 
 /// What a service mounts: its `volumes`, then its `tmpfs`.
@@ -142,6 +152,16 @@ fn mount(scope: &Scope<'_>, mut fields: Fields<'_>) -> Mount {
         belongs(&image, kind, "image");
         image.end();
     }
+    let defined = scope
+        .volumes
+        .get(&mount.source)
+        .filter(|_| kind == "volume");
+    let pin = pin(&mut fields).or_else(|| defined?.pin);
+    if pin.is_some() && kind != "volume" {
+        fields.error(format!(
+            "x-swarmr.pin is for mounts of the type volume, and this is a {kind}"
+        ));
+    }
     if kind == "volume" && !mount.source.is_empty() {
         named(scope, &fields, &mut mount, &mut options);
     }
@@ -156,6 +176,9 @@ fn mount(scope: &Scope<'_>, mut fields: Fields<'_>) -> Mount {
         mount
             .options
             .insert(group.to_owned(), Value::Object(options));
+    }
+    if let Some(pin) = pin {
+        mount.set_pin(pin);
     }
     mount
 }

@@ -17,6 +17,7 @@ impl State {
         for node in nodes {
             self.index_node(node);
         }
+        self.rebuild_volume_index();
         self.keeping_near = self
             .services
             .values()

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use super::Applied;
+use crate::spec::Timestamp;
 use crate::state::command::{RaiseLevel, Reply};
 use crate::state::rejected::{Kind, Rejected};
 use crate::state::{Level, State};
 
 impl State {
-    pub(super) fn raise_level(&mut self, index: u64, raise: RaiseLevel) -> Applied {
+    pub(super) fn raise_level(&mut self, index: u64, at: Timestamp, raise: RaiseLevel) -> Applied {
         let cluster = self.cluster.as_mut().ok_or(Rejected::NoCluster)?;
         if raise.level <= cluster.level {
             return Ok(Reply::Done);
@@ -34,6 +35,10 @@ impl State {
                 node.description = description;
             }
             self.index_node(id);
+        }
+        self.rebuild_volume_index();
+        if raise.level >= Level::THIRD {
+            self.bind_existing_volumes(index, at);
         }
         self.host_networks_changed(index);
         self.touched.everything(index);

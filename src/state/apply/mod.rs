@@ -23,6 +23,7 @@ mod standalone;
 mod steer;
 mod tasks;
 mod tokens;
+mod volumes;
 mod webhooks;
 
 use std::ops::RangeInclusive;
@@ -184,7 +185,7 @@ impl State {
             },
             Op::SetRegistry { name, credential } => self.set_registry(index, at, name, credential),
             Op::RemoveRegistry { name } => self.remove_registry(index, &name),
-            Op::RaiseLevel(raise) => self.raise_level(index, *raise),
+            Op::RaiseLevel(raise) => self.raise_level(index, at, *raise),
             Op::NoteRefusals(refusals) => {
                 for refusal in refusals {
                     self.trail.add_refusal(at, refusal);
@@ -208,6 +209,11 @@ impl State {
             Op::ChangeAttachments { node, changes } => {
                 self.change_attachments(index, node, *changes)
             }
+            Op::ChangeVolume { name, action } => self.change_volume(index, at, &name, action),
+            Op::ReportTransfer { node, report } => {
+                Ok(self.report_transfer(index, at, node, *report))
+            }
+            Op::NoteSilences(silences) => Ok(self.note_silences(index, silences)),
         };
         match applied {
             Ok(reply) => {

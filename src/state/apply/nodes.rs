@@ -37,6 +37,7 @@ impl State {
                 message: String::new(),
                 since: at,
                 fenced: false,
+                silent_since: None,
             },
             addr: add.addr,
             data_path_addr: add.data_path_addr,
@@ -177,9 +178,17 @@ impl State {
                     message,
                     since,
                     fenced: node.status.fenced && state == node.status.state,
+                    silent_since: node
+                        .status
+                        .silent_since
+                        .filter(|_| state == node.status.state),
                 };
             }
-            if let Some(description) = observation.description {
+            if let Some(mut description) = observation.description {
+                // A daemon that has not reached its engine yet still has the volumes that it last listed.
+                if description.volumes.is_none() && follows_addresses {
+                    description.volumes = node.description.volumes.take();
+                }
                 node.description = description;
             }
             if let Some(addr) = observation.addr {
@@ -217,16 +226,31 @@ impl State {
     }
 
     pub(super) fn node_fenced(&mut self, index: u64, id: NodeId, since: Timestamp) -> Applied {
+        let fences_unreachable = self.level() >= Level::THIRD;
         let node = self
             .nodes
             .get_mut(&id)
             .ok_or_else(|| not_found(Kind::Node, &id))?;
-        if node.is_down() && node.status.since == since && !node.status.fenced {
+        let is_silent = node.is_down() || (fences_unreachable && node.is_unreachable());
+        if is_silent && node.status.since == since && !node.status.fenced {
             let before = node.clone();
             Arc::make_mut(node).status.fenced = true;
             self.nodes_changed(index, &[(id, Some(before))]);
         }
         Ok(Reply::Done)
+    }
+
+    pub(super) fn note_silences(&mut self, index: u64, silences: Vec<(NodeId, Nanos)>) -> Reply {
+        let mut changed = Vec::new();
+        for (id, silence) in silences {
+            if let Some(node) = self.nodes.get_mut(&id).filter(|node| node.is_down()) {
+                changed.push((id, Some(node.clone())));
+                let status = &mut Arc::make_mut(node).status;
+                status.silent_since = Some(Timestamp(status.since.0.saturating_sub(silence.0)));
+            }
+        }
+        self.nodes_changed(index, &changed);
+        Reply::Done
     }
 
     /// Where it has said so before, the time that its tasks have goes on.
@@ -285,8 +309,9 @@ impl State {
     /// there, or some that wait for a node or are to leave one, or want one on every node. `nodes`
     /// are those that changed, with what they were before.
     fn nodes_changed(&mut self, index: u64, nodes: &[(NodeId, Option<Arc<Node>>)]) {
-        for (node, _) in nodes {
+        for (node, before) in nodes {
             self.index_node(*node);
+            self.track_node_volumes(index, *node, before.as_deref());
         }
         let networks = self.mesh_networks();
         self.settle_gateways(&networks);
@@ -349,7 +374,7 @@ impl State {
     pub(super) fn index_node(&mut self, id: NodeId) {
         let node = self.nodes.get(&id);
         let drained = node.is_some_and(|node| node.is_drained());
-        let down = node.is_some_and(|node| node.is_down());
+        let down = node.is_some_and(|node| node.is_down() || node.is_unreachable());
         let blocked = node.is_some_and(|node| !node.blocked_networks.is_empty());
         for (set, is_in) in [
             (&mut self.drained, drained),

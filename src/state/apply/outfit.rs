@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::spec::{NetworkId, NodeId, ServiceId, TaskId, Timestamp};
 use crate::state::claims::{Ask, Claims};
-use crate::state::task::{Attachment, TaskState};
+use crate::state::task::{Attachment, Slot, TaskState};
 use crate::state::usage::Reserved;
 use crate::state::{Service, State, Task};
 
@@ -17,6 +17,7 @@ pub(super) struct Outfit {
     networks: Vec<NetworkId>,
     /// Whether they ask for generic resources or devices.
     asks: bool,
+    pub(super) has_volumes: bool,
 }
 
 /// What one task got with its node.
@@ -58,6 +59,7 @@ impl State {
                 reserved: Reserved::of(spec),
                 networks: self.networks_of(spec),
                 asks: !Ask::of(spec).is_empty(),
+                has_volumes: spec.has_named_volumes(),
             })
         });
     }
@@ -65,13 +67,21 @@ impl State {
     /// What a task gets on a node, which it holds from now on.
     pub(super) fn give(
         &mut self,
-        id: TaskId,
+        (id, slot): (TaskId, Slot),
         node: NodeId,
         outfit: &Outfit,
     ) -> Result<Given, Refused> {
         let on = self.nodes.get(&node).filter(|node| node.takes_tasks());
         let on = on.ok_or(Refused::NoRoom)?;
         let spec = outfit.service.specs.get(&outfit.spec_version);
+        // Another service of the same plan may have bound one of its volumes.
+        if let Some(spec) = spec.filter(|_| outfit.has_volumes) {
+            let service = &outfit.service;
+            let uses = self.volume_uses(service.id, &service.spec, spec, slot);
+            if !self.volumes_allow(&uses, node) {
+                return Err(Refused::NoRoom);
+            }
+        }
         let claims = match spec.filter(|_| outfit.asks) {
             Some(spec) => {
                 let claims = Ask::of(spec).claim(&on.description, &self.usage(node).taken);

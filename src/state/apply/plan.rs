@@ -9,6 +9,7 @@ use crate::state::command::{Change, NewTask, Reply};
 use crate::state::object::Meta;
 use crate::state::service::{Rollout, RolloutState};
 use crate::state::task::{DesiredState, Waiting};
+use crate::state::volume::BindCause;
 use crate::state::{State, Task};
 
 impl State {
@@ -104,7 +105,37 @@ impl State {
                     .is_some_and(|service| service.spec_version == spec_version);
                 current && self.roll_back_or_pause(index, at, service, &message)
             }
+            Change::BindVolumes { task } => {
+                self.bind_task_volumes(index, at, task, BindCause::Task)
+            }
+            Change::SetDisplaced { task, displaced } => self.change_task(index, at, task, |task| {
+                task.displaced = task.displaced.max(Some(displaced));
+            }),
+            Change::Reinstate { task } => self.reinstate(index, at, task),
         }
+    }
+
+    fn reinstate(&mut self, index: u64, at: Timestamp, id: TaskId) -> bool {
+        let Some(task) = self.tasks.get(id).filter(|task| task.may_be_reinstated()) else {
+            return false;
+        };
+        let newer: Vec<&Arc<Task>> = self
+            .tasks_of(task.service)
+            .filter(|other| other.slot == task.slot && other.id != id)
+            .filter(|other| other.is_wanted() || other.meta.created_at > task.meta.created_at)
+            .collect();
+        if newer.iter().any(|other| other.running_since.is_some()) {
+            return false;
+        }
+        for other in newer.into_iter().map(|other| other.id).collect::<Vec<_>>() {
+            self.change_task(index, at, other, |other| {
+                other.desired = DesiredState::Remove
+            });
+        }
+        self.change_task(index, at, id, |task| {
+            task.desired = DesiredState::Running;
+            task.displaced = None;
+        })
     }
 
     fn create_task(
@@ -128,7 +159,7 @@ impl State {
         let node = new.node;
         let mut task = Task::new(new, Meta::new(index, at));
         if let Some(node) = node
-            && let Ok(given) = self.give(task.id, node, outfit)
+            && let Ok(given) = self.give((task.id, task.slot), node, outfit)
         {
             put_on(&mut task, at, given);
         }
@@ -136,7 +167,11 @@ impl State {
         if let Some(node) = task.node {
             self.touched.load(node, index);
         }
+        let id = task.id;
         self.tasks.insert(Arc::new(task));
+        if outfit.has_volumes {
+            self.bind_task_volumes(index, at, id, BindCause::Task);
+        }
         true
     }
 
@@ -152,9 +187,15 @@ impl State {
         let (Some(task), Some(outfit)) = (task, outfit) else {
             return false;
         };
-        let had = task.waiting.clone();
-        match self.give(id, node, outfit) {
-            Ok(given) => self.change_task(index, at, id, |task| put_on(task, at, given)),
+        let (had, slot) = (task.waiting.clone(), task.slot);
+        match self.give((id, slot), node, outfit) {
+            Ok(given) => {
+                self.change_task(index, at, id, |task| put_on(task, at, given));
+                if outfit.has_volumes {
+                    self.bind_task_volumes(index, at, id, BindCause::Task);
+                }
+                true
+            }
             Err(Refused::AddressesExhausted(network)) => {
                 let waiting = Some(Box::new(Waiting::AddressesExhausted(network)));
                 had != waiting && self.change_task(index, at, id, |task| task.waiting = waiting)

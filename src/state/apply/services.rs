@@ -43,6 +43,7 @@ impl State {
         self.check_networks(&spec)?;
         self.check_files(&spec)?;
         self.check_dependencies(&spec)?;
+        self.check_volumes(id, &spec)?;
         let endpoint = self.allocate_endpoint(id, &spec, &Endpoint::default())?;
         let job = Job::created(&spec, index, at);
         let scaling = Scaling::begun(&mut spec, index);
@@ -101,6 +102,7 @@ impl State {
         self.check_networks(&spec)?;
         self.check_files(&spec)?;
         self.check_dependencies(&spec)?;
+        self.check_volumes(id, &spec)?;
         let endpoint = self.allocate_endpoint(id, &spec, &service.endpoint)?;
         let scaling = service.rescaled(&mut spec, version, index);
         let redeploys = redeploys(&service.spec, &spec);
@@ -267,6 +269,7 @@ impl State {
         self.index_balance(id);
         self.index_dependencies(id, former.as_ref().map(|former| former.spec.as_ref()));
         self.settle_gateways(&networks);
+        self.reconcile_bindings(index, self.clock, id);
         // It may hold addresses or ports now that others wait for, or have given some back.
         self.touch_waiting(index);
         self.touched.service(id, index);

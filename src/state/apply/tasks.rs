@@ -34,10 +34,11 @@ impl State {
             // A task never changes its node.
             self.touched.load(share.node, index);
         }
-        if changed.result {
-            let task = changed.task.clone();
+        let (task, has_just_ended) = (changed.task.clone(), changed.result);
+        if has_just_ended {
             self.release_task(index, &task);
         }
+        self.track_task_volumes(index, at, &task);
         true
     }
 
@@ -135,6 +136,7 @@ impl Task {
             taken_at: new.taken_at,
             restarts: new.restarts,
             waiting: None,
+            displaced: None,
         }
     }
 

@@ -112,6 +112,8 @@ pub(super) fn assigned_task(task: &Task, node: &Node, drained: &BTreeSet<TaskId>
             DesiredState::Ready | DesiredState::Running if task.has_ended() => Want::Stopped,
             DesiredState::Ready => Want::Ready,
             DesiredState::Running => Want::Running,
+            // A node that returns keeps it running until the planner has decided.
+            DesiredState::Shutdown if task.may_be_reinstated() => Want::Running,
             DesiredState::Shutdown | DesiredState::Remove
                 if !drained.contains(&task.id) && !task.has_ended() =>
             {

@@ -6,7 +6,7 @@ use crate::spec::{NodeId, ServiceId, TaskId, Timestamp};
 use crate::state::job::Job;
 use crate::state::rare::Rare;
 use crate::state::service::Rollout;
-use crate::state::task::{DesiredState, Gate, Restarts, Slot, TaskState, Waiting};
+use crate::state::task::{DesiredState, Displaced, Gate, Restarts, Slot, TaskState, Waiting};
 
 /// The smallest edits of the planner. Each is checked against the state it lands on, and skipped
 /// when that has moved on in the meantime; the planner looks again then. What must hold together
@@ -62,6 +62,13 @@ pub enum Change {
         spec_version: u64,
         message: String,
     },
+    /// Binds the unbound volumes of a placed task to its node.
+    BindVolumes { task: TaskId },
+    /// Records that a task was replaced because its node is down. Never moves backwards.
+    SetDisplaced { task: TaskId, displaced: Displaced },
+    /// Keeps a displaced task whose node has returned, and removes the newer tasks of its slot. Skipped
+    /// if one of those has run.
+    Reinstate { task: TaskId },
 }
 
 impl Change {

@@ -1,10 +1,10 @@
-//! `--strategy`, `--affinity` and `--anti-affinity`.
+//! `--strategy`, `--affinity`, `--anti-affinity` and `--replace-after`.
 
 use clap::Args;
 
 use crate::cli::values;
 use crate::spec::ServiceSpec;
-use crate::spec::extension::{AffinityRule, Strategy};
+use crate::spec::extension::{AffinityRule, ReplaceAfter, Strategy};
 use crate::spec::parse::{self, ParseError};
 
 #[derive(Debug, Clone, Default, Args)]
@@ -26,6 +26,19 @@ pub(super) struct PlacementFlags {
         value_parser = rule
     )]
     anti_affinity: Vec<Given>,
+    /// How long a node may be unreachable before its tasks are replaced [default: 15s for one replica or
+    /// local volumes, otherwise 0s]
+    #[arg(long, value_name = "DURATION|never|default", value_parser = replace_after)]
+    replace_after: Option<Replacement>,
+}
+
+/// `None` restores the default.
+#[derive(Debug, Clone, Copy)]
+struct Replacement(Option<ReplaceAfter>);
+
+fn replace_after(text: &str) -> Result<Replacement, ParseError> {
+    let setting = (text != "default").then(|| text.parse());
+    setting.transpose().map(Replacement)
 }
 
 #[derive(Debug, Clone)]
@@ -54,6 +67,9 @@ impl PlacementFlags {
     pub(super) fn apply(&self, spec: &mut ServiceSpec) {
         if let Some(strategy) = self.strategy {
             spec.swarmr.get_or_insert_default().strategy = strategy;
+        }
+        if let Some(Replacement(setting)) = self.replace_after {
+            spec.swarmr.get_or_insert_default().replace_after = setting;
         }
         if !self.affinity.is_empty() {
             spec.swarmr.get_or_insert_default().affinities = rules(&self.affinity);

@@ -47,6 +47,9 @@ pub(super) struct ContainerLists {
     /// Remove a mount, by its target
     #[arg(long, value_name = "TARGET")]
     mount_rm: Vec<String>,
+    /// Set whether a mounted volume binds tasks to its node, without restarting them
+    #[arg(long, value_name = "VOLUME=true|false", value_parser = volume_pin)]
+    volume_pin: Vec<(String, bool)>,
     /// Add or change a secret
     #[arg(long, value_name = "SECRET", value_parser = parse::file_reference)]
     pub(super) secret_add: Vec<FileReference>,
@@ -85,6 +88,33 @@ pub(super) struct ContainerLists {
     ulimit_rm: Vec<String>,
 }
 
+fn volume_pin(text: &str) -> Result<(String, bool), String> {
+    let parsed = text
+        .rsplit_once('=')
+        .and_then(|(name, pin)| Some((name.to_owned(), pin.parse().ok()?)));
+    parsed
+        .ok_or_else(|| "expected a volume's name or mount target, then =true or =false".to_owned())
+}
+
+/// `volume` is the source of the mounts as it was written, or the target of one.
+fn set_pin(mounts: &mut [Mount], volume: &str, pin: bool) -> Result<(), Failure> {
+    let is_meant = |mount: &Mount| {
+        mount.is_named_volume() && (mount.source == volume || mount.target == volume)
+    };
+    if !mounts.iter().any(is_meant) {
+        return Err(Failure::usage(format!(
+            "--volume-pin: the service mounts no named volume {volume:?}"
+        ))
+        .next(
+            "Give the mount's source or target, as \"swarmr service inspect --pretty\" shows it.",
+        ));
+    }
+    for mount in mounts.iter_mut().filter(|mount| is_meant(mount)) {
+        mount.set_pin(pin);
+    }
+    Ok(())
+}
+
 impl ContainerLists {
     pub(super) fn apply(
         &self,
@@ -109,6 +139,9 @@ impl ContainerLists {
             &self.mount_add,
             |mount| mount.target.clone(),
         );
+        for (volume, pin) in &self.volume_pin {
+            set_pin(&mut container.mounts, volume, *pin)?;
+        }
         let unreferenced = |references: &mut Vec<Value>, remove: &[String], add: &[Value]| {
             references.retain(|reference| !remove.contains(&references::name_of(reference)));
             merge::by_key(references, &[], add, references::mounted_at);

@@ -155,14 +155,23 @@ impl LocalNode {
     /// Makes a cluster of this node.
     pub fn init(&self) -> Result<String> {
         let address = self.address();
-        self.swarmr(&[
+        let mut words = vec![
             "init",
             "--advertise-addr",
             &address,
             "--listen-addr",
             &address,
-        ])?
-        .ok()
+        ];
+        // Killing a daemon stands for losing a host here, but the shared kernel keeps answering.
+        // Earlier releases lack the flag, and always wait 5 s.
+        if self
+            .swarmr(&["init", "--help"])?
+            .ok()?
+            .contains("--daemon-timeout")
+        {
+            words.push("--daemon-timeout=5s");
+        }
+        self.swarmr(&words)?.ok()
     }
 
     /// Joins the cluster of `manager`.

@@ -1,0 +1,110 @@
+//! Tracks which absent nodes still have a running host, by probing their kernels.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::Absence;
+use crate::gossip::NodeId;
+
+/// Longer than a probe's deadline, so each probe ends before the next begins.
+pub(super) const PROBE_INTERVAL: Duration = Duration::from_millis(400);
+/// Unanswered probes in a row after which a host counts as lost.
+const MISSES: u32 = 3;
+
+#[derive(Debug, Default)]
+pub(super) struct Hosts {
+    absent: BTreeMap<NodeId, Host>,
+}
+
+#[derive(Debug, Default)]
+struct Host {
+    has_answered: bool,
+    unanswered: u32,
+    /// Final for this absence: a kernel that answers again may have rebooted without its containers.
+    is_lost: bool,
+}
+
+impl Hosts {
+    /// Follows the gossip view. Returns the nodes that have just become absent, to be probed at once.
+    pub(super) fn follow(&mut self, absent: &BTreeMap<NodeId, Absence>) -> Vec<NodeId> {
+        self.absent.retain(|node, _| absent.contains_key(node));
+        let mut new = Vec::new();
+        for (node, absence) in absent {
+            let host = self.absent.entry(*node).or_insert_with(|| {
+                new.push(*node);
+                Host::default()
+            });
+            host.is_lost |= *absence == Absence::Silent;
+        }
+        new
+    }
+
+    /// Begins a round of probes, and returns the nodes to probe.
+    pub(super) fn next_round(&mut self) -> Vec<NodeId> {
+        let mut probed = Vec::new();
+        for (node, host) in &mut self.absent {
+            host.is_lost |= host.unanswered >= MISSES;
+            if !host.is_lost {
+                host.unanswered += 1;
+                probed.push(*node);
+            }
+        }
+        probed
+    }
+
+    pub(super) fn answered(&mut self, node: NodeId) {
+        if let Some(host) = self.absent.get_mut(&node) {
+            host.has_answered = true;
+            host.unanswered = 0;
+        }
+    }
+
+    pub(super) fn is_probing(&self) -> bool {
+        self.absent.values().any(|host| !host.is_lost)
+    }
+
+    pub(super) fn live(&self) -> BTreeSet<NodeId> {
+        let live = self
+            .absent
+            .iter()
+            .filter(|(_, host)| host.has_answered && !host.is_lost);
+        live.map(|(node, _)| *node).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NODE: NodeId = NodeId(7);
+
+    fn suspected() -> Hosts {
+        let mut hosts = Hosts::default();
+        assert_eq!(hosts.follow(&[(NODE, Absence::Suspected)].into()), [NODE]);
+        hosts
+    }
+
+    #[test]
+    fn a_host_is_live_while_it_answers() {
+        let mut hosts = suspected();
+        assert!(hosts.live().is_empty());
+        for _ in 0..200 {
+            hosts.answered(NODE);
+            assert_eq!(hosts.next_round(), [NODE]);
+            assert_eq!(hosts.live(), [NODE].into());
+        }
+    }
+
+    #[test]
+    fn a_host_that_stopped_answering_stays_lost_until_its_daemon_returns() {
+        let mut hosts = suspected();
+        hosts.answered(NODE);
+        for _ in 0..=MISSES {
+            hosts.next_round();
+        }
+        hosts.answered(NODE);
+        assert!(hosts.live().is_empty() && !hosts.is_probing());
+        hosts.follow(&BTreeMap::new());
+        assert_eq!(hosts.follow(&[(NODE, Absence::Suspected)].into()), [NODE]);
+    }
+}

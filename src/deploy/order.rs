@@ -1,0 +1,50 @@
+//! The order in which a stack's services are written.
+
+use crate::spec::ServiceSpec;
+
+/// Puts first the services that decide where a shared volume is created: its writers, and of these
+/// the ones with constraints. The others can then follow the binding from their first task on.
+pub(super) fn volume_owners_first(services: &mut [ServiceSpec]) {
+    let mounts: Vec<(String, String)> = services
+        .iter()
+        .flat_map(|spec| {
+            spec.named_volumes()
+                .map(|it| (spec.name.clone(), it.source.clone()))
+        })
+        .collect();
+    services.sort_by_key(|spec| {
+        let mut shared = spec.named_volumes().filter(|mount| {
+            mounts
+                .iter()
+                .any(|(service, source)| *service != spec.name && *source == mount.source)
+        });
+        let binds = shared.any(|it| it.pin().unwrap_or(!it.read_only && spec.is_single()));
+        let is_constrained = !spec.task_template.constraints().is_empty();
+        (!binds, !(binds && is_constrained))
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::spec::parse;
+
+    #[test]
+    fn the_writer_of_a_shared_volume_comes_before_its_readers() {
+        let service = |name: &str, mount: &str| {
+            let mut spec = ServiceSpec {
+                name: name.to_owned(),
+                ..ServiceSpec::default()
+            };
+            spec.task_template.container_spec.mounts = vec![parse::mount(mount).unwrap()];
+            spec
+        };
+        let mut services = [
+            service("cache", "src=cache,dst=/c"),
+            service("nginx", "src=site,dst=/s,ro"),
+            service("php", "src=site,dst=/s"),
+        ];
+        volume_owners_first(&mut services);
+        assert_eq!(services.map(|it| it.name), ["php", "cache", "nginx"]);
+    }
+}

@@ -1,0 +1,72 @@
+//! Proposes the progress reports of volume moves, without holding up the leader's loop.
+
+use std::collections::BTreeMap;
+
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use super::HereError;
+use crate::manager::store::Store;
+use crate::spec::NodeId;
+use crate::state::volume::{TransferReport, TransferStatus};
+use crate::state::{Op, State};
+
+/// The longest error text that is replicated.
+const ERROR_BYTES_MAX: usize = 1 << 10;
+
+/// The newest unproposed report of each moving volume, which bounds the queue.
+type Pending = BTreeMap<String, (NodeId, TransferReport)>;
+
+#[derive(Debug)]
+pub(super) struct TransferReporter {
+    pending: watch::Sender<Pending>,
+}
+
+impl TransferReporter {
+    pub(super) fn start(store: Store, tracker: &TaskTracker, over: CancellationToken) -> Self {
+        let pending = watch::Sender::new(Pending::new());
+        tracker.spawn(over.run_until_cancelled_owned(run(store, pending.clone())));
+        Self { pending }
+    }
+
+    /// Accepts a report only from the target of a move, and only for the current pass.
+    pub(super) fn report(&self, state: &State, node: NodeId, mut report: TransferReport) {
+        if state.move_of_report(node, &report).is_none() {
+            return;
+        }
+        if let TransferStatus::Retrying(error) | TransferStatus::Failed(error) = &mut report.status
+        {
+            error.truncate(error.floor_char_boundary(ERROR_BYTES_MAX));
+        }
+        self.pending.send_modify(|pending| {
+            pending.insert(report.volume.clone(), (node, report));
+        });
+    }
+}
+
+async fn run(store: Store, pending: watch::Sender<Pending>) {
+    let mut changes = pending.subscribe();
+    while changes
+        .wait_for(|pending| !pending.is_empty())
+        .await
+        .is_ok()
+    {
+        for (node, report) in pending.send_replace(Pending::new()).into_values() {
+            let report = Box::new(report);
+            // The node does not repeat a report within a session.
+            loop {
+                let report = report.clone();
+                match store
+                    .propose_here(Op::ReportTransfer { node, report })
+                    .await
+                {
+                    Ok(_) => break,
+                    Err(HereError::NotLeader) => return,
+                    Err(error) => tracing::debug!(?error, "cannot record a volume transfer"),
+                }
+                tokio::time::sleep(super::RETRY_AFTER).await;
+            }
+        }
+    }
+}

@@ -1,0 +1,190 @@
+//! Named volumes in a service's mounts: which of them keep data on a node, and the `pin` option.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+
+use super::container::Mount;
+use super::{ServiceSpec, TaskSpec};
+
+/// The volume label that holds a mount's `pin` option. Docker's clients drop unknown fields of a
+/// mount when they update a service, but they keep labels.
+pub const PIN_LABEL: &str = "io.swarmr.pin";
+
+/// File system types of the `local` driver whose data is not on the node.
+const NETWORK_TYPES: [&str; 13] = [
+    "nfs",
+    "nfs3",
+    "nfs4",
+    "cifs",
+    "smb3",
+    "smbfs",
+    "ceph",
+    "glusterfs",
+    "lustre",
+    "beegfs",
+    "9p",
+    "virtiofs",
+    "davfs",
+];
+
+/// Whether a volume with this driver and these driver options is reachable from several nodes.
+pub fn is_network_storage(driver: &str, options: &BTreeMap<String, String>) -> bool {
+    let kind = options.get("type").map_or("", String::as_str);
+    let kind = kind.to_ascii_lowercase();
+    !matches!(driver, "" | "local")
+        || NETWORK_TYPES.contains(&kind.as_str())
+        || kind.starts_with("fuse.")
+}
+
+/// What a volume's name varies with, by the placeholders in it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum NameScope {
+    Service,
+    Slot,
+    Node,
+    /// Each task gets a new volume, so no data outlives a task.
+    Task,
+}
+
+impl Mount {
+    pub fn is_named_volume(&self) -> bool {
+        matches!(self.kind.as_deref(), None | Some("" | "volume")) && !self.source.is_empty()
+    }
+
+    pub fn name_scope(&self) -> NameScope {
+        let has = |placeholder| self.source.contains("{{") && self.source.contains(placeholder);
+        if has(".Task.ID") || has(".Task.Name") {
+            NameScope::Task
+        } else if has(".Node.") {
+            NameScope::Node
+        } else if has(".Task.Slot") {
+            NameScope::Slot
+        } else {
+            NameScope::Service
+        }
+    }
+
+    /// The `pin` option as it was written.
+    pub fn pin_text(&self) -> Option<&str> {
+        let labels = self.options.get("VolumeOptions")?.get("Labels")?;
+        labels.get(PIN_LABEL)?.as_str()
+    }
+
+    /// Whether tasks are bound to the volume's node. `None` selects the default.
+    pub fn pin(&self) -> Option<bool> {
+        self.pin_text()?.parse().ok()
+    }
+
+    pub fn set_pin(&mut self, pin: bool) {
+        let options = self.options.entry("VolumeOptions".to_owned()).or_default();
+        if !options.is_object() {
+            *options = json!({});
+        }
+        if !options["Labels"].is_object() {
+            options["Labels"] = json!({});
+        }
+        options["Labels"][PIN_LABEL] = pin.to_string().into();
+    }
+
+    fn clear_pin(&mut self) {
+        let Some(Value::Object(options)) = self.options.get_mut("VolumeOptions") else {
+            return;
+        };
+        if let Some(Value::Object(labels)) = options.get_mut("Labels") {
+            labels.remove(PIN_LABEL);
+            if labels.is_empty() {
+                options.remove("Labels");
+            }
+        }
+        if options.is_empty() {
+            self.options.remove("VolumeOptions");
+        }
+    }
+
+    /// Whether the mount's own driver options say that the node's disk does not hold the data.
+    pub fn keeps_no_local_data(&self) -> bool {
+        let options = self.options.get("VolumeOptions");
+        let Some(config) = options.and_then(|options| options.get("DriverConfig")) else {
+            return false;
+        };
+        let driver = config["Name"].as_str().unwrap_or_default();
+        let kind = config["Options"]["type"].as_str().unwrap_or_default();
+        let options = BTreeMap::from([("type".to_owned(), kind.to_owned())]);
+        kind == "tmpfs" || is_network_storage(driver, &options)
+    }
+}
+
+impl ServiceSpec {
+    pub fn named_volumes(&self) -> impl Iterator<Item = &Mount> + Clone {
+        let mounts = self.task_template.container_spec.mounts.iter();
+        mounts.filter(|mount| mount.is_named_volume())
+    }
+
+    pub fn has_named_volumes(&self) -> bool {
+        self.named_volumes().next().is_some()
+    }
+}
+
+impl TaskSpec {
+    /// The template without `pin` options, which affect scheduling but not the container.
+    pub fn without_pins(&self) -> Self {
+        let mut template = self.clone();
+        let mounts = template.container_spec.mounts.iter_mut();
+        mounts.for_each(Mount::clear_pin);
+        template
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::spec::parse;
+
+    fn mount(text: &str) -> Mount {
+        parse::mount(text).unwrap()
+    }
+
+    #[test]
+    fn network_storage_is_recognized_by_driver_and_type() {
+        for (options, expected) in [
+            ("", false),
+            (",volume-driver=local", false),
+            (",volume-opt=type=none,volume-opt=o=bind", false),
+            (",volume-opt=type=ext4", false),
+            (",volume-opt=type=nfs4", true),
+            (",volume-opt=type=CIFS", true),
+            (",volume-opt=type=fuse.sshfs", true),
+            (",volume-opt=type=tmpfs", true),
+            (",volume-driver=rexray", true),
+        ] {
+            let mount = mount(&format!("src=data,dst=/data{options}"));
+            assert_eq!(mount.keeps_no_local_data(), expected, "{options}");
+        }
+    }
+
+    #[test]
+    fn placeholders_determine_the_scope_of_a_name() {
+        for (source, scope) in [
+            ("data", NameScope::Service),
+            ("my.Task.Slot", NameScope::Service),
+            ("{{.Service.Name}}", NameScope::Service),
+            ("data-{{.Task.Slot}}", NameScope::Slot),
+            ("{{.Node.Hostname}}-{{.Task.Slot}}", NameScope::Node),
+            ("{{.Task.Name}}", NameScope::Task),
+        ] {
+            let mount = mount(&format!("src={source},dst=/data"));
+            assert_eq!(mount.name_scope(), scope, "{source}");
+        }
+    }
+
+    #[test]
+    fn the_pin_option_is_a_volume_label() {
+        let mut pinned = mount("src=data,dst=/data,pin=false");
+        assert_eq!(pinned.pin(), Some(false));
+        let labelled = mount("src=data,dst=/data,volume-label=io.swarmr.pin=false");
+        assert_eq!(pinned, labelled);
+        pinned.clear_pin();
+        assert_eq!(pinned, mount("src=data,dst=/data"));
+    }
+}

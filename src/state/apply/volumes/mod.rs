@@ -1,0 +1,403 @@
+//! Volume bindings: created when tasks are placed, and kept in step with the nodes' engines.
+
+mod moves;
+mod specs;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use imbl::OrdMap;
+
+use super::{Applied, not_found};
+use crate::spec::{NodeId, ServiceId, TaskId, Timestamp};
+use crate::state::command::Reply;
+use crate::state::object::Meta;
+use crate::state::rejected::{Kind, Rejected};
+use crate::state::task::TaskState;
+use crate::state::volume::{
+    Affinity, BindCause, BindProgress, Binding, NodeVolume, Volume, VolumeAction,
+};
+use crate::state::{Level, Node, State, Task};
+
+impl State {
+    pub(super) fn change_volume(
+        &mut self,
+        index: u64,
+        at: Timestamp,
+        name: &str,
+        action: VolumeAction,
+    ) -> Applied {
+        match action {
+            VolumeAction::Bind { node } => self.bind_by_user(index, at, name, node),
+            VolumeAction::Release => self.release_volume(index, at, name),
+            VolumeAction::Move { to } => self.start_move(index, at, name, to),
+            VolumeAction::CancelMove => {
+                let moving = self.volume_move(name).map(|moving| moving.id);
+                let id = moving.ok_or_else(|| refused(name, "it is not being moved"))?;
+                self.abandon_move(index, at, id, "the move was cancelled");
+                Ok(Reply::Written { version: index })
+            }
+        }
+    }
+
+    fn bind_by_user(&mut self, index: u64, at: Timestamp, name: &str, node: NodeId) -> Applied {
+        let known = self
+            .node(node)
+            .ok_or_else(|| not_found(Kind::Node, &node))?;
+        self.check_not_moving(name)?;
+        if self.volume_node(name) != Some(node) {
+            self.check_users_fit(name, known)?;
+        }
+        let previous = self.volume_node(name).filter(|previous| *previous != node);
+        self.bind(index, at, name, node, BindCause::User, BindProgress::Used);
+        self.mark_outdated(index, at, name, previous);
+        Ok(Reply::Written { version: index })
+    }
+
+    fn release_volume(&mut self, index: u64, at: Timestamp, name: &str) -> Applied {
+        let volume = self.volume(name);
+        // A volume that no task has bound yet also keeps new tasks waiting for the nodes that have it.
+        let mut nodes: BTreeSet<NodeId> = match self.volume_node(name) {
+            Some(node) => [node].into(),
+            None => self.volume_holders(name).into_iter().collect(),
+        };
+        nodes.extend(volume.iter().flat_map(|it| it.separate.values().flatten()));
+        if nodes.is_empty() && volume.is_none() {
+            return Err(not_found(Kind::Volume, &name));
+        }
+        let is_in_use = |node: &NodeId| {
+            let stays = self.node(*node).is_some_and(|it| it.takes_tasks());
+            stays && self.is_volume_mounted_on(name, *node)
+        };
+        let (used, lost): (Vec<NodeId>, Vec<NodeId>) = nodes.into_iter().partition(is_in_use);
+        if let Some(node) = used.first().filter(|_| lost.is_empty()) {
+            let hostname = self.volume_host(name, *node);
+            return Err(refused(
+                name,
+                format!(
+                    "a task uses it on node {hostname}, so its data is not lost. Use `swarmr volume move`, \
+                     or unbind the service with `swarmr service update --volume-pin {name}=false SERVICE`"
+                ),
+            ));
+        }
+        if let Some(id) = self.volume_move(name).map(|moving| moving.id) {
+            self.abandon_move(index, at, id, "the volume was released");
+        }
+        self.edit_volume(index, at, name, |volume| {
+            volume.binding.take_if(|it| lost.contains(&it.node));
+            // Such a service starts again with its own empty copy, not with another service's data.
+            for node in volume.separate.values_mut() {
+                node.take_if(|node| lost.contains(node));
+            }
+        });
+        self.mark_outdated(index, at, name, lost);
+        Ok(Reply::Written { version: index })
+    }
+
+    /// Binds the volumes that a placed task is the first to need. Returns whether there were any.
+    pub(super) fn bind_task_volumes(
+        &mut self,
+        index: u64,
+        at: Timestamp,
+        task: TaskId,
+        cause: BindCause,
+    ) -> bool {
+        let Some((task, node)) = self.task(task).and_then(|it| Some((it.clone(), it.node?))) else {
+            return false;
+        };
+        let mut uses = self.task_volumes(&task);
+        uses.retain(|used| used.affinity == Affinity::Binds);
+        let service = self.service(task.service).map(|it| it.name().to_owned());
+        let Some(service) = service.filter(|_| !uses.is_empty()) else {
+            return false;
+        };
+        for used in uses {
+            let name = used.name.as_str();
+            if self
+                .volume(name)
+                .is_some_and(|it| it.separate.contains_key(&service))
+            {
+                self.edit_volume(index, at, name, |volume| {
+                    volume.separate.insert(service.clone(), Some(node));
+                    volume.outdated.remove(&node);
+                });
+            } else if self.volume_node(name).is_none() {
+                let separate = self.separate_users(name, task.service, node, cause);
+                self.bind(index, at, name, node, cause, progress_of(&task));
+                self.edit_volume(index, at, name, |volume| volume.separate.extend(separate));
+            }
+        }
+        true
+    }
+
+    /// Binds the volumes of existing services when the cluster reaches the level that has bindings.
+    pub(super) fn bind_existing_volumes(&mut self, index: u64, at: Timestamp) {
+        let mut tasks: Vec<&Arc<Task>> = self
+            .services()
+            .filter(|service| service.spec.has_named_volumes())
+            .flat_map(|service| self.tasks_of(service.id))
+            .filter(|task| task.node.is_some())
+            .filter(|task| task.is_wanted() || task.running_since.is_some())
+            .collect();
+        // A running task has the current data. For a stopped service, the last one that ran does.
+        tasks.sort_by_key(|task| {
+            std::cmp::Reverse((task.is_serving(), task.running_since, task.id))
+        });
+        let tasks: Vec<TaskId> = tasks.into_iter().map(|task| task.id).collect();
+        for task in tasks {
+            self.bind_task_volumes(index, at, task, BindCause::Upgrade);
+        }
+    }
+
+    /// The other services that keep their own data under this name on other nodes. Following the new
+    /// binding would separate them from that data.
+    fn separate_users(
+        &self,
+        name: &str,
+        binder: ServiceId,
+        node: NodeId,
+        cause: BindCause,
+    ) -> BTreeMap<String, Option<NodeId>> {
+        let mut separate = BTreeMap::new();
+        for (task, used) in self.volume_tasks(name) {
+            let Some(service) = self.service(task.service).filter(|it| it.id != binder) else {
+                continue;
+            };
+            let is_upgrade = cause == BindCause::Upgrade;
+            // An upgrade stops no task, and a global service cannot keep tasks on excluded nodes.
+            let keeps_copy = used.writable || (is_upgrade && service.spec.is_global());
+            let is_current = task.is_wanted() || (is_upgrade && service.stopped);
+            let elsewhere = task
+                .node
+                .filter(|it| *it != node && !self.is_outdated_copy(name, *it));
+            if used.is_local()
+                && keeps_copy
+                && is_current
+                && task.running_since.is_some()
+                && elsewhere.is_some()
+            {
+                // The service's own tasks bind its copy, if it has only one.
+                separate.insert(service.name().to_owned(), None);
+            }
+        }
+        separate
+    }
+
+    /// Updates the bindings of a task's volumes after the task has changed or was deleted.
+    pub(super) fn track_task_volumes(&mut self, index: u64, at: Timestamp, task: &Task) {
+        let Some(node) = task.node.filter(|_| !self.volumes.is_empty()) else {
+            return;
+        };
+        for used in self.task_volumes(task) {
+            let binding = self.volume_binding(&used.name);
+            if !binding.is_some_and(|it| it.node == node && it.progress == BindProgress::Reserved) {
+                continue;
+            }
+            if progress_of(task) > BindProgress::Reserved {
+                self.set_progress(index, at, &used.name, BindProgress::Used);
+            } else if !self.is_volume_mounted_on(&used.name, node) {
+                self.edit_volume(index, at, &used.name, |volume| volume.binding = None);
+            }
+        }
+    }
+
+    /// Updates the index of copies and the bindings after a node has changed or was removed.
+    pub(super) fn track_node_volumes(&mut self, index: u64, id: NodeId, before: Option<&Node>) {
+        let at = self.clock;
+        let after = self.node(id).cloned();
+        let (old, new) = (listed(before), listed(after.as_deref()));
+        if old != new {
+            self.index_copies(id, old, new);
+        }
+        if self.level() < Level::THIRD {
+            return;
+        }
+        if old != new {
+            let (old, new): (BTreeSet<_>, BTreeSet<_>) =
+                (old.iter().collect(), new.iter().collect());
+            for added in new.difference(&old) {
+                self.copy_appeared(index, at, added, id);
+            }
+            let is_gone = |name| {
+                after
+                    .as_ref()
+                    .is_some_and(|it| it.description.lacks_volume(name))
+            };
+            for removed in old.difference(&new).filter(|it| is_gone(it.name.as_str())) {
+                self.copy_disappeared(index, at, &removed.name, id);
+            }
+        }
+        if after.is_none() {
+            let outdated = self.volumes().filter(|it| it.outdated.contains(&id));
+            let names: Vec<String> = outdated.map(|it| it.name.clone()).collect();
+            for name in names {
+                self.edit_volume(index, at, &name, |volume| {
+                    volume.outdated.remove(&id);
+                });
+            }
+        }
+        self.track_move_nodes(index, at, id);
+    }
+
+    fn copy_appeared(&mut self, index: u64, at: Timestamp, copy: &NodeVolume, node: NodeId) {
+        if self.volume_node(&copy.name) == Some(node) {
+            self.set_progress(index, at, &copy.name, BindProgress::Listed);
+        }
+        // The node was not known to have it as network storage when a task bound it.
+        if copy.shared
+            && self.volume_binding(&copy.name).is_some()
+            && self.followers(&copy.name).is_empty()
+        {
+            self.edit_volume(index, at, &copy.name, |volume| volume.binding = None);
+        }
+        self.touch_volume_users(index, &copy.name);
+    }
+
+    fn copy_disappeared(&mut self, index: u64, at: Timestamp, name: &str, node: NodeId) {
+        // An engine refuses to remove a volume that a container mounts. If a desired task has it, the
+        // data was lost, and the binding keeps the task from starting on an empty volume.
+        let is_lost = self
+            .volume_tasks(name)
+            .any(|(task, _)| task.node == Some(node) && task.is_wanted())
+            || self.volume_users(name).iter().any(|(service, used)| {
+                used.bound_node() == Some(node)
+                    && self.tasks_of(service.id).any(|it| it.is_unplaced())
+            });
+        self.edit_volume(index, at, name, |volume| {
+            volume.outdated.remove(&node);
+            if !is_lost {
+                volume.binding.take_if(|binding| binding.node == node);
+                volume.separate.retain(|_, bound| *bound != Some(node));
+            }
+        });
+    }
+
+    pub(in crate::state) fn rebuild_volume_index(&mut self) {
+        self.volume_copies = OrdMap::new();
+        for node in self.nodes.clone().values() {
+            self.index_copies(node.id, &[], listed(Some(node)));
+        }
+    }
+
+    fn index_copies(&mut self, node: NodeId, old: &[NodeVolume], new: &[NodeVolume]) {
+        for volume in old {
+            if let Some(copies) = self.volume_copies.get_mut(&volume.name) {
+                copies.remove(&node);
+                if copies.is_empty() {
+                    self.volume_copies.remove(&volume.name);
+                }
+            }
+        }
+        for volume in new {
+            let copies = self.volume_copies.entry(volume.name.clone()).or_default();
+            copies.insert(node, volume.shared);
+        }
+    }
+
+    fn bind(
+        &mut self,
+        index: u64,
+        at: Timestamp,
+        name: &str,
+        node: NodeId,
+        cause: BindCause,
+        progress: BindProgress,
+    ) {
+        let is_listed = self.volume_copies(name).any(|holder| holder == node);
+        let binding = Binding {
+            node,
+            hostname: self.volume_host(name, node),
+            cause,
+            since: index,
+            progress: if is_listed {
+                BindProgress::Listed
+            } else {
+                progress
+            },
+        };
+        self.edit_volume(index, at, name, |volume| {
+            volume.outdated.remove(&node);
+            volume.separate.retain(|_, bound| *bound != Some(node));
+            volume.binding = Some(binding);
+        });
+    }
+
+    fn set_progress(&mut self, index: u64, at: Timestamp, name: &str, progress: BindProgress) {
+        self.edit_volume(index, at, name, |volume| {
+            if let Some(binding) = &mut volume.binding {
+                binding.progress = progress;
+            }
+        });
+    }
+
+    fn mark_outdated(
+        &mut self,
+        index: u64,
+        at: Timestamp,
+        name: &str,
+        nodes: impl IntoIterator<Item = NodeId>,
+    ) {
+        let nodes = nodes.into_iter().filter(|it| self.nodes.contains_key(it));
+        let nodes: Vec<NodeId> = nodes.collect();
+        self.edit_volume(index, at, name, |volume| volume.outdated.extend(nodes));
+    }
+
+    /// Changes a volume's record, which exists only while it holds something.
+    fn edit_volume(
+        &mut self,
+        index: u64,
+        at: Timestamp,
+        name: &str,
+        edit: impl FnOnce(&mut Volume),
+    ) {
+        let known = self.volumes.remove(name).map(Arc::unwrap_or_clone);
+        let mut volume = known.unwrap_or_else(|| Volume {
+            name: name.to_owned(),
+            meta: Meta::new(index, at),
+            binding: None,
+            outdated: BTreeSet::new(),
+            separate: BTreeMap::new(),
+            last_move: None,
+        });
+        edit(&mut volume);
+        volume.meta.write(index, at);
+        let has_separate = volume.separate.values().any(Option::is_some);
+        if volume.binding.is_some() || has_separate || !volume.outdated.is_empty() {
+            self.volumes.insert(name.to_owned(), Arc::new(volume));
+        }
+        self.touch_volume_users(index, name);
+    }
+
+    fn touch_volume_users(&mut self, index: u64, name: &str) {
+        let users = self.services_that_may_mount(name).map(|service| service.id);
+        for service in users.collect::<Vec<_>>() {
+            self.touched.service(service, index);
+        }
+    }
+}
+
+fn listed(node: Option<&Node>) -> &[NodeVolume] {
+    let volumes = node.and_then(|node| node.description.volumes.as_deref());
+    volumes.unwrap_or_default()
+}
+
+/// Whether a task can have written to its volumes. An orphaned task may have run unobserved.
+fn progress_of(task: &Task) -> BindProgress {
+    let state = task.status.state;
+    let has_started = (TaskState::Starting..=TaskState::Complete).contains(&state)
+        || matches!(state, TaskState::Failed | TaskState::Orphaned)
+        || (state == TaskState::Shutdown && task.status.container.is_some())
+        || task.running_since.is_some();
+    if has_started {
+        BindProgress::Used
+    } else {
+        BindProgress::Reserved
+    }
+}
+
+fn refused(name: &str, problem: impl Into<String>) -> Rejected {
+    Rejected::Volume {
+        name: name.to_owned(),
+        problem: problem.into(),
+    }
+}

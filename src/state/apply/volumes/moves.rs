@@ -1,0 +1,351 @@
+//! The state machine of a volume move: live copy, stop, final copy, switch.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::refused;
+use crate::spec::{Nanos, NodeId, Timestamp};
+use crate::state::apply::{Applied, not_found};
+use crate::state::command::Reply;
+use crate::state::node::NodeState;
+use crate::state::rejected::{Kind, Rejected};
+use crate::state::usage::Reserved;
+use crate::state::volume::{
+    Affinity, BindCause, BindProgress, MoveResult, Pass, TransferReport, TransferStatus, VolumeMove,
+};
+use crate::state::{Level, Node, State};
+
+/// How long tasks stay stopped for a final pass that keeps failing.
+const FINAL_RETRIES_FOR: Nanos = Nanos::from_secs(60);
+/// Concurrent moves in a cluster.
+const MOVES_MAX: usize = 64;
+
+impl State {
+    /// The node that a volume would best move to: of those that can take it, the one with the fewest
+    /// volumes and tasks.
+    pub fn move_target(&self, name: &str) -> Result<NodeId, Rejected> {
+        let from = self.move_source(name)?;
+        let group = self.move_group(name, from);
+        let mut first_refusal = None;
+        let mut eligible = Vec::new();
+        for node in self
+            .nodes()
+            .filter(|node| node.id != from && node.takes_tasks())
+        {
+            match self.check_move_target(name, &group, node) {
+                Ok(()) => eligible.push(node.id),
+                Err(refusal) => first_refusal = first_refusal.or(Some(refusal)),
+            }
+        }
+        let load = |node: &NodeId| {
+            let incoming = self.volume_moves().filter(|moving| moving.to == *node);
+            let volumes = self.volumes_bound_to(*node).count() + incoming.count();
+            (volumes, self.usage(*node).active)
+        };
+        eligible.into_iter().min_by_key(load).ok_or_else(|| {
+            first_refusal.unwrap_or_else(|| refused(name, "no other node is ready and active"))
+        })
+    }
+
+    pub(super) fn start_move(
+        &mut self,
+        index: u64,
+        at: Timestamp,
+        name: &str,
+        to: NodeId,
+    ) -> Applied {
+        if let Some(moving) = self.volume_move(name).filter(|moving| moving.to == to) {
+            return Ok(Reply::Written { version: moving.id });
+        }
+        self.check_not_moving(name)?;
+        let from = self.move_source(name)?;
+        let target = self.node(to).ok_or_else(|| not_found(Kind::Node, &to))?;
+        if from == to {
+            return Ok(Reply::Done);
+        }
+        if self.volume_moves.len() >= MOVES_MAX {
+            let problem =
+                format!("{MOVES_MAX} moves are in progress; try again when one has finished");
+            return Err(refused(name, problem));
+        }
+        let group = self.move_group(name, from);
+        self.check_move_target(name, &group, target)?;
+        for member in &group {
+            self.check_not_moving(member)?;
+            self.check_move_source(member, from)?;
+        }
+        for member in &group {
+            if self.volume_node(member).is_none() {
+                self.bind(index, at, member, from, BindCause::User, BindProgress::Used);
+            }
+            // The copy there is incomplete until the switch.
+            self.mark_outdated(index, at, member, [to]);
+        }
+        let moving = VolumeMove {
+            id: index,
+            attempt: index,
+            from,
+            to,
+            started_at: at,
+            stopping_since: None,
+            volumes: group.into_iter().map(|member| (member, None)).collect(),
+        };
+        self.put_move(index, moving);
+        Ok(Reply::Written { version: index })
+    }
+
+    fn move_source(&self, name: &str) -> Result<NodeId, Rejected> {
+        match (self.volume_node(name), self.volume_holders(name).as_slice()) {
+            (Some(node), _) | (None, &[node]) => Ok(node),
+            (None, []) => Err(not_found(Kind::Volume, &name)),
+            (None, _) => Err(refused(
+                name,
+                format!(
+                    "several nodes have a volume of this name, and none is bound. Select one with \
+                     `swarmr volume bind {name} NODE`"
+                ),
+            )),
+        }
+    }
+
+    /// The volume, and those on the same node that a slot mounts together with it, transitively.
+    fn move_group(&self, name: &str, from: NodeId) -> BTreeSet<String> {
+        let mut group = BTreeSet::from([name.to_owned()]);
+        let mut pending = vec![name.to_owned()];
+        while let Some(member) = pending.pop() {
+            let services = self.services_that_may_mount(&member);
+            for mut uses in services.flat_map(|it| self.slot_volumes(it.id, &it.spec)) {
+                uses.retain(|used| match used.affinity {
+                    Affinity::Bound(node) => {
+                        node == from && self.volume_node(&used.name) == Some(from)
+                    }
+                    Affinity::Binds => self.volume_holders(&used.name) == [from],
+                    Affinity::None | Affinity::Preferred => false,
+                });
+                if uses.iter().any(|used| used.name == member) {
+                    let names = uses.into_iter().map(|used| used.name);
+                    pending.extend(names.filter(|other| group.insert(other.clone())));
+                }
+            }
+        }
+        group
+    }
+
+    fn check_move_source(&self, name: &str, from: NodeId) -> Result<(), Rejected> {
+        let hostname = self.volume_host(name, from);
+        let source = self
+            .node(from)
+            .filter(|node| node.status.state == NodeState::Ready);
+        let problem = match source {
+            None => format!(
+                "its data is on node {hostname}, which is not ready. Bring the node back, or give up the \
+                 data with `swarmr volume release {name}`"
+            ),
+            Some(node) if node.description.level() < Level::THIRD => {
+                format!("the swarmr on node {hostname} is too old to send it; upgrade that node")
+            }
+            Some(_) if self.is_network_volume(name) => {
+                "it is network storage, so its data is not on a node".to_owned()
+            }
+            Some(_) if self.is_volume_missing(name) => {
+                format!("it has disappeared from node {hostname}")
+            }
+            Some(_) => return Ok(()),
+        };
+        Err(refused(name, problem))
+    }
+
+    fn check_move_target(
+        &self,
+        name: &str,
+        group: &BTreeSet<String>,
+        target: &Node,
+    ) -> Result<(), Rejected> {
+        let hostname = &target.description.hostname;
+        if !target.takes_tasks() {
+            let problem =
+                format!("node {hostname} takes no tasks; choose a node that is ready and active");
+            return Err(refused(name, problem));
+        }
+        if target.description.level() < Level::THIRD {
+            let problem = format!(
+                "the swarmr on node {hostname} is too old to receive it; upgrade that node"
+            );
+            return Err(refused(name, problem));
+        }
+        for member in group {
+            self.check_users_fit(member, target)?;
+            let has_own = target.description.volume(member).is_some()
+                && !self.is_outdated_copy(member, target.id);
+            if has_own || self.is_volume_mounted_on(member, target.id) {
+                let problem = format!(
+                    "node {hostname} has other data under this name. Remove it first with \
+                     `swarmr volume rm --node {hostname} {member}`"
+                );
+                return Err(refused(member, problem));
+            }
+        }
+        if !self.has_capacity(group, target) {
+            let problem = format!(
+                "node {hostname} lacks the CPUs, memory or host ports that the volume's tasks reserve"
+            );
+            return Err(refused(name, problem));
+        }
+        Ok(())
+    }
+
+    fn has_capacity(&self, group: &BTreeSet<String>, target: &Node) -> bool {
+        let tasks = group.iter().flat_map(|member| self.volume_tasks(member));
+        let tasks = tasks.filter(|(task, used)| task.is_wanted() && used.bound_node().is_some());
+        let tasks: BTreeSet<_> = tasks.map(|(task, _)| task.id).collect();
+        let reserved: Vec<&Reserved> = tasks
+            .iter()
+            .filter_map(|id| Some(&self.task(*id)?.reserved))
+            .collect();
+        let (usage, has) = (self.usage(target.id), &target.description);
+        let fits = |amount: fn(&Reserved) -> i64, used: i64, total: i64| {
+            let needed = reserved
+                .iter()
+                .map(|it| amount(it))
+                .fold(0, i64::saturating_add);
+            needed == 0 || needed <= total.saturating_sub(used)
+        };
+        let mut ports = reserved.iter().flat_map(|it| it.host_ports.iter());
+        fits(|it| it.nano_cpus, usage.nano_cpus, has.nano_cpus)
+            && fits(|it| it.memory_bytes, usage.memory_bytes, has.memory_bytes)
+            && !ports.any(|port| usage.has_port(port))
+    }
+
+    pub(super) fn check_not_moving(&self, name: &str) -> Result<(), Rejected> {
+        let Some(moving) = self.volume_move(name) else {
+            return Ok(());
+        };
+        let target = self.volume_host(name, moving.to);
+        let problem = format!(
+            "it is being moved to node {target}. Wait, or run `swarmr volume move --cancel {name}`"
+        );
+        Err(refused(name, problem))
+    }
+
+    pub(in crate::state::apply) fn report_transfer(
+        &mut self,
+        index: u64,
+        at: Timestamp,
+        node: NodeId,
+        report: TransferReport,
+    ) -> Reply {
+        let Some(moving) = self.move_of_report(node, &report) else {
+            return Reply::Done;
+        };
+        let mut moving = VolumeMove::clone(moving);
+        let is_overdue = moving
+            .stopping_since
+            .is_some_and(|since| at - since > FINAL_RETRIES_FOR);
+        match &report.status {
+            TransferStatus::Failed(error) => self.abandon_move(index, at, moving.id, error),
+            TransferStatus::Retrying(error) if is_overdue => {
+                self.abandon_move(index, at, moving.id, error);
+            }
+            _ => {
+                moving.volumes.insert(report.volume, Some(report.status));
+                let mut statuses = moving.volumes.values();
+                match (
+                    statuses.all(|it| *it == Some(TransferStatus::Done)),
+                    report.pass,
+                ) {
+                    (true, Pass::Final) => self.complete_move(index, at, &moving),
+                    (true, Pass::Live) => {
+                        moving.stopping_since = Some(at);
+                        moving
+                            .volumes
+                            .values_mut()
+                            .for_each(|status| *status = None);
+                        self.put_move(index, moving);
+                    }
+                    // Progress concerns neither the planner nor the nodes.
+                    (false, _) => drop(self.volume_moves.insert(moving.id, Arc::new(moving))),
+                }
+            }
+        }
+        Reply::Done
+    }
+
+    /// The move that a report is about, if it comes from the target and concerns the current pass.
+    pub fn move_of_report(
+        &self,
+        node: NodeId,
+        report: &TransferReport,
+    ) -> Option<&Arc<VolumeMove>> {
+        self.volume_move(&report.volume).filter(|moving| {
+            moving.to == node
+                && moving.attempt == report.id
+                && self.move_pass(moving) == Some(report.pass)
+        })
+    }
+
+    fn complete_move(&mut self, index: u64, at: Timestamp, moving: &VolumeMove) {
+        for name in moving.volumes.keys() {
+            self.bind(
+                index,
+                at,
+                name,
+                moving.to,
+                BindCause::Move,
+                BindProgress::Used,
+            );
+            self.mark_outdated(index, at, name, [moving.from]);
+        }
+        self.end_move(index, at, moving.id, None);
+    }
+
+    pub(super) fn abandon_move(&mut self, index: u64, at: Timestamp, id: u64, error: &str) {
+        self.end_move(index, at, id, Some(error));
+    }
+
+    fn end_move(&mut self, index: u64, at: Timestamp, id: u64, error: Option<&str>) {
+        let Some(moving) = self.volume_moves.remove(&id) else {
+            return;
+        };
+        for name in moving.volumes.keys() {
+            let error = error.map(str::to_owned);
+            self.edit_volume(index, at, name, |volume| {
+                volume.last_move = Some(MoveResult { id, at, error });
+            });
+        }
+        self.touched.everything(index);
+    }
+
+    /// Ends the moves of a node that was removed. If a target fails while the tasks are stopped, they
+    /// run on the source again, and the move restarts when the target returns.
+    pub(super) fn track_move_nodes(&mut self, index: u64, at: Timestamp, id: NodeId) {
+        let moves = self
+            .volume_moves()
+            .filter(|it| it.from == id || it.to == id);
+        for moving in moves.cloned().collect::<Vec<_>>() {
+            match self.node(id).filter(|node| !node.status.has_left()) {
+                None => {
+                    self.abandon_move(index, at, moving.id, "a node of the move left the cluster")
+                }
+                Some(node) if id == moving.to && node.status.state != NodeState::Ready => {
+                    let mut moving = Arc::unwrap_or_clone(moving);
+                    moving.attempt = index;
+                    moving.stopping_since = None;
+                    moving
+                        .volumes
+                        .values_mut()
+                        .for_each(|status| *status = None);
+                    self.put_move(index, moving);
+                }
+                Some(_) => {}
+            }
+        }
+    }
+
+    fn put_move(&mut self, index: u64, moving: VolumeMove) {
+        for name in moving.volumes.keys() {
+            self.touch_volume_users(index, name);
+        }
+        self.volume_moves.insert(moving.id, Arc::new(moving));
+        self.touched.everything(index);
+    }
+}

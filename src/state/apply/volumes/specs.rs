@@ -1,0 +1,199 @@
+//! The effect of volume bindings on new service specs, and of new specs on bindings.
+
+use std::collections::BTreeSet;
+
+use super::refused;
+use crate::spec::{NodeId, ServiceId, ServiceSpec, Timestamp};
+use crate::state::rejected::Rejected;
+use crate::state::volume::{Affinity, BindCause, BindProgress, VolumeUse};
+use crate::state::{Level, Node, State};
+
+impl State {
+    /// Refuses a spec whose tasks could not run on the node of their data. An update that changes
+    /// neither mounts nor constraints is accepted, so a service that already waits can still be scaled.
+    pub(in crate::state::apply) fn check_volumes(
+        &self,
+        id: ServiceId,
+        spec: &ServiceSpec,
+    ) -> Result<(), Rejected> {
+        let is_unchanged = self.service(id).is_some_and(|service| {
+            let old = &service.spec;
+            old.named_volumes().eq(spec.named_volumes())
+                && old.task_template.constraints() == spec.task_template.constraints()
+        });
+        if is_unchanged || self.level() < Level::THIRD {
+            return Ok(());
+        }
+        for uses in self.slot_volumes(id, spec) {
+            let mut located: Option<(&str, Vec<NodeId>)> = None;
+            for used in &uses {
+                let mut nodes = self.nodes_with_data(used);
+                let Some(first) = nodes.first().copied() else {
+                    continue;
+                };
+                self.check_constraints(spec, &used.name, &nodes)?;
+                if let Some((other, shared)) = &located {
+                    nodes.retain(|node| shared.contains(node));
+                    if let Some(there) = shared.first().filter(|_| nodes.is_empty()) {
+                        return Err(self.split(spec, (&used.name, first), (other, *there)));
+                    }
+                }
+                located = Some((&used.name, nodes));
+            }
+        }
+        Ok(())
+    }
+
+    /// The nodes among which a task must stay because of this volume; empty if there is no data yet.
+    fn nodes_with_data(&self, used: &VolumeUse) -> Vec<NodeId> {
+        match used.affinity {
+            Affinity::Bound(node) if !self.is_only_reserved(&used.name, node) => vec![node],
+            Affinity::Binds => self.volume_holders(&used.name),
+            Affinity::Bound(_) | Affinity::None | Affinity::Preferred => Vec::new(),
+        }
+    }
+
+    fn is_only_reserved(&self, name: &str, node: NodeId) -> bool {
+        let binding = self.volume_binding(name);
+        binding.is_some_and(|it| it.node == node && it.progress == BindProgress::Reserved)
+    }
+
+    fn check_constraints(
+        &self,
+        spec: &ServiceSpec,
+        name: &str,
+        nodes: &[NodeId],
+    ) -> Result<(), Rejected> {
+        let mut excluded = Vec::new();
+        for node in nodes {
+            match self
+                .node(*node)
+                .and_then(|node| Some((node, node.unmet_constraint(spec)?)))
+            {
+                Some(found) => excluded.push(found),
+                None => return Ok(()),
+            }
+        }
+        let Some((node, constraint)) = excluded.first() else {
+            return Ok(());
+        };
+        Err(refused(
+            name,
+            format!(
+                "its data is on node {}, which the constraint {constraint} of service {} excludes. Run \
+                 `swarmr volume move {name} NODE` first, or mount it with pin=false to use another copy",
+                node.description.hostname, spec.name
+            ),
+        ))
+    }
+
+    fn split(&self, spec: &ServiceSpec, one: (&str, NodeId), other: (&str, NodeId)) -> Rejected {
+        let (here, there) = (
+            self.volume_host(one.0, one.1),
+            self.volume_host(other.0, other.1),
+        );
+        refused(
+            one.0,
+            format!(
+                "its data is on node {here}, but service {} also mounts volume {} of node {there}. Run \
+                 `swarmr volume move {} {there}` first",
+                spec.name, other.0, one.0
+            ),
+        )
+    }
+
+    /// Refuses a node for a volume if a service that follows the volume cannot run there.
+    pub(super) fn check_users_fit(&self, name: &str, node: &Node) -> Result<(), Rejected> {
+        let hostname = &node.description.hostname;
+        for spec in self.followers(name) {
+            let service = &spec.name;
+            if let Some(constraint) = node.unmet_constraint(spec) {
+                return Err(refused(
+                    name,
+                    format!(
+                        "service {service} mounts it, and its constraint {constraint} excludes node {hostname}. \
+                         Remove the constraint first with `swarmr service update --constraint-rm`; the \
+                         volume keeps the task on its node"
+                    ),
+                ));
+            }
+            if !node.runs_platform_of(spec) {
+                let problem = format!(
+                    "service {service} mounts it, and its image does not support the platform of node {hostname}"
+                );
+                return Err(refused(name, problem));
+            }
+        }
+        Ok(())
+    }
+
+    /// The specs of the services that go where the volume is bound.
+    pub(super) fn followers(&self, name: &str) -> Vec<&ServiceSpec> {
+        let separate = self.volume(name).map(|volume| &volume.separate);
+        let users = self.volume_users(name).into_iter();
+        users
+            .filter(|(_, used)| used.is_local())
+            .filter(|(service, _)| separate.is_none_or(|it| !it.contains_key(service.name())))
+            .map(|(service, _)| service.spec.as_ref())
+            .collect()
+    }
+
+    /// Adjusts bindings to a service's new spec.
+    pub(in crate::state::apply) fn reconcile_bindings(
+        &mut self,
+        index: u64,
+        at: Timestamp,
+        id: ServiceId,
+    ) {
+        let Some(service) = self
+            .service(id)
+            .filter(|_| !self.volumes.is_empty())
+            .cloned()
+        else {
+            return;
+        };
+        let uses = self.slot_volumes(id, &service.spec).into_iter().flatten();
+        let mut seen = BTreeSet::new();
+        for used in uses.filter(|used| seen.insert(used.name.clone())) {
+            let name = used.name.as_str();
+            match used.affinity {
+                Affinity::None
+                    if self.volume(name).is_some() && self.volume_move(name).is_none() =>
+                {
+                    let is_needed = !self.followers(name).is_empty();
+                    self.edit_volume(index, at, name, |volume| {
+                        volume.separate.remove(service.name());
+                        volume.binding.take_if(|_| !is_needed);
+                    });
+                }
+                Affinity::Bound(node) if self.is_only_reserved(name, node) => {
+                    self.reserve_elsewhere(index, at, name, node);
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// The services of a stack arrive one by one. Until a volume has data, its binding moves to a node
+    /// that suits all of them.
+    fn reserve_elsewhere(&mut self, index: u64, at: Timestamp, name: &str, reserved: NodeId) {
+        let suits = |node: &Node| self.check_users_fit(name, node).is_ok();
+        if self.node(reserved).is_some_and(|node| suits(node)) {
+            return;
+        }
+        let candidates = self
+            .nodes()
+            .filter(|node| node.takes_tasks() && suits(node));
+        let best = candidates.min_by_key(|node| self.usage(node.id).active);
+        if let Some(node) = best.map(|node| node.id) {
+            self.bind(
+                index,
+                at,
+                name,
+                node,
+                BindCause::Task,
+                BindProgress::Reserved,
+            );
+        }
+    }
+}
