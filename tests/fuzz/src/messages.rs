@@ -114,6 +114,16 @@ pub(crate) const TARGETS: &[Target] = &[
         );
         vec![size.to_vec(), typed.to_vec()]
     }),
+    target(
+        "volume-archive",
+        swarmr_volume::fuzzing::archive,
+        volume_archives,
+    ),
+    target(
+        "volume-message",
+        swarmr_volume::fuzzing::message,
+        swarmr_volume::fuzzing::messages,
+    ),
     target("image-archive", fuzzing::image_archive, archives),
     target("image-description", fuzzing::image_description, || {
         let digest = "ab".repeat(32);
@@ -238,4 +248,31 @@ fn archives() -> Vec<Vec<u8>> {
         .and_then(|()| add("layer.tar", tar::EntryType::Symlink, &long, b""));
     added.expect("memory takes everything");
     vec![archive.into_inner().expect("memory takes everything")]
+}
+
+/// Entries with pax records: attributes, ACLs and each sparse format.
+fn volume_archives() -> Vec<Vec<u8>> {
+    let sparse = [&b"1\n9\n3\n"[..], &[0; 506], b"abc"].concat();
+    let samples = [
+        (
+            "path=a/b mtime=-1.5 SCHILY.xattr.user.a%3D=b SCHILY.acl.access=user:1:r--",
+            &b"abc"[..],
+        ),
+        ("GNU.sparse.size=20 GNU.sparse.map=1,1,9,2", b"abc"),
+        ("GNU.sparse.major=1 GNU.sparse.realsize=20", &sparse),
+    ];
+    let archive = |(records, data): (&str, &[u8])| {
+        let mut builder = tar::Builder::new(Vec::new());
+        let records = records.split(' ').filter_map(|it| it.split_once('='));
+        let records = records.map(|(key, value)| (key, value.as_bytes()));
+        builder.append_pax_extensions(records).ok()?;
+        let mut header = tar::Header::new_gnu();
+        header.set_size(data.len() as u64);
+        header.set_mode(0o644);
+        header.set_uid(0);
+        header.set_gid(0);
+        builder.append_data(&mut header, "file", data).ok()?;
+        builder.into_inner().ok()
+    };
+    samples.into_iter().filter_map(archive).collect()
 }

@@ -1,0 +1,27 @@
+//! Tar archives of a tree.
+//!
+//! [`write`] produces the POSIX pax format with GNU tar's records for extended attributes and sparse
+//! files. [`Staged`] reads all formats of GNU tar. The `tar` crate supplies only the header fields:
+//! its reader supports neither pax sparse files nor a limit on extended headers, and it accepts an
+//! archive that is cut off between two entries.
+
+mod acl;
+mod pax;
+pub(crate) mod read;
+mod restore;
+mod write;
+
+pub use restore::Staged;
+pub use write::write;
+
+/// The unit of a tar archive.
+const BLOCK_BYTES: usize = 512;
+/// File content is copied in pieces of this size.
+const COPY_BYTES: usize = 256 << 10;
+/// Extents of one sparse file.
+const EXTENTS_MAX: usize = 1 << 20;
+
+/// The zeros after `length` bytes that complete a block.
+const fn padding(length: u64) -> usize {
+    (length.wrapping_neg() % BLOCK_BYTES as u64) as usize
+}

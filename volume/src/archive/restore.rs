@@ -1,0 +1,120 @@
+//! Replacing a tree with the content of an archive, completely or not at all.
+
+use std::io::{BufReader, Read};
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{Mode, RenameFlags};
+
+use super::COPY_BYTES;
+use super::read::ArchiveReader;
+use crate::entry::Kind;
+use crate::error::{Context as _, Error, Result};
+use crate::inode::Inode;
+use crate::path::TreePath;
+use crate::writer::Writer;
+
+const SUFFIX: &[u8] = b".swarmr-restore";
+
+/// An archive that was extracted beside a tree. Dropping it removes the extracted files or, after
+/// [`Self::commit`], the previous ones.
+#[derive(Debug)]
+pub struct Staged {
+    root: PathBuf,
+    parent: Inode,
+    name: Vec<u8>,
+    staging: Vec<u8>,
+}
+
+impl Staged {
+    /// Extracts the whole archive and writes it to disk. The tree at `root` stays as it is.
+    pub fn extract(root: &Path, archive: impl Read) -> Result<Self> {
+        let root = root
+            .canonicalize()
+            .context("open the directory", root.display())?;
+        let (Some(parent), Some(name)) = (root.parent(), root.file_name()) else {
+            return Err(mount_point(&root));
+        };
+        let (current, parent) = (Inode::root(&root)?, Inode::root(parent)?);
+        if current.stamp().device != parent.stamp().device {
+            return Err(mount_point(&root));
+        }
+        let staged = Self {
+            parent,
+            name: name.as_bytes().to_vec(),
+            staging: [name.as_bytes(), SUFFIX].concat(),
+            root,
+        };
+        // A daemon that was killed may have left one.
+        staged.discard()?;
+        let path = staged
+            .root
+            .with_file_name(std::ffi::OsStr::from_bytes(&staged.staging));
+        rustix::fs::mkdirat(&staged.parent, staged.staging.as_slice(), Mode::RWXU)
+            .context("create", path.display())?;
+        let (directory, top) = (Inode::root(&path)?, TreePath::default());
+        let mut writer = Writer::new(&directory)?;
+        // For an archive that has no entry for its root.
+        writer.put(&top, &current.entry(&top)?, current.accessed())?;
+        extract(archive, &mut writer)?;
+        writer.finish()?;
+        rustix::fs::syncfs(&directory).context("flush", "the volume to disk")?;
+        Ok(staged)
+    }
+
+    /// Exchanges the two trees atomically. Call it once, while no container has the tree mounted.
+    pub fn commit(&self) -> Result<()> {
+        let (parent, shown) = (&self.parent, self.root.display());
+        let (staging, name) = (self.staging.as_slice(), self.name.as_slice());
+        rustix::fs::renameat_with(parent, staging, parent, name, RenameFlags::EXCHANGE)
+            .context("replace", &shown)?;
+        parent.file().sync_all().context("flush", &shown)
+    }
+
+    fn discard(&self) -> Result<()> {
+        let path = TreePath::default().join(&self.staging)?;
+        self.parent.remove_child(&self.staging, &path)
+    }
+}
+
+impl Drop for Staged {
+    fn drop(&mut self) {
+        // The next restore tries again, and reports the error.
+        let _ = self.discard();
+    }
+}
+
+fn mount_point(root: &Path) -> Error {
+    Error::Unsupported(format!(
+        "{} is a mount point, so it cannot be replaced atomically",
+        root.display()
+    ))
+}
+
+fn extract(archive: impl Read, writer: &mut Writer) -> Result<()> {
+    let mut reader = ArchiveReader::new(BufReader::with_capacity(COPY_BYTES, archive));
+    let mut is_empty = true;
+    while let Some(member) = reader.next_member()? {
+        is_empty = false;
+        let path = &member.path;
+        let Kind::File { size } = member.entry.kind else {
+            writer.put(path, &member.entry, member.accessed)?;
+            continue;
+        };
+        let mut inode = writer.create_file(path)?;
+        reader.content(&member, &mut |offset, bytes| {
+            inode
+                .file()
+                .write_all_at(bytes, offset)
+                .context("write", path)
+        })?;
+        inode.file().set_len(size).context("resize", path)?;
+        inode.set_metadata(path, &member.entry.metadata, member.accessed)?;
+    }
+    // A file of zeros is a valid archive, but more likely a backup that was never written.
+    match is_empty {
+        true => Err(Error::Invalid("the archive has no entries".to_owned())),
+        false => Ok(()),
+    }
+}

@@ -1,0 +1,77 @@
+//! Everything that is preserved of a file, apart from its content.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::path::TreePath;
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Entry {
+    pub(crate) kind: Kind,
+    pub(crate) metadata: Metadata,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Kind {
+    Directory,
+    File {
+        size: u64,
+    },
+    Symlink(Vec<u8>),
+    /// Another name of the inode at an earlier path. It has no metadata of its own.
+    HardLink(TreePath),
+    Fifo,
+    Socket,
+    CharacterDevice(u64),
+    BlockDevice(u64),
+}
+
+/// The access time is passed separately: reading changes it, so copies are not compared by it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Metadata {
+    /// Permission bits, with set-user-ID, set-group-ID and sticky.
+    pub(crate) mode: u32,
+    pub(crate) uid: u32,
+    pub(crate) gid: u32,
+    pub(crate) modified: Time,
+    /// Includes ACLs and file capabilities.
+    pub(crate) xattrs: Xattrs,
+}
+
+pub(crate) type Xattrs = BTreeMap<Vec<u8>, Vec<u8>>;
+
+/// Since the Unix epoch.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Time {
+    pub(crate) seconds: i64,
+    pub(crate) nanos: i64,
+}
+
+impl Entry {
+    pub(crate) fn hard_link(first: &TreePath) -> Self {
+        Self {
+            kind: Kind::HardLink(first.clone()),
+            metadata: Metadata::default(),
+        }
+    }
+
+    /// An estimate of its memory on the heap.
+    pub(crate) fn heap_bytes(&self) -> usize {
+        let target = match &self.kind {
+            Kind::Symlink(target) => target.len(),
+            Kind::HardLink(first) => first.bytes(),
+            _ => 0,
+        };
+        target + self.metadata.heap_bytes()
+    }
+}
+
+impl Metadata {
+    pub(crate) fn heap_bytes(&self) -> usize {
+        let xattrs = self.xattrs.iter();
+        xattrs
+            .map(|(name, value)| name.len() + value.len() + 64)
+            .sum()
+    }
+}

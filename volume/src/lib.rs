@@ -1,0 +1,20 @@
+//! Directory trees of volumes: incremental copies ([`sync`]) and tar archives ([`archive`]).
+//!
+//! All calls block, and know nothing of engines or clusters. A running container controls the trees
+//! that are read, and a peer or a user controls the streams. So every path is resolved one component
+//! at a time from an open directory, no symbolic link is followed, and all sizes are bounded.
+
+pub mod archive;
+mod budget;
+mod chunks;
+mod entry;
+mod error;
+pub mod fuzzing;
+mod inode;
+mod path;
+pub mod sync;
+mod walk;
+mod writer;
+
+pub use error::{Error, Result};
+pub use walk::{disk_usage, is_empty};

@@ -1,0 +1,429 @@
+//! The sending side of a transfer. It only reads its tree.
+
+use std::collections::{BTreeSet, btree_map};
+use std::io::{Read, Write};
+use std::iter::Peekable;
+use std::ops::Range;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use super::index::{BlockReader, Blocks, Chunk, Hash, Hashing, Index, Record};
+use super::wire::{Channel, Message, unexpected};
+use crate::budget::Budget;
+use crate::chunks::trim_zeros;
+use crate::entry::{Kind, Time};
+use crate::error::{Context as _, Error, Result};
+use crate::inode::{Inode, Stamp};
+use crate::path::TreePath;
+use crate::walk::{Visit, data_bytes, walk};
+
+/// More than the granularity of change times, which is one second at worst.
+const SETTLE_TIME: Duration = Duration::from_secs(2);
+/// ext4, XFS and Btrfs. They write-protect a mapped page when they write it back, and update the
+/// change time at the next write to it. tmpfs, for example, does not.
+const TRACKING_FILE_SYSTEMS: [u32; 3] = [0xef53, 0x5846_5342, 0x9123_683e];
+/// The granularity of holes.
+const PAGE_BYTES: usize = 4 << 10;
+
+/// The kind of a round.
+pub enum Round<'a> {
+    /// The tree may change meanwhile, so the copy need not be consistent.
+    Live,
+    /// The tree must not change. The check runs after everything is sent, and can fail the round.
+    Final(&'a mut dyn FnMut() -> std::result::Result<(), String>),
+}
+
+impl std::fmt::Debug for Round<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Self::Live => "Live",
+            Self::Final(_) => "Final",
+        })
+    }
+}
+
+/// The source's state between the rounds of one transfer.
+#[derive(Debug)]
+pub struct Source {
+    seed: u64,
+    /// Chosen in the first round.
+    hashing: Option<Hashing>,
+    total: u64,
+    /// What the last complete round sent, and its digest.
+    index: Index,
+    digest: Option<Hash>,
+}
+
+impl Source {
+    /// `seed` must be random.
+    pub fn new(seed: u64) -> Self {
+        Self {
+            seed,
+            hashing: None,
+            total: 0,
+            index: Index::default(),
+            digest: None,
+        }
+    }
+
+    /// Runs one round. Returns the bytes that it read from files.
+    pub fn send(
+        &mut self,
+        root: &Path,
+        round: Round<'_>,
+        stream: impl Read + Write,
+    ) -> Result<u64> {
+        let mut channel = Channel::new(stream);
+        let result = self.run(root, round, &mut channel);
+        if let Err(error) = &result
+            && !matches!(error, Error::Stream(_))
+        {
+            let message = Message::Error {
+                message: format!("on the source node: {error}"),
+                is_permanent: error.is_permanent(),
+            };
+            // The stream stays open until the target has read the error.
+            if channel.send(&message).is_ok() {
+                while channel.receive().is_ok() {}
+            }
+        }
+        result
+    }
+
+    fn run<S: Read + Write>(
+        &mut self,
+        root: &Path,
+        round: Round<'_>,
+        channel: &mut Channel<S>,
+    ) -> Result<u64> {
+        let root = Inode::root(root)?;
+        if self.hashing.is_none() {
+            self.total = data_bytes(&root, &mut || channel.progress(0))?;
+        }
+        let total = self.total;
+        let hashing = *self
+            .hashing
+            .get_or_insert_with(|| Hashing::new(self.seed, total));
+        channel.send(&Message::Begin { hashing, total })?;
+        channel.flush()?;
+        let settled = match round {
+            Round::Live => Settled::after_flush(&root)?,
+            Round::Final(_) => None,
+        };
+        let Message::Digest(digest) = channel.receive()? else {
+            return Err(unexpected());
+        };
+        let is_known = self.digest == Some(digest);
+        channel.send(&Message::NeedIndex(!is_known))?;
+        let received = (!is_known).then(|| receive_index(channel)).transpose()?;
+        let remote = received.as_ref().unwrap_or(&self.index);
+        let mut differ = Differ {
+            output: Output {
+                channel,
+                compared: 0,
+                read: 0,
+            },
+            reader: BlockReader::new(hashing),
+            previous: &self.index,
+            remote: remote.records.iter().peekable(),
+            removed: None,
+            replaced: BTreeSet::new(),
+            settled,
+            index: Index::default(),
+        };
+        walk(&root, &mut |visit| differ.visit(&visit))?;
+        differ.remove_until(None)?;
+        let (index, compared, read) = (differ.index, differ.output.compared, differ.output.read);
+        let digest = index.digest(hashing)?;
+        (self.index, self.digest, self.total) = (index, Some(digest), compared);
+        channel.send(&Message::End(digest))?;
+        channel.flush()?;
+        if let Round::Final(check) = round {
+            self.check_unchanged(&root, channel)?;
+            check().map_err(Error::Mismatch)?;
+        }
+        channel.send(&Message::Confirm)?;
+        match channel.receive()? {
+            Message::Confirm => Ok(read),
+            _ => Err(unexpected()),
+        }
+    }
+
+    /// Detects writers that the engine does not know, such as processes of the host.
+    fn check_unchanged<S: Read + Write>(
+        &self,
+        root: &Inode,
+        channel: &mut Channel<S>,
+    ) -> Result<()> {
+        let changed = |path: &TreePath| {
+            Error::Mismatch(format!(
+                "{path} changed during the final copy; stop whatever writes to the volume"
+            ))
+        };
+        let mut records = self.index.records.iter();
+        walk(root, &mut |visit| match records.next() {
+            Some((path, record))
+                if path == visit.path && record.stamp == Some(visit.inode.stamp()) =>
+            {
+                channel.progress(self.total)
+            }
+            _ => Err(changed(visit.path)),
+        })?;
+        records
+            .next()
+            .map_or(Ok(()), |(path, _)| Err(changed(path)))
+    }
+}
+
+fn receive_index<S: Read + Write>(channel: &mut Channel<S>) -> Result<Index> {
+    let (mut index, mut blocks, mut budget) = (Index::default(), Blocks::new(), Budget::default());
+    loop {
+        match channel.receive()? {
+            Message::Blocks(more) => {
+                budget.add(size_of_val(more.as_slice()))?;
+                blocks.extend(more);
+            }
+            Message::Indexed(path, entry) => {
+                let record = Record {
+                    entry,
+                    blocks: std::mem::take(&mut blocks),
+                    stamp: None,
+                    is_reusable: false,
+                };
+                index.insert(path, Arc::new(record))?;
+            }
+            Message::EndOfIndex => return Ok(index),
+            _ => return Err(unexpected()),
+        }
+    }
+}
+
+/// The files whose next change is certain to change their stamp.
+///
+/// A write through a shared mapping updates the change time only if the page was clean. After a flush
+/// all pages are, so a file that last changed well before the flush cannot change unnoticed.
+#[derive(Clone, Copy)]
+struct Settled {
+    device: u64,
+    before: Time,
+}
+
+impl Settled {
+    fn after_flush(root: &Inode) -> Result<Option<Self>> {
+        let path = TreePath::default();
+        let file_system = rustix::fs::fstatfs(root).context("inspect", &path)?;
+        if !TRACKING_FILE_SYSTEMS.contains(&(file_system.f_type as u32)) {
+            return Ok(None);
+        }
+        let before = (SystemTime::now() - SETTLE_TIME).duration_since(UNIX_EPOCH);
+        let before = before.unwrap_or_default();
+        // After a failed flush nothing is known about the pages, so everything is read again.
+        Ok(rustix::fs::syncfs(root).ok().map(|()| Self {
+            device: root.stamp().device,
+            before: Time {
+                seconds: before.as_secs() as i64,
+                nanos: before.subsec_nanos().into(),
+            },
+        }))
+    }
+
+    fn covers(self, stamp: Stamp) -> bool {
+        stamp.device == self.device && stamp.changed < self.before
+    }
+}
+
+struct Output<'a, S> {
+    channel: &'a mut Channel<S>,
+    /// Bytes of the files that are done.
+    compared: u64,
+    read: u64,
+}
+
+/// Compares the walk with the target's index, which has the same order, and sends the differences.
+struct Differ<'a, S> {
+    output: Output<'a, S>,
+    reader: BlockReader,
+    previous: &'a Index,
+    remote: Peekable<btree_map::Iter<'a, TreePath, Arc<Record>>>,
+    /// The last path that was removed, with everything below it.
+    removed: Option<&'a TreePath>,
+    /// Paths that have a new inode on the target, so that their hard links must be created again.
+    replaced: BTreeSet<TreePath>,
+    settled: Option<Settled>,
+    index: Index,
+}
+
+impl<S: Read + Write> Differ<'_, S> {
+    fn visit(&mut self, visit: &Visit<'_>) -> Result<()> {
+        self.remove_until(Some(visit.path))?;
+        let remote = self.remote.next_if(|(path, _)| *path == visit.path);
+        let remote = remote.map(|(_, record)| &**record);
+        let is_on_target = |record: &Record| {
+            remote.is_some_and(|it| it.entry == record.entry && it.blocks == record.blocks)
+        };
+        let record = match self.previous.unchanged(visit) {
+            Some(record) if is_on_target(&record) => record,
+            _ => Arc::new(self.send(visit, remote)?),
+        };
+        if visit.link_to.is_none() {
+            self.output.compared += visit.inode.data_bytes();
+        }
+        self.index.insert(visit.path.clone(), record)?;
+        self.output.channel.progress(self.output.compared)
+    }
+
+    /// Removes the target's paths that the walk has passed without finding them.
+    fn remove_until(&mut self, end: Option<&TreePath>) -> Result<()> {
+        let is_passed = |path: &TreePath| end.is_none_or(|end| path < end);
+        while let Some((path, _)) = self.remote.next_if(|(path, _)| is_passed(path)) {
+            if !self.removed.is_some_and(|removed| path.is_within(removed)) {
+                self.output.channel.send(&Message::Remove(path.clone()))?;
+                self.removed = Some(path);
+            }
+        }
+        Ok(())
+    }
+
+    fn send(&mut self, visit: &Visit<'_>, remote: Option<&Record>) -> Result<Record> {
+        let is_settled = self
+            .settled
+            .is_some_and(|it| it.covers(visit.inode.stamp()));
+        let mut record = Record::without_blocks(visit, is_settled)?;
+        let is_same = remote.is_some_and(|remote| remote.entry == record.entry);
+        let is_replaced = match &record.entry.kind {
+            Kind::File { size } => {
+                let remote = remote.filter(|remote| remote.file_size().is_some());
+                record.blocks = self.send_file(visit, &record, *size, remote)?;
+                remote.is_none()
+            }
+            kind => {
+                let is_stale =
+                    matches!(kind, Kind::HardLink(first) if self.replaced.contains(first));
+                if !is_same || is_stale {
+                    self.output.channel.send(&Message::Put {
+                        path: visit.path.clone(),
+                        entry: record.entry.clone(),
+                        accessed: visit.inode.accessed(),
+                    })?;
+                }
+                !is_same
+            }
+        };
+        if is_replaced && std::os::unix::fs::MetadataExt::nlink(&visit.inode.stat) > 1 {
+            self.replaced.insert(visit.path.clone());
+        }
+        Ok(record)
+    }
+
+    fn send_file(
+        &mut self,
+        visit: &Visit<'_>,
+        record: &Record,
+        size: u64,
+        remote: Option<&Record>,
+    ) -> Result<Blocks> {
+        let mut delta = FileDelta {
+            output: &mut self.output,
+            block_bytes: self.reader.hashing.block_bytes,
+            unsent_open: Some(Message::Open {
+                path: visit.path.clone(),
+                is_new: remote.is_none(),
+            }),
+            remote_blocks: remote.map_or(&[][..], |remote| &remote.blocks),
+            remote_size: remote.and_then(Record::file_size).unwrap_or(0),
+            read: 0,
+        };
+        let blocks = self
+            .reader
+            .hash_file((visit.path, visit.inode), &mut |chunk| delta.chunk(&chunk))?;
+        delta.holes_until(size.div_ceil(delta.block_bytes))?;
+        if delta.unsent_open.is_none() || remote.is_none_or(|it| it.entry != record.entry) {
+            delta.open()?.send(&Message::Close {
+                size,
+                metadata: record.entry.metadata.clone(),
+                accessed: visit.inode.accessed(),
+            })?;
+        }
+        Ok(blocks)
+    }
+}
+
+/// Sends the blocks of one file that differ on the target.
+struct FileDelta<'a, 'b, S> {
+    output: &'a mut Output<'b, S>,
+    block_bytes: u64,
+    /// Sent before the first difference.
+    unsent_open: Option<Message>,
+    /// Those that have not been compared yet.
+    remote_blocks: &'a [(u64, Hash)],
+    remote_size: u64,
+    read: u64,
+}
+
+impl<S: Read + Write> FileDelta<'_, '_, S> {
+    fn open(&mut self) -> Result<&mut Channel<S>> {
+        if let Some(open) = self.unsent_open.take() {
+            self.output.channel.send(&open)?;
+        }
+        Ok(&mut *self.output.channel)
+    }
+
+    /// Clears the target's blocks that the reader has skipped as holes.
+    fn holes_until(&mut self, end: u64) -> Result<()> {
+        while let [(number, _), rest @ ..] = self.remote_blocks
+            && *number < end
+        {
+            self.remote_blocks = rest;
+            self.open()?.send(&Message::Hole(*number))?;
+        }
+        Ok(())
+    }
+
+    fn remote_hash(&mut self, number: u64) -> Option<Hash> {
+        let ((first, hash), rest) = self.remote_blocks.split_first()?;
+        (*first == number).then(|| {
+            self.remote_blocks = rest;
+            *hash
+        })
+    }
+
+    fn chunk(&mut self, chunk: &Chunk<'_>) -> Result<()> {
+        let (first, block) = (chunk.offset / self.block_bytes, self.block_bytes as usize);
+        self.holes_until(first)?;
+        let mut changed: Vec<Range<usize>> = Vec::new();
+        let mut add = |range: Range<usize>| match changed.last_mut() {
+            Some(last) if last.end == range.start => last.end = range.end,
+            _ => changed.push(range),
+        };
+        for (at, (bytes, hash)) in chunk.bytes.chunks(block).zip(chunk.hashes).enumerate() {
+            let (number, start) = (first + at as u64, at * block);
+            let remote = self.remote_hash(number);
+            if !chunk.is_sparse {
+                // Zeros are sent too, because applications write them to reserve disk space.
+                let end = start + bytes.len();
+                if *hash != remote || chunk.offset + end as u64 > self.remote_size {
+                    add(start..end);
+                }
+            } else if *hash != remote {
+                if remote.is_some() {
+                    self.open()?.send(&Message::Hole(number))?;
+                }
+                for (from, page) in (start..).step_by(PAGE_BYTES).zip(bytes.chunks(PAGE_BYTES)) {
+                    if !trim_zeros(page).is_empty() {
+                        add(from..from + page.len());
+                    }
+                }
+            }
+        }
+        for range in changed {
+            let offset = chunk.offset + range.start as u64;
+            self.open()?.send_data(offset, &chunk.bytes[range])?;
+        }
+        self.read += chunk.bytes.len() as u64;
+        self.output.read += chunk.bytes.len() as u64;
+        self.output
+            .channel
+            .progress(self.output.compared + self.read)
+    }
+}

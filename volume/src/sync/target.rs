@@ -1,0 +1,248 @@
+//! The receiving side of a transfer. It makes its tree equal to the source's.
+
+use std::io::{self, Read, Write};
+use std::path::Path;
+use std::sync::Arc;
+
+use rustix::fs::OFlags;
+
+use super::index::{BLOCKS_PER_MESSAGE, BlockReader, Hash, Hashing, Index, Record};
+use super::patch::Patch;
+use super::wire::{Channel, Message, unexpected};
+use crate::error::{Context as _, Error, Result};
+use crate::inode::Inode;
+use crate::path::TreePath;
+use crate::walk::{data_bytes, walk};
+use crate::writer::Writer;
+
+/// How far a round is, in bytes of file content.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Progress {
+    /// Sent, or found to be equal.
+    pub copied: u64,
+    pub total: u64,
+}
+
+/// The result of a round.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Summary {
+    /// Bytes of file content that were transferred.
+    pub bytes: u64,
+    /// Entries that were created, changed or removed.
+    pub entries: u64,
+}
+
+/// The target's state between the rounds of one transfer.
+#[derive(Debug, Default)]
+pub struct Target {
+    hashing: Option<Hashing>,
+    index: Index,
+    /// The digest of the index, while that is known to describe the tree.
+    digest: Option<Hash>,
+}
+
+/// Called before every change to the tree. It cancels the round by failing.
+type Observer<'a> = &'a mut dyn FnMut(Progress) -> io::Result<()>;
+
+impl Target {
+    /// Runs one round. On success the tree equals what the source read, and is on disk.
+    pub fn receive(
+        &mut self,
+        root: &Path,
+        stream: impl Read + Write,
+        observer: Observer<'_>,
+    ) -> Result<Summary> {
+        let (root, mut channel) = (Inode::root(root)?, Channel::new(stream));
+        let Message::Begin { hashing, total } = channel.receive()? else {
+            return Err(unexpected());
+        };
+        if self.hashing != Some(hashing.checked()?) {
+            *self = Self::default();
+            self.hashing = Some(hashing);
+        }
+        let mut round = Receiver {
+            input: Input {
+                channel,
+                observer,
+                progress: Progress { copied: 0, total },
+            },
+            reader: BlockReader::new(hashing),
+            index: &mut self.index,
+            summary: Summary::default(),
+        };
+        let digest = match self.digest.take() {
+            Some(digest) => digest,
+            None => {
+                round.check_space(&root)?;
+                round.scan(&root)?
+            }
+        };
+        round.send_index(digest)?;
+        let expected = round.apply(&root)?;
+        let digest = round.scan(&root)?;
+        self.digest = Some(digest);
+        if digest != expected {
+            return Err(Error::Mismatch(
+                "the copy's content hash differs from the source's".to_owned(),
+            ));
+        }
+        if let Err(error) = rustix::fs::syncfs(&root) {
+            // The cached pages no longer show what is on disk.
+            *self = Self::default();
+            return Err(error).context("flush", "the volume to disk");
+        }
+        let channel = &mut round.input.channel;
+        if channel.receive()? != Message::Confirm {
+            return Err(unexpected());
+        }
+        channel.send(&Message::Confirm)?;
+        channel.flush()?;
+        Ok(round.summary)
+    }
+}
+
+struct Input<'a, S> {
+    channel: Channel<S>,
+    observer: Observer<'a>,
+    progress: Progress,
+}
+
+impl<S: Read + Write> Input<'_, S> {
+    fn next(&mut self) -> Result<Message> {
+        loop {
+            let message = self.channel.receive_any()?;
+            if let Message::Progress(copied) = message {
+                self.progress.copied = copied.min(self.progress.total);
+            }
+            (self.observer)(self.progress).map_err(Error::Stream)?;
+            if !matches!(message, Message::Progress(_)) {
+                return Ok(message);
+            }
+        }
+    }
+}
+
+struct Receiver<'a, 'b, S> {
+    input: Input<'b, S>,
+    reader: BlockReader,
+    index: &'a mut Index,
+    summary: Summary,
+}
+
+impl<S: Read + Write> Receiver<'_, '_, S> {
+    /// Fails early, because a full disk would harm the node's other tasks.
+    fn check_space(&mut self, root: &Inode) -> Result<()> {
+        let disk = rustix::fs::fstatvfs(root).context("inspect", TreePath::default())?;
+        let (free, total) = (
+            disk.f_bavail.saturating_mul(disk.f_frsize),
+            self.input.progress.total,
+        );
+        if total <= free {
+            return Ok(());
+        }
+        let present = data_bytes(root, &mut || self.input.channel.progress(0))?;
+        match total.saturating_sub(present) {
+            needed if needed > free => Err(Error::Unsupported(format!(
+                "not enough disk space: the volume needs {} MiB more, and {} MiB are free",
+                needed.div_ceil(1 << 20),
+                free >> 20
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    /// Brings the index up to date with the disk, and returns its digest.
+    fn scan(&mut self, root: &Inode) -> Result<Hash> {
+        let (channel, mut index) = (&mut self.input.channel, Index::default());
+        walk(root, &mut |visit| {
+            let record = match self.index.unchanged(&visit) {
+                Some(record) => record,
+                None => {
+                    let mut record = Record::without_blocks(&visit, true)?;
+                    if record.file_size().is_some() {
+                        let file = (visit.path, visit.inode);
+                        record.blocks =
+                            self.reader.hash_file(file, &mut |_| channel.progress(0))?;
+                    }
+                    Arc::new(record)
+                }
+            };
+            index.insert(visit.path.clone(), record)?;
+            channel.progress(0)
+        })?;
+        *self.index = index;
+        self.index.digest(self.reader.hashing)
+    }
+
+    fn send_index(&mut self, digest: Hash) -> Result<()> {
+        let channel = &mut self.input.channel;
+        channel.send(&Message::Digest(digest))?;
+        match channel.receive()? {
+            Message::NeedIndex(true) => {}
+            Message::NeedIndex(false) => return Ok(()),
+            _ => return Err(unexpected()),
+        }
+        for (path, record) in &self.index.records {
+            for blocks in record.blocks.chunks(BLOCKS_PER_MESSAGE) {
+                channel.send(&Message::Blocks(blocks.to_vec()))?;
+            }
+            channel.send(&Message::Indexed(path.clone(), record.entry.clone()))?;
+        }
+        channel.send(&Message::EndOfIndex)
+    }
+
+    /// Applies the source's changes, and returns the digest that it expects.
+    fn apply(&mut self, root: &Inode) -> Result<Hash> {
+        let mut writer = Writer::new(root)?;
+        loop {
+            match self.input.next()? {
+                Message::Remove(path) => writer.remove(&path)?,
+                Message::Put {
+                    path,
+                    entry,
+                    accessed,
+                } => {
+                    // A change within the same clock tick would leave the stamp as it is.
+                    self.index.records.remove(&path);
+                    writer.put(&path, &entry, accessed)?;
+                }
+                Message::Open { path, is_new } => self.receive_file(&mut writer, path, is_new)?,
+                Message::End(digest) => return writer.finish().map(|()| digest),
+                _ => return Err(unexpected()),
+            }
+            self.summary.entries += 1;
+        }
+    }
+
+    fn receive_file(&mut self, writer: &mut Writer, path: TreePath, is_new: bool) -> Result<()> {
+        let known = self.index.records.remove(&path);
+        let mut patch = if is_new {
+            Patch::new(&path, writer.create_file(&path)?, &[], &mut self.reader)
+        } else {
+            let found = writer.find(&path)?.filter(|found| found.stat.is_file());
+            let unchanged = found.zip(known);
+            let (found, known) = unchanged
+                .filter(|(found, known)| known.stamp == Some(found.stamp()))
+                .ok_or_else(|| Error::Mismatch(format!("{path} changed on the target node")))?;
+            let file = found.open(OFlags::RDWR).and_then(Inode::new);
+            let file = file.context("open", &path)?;
+            Patch::new(&path, file, &known.blocks, &mut self.reader)
+        };
+        let record = loop {
+            match self.input.next()? {
+                Message::Data { offset, length } => {
+                    patch.write(offset, self.input.channel.receive_bytes(length)?)?;
+                    self.summary.bytes += length;
+                }
+                Message::Hole(number) => patch.punch_hole(number)?,
+                Message::Close {
+                    size,
+                    metadata,
+                    accessed,
+                } => break patch.close(size, &metadata, accessed)?,
+                _ => return Err(unexpected()),
+            }
+        };
+        self.index.insert(path, Arc::new(record))
+    }
+}

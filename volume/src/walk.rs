@@ -1,0 +1,89 @@
+//! The depth-first walk of a tree that may change meanwhile.
+
+use std::collections::HashMap;
+use std::io;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+
+use crate::budget::Budget;
+use crate::error::{Context as _, Error, Result};
+use crate::inode::Inode;
+use crate::path::TreePath;
+
+/// One name in a tree.
+pub(crate) struct Visit<'a> {
+    pub(crate) path: &'a TreePath,
+    pub(crate) inode: &'a Inode,
+    /// The first name of the same inode, if this is a later one.
+    pub(crate) link_to: Option<&'a TreePath>,
+}
+
+type Visitor<'a> = &'a mut dyn FnMut(Visit<'_>) -> Result<()>;
+
+/// Visits the root and everything below it in the order of [`TreePath`]. Skips what disappears.
+pub(crate) fn walk(root: &Inode, visitor: Visitor<'_>) -> Result<()> {
+    let mut walk = Walk {
+        visitor,
+        first_names: HashMap::new(),
+        budget: Budget::default(),
+    };
+    let path = TreePath::default();
+    walk.visit(&path, &root.duplicate().context("inspect", &path)?)
+}
+
+struct Walk<'a> {
+    visitor: Visitor<'a>,
+    /// By device and inode number.
+    first_names: HashMap<(u64, u64), TreePath>,
+    budget: Budget,
+}
+
+impl Walk<'_> {
+    fn visit(&mut self, path: &TreePath, inode: &Inode) -> Result<()> {
+        let (stat, mut link_to) = (&inode.stat, None);
+        if !stat.is_dir() && stat.nlink() > 1 {
+            self.budget.add_entry(path.bytes())?;
+            let first = self.first_names.entry((stat.dev(), stat.ino()));
+            link_to = Some(&*first.or_insert_with(|| path.clone())).filter(|first| *first != path);
+        }
+        (self.visitor)(Visit {
+            path,
+            inode,
+            link_to,
+        })?;
+        if stat.is_dir() {
+            for name in inode.names(path)? {
+                let path = path.join(&name)?;
+                if let Some(child) = inode.child(&name).context("open", &path)? {
+                    self.visit(&path, &child)?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The bytes of all files' content, without holes, and with hard links counted once. `proceed` is
+/// called for every file and cancels by failing.
+pub fn disk_usage(root: &Path, proceed: &mut dyn FnMut() -> io::Result<()>) -> Result<u64> {
+    data_bytes(&Inode::root(root)?, &mut || {
+        proceed().map_err(Error::Stream)
+    })
+}
+
+pub(crate) fn data_bytes(root: &Inode, proceed: &mut dyn FnMut() -> Result<()>) -> Result<u64> {
+    let mut total = 0_u64;
+    walk(root, &mut |visit| {
+        if visit.link_to.is_none() {
+            total = total.saturating_add(visit.inode.data_bytes());
+        }
+        proceed()
+    })?;
+    Ok(total)
+}
+
+/// Whether the directory has no entries.
+pub fn is_empty(root: &Path) -> Result<bool> {
+    let mut entries = std::fs::read_dir(root).context("open the directory", root.display())?;
+    Ok(entries.next().is_none())
+}

@@ -1,0 +1,6 @@
+//! Copies and archives of real directory trees. The tests need root.
+#![allow(clippy::unwrap_used)]
+
+mod archives;
+mod copies;
+mod tree;
