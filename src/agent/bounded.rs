@@ -13,8 +13,8 @@ use tokio::time::timeout;
 use super::container::ContainerWant;
 use super::measure::Counters;
 use super::runtime::{
-    ContainerView, EngineNetwork, EngineNetworkWant, ListedContainer, ListenedPorts, PullPolicy,
-    Runtime, RuntimeError, RuntimeEvent, StandaloneContainer,
+    ContainerView, EngineNetwork, EngineNetworkWant, EngineVolume, ListedContainer, ListenedPorts,
+    PullPolicy, Runtime, RuntimeError, RuntimeEvent, StandaloneContainer, VolumeUsers,
 };
 use crate::spec::ClusterId;
 use crate::spec::extension::MetricsEndpoint;
@@ -234,5 +234,35 @@ impl Runtime for Bounded {
 
     async fn watch_standalone(&self) -> Result<BoxStream<'static, ()>, RuntimeError> {
         within("watch", self.deadlines.look, self.inner.watch_standalone()).await
+    }
+
+    async fn list_volumes(&self) -> Result<Vec<EngineVolume>, RuntimeError> {
+        let call = self.inner.list_volumes();
+        within("list volumes", self.deadlines.list, call).await
+    }
+
+    async fn inspect_volume(&self, name: &str) -> Result<Option<EngineVolume>, RuntimeError> {
+        let call = self.inner.inspect_volume(name);
+        within("inspect volume", self.deadlines.look, call).await
+    }
+
+    async fn create_volume(&self, desired: &EngineVolume) -> Result<EngineVolume, RuntimeError> {
+        let call = self.inner.create_volume(desired);
+        within("create volume", self.deadlines.change, call).await
+    }
+
+    async fn remove_volume(&self, name: &str) -> Result<(), RuntimeError> {
+        let call = self.inner.remove_volume(name);
+        within("remove volume", self.deadlines.change, call).await
+    }
+
+    async fn volume_users(&self, name: Option<&str>) -> Result<VolumeUsers, RuntimeError> {
+        let call = self.inner.volume_users(name);
+        within("list containers", self.deadlines.list, call).await
+    }
+
+    async fn watch_volumes(&self) -> Result<BoxStream<'static, ()>, RuntimeError> {
+        let call = self.inner.watch_volumes();
+        within("watch", self.deadlines.look, call).await
     }
 }

@@ -115,6 +115,7 @@ impl Watcher {
             machine.certificate.clone_from(&known.certificate);
             machine.condition.clone_from(&known.condition);
             machine.start = known.start;
+            machine.volumes.clone_from(&known.volumes);
             let modified = *known != machine;
             *known = machine;
             modified

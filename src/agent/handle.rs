@@ -23,10 +23,12 @@ use super::network::Figures;
 use super::paths;
 use super::runtime::RuntimeError;
 use super::standalone::Tracker;
+use super::volumes::Volumes;
 use super::wants::{Paths, spoken};
 use crate::message::examination::Examination;
 use crate::message::image::HeldImage;
 use crate::message::load::{HistoryWant, LoadHistory, NodeLoad};
+use crate::message::volume::HeldVolume;
 use crate::spec::{ClusterId, NodeId, ServiceId, TaskId};
 use crate::state::assignment::{Assignment, Stamp};
 use crate::state::certificate::NodeCertificate;
@@ -64,6 +66,7 @@ pub struct Agent {
     examiner: Examiner,
     standalone: Arc<Tracker>,
     images: Option<Arc<Images>>,
+    volumes: Arc<Volumes>,
     meter: Arc<Meter>,
     work: Group,
     /// Stops last: it writes what the others have left.
@@ -231,6 +234,16 @@ impl Agent {
                 "No such image: {reference}"
             ))),
         }
+    }
+
+    /// The named volumes of this node's engine, with their sizes and containers.
+    pub async fn volumes(&self) -> Result<Vec<HeldVolume>, RuntimeError> {
+        self.volumes.list().await
+    }
+
+    /// Removes a volume from this node's engine, unless a container uses it.
+    pub async fn remove_volume(&self, name: &str) -> Result<(), RuntimeError> {
+        self.volumes.remove(name).await
     }
 
     /// What this node's data path holds and has done.

@@ -11,7 +11,7 @@
 //! watches the container engine; `board` collects what is to be reported; `fence` says whether tasks
 //! may run that must not run twice; `images` gets images from other nodes; `measure` knows what all of it uses;
 //! `store` keeps it on disk. `standalone` tracks containers that are not tasks on attachable networks,
-//! and `health` probes the data path.
+//! `health` probes the data path, and `volumes` reports and transfers volumes.
 //!
 //! [`Assignment`]: crate::state::assignment::Assignment
 //! [`TaskReport`]: crate::state::command::TaskReport
@@ -61,6 +61,7 @@ mod step;
 mod store;
 mod tunnel;
 mod tunnel_keys;
+mod volumes;
 pub mod wants;
 mod worker;
 
@@ -81,4 +82,5 @@ pub use net_driver::NetDriver;
 pub use network::{FakeNetworkDriver, NetworkDriver, NetworkWants};
 pub use runtime::{Runtime, RuntimeError};
 pub use store::{SEALED, StoreError, Vault};
+pub(crate) use volumes::described_volumes;
 pub use wants::{Paths, Underlay};

@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::container::ContainerWant;
 use super::measure::Counters;
+use crate::message::volume::VolumeUser;
 use crate::spec::extension::MetricsEndpoint;
 use crate::spec::network::Subnet;
 use crate::spec::secret::SecretPayload;
@@ -31,6 +32,8 @@ pub const LABEL_CLUSTER: &str = "io.swarmr.cluster";
 pub const LABEL_NETWORK: &str = "io.swarmr.network";
 /// Which task a container is; Docker's own label.
 pub const LABEL_TASK: &str = "com.docker.swarm.task.id";
+/// Marks a volume that the engine named itself. Engines before Docker 23 do not set it.
+const LABEL_ANONYMOUS: &str = "com.docker.volume.anonymous";
 
 /// A container engine on this machine.
 #[async_trait]
@@ -124,6 +127,78 @@ pub trait Runtime: Send + Sync + fmt::Debug {
     /// have changed. Ends when the engine goes away.
     async fn watch_standalone(&self) -> Result<BoxStream<'static, ()>, RuntimeError> {
         Ok(Box::pin(futures::stream::pending()))
+    }
+
+    /// All volumes, anonymous ones included. The defaults are for engines without volumes.
+    async fn list_volumes(&self) -> Result<Vec<EngineVolume>, RuntimeError> {
+        Ok(Vec::new())
+    }
+
+    async fn inspect_volume(&self, _name: &str) -> Result<Option<EngineVolume>, RuntimeError> {
+        Ok(None)
+    }
+
+    /// Creates a volume, or returns the existing one of that name as it is.
+    async fn create_volume(&self, desired: &EngineVolume) -> Result<EngineVolume, RuntimeError> {
+        Err(RuntimeError::Refused(format!(
+            "this engine cannot create the volume {}",
+            desired.name
+        )))
+    }
+
+    /// Removes a volume with its data. Fails while any container mounts it, even a stopped one.
+    async fn remove_volume(&self, _name: &str) -> Result<(), RuntimeError> {
+        Ok(())
+    }
+
+    /// The containers that mount any volume, or at least the one of that name. Includes stopped and
+    /// standalone containers.
+    async fn volume_users(&self, _name: Option<&str>) -> Result<VolumeUsers, RuntimeError> {
+        Ok(VolumeUsers::new())
+    }
+
+    /// Yields whenever a volume may have been created or removed. Ends when the engine goes away.
+    async fn watch_volumes(&self) -> Result<BoxStream<'static, ()>, RuntimeError> {
+        Ok(Box::pin(futures::stream::pending()))
+    }
+}
+
+/// By the name of the volume.
+pub type VolumeUsers = BTreeMap<String, Vec<VolumeUser>>;
+
+/// A volume of an engine.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct EngineVolume {
+    pub name: String,
+    pub driver: String,
+    /// The engine chooses it.
+    pub mountpoint: PathBuf,
+    pub labels: BTreeMap<String, String>,
+    /// The driver's options.
+    pub options: BTreeMap<String, String>,
+}
+
+impl EngineVolume {
+    /// A volume of the `local` driver, without labels and options.
+    pub fn local(name: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            driver: "local".to_owned(),
+            mountpoint: PathBuf::new(),
+            labels: BTreeMap::new(),
+            options: BTreeMap::new(),
+        }
+    }
+
+    pub fn is_anonymous(&self) -> bool {
+        let is_hex = self.name.bytes().all(|byte| byte.is_ascii_hexdigit());
+        self.labels.contains_key(LABEL_ANONYMOUS) || (self.name.len() == 64 && is_hex)
+    }
+
+    /// Whether its data is in the directory at its mount point. With any option other than a quota,
+    /// the engine mounts something there only while a container runs.
+    pub fn is_plain(&self) -> bool {
+        self.driver == "local" && self.options.keys().all(|key| key == "size")
     }
 }
 

@@ -18,6 +18,7 @@ use crate::backup::Backup;
 use crate::message::attachment::{AttachError, OverlayAddress, ReservedAttachment};
 use crate::message::image::HeldImage;
 use crate::message::load::{HistoryWant, LoadHistory, Loads};
+use crate::message::volume::HeldVolume;
 use crate::post::Target;
 use crate::spec::network::Subnet;
 use crate::spec::{
@@ -149,6 +150,17 @@ pub trait Control: Send + Sync + std::fmt::Debug + 'static {
 
     /// Takes an image, or a name of it, away from a node; else says why it stays.
     async fn remove_image(&self, node: NodeId, addr: &str, image: &str) -> Result<(), String>;
+
+    /// The named volumes of a node's engine, with their sizes; else why they are not known.
+    async fn volumes_of(&self, _node: NodeId) -> Result<Vec<HeldVolume>, String> {
+        Ok(Vec::new())
+    }
+
+    /// Removes a volume from a node, with the containers of ended tasks that mount it; else says why
+    /// it stays. A volume that does not exist is success.
+    async fn remove_volume(&self, _node: NodeId, _name: &str) -> Result<(), String> {
+        Ok(())
+    }
 
     /// Leadership and membership as this manager sees them now; works without a quorum.
     fn consensus(&self) -> Consensus;

@@ -23,6 +23,7 @@ use crate::message::control::{Answer, Ask};
 use crate::message::examination::Examination;
 use crate::message::image::HeldImage;
 use crate::message::load::{HistoryWant, LoadHistory, Loads};
+use crate::message::volume::HeldVolume;
 use crate::plan;
 use crate::post::Target;
 use crate::spec::{NodeId, Role, ServiceId, Timestamp, UnlockKey};
@@ -40,8 +41,17 @@ const IMAGES_WITHIN: std::time::Duration = std::time::Duration::from_secs(5);
 const MISSING_WITHIN: std::time::Duration = std::time::Duration::from_secs(2);
 const LOAD_HISTORY_WITHIN: std::time::Duration = std::time::Duration::from_secs(5);
 const REMOVE_IMAGE_WITHIN: std::time::Duration = std::time::Duration::from_secs(30);
+/// For another node to list its volumes and add up their sizes.
+const VOLUMES_WITHIN: std::time::Duration = std::time::Duration::from_secs(6);
+/// Removing many files takes long.
+const REMOVE_VOLUME_WITHIN: std::time::Duration = std::time::Duration::from_secs(120);
 /// How long a request waits for the manager of a node that is to be one.
 const MANAGER_WITHIN: std::time::Duration = std::time::Duration::from_millis(1_800);
+
+fn address_of(state: &State, node: NodeId) -> Result<String, String> {
+    let found = state.node(node).map(|node| node.addr.clone());
+    found.ok_or_else(|| format!("node {node} is not in the cluster"))
+}
 
 /// Another node's answer, unless it refuses or there is none.
 async fn ask(
@@ -304,6 +314,35 @@ impl Control for Daemon {
             image: image.to_owned(),
         };
         match ask(&here, node, addr, &question, REMOVE_IMAGE_WITHIN).await? {
+            Answer::Done => Ok(()),
+            other => Err(unasked(&other)),
+        }
+    }
+
+    async fn volumes_of(&self, node: NodeId) -> Result<Vec<HeldVolume>, String> {
+        let here = self.here()?;
+        if node == here.id {
+            return match tokio::time::timeout(VOLUMES_WITHIN, here.agent.volumes()).await {
+                Ok(listed) => listed.map_err(|error| error.to_string()),
+                Err(_) => Err(format!("no answer within {VOLUMES_WITHIN:?}")),
+            };
+        }
+        let addr = address_of(&self.local_state(), node)?;
+        match ask(&here, node, &addr, &Ask::Volumes, VOLUMES_WITHIN).await? {
+            Answer::Volumes(volumes) => Ok(volumes),
+            other => Err(unasked(&other)),
+        }
+    }
+
+    async fn remove_volume(&self, node: NodeId, name: &str) -> Result<(), String> {
+        let here = self.here()?;
+        if node == here.id {
+            let removed = here.agent.remove_volume(name).await;
+            return removed.map_err(|error| error.to_string());
+        }
+        let (addr, name) = (address_of(&self.local_state(), node)?, name.to_owned());
+        let request = Ask::RemoveVolume { name };
+        match ask(&here, node, &addr, &request, REMOVE_VOLUME_WITHIN).await? {
             Answer::Done => Ok(()),
             other => Err(unasked(&other)),
         }

@@ -3,6 +3,7 @@
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Context as _;
 use swarmr_net::datapath::DataPath;
@@ -15,12 +16,15 @@ use super::host::{self, Host};
 use super::options::DaemonOptions;
 use crate::agent::{
     Agent, AgentConfig, Docker, FakeNetworkDriver, FakeRuntime, ImageEngine, ImageSharing,
-    Inventory, NetDriver, NetworkDriver, Runtime, clear_memory, remove_everything,
+    Inventory, NetDriver, NetworkDriver, Runtime, clear_memory, described_volumes,
+    remove_everything,
 };
 use crate::api::EngineAddress;
 use crate::spec::{ClusterId, NodeId};
 use crate::state::host_network::HostNetwork;
 use crate::state::node::NodeDescription;
+
+const VOLUMES_WITHIN: Duration = Duration::from_secs(2);
 
 /// What runs containers here, and what carries their packets.
 #[derive(Debug, Clone)]
@@ -145,7 +149,10 @@ impl Engine {
                  give --engine unix://PATH; swarmr check names everything that is missing"
             )
         })?;
+        // A volume plugin may hang. The agent reports the volumes later in that case.
+        let volumes = tokio::time::timeout(VOLUMES_WITHIN, described_volumes(&*self.runtime)).await;
         Ok(NodeDescription {
+            volumes: volumes.ok().and_then(Result::ok),
             hostname: self.hostname(),
             host_network: self.reported_network(),
             start: self.start,

@@ -50,6 +50,8 @@ pub(super) async fn answer(store: &Store, from: NodeId, question: Ask) -> Answer
         | Ask::Examine { .. }
         | Ask::Images
         | Ask::RemoveImage { .. }
+        | Ask::Volumes
+        | Ask::RemoveVolume { .. }
         | Ask::Missing { .. }
         | Ask::PrepareLevel { .. }
         | Ask::PrepareMember { .. }

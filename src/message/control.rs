@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::examination::Examination;
 use super::image::HeldImage;
+use super::volume::HeldVolume;
 use crate::spec::NodeId;
 use crate::state::assignment::ManagerAddr;
 use crate::state::standalone::{AttachRequest, AttachmentChanges};
@@ -62,6 +63,10 @@ pub enum Ask {
     ReserveAttachment(AttachRequest),
     /// From any node to a manager: changes to the standalone containers of this node.
     ChangeAttachments(AttachmentChanges),
+    /// From a manager to any node: list the named volumes of its engine.
+    Volumes,
+    /// From a manager to any node: remove a volume, unless a container uses it.
+    RemoveVolume { name: String },
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -98,6 +103,7 @@ pub enum Answer {
     Found(Found),
     /// Those of the node that asks which have not ended.
     TasksLeft(u64),
+    Volumes(Vec<HeldVolume>),
 }
 
 /// Who answers where a node is known to be.

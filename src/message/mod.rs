@@ -22,6 +22,7 @@ pub mod image;
 pub mod join;
 pub mod load;
 pub mod session;
+pub mod volume;
 
 pub const JOIN: &str = "swarmr/join/1";
 pub const ADMIT: &str = "swarmr/admit/1";

@@ -32,3 +32,4 @@ macro_rules! conformance {
 mod containers;
 mod networks;
 mod subject;
+mod volumes;

@@ -10,6 +10,7 @@ use swarmr::api::control::{Consensus, Standing};
 use swarmr::api::{Control as _, EngineProxy};
 use swarmr::message::image::HeldImage;
 use swarmr::message::load::NodeLoad;
+use swarmr::message::volume::HeldVolume;
 use swarmr::spec::service::Labels;
 use swarmr::spec::{
     Availability, ClusterId, ClusterSpec, NetworkId, NodeId, Role, ServiceId, TaskId,
@@ -47,6 +48,8 @@ pub(crate) struct FakeControl {
     ids: AtomicU64,
     /// Those of each node; a node without an entry does not answer.
     pub(crate) images: Mutex<BTreeMap<NodeId, Vec<HeldImage>>>,
+    /// The volumes of the nodes that answer.
+    pub(crate) volumes: Mutex<BTreeMap<NodeId, Vec<HeldVolume>>>,
     /// What each machine has; one without an entry does not answer.
     pub(crate) paths: Mutex<BTreeMap<NodeId, Vec<String>>>,
     /// What each node measures; one without an entry does not answer.
@@ -72,6 +75,7 @@ impl FakeControl {
             proxies: Mutex::default(),
             ids: AtomicU64::new(1),
             images: Mutex::default(),
+            volumes: Mutex::default(),
             paths: Mutex::default(),
             loads: Mutex::default(),
             written_trail: Mutex::default(),

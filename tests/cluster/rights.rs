@@ -130,6 +130,10 @@ impl Thief {
             Request::RemoveImage => Ask::RemoveImage {
                 image: "app:1".to_owned(),
             },
+            Request::Volumes => Ask::Volumes,
+            Request::RemoveVolume => Ask::RemoveVolume {
+                name: "data".to_owned(),
+            },
             Request::Missing => Ask::Missing {
                 paths: vec!["/etc/shadow".to_owned()],
             },

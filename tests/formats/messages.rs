@@ -15,6 +15,7 @@ use swarmr::message::load::{
     DiskLoad, HistoryWant, LoadHistory, NodeLoad, Subject, TaskLoad, Usage,
 };
 use swarmr::message::session::{ToAgent, ToManager};
+use swarmr::message::volume::{HeldVolume, VolumeUser};
 use swarmr::spec::{Availability, ClusterId, Digest, Nanos, Role, ServiceId, TaskId, Timestamp};
 use swarmr::state::assignment::{ManagerAddr, Stamp};
 use swarmr::state::command::TaskReport;
@@ -105,6 +106,8 @@ fn calls_are_written_as_their_releases_understand_them() {
         Ask::ShutDown,
         Ask::ReserveAttachment(attach_request(1)),
         Ask::ChangeAttachments(attachment_changes()),
+        Ask::Volumes,
+        Ask::RemoveVolume { name: text("data") },
     ];
     let drift = Drift {
         part: text("overlay"),
@@ -152,6 +155,20 @@ fn calls_are_written_as_their_releases_understand_them() {
         }),
         Answer::Found(control::Found::Nobody),
         Answer::TasksLeft(2),
+        Answer::Volumes(vec![HeldVolume {
+            name: text("data"),
+            driver: text("local"),
+            shared: false,
+            mountpoint: text("/var/lib/docker/volumes/data/_data"),
+            labels: [(text("a"), text("b"))].into(),
+            size: Some(7),
+            containers: vec![VolumeUser {
+                id: text("ab"),
+                name: text("db.1"),
+                task: Some(TaskId::from_bits(1)),
+                running: true,
+            }],
+        }]),
     ];
     hold_all(&mut group, ("message/control.rs", "Ask"), &asks);
     hold_all(&mut group, ("message/control.rs", "Answer"), &answers);

@@ -82,6 +82,8 @@ table! {
         Examine          Manager   Any
         Images           Manager   Any
         RemoveImage      Manager   Any
+        Volumes          Manager   Any
+        RemoveVolume     Manager   Any
         Missing          Manager   Any
         HasTwin          Manager   Any
     }
@@ -169,6 +171,8 @@ impl From<&Ask> for Request {
             Ask::Examine { .. } => Self::Examine,
             Ask::Images => Self::Images,
             Ask::RemoveImage { .. } => Self::RemoveImage,
+            Ask::Volumes => Self::Volumes,
+            Ask::RemoveVolume { .. } => Self::RemoveVolume,
             Ask::Missing { .. } => Self::Missing,
             Ask::Start => Self::Start,
             Ask::FindMe { .. } => Self::FindMe,
@@ -272,6 +276,8 @@ mod tests {
                 Examine,
                 Images,
                 RemoveImage,
+                Volumes,
+                RemoveVolume,
                 Missing,
                 HasTwin,
                 ListContainers,

@@ -18,13 +18,14 @@ use swarmr_net::inside::Inside;
 
 use super::create_body::create_request;
 use super::error::{Call, runtime_error};
-use super::{Client, Docker, observe, standalone};
+use super::{Client, Docker, observe, standalone, volumes};
 use crate::agent::container::ContainerWant;
 use crate::agent::listening::listened_ports;
 use crate::agent::measure::{Counters, Kernel};
 use crate::agent::runtime::{
-    ContainerView, EngineNetwork, EngineNetworkWant, LABEL_CLUSTER, ListedContainer, ListenedPorts,
-    PullPolicy, Runtime, RuntimeError, RuntimeEvent, StandaloneContainer,
+    ContainerView, EngineNetwork, EngineNetworkWant, EngineVolume, LABEL_CLUSTER, ListedContainer,
+    ListenedPorts, PullPolicy, Runtime, RuntimeError, RuntimeEvent, StandaloneContainer,
+    VolumeUsers,
 };
 use crate::api::fetch;
 use crate::spec::ClusterId;
@@ -259,6 +260,30 @@ impl Runtime for Docker {
 
     async fn watch_standalone(&self) -> Result<BoxStream<'static, ()>, RuntimeError> {
         Ok(standalone::watch(&*self.client().await?))
+    }
+
+    async fn list_volumes(&self) -> Result<Vec<EngineVolume>, RuntimeError> {
+        volumes::list(&*self.client().await?, None).await
+    }
+
+    async fn inspect_volume(&self, name: &str) -> Result<Option<EngineVolume>, RuntimeError> {
+        volumes::inspect(&*self.client().await?, name).await
+    }
+
+    async fn create_volume(&self, desired: &EngineVolume) -> Result<EngineVolume, RuntimeError> {
+        volumes::create(&*self.client().await?, desired).await
+    }
+
+    async fn remove_volume(&self, name: &str) -> Result<(), RuntimeError> {
+        volumes::remove(&*self.client().await?, name).await
+    }
+
+    async fn volume_users(&self, name: Option<&str>) -> Result<VolumeUsers, RuntimeError> {
+        volumes::users(&*self.client().await?, name).await
+    }
+
+    async fn watch_volumes(&self) -> Result<BoxStream<'static, ()>, RuntimeError> {
+        Ok(volumes::watch(&*self.client().await?))
     }
 }
 

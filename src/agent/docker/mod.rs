@@ -14,6 +14,7 @@ mod network;
 mod network_body;
 mod observe;
 mod standalone;
+mod volumes;
 
 use std::net::IpAddr;
 use std::sync::Arc;

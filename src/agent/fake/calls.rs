@@ -10,13 +10,14 @@ use futures::stream::{self, BoxStream};
 use tokio::sync::broadcast;
 
 use super::state::FakeContainer;
-use super::{FakeRuntime, Listened, exited, lock, no_such};
+use super::{FakeRuntime, Listened, exited, lock, no_such, volumes};
 use crate::agent::container::ContainerWant;
 use crate::agent::measure::{Counters, Kernel};
 use crate::agent::runtime::{
-    ContainerView, EngineNetwork, EngineNetworkWant, EventKind, LABEL_CLUSTER, ListedContainer,
-    ListenedPorts, PullPolicy, Runtime, RuntimeError, RuntimeEvent,
+    ContainerView, EngineNetwork, EngineNetworkWant, EngineVolume, EventKind, LABEL_CLUSTER,
+    ListedContainer, ListenedPorts, PullPolicy, Runtime, RuntimeError, RuntimeEvent, VolumeUsers,
 };
+use crate::message::volume::VolumeUser;
 use crate::spec::ClusterId;
 use crate::spec::extension::MetricsEndpoint;
 use crate::spec::secret::SecretPayload;
@@ -25,6 +26,9 @@ use crate::state::condition::Condition;
 use crate::state::level::Release;
 use crate::state::node::NodeDescription;
 use crate::state::task::ContainerStatus;
+
+/// How often the directory of the volumes is checked for changes.
+const POLL_VOLUMES: Duration = Duration::from_millis(200);
 
 #[async_trait]
 impl Runtime for FakeRuntime {
@@ -95,6 +99,9 @@ impl Runtime for FakeRuntime {
         }
         tokio::time::sleep(self.inner.delays.create).await;
         self.check_up()?;
+        for mount in want.spec.mounts.iter().filter(|it| it.is_named_volume()) {
+            self.inner.volumes.create(&volumes::of_mount(mount))?;
+        }
         self.change(|state| state.create(want))
     }
 
@@ -272,6 +279,66 @@ impl Runtime for FakeRuntime {
                 network: Some(network.network),
             })
             .collect())
+    }
+
+    async fn list_volumes(&self) -> Result<Vec<EngineVolume>, RuntimeError> {
+        self.check_up()?;
+        let names = self.inner.volumes.names().into_iter();
+        Ok(names
+            .filter_map(|name| self.inner.volumes.find(&name))
+            .collect())
+    }
+
+    async fn inspect_volume(&self, name: &str) -> Result<Option<EngineVolume>, RuntimeError> {
+        self.check_up()?;
+        Ok(self.inner.volumes.find(name))
+    }
+
+    async fn create_volume(&self, desired: &EngineVolume) -> Result<EngineVolume, RuntimeError> {
+        self.check_up()?;
+        self.inner.volumes.create(desired)
+    }
+
+    async fn remove_volume(&self, name: &str) -> Result<(), RuntimeError> {
+        if self.volume_users(Some(name)).await?.contains_key(name) {
+            return Err(RuntimeError::Refused(format!(
+                "remove {name}: volume is in use"
+            )));
+        }
+        self.inner.volumes.remove(name)
+    }
+
+    async fn volume_users(&self, name: Option<&str>) -> Result<VolumeUsers, RuntimeError> {
+        self.check_up()?;
+        let mut users = VolumeUsers::new();
+        for container in lock(&self.inner.state).containers.values() {
+            let volumes = container.volumes.iter();
+            for volume in volumes.filter(|volume| name.is_none_or(|name| name == *volume)) {
+                users.entry(volume.clone()).or_default().push(VolumeUser {
+                    id: container.id.clone(),
+                    name: container.name.clone(),
+                    task: container.task(),
+                    running: container.is_running(),
+                });
+            }
+        }
+        Ok(users)
+    }
+
+    async fn watch_volumes(&self) -> Result<BoxStream<'static, ()>, RuntimeError> {
+        self.check_up()?;
+        let start = (self.clone(), self.inner.volumes.names());
+        let changes = stream::unfold(start, |(engine, known)| async move {
+            loop {
+                tokio::time::sleep(POLL_VOLUMES).await;
+                engine.check_up().ok()?;
+                let names = engine.inner.volumes.names();
+                if names != known {
+                    return Some(((), (engine, names)));
+                }
+            }
+        });
+        Ok(changes.boxed())
     }
 }
 

@@ -21,13 +21,16 @@
 //! | `process-PID` | is that process: the kernel says what it uses. 0 is none, and not measured |
 //!
 //! Everything else runs until it is stopped, and is healthy.
+//!
+//! Volumes are real directories: `fake-volumes/NAME/_data`, beside the engine's file.
 
 mod calls;
 mod state;
+mod volumes;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use tokio::sync::broadcast;
@@ -39,6 +42,7 @@ use crate::spec::TaskId;
 use crate::spec::network::Subnet;
 
 use state::{FakeContainer, FakeState};
+use volumes::FakeVolumes;
 
 /// How long a `fleeting` container runs.
 const FLEETING: Duration = Duration::from_secs(3);
@@ -57,6 +61,7 @@ struct Inner {
     /// `None` while the engine is down.
     events: Mutex<Option<broadcast::Sender<RuntimeEvent>>>,
     file: Option<PathBuf>,
+    volumes: FakeVolumes,
     delays: Delays,
     listened: Mutex<Listened>,
     /// Containers count what they use from then on.
@@ -105,6 +110,10 @@ impl FakeRuntime {
             inner: Arc::new(Inner {
                 state: Mutex::new(state),
                 events: Mutex::new(Some(broadcast::Sender::new(EVENTS))),
+                volumes: match &file {
+                    Some(file) => FakeVolumes::Persistent(file.with_file_name("fake-volumes")),
+                    None => FakeVolumes::Temporary(OnceLock::new()),
+                },
                 file,
                 delays,
                 listened: Mutex::default(),

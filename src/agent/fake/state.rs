@@ -41,6 +41,9 @@ pub(super) struct FakeContainer {
     pid: i64,
     addresses: BTreeMap<String, Ipv4Addr>,
     has_healthcheck: bool,
+    /// The named volumes that it mounts.
+    #[serde(default)]
+    pub(super) volumes: BTreeSet<String>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -159,6 +162,7 @@ impl FakeState {
             .healthcheck
             .as_ref()
             .is_some_and(|check| check.test.first().is_some_and(|kind| kind != "NONE"));
+        let named = want.spec.mounts.iter().filter(|it| it.is_named_volume());
         self.containers.insert(
             id.clone(),
             FakeContainer {
@@ -170,6 +174,7 @@ impl FakeState {
                 pid: 0,
                 addresses,
                 has_healthcheck,
+                volumes: named.map(|mount| mount.source.clone()).collect(),
             },
         );
         Ok(id)

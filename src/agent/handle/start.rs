@@ -28,6 +28,7 @@ use crate::agent::runtime::Runtime;
 use crate::agent::standalone::Tracker;
 use crate::agent::store::{self, Store, StoreError, Vault};
 use crate::agent::tunnel_keys::{KeyKeeper, TunnelKeys};
+use crate::agent::volumes::Volumes;
 use crate::agent::wants::{Paths, Underlay, spoken};
 use crate::agent::worker::Shared;
 use crate::clock::{Clock, SystemClock};
@@ -146,6 +147,14 @@ impl Agent {
             config.state_dir.clone(),
         ));
         work.tasks.spawn(meter.clone().run(work.stop.clone()));
+        let volumes = Arc::new(Volumes::new(
+            parts.core.shared.runtime.clone(),
+            board.clone(),
+        ));
+        let report = volumes
+            .clone()
+            .report(outputs.machine.clone(), work.stop.clone());
+        work.tasks.spawn(report);
         parts.spawn(&work);
         work.tasks.spawn(fence.clone().run(work.stop.clone()));
         Ok(Self {
@@ -161,6 +170,7 @@ impl Agent {
             examiner,
             standalone,
             images,
+            volumes,
             meter,
             work,
             store: storing,

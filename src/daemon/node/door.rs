@@ -194,6 +194,14 @@ impl Node {
                 let removed = self.agent.remove_image(&image).await;
                 done(removed.map_err(|error| error.to_string()))
             }
+            (_, Ask::Volumes) => match self.agent.volumes().await {
+                Ok(volumes) => Answer::Volumes(volumes),
+                Err(error) => Answer::Refused(error.to_string()),
+            },
+            (_, Ask::RemoveVolume { name }) => {
+                let removed = self.agent.remove_volume(&name).await;
+                done(removed.map_err(|error| error.to_string()))
+            }
             (_, Ask::Missing { paths }) => Answer::Missing(self.agent.missing_paths(paths).await),
             (_, Ask::PrepareLevel { level }) => done(self.prepare_level(level).await),
             // What runs here is about to stop and to forget its log: it must not be added again.

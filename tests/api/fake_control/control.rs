@@ -16,6 +16,7 @@ use swarmr::api::wire::planning::{Explanation, Rehearsal};
 use swarmr::daemon::planning;
 use swarmr::message::image::HeldImage;
 use swarmr::message::load::{HistoryWant, LoadHistory, Loads, Subject};
+use swarmr::message::volume::HeldVolume;
 use swarmr::spec::{ClusterId, NetworkId, NodeId, Role, ServiceId, Timestamp, UnlockKey};
 use swarmr::state::cluster::Authority;
 use swarmr::state::{Op, Origin, Rejected, Reply, Service, State};
@@ -108,6 +109,25 @@ impl Control for FakeControl {
             return Err("a container has it".to_owned());
         }
         held.retain(|held| !held.names.iter().any(|name| name == image));
+        Ok(())
+    }
+
+    async fn volumes_of(&self, node: NodeId) -> Result<Vec<HeldVolume>, String> {
+        let volumes = lock(&self.volumes).get(&node).cloned();
+        volumes.ok_or_else(|| "no answer".to_owned())
+    }
+
+    async fn remove_volume(&self, node: NodeId, name: &str) -> Result<(), String> {
+        let mut volumes = lock(&self.volumes);
+        let held = volumes.get_mut(&node).ok_or("no answer")?;
+        let named = held.iter().filter(|volume| volume.name == name);
+        if let Some(user) = named.flat_map(|it| &it.containers).find(|it| it.running) {
+            return Err(format!(
+                "volume {name} is in use by container {}",
+                user.name
+            ));
+        }
+        held.retain(|volume| volume.name != name);
         Ok(())
     }
 

@@ -1,0 +1,186 @@
+//! The list of this node's named volumes: in its description, with sizes on request, and removal.
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures::{FutureExt as _, StreamExt as _};
+use tokio::sync::{Semaphore, watch};
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::Volumes;
+use crate::agent::backoff::Backoff;
+use crate::agent::runtime::{EngineVolume, Runtime, RuntimeError};
+use crate::message::volume::{HeldVolume, VolumeUser};
+use crate::spec::volume::is_network_storage;
+use crate::state::node::NodeDescription;
+use crate::state::volume::{NODE_VOLUMES_MAX, NodeVolume};
+
+/// Between two listings without an event, in case one was lost.
+const REFRESH_EVERY: Duration = Duration::from_secs(60);
+/// After a listing. Each change of the description is a write to the cluster's log.
+const PAUSE: Duration = Duration::from_millis(200);
+const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
+/// For the sizes of all volumes together.
+const SIZES_WITHIN: Duration = Duration::from_secs(3);
+/// A file system that hangs keeps its thread, so their number is limited.
+static MEASURING: Semaphore = Semaphore::const_new(2);
+
+/// The named volumes of an engine, as a node's description lists them.
+pub(crate) async fn described_volumes(
+    runtime: &dyn Runtime,
+) -> Result<Vec<NodeVolume>, RuntimeError> {
+    let mut volumes = named(runtime).await?;
+    if volumes.len() > NODE_VOLUMES_MAX {
+        // Those of tasks matter most.
+        let users = runtime.volume_users(None).await?;
+        let is_of_task = |name| {
+            users
+                .get(name)
+                .into_iter()
+                .flatten()
+                .any(|it| it.task.is_some())
+        };
+        let mut ranked: Vec<_> = volumes.iter().collect();
+        ranked.sort_by_cached_key(|volume| !is_of_task(&volume.name));
+        volumes = ranked.into_iter().take(NODE_VOLUMES_MAX).cloned().collect();
+        volumes.sort_by(|a, b| a.name.cmp(&b.name));
+    }
+    let described = volumes.into_iter().map(|volume| NodeVolume {
+        shared: is_network_storage(&volume.driver, &volume.options),
+        name: volume.name,
+        driver: volume.driver,
+    });
+    Ok(described.collect())
+}
+
+async fn named(runtime: &dyn Runtime) -> Result<Vec<EngineVolume>, RuntimeError> {
+    let mut volumes = runtime.list_volumes().await?;
+    volumes.retain(|volume| !volume.is_anonymous());
+    volumes.sort_by(|a, b| a.name.cmp(&b.name));
+    Ok(volumes)
+}
+
+impl Volumes {
+    /// Keeps the volumes in the node's description current. While the engine does not answer, the
+    /// last list stays. This is separate from the engine's watcher, because a volume plugin that hangs
+    /// must not hold up containers.
+    pub(in crate::agent) async fn report(
+        self: Arc<Self>,
+        machine: watch::Sender<NodeDescription>,
+        stop: CancellationToken,
+    ) {
+        let mut backoff = Backoff::new(RETRY.0, RETRY.1);
+        let reporting = async {
+            loop {
+                if let Err(error) = self.follow(&machine, &mut backoff).await {
+                    tracing::debug!(%error, "cannot list the engine's volumes");
+                }
+                sleep(backoff.pause()).await;
+            }
+        };
+        stop.run_until_cancelled(reporting).await;
+    }
+
+    async fn follow(
+        &self,
+        machine: &watch::Sender<NodeDescription>,
+        backoff: &mut Backoff,
+    ) -> Result<(), RuntimeError> {
+        let mut events = self.runtime.watch_volumes().await?.fuse();
+        loop {
+            let volumes = Some(described_volumes(&*self.runtime).await?);
+            machine.send_if_modified(|machine| {
+                let is_changed = machine.volumes != volumes;
+                machine.volumes = volumes;
+                is_changed
+            });
+            backoff.reset();
+            sleep(PAUSE).await;
+            if timeout(REFRESH_EVERY, events.next()).await == Ok(None) {
+                return Ok(());
+            }
+            while events.next().now_or_never().flatten().is_some() {}
+        }
+    }
+
+    /// The named volumes, with their sizes and containers.
+    pub(crate) async fn list(&self) -> Result<Vec<HeldVolume>, RuntimeError> {
+        let runtime = &*self.runtime;
+        let (volumes, mut users) = tokio::try_join!(named(runtime), runtime.volume_users(None))?;
+        let paths = volumes
+            .iter()
+            .map(|it| it.is_plain().then(|| it.mountpoint.clone()));
+        let mut sizes = sizes(paths.collect()).await.into_iter();
+        let held = volumes.into_iter().map(|volume| HeldVolume {
+            shared: is_network_storage(&volume.driver, &volume.options),
+            mountpoint: volume.mountpoint.to_string_lossy().into_owned(),
+            size: sizes.next().flatten(),
+            containers: users.remove(&volume.name).unwrap_or_default(),
+            name: volume.name,
+            driver: volume.driver,
+            labels: volume.labels,
+        });
+        Ok(held.collect())
+    }
+
+    /// Removes a volume, and first the containers of ended tasks, which would make the engine refuse.
+    /// A volume that does not exist is success.
+    pub(crate) async fn remove(&self, name: &str) -> Result<(), RuntimeError> {
+        let users = self.users(name).await?;
+        let has_ended = |user: &VolumeUser| {
+            let facts = user.task.and_then(|task| self.board.facts_of(task));
+            !user.running && facts.is_some_and(|facts| facts.has_ended())
+        };
+        if let Some(user) = users.iter().find(|user| !has_ended(user)) {
+            return Err(RuntimeError::Refused(format!(
+                "volume {name} is in use by container {}; remove that or its service first",
+                user.name
+            )));
+        }
+        for user in &users {
+            match self.runtime.remove(&user.id).await {
+                Ok(()) | Err(RuntimeError::NoSuchContainer(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        self.runtime.remove_volume(name).await
+    }
+
+    pub(super) async fn users(&self, name: &str) -> Result<Vec<VolumeUser>, RuntimeError> {
+        let mut users = self.runtime.volume_users(Some(name)).await?;
+        Ok(users.remove(name).unwrap_or_default())
+    }
+}
+
+/// The sizes of the directories in their order, or an empty list.
+async fn sizes(paths: Vec<Option<PathBuf>>) -> Vec<Option<u64>> {
+    let end = Instant::now() + SIZES_WITHIN;
+    let measured = async {
+        let permit = MEASURING.acquire().await.ok()?;
+        let measure = move || {
+            let _permit = permit;
+            let count = paths.len();
+            let sizes = paths.into_iter().enumerate().map(|(number, path)| {
+                // One huge volume leaves half of the time to those after it.
+                let left = end.saturating_duration_since(Instant::now());
+                let deadline = if number + 1 < count {
+                    end - left / 2
+                } else {
+                    end
+                };
+                let mut in_time = || match Instant::now() < deadline {
+                    true => Ok(()),
+                    false => Err(io::ErrorKind::TimedOut.into()),
+                };
+                swarmr_volume::disk_usage(&path?, &mut in_time).ok()
+            });
+            sizes.collect()
+        };
+        tokio::task::spawn_blocking(measure).await.ok()
+    };
+    let measured = timeout(SIZES_WITHIN + PAUSE, measured).await;
+    measured.ok().flatten().unwrap_or_default()
+}
