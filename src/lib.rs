@@ -26,6 +26,7 @@ pub mod clock;
 pub mod credential;
 pub mod daemon;
 mod deploy;
+mod framing;
 #[doc(hidden)]
 pub mod fuzzing;
 pub mod manager;

@@ -236,6 +236,11 @@ impl Runtime for Bounded {
         within("watch", self.deadlines.look, self.inner.watch_standalone()).await
     }
 
+    async fn set_paused(&self, container: &str, paused: bool) -> Result<bool, RuntimeError> {
+        let call = self.inner.set_paused(container, paused);
+        within("pause container", self.deadlines.change, call).await
+    }
+
     async fn list_volumes(&self) -> Result<Vec<EngineVolume>, RuntimeError> {
         let call = self.inner.list_volumes();
         within("list volumes", self.deadlines.list, call).await

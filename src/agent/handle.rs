@@ -111,6 +111,13 @@ impl Agent {
         }
         let mut taken = Taken::Stale;
         self.assignment.send_if_modified(|known| {
+            // After a restart the leader may send the assignment that is on disk, which confirms it.
+            if known
+                .as_ref()
+                .is_none_or(|known| known.stamp <= assignment.stamp)
+            {
+                self.volumes.assign(&assignment.volume_transfers);
+            }
             let newer = known
                 .as_ref()
                 .is_none_or(|known| known.stamp < assignment.stamp);
@@ -244,6 +251,11 @@ impl Agent {
     /// Removes a volume from this node's engine, unless a container uses it.
     pub async fn remove_volume(&self, name: &str) -> Result<(), RuntimeError> {
         self.volumes.remove(name).await
+    }
+
+    /// Transfers, backups and restores of this node's volumes.
+    pub(crate) const fn volume_service(&self) -> &Arc<Volumes> {
+        &self.volumes
     }
 
     /// What this node's data path holds and has done.

@@ -129,6 +129,14 @@ pub trait Runtime: Send + Sync + fmt::Debug {
         Ok(Box::pin(futures::stream::pending()))
     }
 
+    /// Freezes or resumes a container's processes. Returns whether that changed anything, which it does
+    /// not for a container that is gone or does not run.
+    async fn set_paused(&self, container: &str, _paused: bool) -> Result<bool, RuntimeError> {
+        Err(RuntimeError::Refused(format!(
+            "this engine cannot pause {container}"
+        )))
+    }
+
     /// All volumes, anonymous ones included. The defaults are for engines without volumes.
     async fn list_volumes(&self) -> Result<Vec<EngineVolume>, RuntimeError> {
         Ok(Vec::new())

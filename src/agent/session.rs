@@ -294,6 +294,7 @@ async fn tell(config: &SessionConfig, leader: NodeId, sender: &mut FramedSender)
     let (mut ask_time, mut times_asked) = (tokio::time::interval(ASK_TIME_AT_FIRST), 0);
     ask_time.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut calls = config.agent.calls();
+    let mut transfers = config.agent.volume_service().reports();
     let mut remind = tokio::time::interval(REMIND_EVERY);
     remind.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     // What came into force while the first words were said.
@@ -336,6 +337,7 @@ async fn tell(config: &SessionConfig, leader: NodeId, sender: &mut FramedSender)
             _ = remind.tick(), if !calls.borrow().is_empty() => {
                 ToManager::Called(config.agent.called())
             }
+            report = transfers.next() => ToManager::Transfer(report),
             _ = beat.tick() => ToManager::Heartbeat,
         };
         if say(sender, &message).await.is_none() {

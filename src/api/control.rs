@@ -162,6 +162,11 @@ pub trait Control: Send + Sync + std::fmt::Debug + 'static {
         Ok(())
     }
 
+    /// A stream to a node for one backup or restore of a volume; else why there is none.
+    async fn reach_volumes(&self, _node: NodeId) -> Result<Pipe, String> {
+        Err("this daemon has no volumes".to_owned())
+    }
+
     /// Leadership and membership as this manager sees them now; works without a quorum.
     fn consensus(&self) -> Consensus;
 

@@ -19,11 +19,12 @@ use crate::api::figures::Figures;
 use crate::api::load_history_of;
 use crate::api::wire::planning::{Explanation, Rehearsal};
 use crate::manager::{Manager, peers};
+use crate::message::ARCHIVE;
 use crate::message::control::{Answer, Ask};
 use crate::message::examination::Examination;
 use crate::message::image::HeldImage;
 use crate::message::load::{HistoryWant, LoadHistory, Loads};
-use crate::message::volume::HeldVolume;
+use crate::message::volume::{ARCHIVE_CHUNK_BYTES, HeldVolume};
 use crate::plan;
 use crate::post::Target;
 use crate::spec::{NodeId, Role, ServiceId, Timestamp, UnlockKey};
@@ -346,6 +347,18 @@ impl Control for Daemon {
             Answer::Done => Ok(()),
             other => Err(unasked(&other)),
         }
+    }
+
+    async fn reach_volumes(&self, node: NodeId) -> Result<Pipe, String> {
+        let here = self.here()?;
+        if node == here.id {
+            let (ours, theirs) = tokio::io::duplex(4 * ARCHIVE_CHUNK_BYTES);
+            let volumes = here.agent.volume_service().clone();
+            tokio::spawn(volumes.serve_archive(Box::new(theirs)));
+            return Ok(Box::new(ours));
+        }
+        let addr = address_of(&self.local_state(), node)?;
+        reach::open_protocol(&here.pool, node, &addr, ARCHIVE).await
     }
 
     async fn loads(&self, nodes: &[NodeId]) -> Result<Loads, Unavailable> {

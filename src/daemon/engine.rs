@@ -134,6 +134,7 @@ impl Engine {
             engine,
             pool: pool.clone(),
         });
+        config.pool = Some(pool.clone());
         config.ipv6 = swarmr_net::overlay::has_ipv6();
         config.start = self.start;
         Agent::start(config, self.runtime.clone(), self.driver.clone())

@@ -16,7 +16,7 @@ use crate::spec::NodeId;
 const REACH_DEADLINE: Duration = Duration::from_secs(2);
 /// As much as all streams of a connection may be ahead of their readers (256 of 4 MiB): somebody who
 /// pages through a log must not hold up those who work in other containers.
-const WINDOW_BYTES: u32 = 1 << 30;
+pub(super) const WINDOW_BYTES: u32 = 1 << 30;
 
 /// Answers a manager until it goes away.
 pub(super) async fn serve(connection: Connection, proxy: EngineProxy) {
@@ -31,12 +31,22 @@ pub(super) async fn serve(connection: Connection, proxy: EngineProxy) {
 
 /// A stream to the engine of `node`, whose door is at `addr`.
 pub(super) async fn open(pool: &Pool, node: NodeId, addr: &str) -> Result<Pipe, String> {
+    open_protocol(pool, node, addr, ENGINE).await
+}
+
+/// A stream of any protocol.
+pub(super) async fn open_protocol(
+    pool: &Pool,
+    node: NodeId,
+    addr: &str,
+    protocol: &'static str,
+) -> Result<Pipe, String> {
     let id = node.to_string();
     pool.set_address(&id, addr);
     let opened = async {
         let mut tries = 0;
         loop {
-            let connection = pool.get(&id, ENGINE, REACH_DEADLINE).await;
+            let connection = pool.get(&id, protocol, REACH_DEADLINE).await;
             let connection = connection.map_err(|error| in_words(&error))?;
             connection.set_window(WINDOW_BYTES);
             tries += 1;

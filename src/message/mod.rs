@@ -12,6 +12,8 @@
 //! | `swarmr/path/1`     | datagrams that only show how large they may be            |
 //! | `swarmr/engine/1`   | HTTP/1.1 to the node's engine: tasks' containers          |
 //! | `swarmr/image/1`    | calls: who has an image, and pieces of its layers         |
+//! | `swarmr/volume/1`   | a stream for each round of a volume move                  |
+//! | `swarmr/archive/1`  | a stream for each backup or restore of a volume           |
 //! | `swarmr/raft/1`     | Raft, in the bytes of the `raft` crate                    |
 
 pub mod attachment;
@@ -33,6 +35,8 @@ pub const GOSSIP: &str = "swarmr/gossip/1";
 pub const PATH: &str = "swarmr/path/1";
 pub const ENGINE: &str = "swarmr/engine/1";
 pub const IMAGE: &str = "swarmr/image/1";
+pub const VOLUME: &str = "swarmr/volume/1";
+pub const ARCHIVE: &str = "swarmr/archive/1";
 pub const RAFT: &str = "swarmr/raft/1";
 
 /// The largest frame of a session: an assignment of a few thousand tasks with their specs.

@@ -165,6 +165,9 @@ impl Thief {
             | Request::DescribeImage
             | Request::OfferLayer
             | Request::SendPiece
+            | Request::PullVolume
+            | Request::BackUpVolume
+            | Request::RestoreVolume
             | Request::ListContainers
             | Request::FollowEvents
             | Request::UseContainer

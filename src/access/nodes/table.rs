@@ -7,7 +7,9 @@ use crate::message::control::Ask;
 use crate::message::engine::Errand;
 use crate::message::image;
 use crate::message::session::ToManager;
-use crate::message::{ADMIT, CONTROL, ENGINE, GOSSIP, IMAGE, JOIN, PATH, RAFT, RETURN, SESSION};
+use crate::message::{
+    ADMIT, ARCHIVE, CONTROL, ENGINE, GOSSIP, IMAGE, JOIN, PATH, RAFT, RETURN, SESSION, VOLUME,
+};
 use crate::spec::NodeId;
 
 /// Whose things a request can be about.
@@ -112,6 +114,14 @@ table! {
         DescribeImage    Member    Any
         OfferLayer       Member    Any
         SendPiece        Member    Any
+    }
+    // Only a transfer that the source's own assignment names, with the caller as its target.
+    VOLUME {
+        PullVolume       Member    Own
+    }
+    ARCHIVE {
+        BackUpVolume     Manager   Any
+        RestoreVolume    Manager   Any
     }
     // Containers of tasks: each node sees to that itself.
     ENGINE {
@@ -261,6 +271,7 @@ mod tests {
                 DescribeImage,
                 OfferLayer,
                 SendPiece,
+                PullVolume,
             ],
         ),
         (Rank::Voter, &[Raft]),
@@ -278,6 +289,8 @@ mod tests {
                 RemoveImage,
                 Volumes,
                 RemoveVolume,
+                BackUpVolume,
+                RestoreVolume,
                 Missing,
                 HasTwin,
                 ListContainers,

@@ -262,6 +262,26 @@ impl Runtime for Docker {
         Ok(standalone::watch(&*self.client().await?))
     }
 
+    async fn set_paused(&self, container: &str, paused: bool) -> Result<bool, RuntimeError> {
+        let client = self.client().await?;
+        let failed = |error| runtime_error(Call::Container, error);
+        let found = client
+            .bollard
+            .inspect_container(container, None::<InspectContainerOptions>);
+        let state = match found.await.map_err(failed) {
+            Err(RuntimeError::NoSuchContainer(_)) => return Ok(false),
+            found => found?.state.unwrap_or_default(),
+        };
+        if state.running != Some(true) || state.paused == Some(paused) {
+            return Ok(false);
+        }
+        let changed = match paused {
+            true => client.bollard.pause_container(container).await,
+            false => client.bollard.unpause_container(container).await,
+        };
+        changed.map(|()| true).map_err(failed)
+    }
+
     async fn list_volumes(&self) -> Result<Vec<EngineVolume>, RuntimeError> {
         volumes::list(&*self.client().await?, None).await
     }

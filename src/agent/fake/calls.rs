@@ -281,6 +281,17 @@ impl Runtime for FakeRuntime {
             .collect())
     }
 
+    async fn set_paused(&self, container: &str, paused: bool) -> Result<bool, RuntimeError> {
+        self.check_up()?;
+        Ok(self.change(|state| {
+            let running = state
+                .containers
+                .get_mut(container)
+                .filter(|it| it.is_running());
+            running.is_some_and(|it| std::mem::replace(&mut it.paused, paused) != paused)
+        }))
+    }
+
     async fn list_volumes(&self) -> Result<Vec<EngineVolume>, RuntimeError> {
         self.check_up()?;
         let names = self.inner.volumes.names().into_iter();

@@ -44,6 +44,8 @@ pub(super) struct FakeContainer {
     /// The named volumes that it mounts.
     #[serde(default)]
     pub(super) volumes: BTreeSet<String>,
+    #[serde(default)]
+    pub(super) paused: bool,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -174,6 +176,7 @@ impl FakeState {
                 pid: 0,
                 addresses,
                 has_healthcheck,
+                paused: false,
                 volumes: named.map(|mount| mount.source.clone()).collect(),
             },
         );

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use swarmr_net::quic::Pool;
 use tokio::sync::{mpsc, watch};
 
 use super::{Agent, Group, Outputs};
@@ -66,6 +67,8 @@ pub struct AgentConfig {
     pub vault: Option<Arc<dyn Vault>>,
     /// How images come from other nodes. `None`: only from registries.
     pub images: Option<ImageSharing>,
+    /// Connections to the nodes that volumes come from. `None`: this node receives no volumes.
+    pub pool: Option<Pool>,
     /// Drawn when the daemon started: [`NodeDescription::start`].
     pub start: u64,
 }
@@ -88,6 +91,7 @@ impl AgentConfig {
             memory_dir: None,
             vault: None,
             images: None,
+            pool: None,
             start: 0,
         }
     }
@@ -148,13 +152,16 @@ impl Agent {
         ));
         work.tasks.spawn(meter.clone().run(work.stop.clone()));
         let volumes = Arc::new(Volumes::new(
-            parts.core.shared.runtime.clone(),
-            board.clone(),
+            config.node,
+            (parts.core.shared.runtime.clone(), board.clone()),
+            config.pool.clone(),
+            config.state_dir.join("agent"),
+            work.stop.clone(),
         ));
-        let report = volumes
-            .clone()
-            .report(outputs.machine.clone(), work.stop.clone());
-        work.tasks.spawn(report);
+        work.tasks
+            .spawn(volumes.clone().report(outputs.machine.clone()));
+        work.tasks.spawn(volumes.clone().receive_transfers());
+        work.tasks.spawn(volumes.clone().recover());
         parts.spawn(&work);
         work.tasks.spawn(fence.clone().run(work.stop.clone()));
         Ok(Self {

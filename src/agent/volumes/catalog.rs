@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 use futures::{FutureExt as _, StreamExt as _};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{sleep, timeout};
-use tokio_util::sync::CancellationToken;
 
 use super::Volumes;
 use crate::agent::backoff::Backoff;
@@ -67,11 +66,7 @@ impl Volumes {
     /// Keeps the volumes in the node's description current. While the engine does not answer, the
     /// last list stays. This is separate from the engine's watcher, because a volume plugin that hangs
     /// must not hold up containers.
-    pub(in crate::agent) async fn report(
-        self: Arc<Self>,
-        machine: watch::Sender<NodeDescription>,
-        stop: CancellationToken,
-    ) {
+    pub(in crate::agent) async fn report(self: Arc<Self>, machine: watch::Sender<NodeDescription>) {
         let mut backoff = Backoff::new(RETRY.0, RETRY.1);
         let reporting = async {
             loop {
@@ -81,7 +76,7 @@ impl Volumes {
                 sleep(backoff.pause()).await;
             }
         };
-        stop.run_until_cancelled(reporting).await;
+        self.stop.run_until_cancelled(reporting).await;
     }
 
     async fn follow(
@@ -91,7 +86,9 @@ impl Volumes {
     ) -> Result<(), RuntimeError> {
         let mut events = self.runtime.watch_volumes().await?.fuse();
         loop {
+            let listing = self.listing.lock().await;
             let volumes = Some(described_volumes(&*self.runtime).await?);
+            drop(listing);
             machine.send_if_modified(|machine| {
                 let is_changed = machine.volumes != volumes;
                 machine.volumes = volumes;
@@ -129,6 +126,8 @@ impl Volumes {
     /// Removes a volume, and first the containers of ended tasks, which would make the engine refuse.
     /// A volume that does not exist is success.
     pub(crate) async fn remove(&self, name: &str) -> Result<(), RuntimeError> {
+        self.check_not_moving(name).map_err(RuntimeError::Refused)?;
+        let _claim = self.claim(name).map_err(RuntimeError::Refused)?;
         let users = self.users(name).await?;
         let has_ended = |user: &VolumeUser| {
             let facts = user.task.and_then(|task| self.board.facts_of(task));

@@ -1,22 +1,228 @@
-//! This node's named volumes. `catalog` lists, reports and removes them.
+//! This node's named volumes.
+//!
+//! `catalog` lists, reports and removes them. In a move, the target's `receive` pulls from the source's
+//! `send`. `archive` serves backups and restores. The work on files is in the `volume` crate, which
+//! `blocking` connects to streams.
 
+mod archive;
+mod blocking;
 mod catalog;
+mod pause;
+mod receive;
+mod send;
 
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
+use swarmr_net::quic::Pool;
+use tokio::sync::{Semaphore, watch};
+use tokio_util::sync::CancellationToken;
+
+use self::pause::Pauser;
 use super::board::Board;
-use super::runtime::Runtime;
+use super::runtime::{EngineVolume, Runtime};
+use crate::message::volume::VolumeUser;
+use crate::spec::NodeId;
+use crate::state::volume::{AssignedTransfer, TransferReport};
 
 pub(crate) use catalog::described_volumes;
 
+/// Live passes that a node receives at a time. Final passes never wait, because their tasks are stopped.
+const LIVE_PASSES: usize = 4;
+const UNPAUSE_WITHIN: Duration = Duration::from_secs(3);
+
+/// A volume's name and the ID of its transfer.
+type TransferKey = (String, u64);
+
 #[derive(Debug)]
 pub(crate) struct Volumes {
+    node: NodeId,
     runtime: Arc<dyn Runtime>,
     board: Arc<Board>,
+    /// `None` for an agent that cannot reach other nodes.
+    pool: Option<Pool>,
+    /// From the newest assignment that a leader sent to this process. An assignment on disk may name a
+    /// transfer that has since completed, and repeating that would overwrite newer data.
+    transfers: watch::Sender<Vec<AssignedTransfer>>,
+    /// The latest status of each volume that this node receives.
+    reports: watch::Sender<BTreeMap<String, TransferReport>>,
+    sources: send::Sources,
+    live_passes: Semaphore,
+    /// The volumes that a transfer or a restore is writing to.
+    claimed: Arc<Mutex<BTreeSet<String>>>,
+    /// Held while the list of volumes is read, and while a new volume must not be in it yet.
+    listing: tokio::sync::Mutex<()>,
+    pauser: Pauser,
+    stop: CancellationToken,
+}
+
+/// The right to write to a volume. The thread that writes holds it.
+#[derive(Debug)]
+struct Claim {
+    claimed: Arc<Mutex<BTreeSet<String>>>,
+    name: String,
+}
+
+impl Drop for Claim {
+    fn drop(&mut self) {
+        lock(&self.claimed).remove(&self.name);
+    }
 }
 
 impl Volumes {
-    pub(super) const fn new(runtime: Arc<dyn Runtime>, board: Arc<Board>) -> Self {
-        Self { runtime, board }
+    /// `directory` is the agent's own. All work ends with `stop`.
+    pub(super) fn new(
+        node: NodeId,
+        (runtime, board): (Arc<dyn Runtime>, Arc<Board>),
+        pool: Option<Pool>,
+        directory: PathBuf,
+        stop: CancellationToken,
+    ) -> Self {
+        Self {
+            node,
+            pauser: Pauser::new(runtime.clone(), directory.join("paused")),
+            runtime,
+            board,
+            pool,
+            transfers: watch::Sender::default(),
+            reports: watch::Sender::default(),
+            sources: send::Sources::default(),
+            live_passes: Semaphore::new(LIVE_PASSES),
+            claimed: Arc::default(),
+            listing: tokio::sync::Mutex::default(),
+            stop,
+        }
     }
+
+    /// Takes the transfers of an assignment that has just come from a leader.
+    pub(super) fn assign(&self, transfers: &[AssignedTransfer]) {
+        self.transfers.send_if_modified(|known| {
+            let is_changed = known != transfers;
+            if is_changed {
+                *known = transfers.to_vec();
+            }
+            is_changed
+        });
+        let mut sources = lock(&self.sources);
+        sources.retain(|key, _| find(transfers, key).is_some());
+    }
+
+    /// The reports for one session, beginning with the latest of each volume.
+    pub(crate) fn reports(&self) -> TransferReports {
+        TransferReports {
+            latest: self.reports.subscribe(),
+            sent: BTreeMap::new(),
+        }
+    }
+
+    /// Unpauses the containers that a previous process left paused, and at the end those of this one.
+    pub(super) async fn recover(self: Arc<Self>) {
+        self.stop.run_until_cancelled(self.pauser.recover()).await;
+        self.stop.cancelled().await;
+        // If the engine does not answer, the next process does it.
+        let _ = tokio::time::timeout(UNPAUSE_WITHIN, self.pauser.recover()).await;
+    }
+
+    fn check_not_moving(&self, name: &str) -> Result<(), String> {
+        match self.transfers.borrow().iter().any(|it| it.volume == name) {
+            true => Err(format!(
+                "volume {name} is being moved; wait, or run `swarmr volume move --cancel {name}`"
+            )),
+            false => Ok(()),
+        }
+    }
+
+    fn claim(&self, name: &str) -> Result<Claim, String> {
+        match lock(&self.claimed).insert(name.to_owned()) {
+            true => Ok(Claim {
+                claimed: self.claimed.clone(),
+                name: name.to_owned(),
+            }),
+            false => Err(format!(
+                "a restore or an earlier transfer is still writing to volume {name}"
+            )),
+        }
+    }
+
+    /// The running containers that mount a volume.
+    async fn running_users(&self, name: &str) -> Result<Vec<VolumeUser>, String> {
+        let mut users = self.users(name).await.map_err(|error| error.to_string())?;
+        users.retain(|user| user.running);
+        Ok(users)
+    }
+
+    async fn check_unused(&self, name: &str) -> Result<(), String> {
+        match self.running_users(name).await?.first() {
+            Some(user) => Err(format!(
+                "the running container {} mounts volume {name}; stop it",
+                user.name
+            )),
+            None => Ok(()),
+        }
+    }
+}
+
+/// The transfer reports that one session has not sent yet.
+#[derive(Debug)]
+pub(crate) struct TransferReports {
+    latest: watch::Receiver<BTreeMap<String, TransferReport>>,
+    sent: BTreeMap<String, TransferReport>,
+}
+
+impl TransferReports {
+    /// Cancelling the call loses nothing.
+    pub(crate) async fn next(&mut self) -> TransferReport {
+        loop {
+            if let Some(report) = self.take_unsent() {
+                return report;
+            }
+            if self.latest.changed().await.is_err() {
+                return std::future::pending().await;
+            }
+        }
+    }
+
+    fn take_unsent(&mut self) -> Option<TransferReport> {
+        let latest = self.latest.borrow_and_update();
+        self.sent
+            .retain(|name, sent| latest.get(name) == Some(sent));
+        let (name, report) = latest.iter().find(|it| !self.sent.contains_key(it.0))?;
+        self.sent.insert(name.clone(), report.clone());
+        Some(report.clone())
+    }
+}
+
+fn find<'a>(all: &'a [AssignedTransfer], key: &TransferKey) -> Option<&'a AssignedTransfer> {
+    all.iter().find(|it| it.volume == key.0 && it.id == key.1)
+}
+
+/// The directory with a volume's data, or why this node cannot work on it.
+fn data_directory(volume: &EngineVolume) -> Result<PathBuf, String> {
+    let (name, path) = (&volume.name, &volume.mountpoint);
+    if !volume.is_plain() {
+        return Err(match volume.driver.as_str() {
+            "local" => format!(
+                "volume {name} has mount options, so its data is not in the engine's directory; \
+                 copy the device or path that it mounts with other tools"
+            ),
+            driver => {
+                format!("volume {name} uses the driver {driver}; only local volumes are supported")
+            }
+        });
+    }
+    match std::fs::metadata(path) {
+        Ok(_) => Ok(path.clone()),
+        Err(error) => Err(format!(
+            "the daemon cannot reach {}, where the engine keeps volume {name}: {error}. Run swarmr as \
+             root, in the engine's mount namespace, and without systemd settings that hide that path",
+            path.display()
+        )),
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    // No critical section can leave the data inconsistent.
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -15,7 +15,9 @@ use crate::daemon::reach;
 use crate::manager::Manager;
 use crate::manager::returning::is_impostor;
 use crate::message::control::{Answer, Ask};
-use crate::message::{ADMIT, CONTROL, ENGINE, GOSSIP, IMAGE, JOIN, PATH, RAFT, RETURN, SESSION};
+use crate::message::{
+    ADMIT, ARCHIVE, CONTROL, ENGINE, GOSSIP, IMAGE, JOIN, PATH, RAFT, RETURN, SESSION, VOLUME,
+};
 use crate::spec::{NodeId, Role};
 use crate::state::codec;
 
@@ -81,6 +83,22 @@ impl Node {
                 move |connection| {
                     let agent = agent.clone();
                     async move { agent.serve_images(connection).await }
+                }
+            })
+            .route(VOLUME, access(VOLUME), {
+                let volumes = self.agent.volume_service().clone();
+                move |connection| volumes.clone().serve_transfers(connection)
+            })
+            .route(ARCHIVE, access(ARCHIVE), {
+                let volumes = self.agent.volume_service().clone();
+                move |connection: Connection| {
+                    let volumes = volumes.clone();
+                    async move {
+                        connection.set_window(reach::WINDOW_BYTES);
+                        while let Ok(stream) = connection.accept_duplex().await {
+                            tokio::spawn(volumes.clone().serve_archive(Box::new(stream)));
+                        }
+                    }
                 }
             })
             .route(GOSSIP, access(GOSSIP), {

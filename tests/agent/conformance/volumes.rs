@@ -60,6 +60,10 @@ async fn a_mount_creates_its_volume_and_holds_it(subject: &Subject) {
         runtime.remove_volume(&name).await.unwrap_err();
         runtime.start(&id).await.unwrap();
     }
+    for (paused, changes) in [(true, true), (true, false), (false, true), (false, false)] {
+        assert_eq!(runtime.set_paused(&id, paused).await, Ok(changes));
+        assert!(runtime.volume_users(None).await.unwrap()[&name][0].running);
+    }
     subject.remove(&id).await;
     assert!(runtime.inspect_volume(&name).await.unwrap().is_some());
     runtime.remove_volume(&name).await.unwrap();

@@ -3,9 +3,9 @@
 use std::io::{BufReader, Read};
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::FileExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use rustix::fs::{Mode, RenameFlags};
+use rustix::fs::{Mode, OFlags, RenameFlags};
 
 use super::COPY_BYTES;
 use super::read::ArchiveReader;
@@ -21,39 +21,26 @@ const SUFFIX: &[u8] = b".swarmr-restore";
 /// [`Self::commit`], the previous ones.
 #[derive(Debug)]
 pub struct Staged {
-    root: PathBuf,
     parent: Inode,
-    name: Vec<u8>,
     staging: Vec<u8>,
 }
 
 impl Staged {
     /// Extracts the whole archive and writes it to disk. The tree at `root` stays as it is.
     pub fn extract(root: &Path, archive: impl Read) -> Result<Self> {
-        let root = root
-            .canonicalize()
-            .context("open the directory", root.display())?;
-        let (Some(parent), Some(name)) = (root.parent(), root.file_name()) else {
-            return Err(mount_point(&root));
-        };
-        let (current, parent) = (Inode::root(&root)?, Inode::root(parent)?);
-        if current.stamp().device != parent.stamp().device {
-            return Err(mount_point(&root));
-        }
+        let (current, (parent, name)) = (Inode::root(root)?, locate(root)?);
         let staged = Self {
             parent,
-            name: name.as_bytes().to_vec(),
-            staging: [name.as_bytes(), SUFFIX].concat(),
-            root,
+            staging: [&name, SUFFIX].concat(),
         };
         // A daemon that was killed may have left one.
         staged.discard()?;
-        let path = staged
-            .root
-            .with_file_name(std::ffi::OsStr::from_bytes(&staged.staging));
-        rustix::fs::mkdirat(&staged.parent, staged.staging.as_slice(), Mode::RWXU)
-            .context("create", path.display())?;
-        let (directory, top) = (Inode::root(&path)?, TreePath::default());
+        let (staging, top) = (staged.staging.as_slice(), TreePath::default());
+        let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
+        let directory = rustix::fs::mkdirat(&staged.parent, staging, Mode::RWXU)
+            .and_then(|()| rustix::fs::openat(&staged.parent, staging, flags, Mode::empty()))
+            .context("create a directory beside", root.display())?;
+        let directory = Inode::new(directory.into()).context("inspect", &top)?;
         let mut writer = Writer::new(&directory)?;
         // For an archive that has no entry for its root.
         writer.put(&top, &current.entry(&top)?, current.accessed())?;
@@ -63,13 +50,14 @@ impl Staged {
         Ok(staged)
     }
 
-    /// Exchanges the two trees atomically. Call it once, while no container has the tree mounted.
-    pub fn commit(&self) -> Result<()> {
-        let (parent, shown) = (&self.parent, self.root.display());
-        let (staging, name) = (self.staging.as_slice(), self.name.as_slice());
-        rustix::fs::renameat_with(parent, staging, parent, name, RenameFlags::EXCHANGE)
-            .context("replace", &shown)?;
-        parent.file().sync_all().context("flush", &shown)
+    /// Exchanges the extracted tree with the one at `root`, atomically. That must be on the same file
+    /// system. Call it once, while no container has the tree mounted.
+    pub fn commit(&self, root: &Path) -> Result<()> {
+        let (parent, name) = locate(root)?;
+        let (staging, name) = (self.staging.as_slice(), name.as_slice());
+        rustix::fs::renameat_with(&self.parent, staging, &parent, name, RenameFlags::EXCHANGE)
+            .context("replace", root.display())?;
+        parent.file().sync_all().context("flush", root.display())
     }
 
     fn discard(&self) -> Result<()> {
@@ -85,11 +73,21 @@ impl Drop for Staged {
     }
 }
 
-fn mount_point(root: &Path) -> Error {
-    Error::Unsupported(format!(
+/// The parent directory of a tree, and the tree's name in it.
+fn locate(root: &Path) -> Result<(Inode, Vec<u8>)> {
+    let root = root
+        .canonicalize()
+        .context("open the directory", root.display())?;
+    if let (Some(parent), Some(name)) = (root.parent(), root.file_name()) {
+        let parent = Inode::root(parent)?;
+        if Inode::root(&root)?.stamp().device == parent.stamp().device {
+            return Ok((parent, name.as_bytes().to_vec()));
+        }
+    }
+    Err(Error::Unsupported(format!(
         "{} is a mount point, so it cannot be replaced atomically",
         root.display()
-    ))
+    )))
 }
 
 fn extract(archive: impl Read, writer: &mut Writer) -> Result<()> {

@@ -31,7 +31,7 @@ fn backup(root: &Path) -> Vec<u8> {
 }
 
 fn restore(root: &Path, archive: &[u8]) -> volume::Result<()> {
-    Staged::extract(root, archive)?.commit()
+    Staged::extract(root, archive)?.commit(root)
 }
 
 fn populated() -> Pair {

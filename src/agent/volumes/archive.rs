@@ -1,0 +1,368 @@
+//! The node's side of backups and restores. A manager drives them; see [`ArchiveMessage`].
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use bytes::{Buf as _, Bytes};
+use sha2::{Digest as _, Sha256};
+use swarmr_volume::Error;
+use swarmr_volume::archive::Staged;
+use tokio::io::{ReadHalf, WriteHalf};
+
+use super::blocking::{self, Waiter};
+use super::{Claim, Volumes, data_directory};
+use crate::agent::runtime::{EngineVolume, RuntimeError};
+use crate::api::control::Pipe;
+use crate::framing;
+use crate::message::volume::{
+    ARCHIVE_CHUNK_BYTES, ArchiveError, ArchiveMessage, Quiesce, VolumeUser,
+};
+
+impl From<io::Error> for ArchiveError {
+    fn from(error: io::Error) -> Self {
+        Self::Failed(error.to_string())
+    }
+}
+
+impl From<RuntimeError> for ArchiveError {
+    fn from(error: RuntimeError) -> Self {
+        Self::Failed(error.to_string())
+    }
+}
+
+impl From<Error> for ArchiveError {
+    fn from(error: Error) -> Self {
+        match error {
+            Error::Invalid(_) => Self::Invalid(error.to_string()),
+            _ => Self::Failed(error.to_string()),
+        }
+    }
+}
+
+/// The stream to the manager. A thread takes one half while it works on the archive.
+struct Manager {
+    reader: Arc<tokio::sync::Mutex<ReadHalf<Pipe>>>,
+    writer: Arc<tokio::sync::Mutex<WriteHalf<Pipe>>>,
+}
+
+impl Manager {
+    async fn send(&self, message: &ArchiveMessage) -> io::Result<()> {
+        framing::send(&mut *self.writer.lock().await, message).await
+    }
+
+    async fn receive(&self) -> io::Result<ArchiveMessage> {
+        framing::receive(&mut *self.reader.lock().await).await
+    }
+
+    /// Reports the running containers, and waits until the manager has stopped what it wants to.
+    async fn synchronize(&self, running: &[VolumeUser]) -> io::Result<()> {
+        let running = running
+            .iter()
+            .map(|user| user.name.clone())
+            .take(10)
+            .collect();
+        self.send(&ArchiveMessage::Ready { running }).await?;
+        match self.receive().await? {
+            ArchiveMessage::Proceed => Ok(()),
+            _ => Err(out_of_order()),
+        }
+    }
+}
+
+fn out_of_order() -> io::Error {
+    io::Error::other("the manager sent a message out of order")
+}
+
+impl Volumes {
+    /// Serves one backup or restore. It must not be cancelled, because it unpauses containers at its end.
+    pub(crate) async fn serve_archive(self: Arc<Self>, stream: Pipe) {
+        let (reader, writer) = tokio::io::split(stream);
+        let manager = Manager {
+            reader: Arc::new(reader.into()),
+            writer: Arc::new(writer.into()),
+        };
+        let serving = async {
+            let result = match manager.receive().await? {
+                ArchiveMessage::Backup { volume, quiesce } => {
+                    self.back_up(&volume, quiesce, &manager).await
+                }
+                ArchiveMessage::Restore {
+                    volume,
+                    stop,
+                    force,
+                } => self.restore(&volume, (stop, force), &manager).await,
+                _ => return Err(out_of_order()),
+            };
+            let last = result.map_or_else(ArchiveMessage::Error, |()| ArchiveMessage::End);
+            manager.send(&last).await
+        };
+        if let Some(Err(error)) = self.stop.run_until_cancelled(serving).await {
+            tracing::debug!(%error, "a backup or restore lost its manager");
+        }
+    }
+
+    async fn back_up(
+        &self,
+        name: &str,
+        quiesce: Quiesce,
+        manager: &Manager,
+    ) -> Result<(), ArchiveError> {
+        let volume = self.runtime.inspect_volume(name).await?;
+        let missing = || ArchiveError::NotFound(format!("no such volume: {name}"));
+        let root = data_directory(&volume.ok_or_else(missing)?).map_err(ArchiveError::Conflict)?;
+        let running = self
+            .running_users(name)
+            .await
+            .map_err(ArchiveError::Failed)?;
+        if quiesce == Quiesce::Stop {
+            check_stoppable(name, &running)?;
+        }
+        if quiesce != Quiesce::Pause {
+            manager.synchronize(&running).await?;
+            let allowed = (quiesce == Quiesce::Stop).then_some(&[][..]);
+            return self.send_archive(name, root, allowed, manager).await;
+        }
+        let mut pause = self.pauser.begin().map_err(ArchiveError::Conflict)?;
+        let paused = async {
+            pause.pause(&running).await.map_err(ArchiveError::Failed)?;
+            manager.synchronize(&running).await?;
+            self.send_archive(name, root, Some(&running), manager).await
+        };
+        let result = paused.await;
+        pause.end().await;
+        result
+    }
+
+    /// Fails if any container but the `allowed` ones runs before or after the archive is written.
+    async fn send_archive(
+        &self,
+        name: &str,
+        root: PathBuf,
+        allowed: Option<&[VolumeUser]>,
+        manager: &Manager,
+    ) -> Result<(), ArchiveError> {
+        self.check_quiet(name, allowed).await?;
+        let writer = manager.writer.clone().lock_owned().await;
+        let last = blocking::run(move |waiter| {
+            let last = Bytes::new();
+            let mut output = ChunkWriter {
+                waiter,
+                writer,
+                last,
+            };
+            swarmr_volume::archive::write(&root, &mut output).map(|()| output.last)
+        });
+        let last = last.await?;
+        self.check_quiet(name, allowed).await?;
+        Ok(manager.send(&ArchiveMessage::Data(last)).await?)
+    }
+
+    async fn check_quiet(
+        &self,
+        name: &str,
+        allowed: Option<&[VolumeUser]>,
+    ) -> Result<(), ArchiveError> {
+        let Some(allowed) = allowed else {
+            return Ok(());
+        };
+        let running = self
+            .running_users(name)
+            .await
+            .map_err(ArchiveError::Failed)?;
+        match running.iter().find(|user| !allowed.contains(user)) {
+            Some(user) => Err(ArchiveError::Conflict(format!(
+                "container {} started to use volume {name} meanwhile",
+                user.name
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    async fn restore(
+        &self,
+        name: &str,
+        (stop, force): (bool, bool),
+        manager: &Manager,
+    ) -> Result<(), ArchiveError> {
+        let claim = Arc::new(self.claim(name).map_err(ArchiveError::Conflict)?);
+        let running = self
+            .running_users(name)
+            .await
+            .map_err(ArchiveError::Failed)?;
+        match running.first() {
+            Some(user) if !stop => {
+                return Err(ArchiveError::Conflict(format!(
+                    "the running container {} mounts volume {name}; stop it, or use --stop",
+                    user.name
+                )));
+            }
+            _ => check_stoppable(name, &running)?,
+        }
+        if let Some(root) = self.replaceable(name, force).await? {
+            return self
+                .restore_beside(root, (name, force), claim, manager)
+                .await;
+        }
+        // Tasks that wait for the volume would start as soon as it exists, so it is created last. Until
+        // then the files are in a volume whose name makes it anonymous.
+        let scratch = format!("{:x}", Sha256::digest(format!("swarmr restore {name}")));
+        let created = self
+            .runtime
+            .create_volume(&EngineVolume::local(&scratch))
+            .await?;
+        let result = match data_directory(&created) {
+            Ok(root) => {
+                self.restore_beside(root, (name, force), claim.clone(), manager)
+                    .await
+            }
+            Err(reason) => Err(ArchiveError::Conflict(reason)),
+        };
+        if let Err(error) = self.runtime.remove_volume(&scratch).await {
+            tracing::warn!(volume = scratch, %error, "cannot remove a temporary volume");
+        }
+        result
+    }
+
+    /// The directory of the volume if it may be replaced; `None` if the volume does not exist.
+    async fn replaceable(&self, name: &str, force: bool) -> Result<Option<PathBuf>, ArchiveError> {
+        self.check_not_moving(name)
+            .map_err(ArchiveError::Conflict)?;
+        let Some(volume) = self.runtime.inspect_volume(name).await? else {
+            return Ok(None);
+        };
+        let root = data_directory(&volume).map_err(ArchiveError::Conflict)?;
+        if !force && !swarmr_volume::is_empty(&root)? {
+            return Err(ArchiveError::Conflict(format!(
+                "volume {name} is not empty; use --force to replace its content"
+            )));
+        }
+        Ok(Some(root))
+    }
+
+    /// Extracts the archive beside `root`, and then makes it the content of the volume.
+    async fn restore_beside(
+        &self,
+        root: PathBuf,
+        (name, force): (&str, bool),
+        claim: Arc<Claim>,
+        manager: &Manager,
+    ) -> Result<(), ArchiveError> {
+        let running = Vec::new();
+        manager.send(&ArchiveMessage::Ready { running }).await?;
+        let (reader, thread_claim) = (manager.reader.clone().lock_owned().await, claim.clone());
+        let staged = blocking::run(move |waiter| {
+            let (_claim, chunk) = (thread_claim, Some(Bytes::new()));
+            Staged::extract(
+                &root,
+                ChunkReader {
+                    waiter,
+                    reader,
+                    chunk,
+                },
+            )
+        });
+        let staged = Arc::new(staged.await?);
+        let committed = async {
+            manager.synchronize(&[]).await?;
+            self.check_unused(name)
+                .await
+                .map_err(ArchiveError::Conflict)?;
+            self.commit(staged.clone(), name, force).await?;
+            // The services can start while the previous files are removed.
+            Ok(manager.send(&ArchiveMessage::Proceed).await?)
+        };
+        let result = committed.await;
+        blocking::run(move |_| {
+            drop((staged, claim));
+            Ok(())
+        })
+        .await?;
+        result
+    }
+
+    async fn commit(
+        &self,
+        staged: Arc<Staged>,
+        name: &str,
+        force: bool,
+    ) -> Result<(), ArchiveError> {
+        let _unreported = self.listing.lock().await;
+        let existing = self.replaceable(name, force).await?;
+        let exchange = |root: PathBuf| blocking::run(move |_| staged.commit(&root));
+        if let Some(root) = existing {
+            return Ok(exchange(root).await?);
+        }
+        let created = self
+            .runtime
+            .create_volume(&EngineVolume::local(name))
+            .await?;
+        let exchanged = exchange(created.mountpoint).await;
+        if exchanged.is_err() {
+            self.runtime.remove_volume(name).await?;
+        }
+        Ok(exchanged?)
+    }
+}
+
+/// Managers can stop only tasks.
+fn check_stoppable(name: &str, running: &[VolumeUser]) -> Result<(), ArchiveError> {
+    match running.iter().find(|user| user.task.is_none()) {
+        Some(user) => Err(ArchiveError::Conflict(format!(
+            "container {0} mounts volume {name} and is not a task; run `docker stop {0}` on its node",
+            user.name
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// Sends an archive as messages, but keeps the last chunk, which ends with the end-of-archive marker.
+/// An archive whose final checks fail is thus incomplete.
+struct ChunkWriter {
+    waiter: Waiter,
+    writer: tokio::sync::OwnedMutexGuard<WriteHalf<Pipe>>,
+    last: Bytes,
+}
+
+impl io::Write for ChunkWriter {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let bytes = &bytes[..bytes.len().min(ARCHIVE_CHUNK_BYTES)];
+        let previous = std::mem::replace(&mut self.last, Bytes::copy_from_slice(bytes));
+        if !previous.is_empty() {
+            let message = ArchiveMessage::Data(previous);
+            self.waiter
+                .wait(framing::send(&mut *self.writer, &message))?;
+        }
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Reads an archive from messages.
+struct ChunkReader {
+    waiter: Waiter,
+    reader: tokio::sync::OwnedMutexGuard<ReadHalf<Pipe>>,
+    /// `None` after the end.
+    chunk: Option<Bytes>,
+}
+
+impl io::Read for ChunkReader {
+    fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
+        while self.chunk.as_ref().is_some_and(Bytes::is_empty) {
+            self.chunk = match self.waiter.wait(framing::receive(&mut *self.reader))? {
+                ArchiveMessage::Data(chunk) => Some(chunk),
+                ArchiveMessage::End => None,
+                _ => return Err(out_of_order()),
+            };
+        }
+        let Some(chunk) = &mut self.chunk else {
+            return Ok(0);
+        };
+        let length = bytes.len().min(chunk.len());
+        chunk.copy_to_slice(&mut bytes[..length]);
+        Ok(length)
+    }
+}

@@ -1,0 +1,96 @@
+//! Pausing containers for a backup. A file lists them, so that a killed daemon leaves none paused for good.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use std::{fs, io};
+
+use tokio::sync::{Mutex, MutexGuard};
+
+use crate::agent::backoff::Backoff;
+use crate::agent::runtime::Runtime;
+use crate::message::volume::VolumeUser;
+
+const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
+
+#[derive(Debug)]
+pub(super) struct Pauser {
+    runtime: Arc<dyn Runtime>,
+    /// The file with one container ID a line. One backup holds it at a time, because two volumes may
+    /// share a container.
+    file: Mutex<PathBuf>,
+}
+
+/// The right to pause containers. Call [`Self::end`].
+pub(super) struct Pause<'a> {
+    runtime: &'a dyn Runtime,
+    file: MutexGuard<'a, PathBuf>,
+    paused: Vec<String>,
+}
+
+impl Pauser {
+    pub(super) fn new(runtime: Arc<dyn Runtime>, file: PathBuf) -> Self {
+        let file = Mutex::new(file);
+        Self { runtime, file }
+    }
+
+    pub(super) fn begin(&self) -> Result<Pause<'_>, String> {
+        let busy = "another backup has paused containers on this node; try again when it is done";
+        Ok(Pause {
+            runtime: &*self.runtime,
+            file: self.file.try_lock().map_err(|_| busy)?,
+            paused: Vec::new(),
+        })
+    }
+
+    pub(super) async fn recover(&self) {
+        let file = self.file.lock().await;
+        let listed = fs::read_to_string(&*file).unwrap_or_default();
+        let pause = Pause {
+            runtime: &*self.runtime,
+            file,
+            paused: listed.lines().map(str::to_owned).collect(),
+        };
+        pause.end().await;
+    }
+}
+
+impl Pause<'_> {
+    pub(super) async fn pause(&mut self, containers: &[VolumeUser]) -> Result<(), String> {
+        for container in containers {
+            let failed =
+                |error: String| format!("cannot pause container {}: {error}", container.name);
+            self.paused.push(container.id.clone());
+            self.save().map_err(|error| failed(error.to_string()))?;
+            let paused = self.runtime.set_paused(&container.id, true).await;
+            if !paused.map_err(|error| failed(error.to_string()))? {
+                // A user paused it, and it stays so.
+                self.paused.pop();
+            }
+        }
+        Ok(())
+    }
+
+    /// No fsync: after a power loss no container is paused.
+    fn save(&self) -> io::Result<()> {
+        let temporary = self.file.with_extension("new");
+        fs::write(&temporary, self.paused.join("\n"))?;
+        fs::rename(temporary, &*self.file)
+    }
+
+    /// Unpauses the containers, and waits for the engine if it does not answer.
+    pub(super) async fn end(self) {
+        let mut backoff = Backoff::new(RETRY.0, RETRY.1);
+        for container in &self.paused {
+            while let Err(error) = self.runtime.set_paused(container, false).await {
+                if !error.is_passing() {
+                    tracing::warn!(container, %error, "cannot unpause a container");
+                    break;
+                }
+                tokio::time::sleep(backoff.pause()).await;
+            }
+        }
+        // It is absent unless something was paused.
+        let _ = fs::remove_file(&*self.file);
+    }
+}

@@ -1,0 +1,345 @@
+//! The target's side of a volume move: it pulls each pass from the source, retries, and reports.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use swarmr_net::in_words;
+use swarmr_net::quic::Duplex;
+use swarmr_volume::Error;
+use swarmr_volume::sync::{Progress, Summary, Target};
+use tokio::sync::Mutex;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use super::{TransferKey, Volumes, blocking, data_directory, find};
+use crate::agent::backoff::Backoff;
+use crate::agent::runtime::{EngineVolume, RuntimeError};
+use crate::framing;
+use crate::message::VOLUME;
+use crate::message::volume::{TransferRefusal, TransferReply, TransferRequest};
+use crate::state::volume::{Pass, TransferReport, TransferStatus};
+
+const DIAL_WITHIN: Duration = Duration::from_secs(3);
+/// For the source to accept a round, which includes calls to its engine.
+const ACCEPT_WITHIN: Duration = Duration::from_secs(90);
+const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
+const PROGRESS_EVERY: Duration = Duration::from_secs(1);
+/// Failed verifications in a row that end the move.
+const MISMATCHES_MAX: u32 = 3;
+const LIVE_ROUNDS_MAX: u32 = 5;
+/// A live round that changed no more than this leaves little for the final pass.
+const SMALL_ROUND: Summary = Summary {
+    bytes: 32 << 20,
+    entries: 1_000,
+};
+
+/// Why a round failed.
+enum Failure {
+    Transient(String),
+    Permanent(String),
+    Mismatch(String),
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        match error {
+            Error::Mismatch(_) => Self::Mismatch(error.to_string()),
+            Error::Peer { .. } if error.is_permanent() => Self::Permanent(error.to_string()),
+            Error::Peer { .. } => Self::Transient(error.to_string()),
+            Error::Stream(error) => unreachable_source(&error),
+            _ if error.is_permanent() => Self::Permanent(on_target(error)),
+            _ => Self::Transient(on_target(error)),
+        }
+    }
+}
+
+impl From<RuntimeError> for Failure {
+    fn from(error: RuntimeError) -> Self {
+        match error.is_passing() {
+            true => Self::Transient(on_target(error)),
+            false => Self::Permanent(on_target(error)),
+        }
+    }
+}
+
+impl From<TransferRefusal> for Failure {
+    fn from(refusal: TransferRefusal) -> Self {
+        let reason = format!("on the source node: {}", refusal.reason);
+        match refusal.is_permanent {
+            true => Self::Permanent(reason),
+            false => Self::Transient(reason),
+        }
+    }
+}
+
+fn on_target(reason: impl std::fmt::Display) -> String {
+    format!("on the target node: {reason}")
+}
+
+fn unreachable_source(error: &(impl std::error::Error + 'static)) -> Failure {
+    Failure::Transient(format!(
+        "no connection to the source node: {}",
+        in_words(error)
+    ))
+}
+
+impl Volumes {
+    /// Receives the volumes that are assigned to this node as their target.
+    pub(in crate::agent) async fn receive_transfers(self: Arc<Self>) {
+        let (mut transfers, mut tasks) = (self.transfers.subscribe(), JoinSet::new());
+        let mut started = BTreeSet::new();
+        loop {
+            for transfer in transfers.borrow_and_update().iter() {
+                let key = (transfer.volume.clone(), transfer.id);
+                if transfer.target == self.node && started.insert(key.clone()) {
+                    tasks.spawn(self.clone().receive(key));
+                }
+            }
+            tokio::select! {
+                () = self.stop.cancelled() => return,
+                _ = transfers.changed() => {}
+                Some(ended) = tasks.join_next() => match ended {
+                    Ok(key) => drop(started.remove(&key)),
+                    Err(error) => tracing::error!(%error, "a volume transfer panicked"),
+                },
+            }
+        }
+    }
+
+    /// Follows the passes of one transfer until it leaves the assignment.
+    async fn receive(self: Arc<Self>, key: TransferKey) -> TransferKey {
+        let (mut transfers, target) = (self.transfers.subscribe(), Arc::default());
+        loop {
+            let assigned = find(&transfers.borrow(), &key).map(|it| it.pass);
+            self.reports.send_modify(|reports| {
+                reports.retain(|name, report| (name, report.id) != (&key.0, key.1));
+            });
+            let Some(pass) = assigned else {
+                return key;
+            };
+            let changed = async {
+                let changed =
+                    transfers.wait_for(|all| find(all, &key).map(|it| it.pass) != assigned);
+                drop(changed.await);
+            };
+            let working = async {
+                if let Some(pass) = pass {
+                    let (volumes, key) = (self.clone(), key.clone());
+                    PassRunner { volumes, key, pass }.run(&target).await;
+                }
+                std::future::pending::<()>().await;
+            };
+            tokio::select! {
+                biased;
+                () = changed => {}
+                () = working => {}
+            }
+        }
+    }
+}
+
+/// One pass of one transfer.
+#[derive(Clone)]
+struct PassRunner {
+    volumes: Arc<Volumes>,
+    key: TransferKey,
+    pass: Pass,
+}
+
+impl PassRunner {
+    async fn run(&self, target: &Arc<Mutex<Target>>) {
+        let (volume, pass, began) = (self.key.0.as_str(), self.pass, Instant::now());
+        let mut backoff = Backoff::new(RETRY.0, RETRY.1);
+        let (mut rounds, mut failures, mut mismatches) = (0, 0, 0);
+        let mut previous: Option<Summary> = None;
+        let status = loop {
+            let reason = match self.round(target, previous.is_some()).await {
+                Ok(summary) => {
+                    let Summary { bytes, entries } = summary;
+                    let elapsed = began.elapsed();
+                    tracing::info!(volume, ?pass, bytes, entries, ?elapsed, "received a volume");
+                    (rounds, mismatches) = (rounds + 1, 0);
+                    backoff.reset();
+                    let is_last = pass == Pass::Final || rounds == LIVE_ROUNDS_MAX;
+                    if is_last || !is_worth_repeating(summary, previous.replace(summary)) {
+                        break TransferStatus::Done;
+                    }
+                    continue;
+                }
+                Err(Failure::Transient(reason)) => reason,
+                Err(Failure::Mismatch(reason)) if mismatches + 1 < MISMATCHES_MAX => {
+                    mismatches += 1;
+                    reason
+                }
+                Err(Failure::Mismatch(reason) | Failure::Permanent(reason)) => {
+                    tracing::warn!(volume, reason, "cannot receive a volume");
+                    break TransferStatus::Failed(reason);
+                }
+            };
+            failures += 1;
+            tracing::debug!(volume, reason, "retrying a volume transfer");
+            self.report(TransferStatus::Retrying(match pass {
+                Pass::Live => reason,
+                // Only a changed status is sent, and the leader needs one to give up on a final pass.
+                Pass::Final => format!("{reason} (attempt {failures})"),
+            }));
+            sleep(backoff.pause()).await;
+        };
+        self.report(status);
+    }
+
+    fn is_assigned(&self) -> bool {
+        let transfers = self.volumes.transfers.borrow();
+        find(&transfers, &self.key).is_some_and(|it| it.pass == Some(self.pass))
+    }
+
+    fn report(&self, status: TransferStatus) {
+        let ((volume, id), pass) = (self.key.clone(), self.pass);
+        let report = TransferReport {
+            volume,
+            id,
+            pass,
+            status,
+        };
+        if self.is_assigned() {
+            let name = report.volume.clone();
+            self.volumes
+                .reports
+                .send_modify(|all| drop(all.insert(name, report)));
+        }
+    }
+
+    /// `is_repeat`: an earlier round of this pass has copied everything once.
+    async fn round(
+        &self,
+        target: &Arc<Mutex<Target>>,
+        is_repeat: bool,
+    ) -> Result<Summary, Failure> {
+        let (volumes, name) = (&self.volumes, &self.key.0);
+        let _permit = match self.pass {
+            Pass::Final => None,
+            Pass::Live => {
+                if volumes.live_passes.available_permits() == 0 {
+                    let reason = "waiting for other volumes that the target node is receiving";
+                    self.report(TransferStatus::Retrying(reason.to_owned()));
+                }
+                volumes.live_passes.acquire().await.ok()
+            }
+        };
+        // The thread of a cancelled pass releases the claim, then the index.
+        let mut target = target.clone().lock_owned().await;
+        let busy = |reason| Failure::Transient(on_target(reason));
+        let claim = volumes.claim(name).map_err(busy)?;
+        volumes.check_unused(name).await.map_err(busy)?;
+        let (stream, desired) = self.request().await?;
+        let root = self.prepare(&desired).await?;
+        let runner = self.clone();
+        let summary = blocking::run(move |waiter| {
+            let mut reported = Instant::now();
+            let received = target.receive(&root, waiter.stream(stream), &mut |progress| {
+                // Checked before every change, because tasks may start once the transfer is over.
+                if !runner.is_assigned() || runner.volumes.stop.is_cancelled() {
+                    return Err(blocking::cancelled());
+                }
+                if reported.elapsed() >= PROGRESS_EVERY {
+                    let Progress { copied, total } = progress;
+                    let copied = if is_repeat { total } else { copied };
+                    runner.report(TransferStatus::Progress { copied, total });
+                    reported = Instant::now();
+                }
+                Ok(())
+            });
+            drop(claim);
+            received
+        });
+        let summary = summary.await?;
+        if self.pass == Pass::Final {
+            volumes.check_unused(name).await.map_err(busy)?;
+        }
+        Ok(summary)
+    }
+
+    /// Opens a round, and returns its stream and the volume as the source has it.
+    async fn request(&self) -> Result<(Duplex, EngineVolume), Failure> {
+        let ((volume, id), pass) = (self.key.clone(), self.pass);
+        let transfer = find(&self.volumes.transfers.borrow(), &self.key).cloned();
+        let (Some(pool), Some(transfer)) = (&self.volumes.pool, transfer) else {
+            return Err(unreachable_source(&blocking::cancelled()));
+        };
+        let source = transfer.source.to_string();
+        pool.set_address(&source, transfer.source_addr.as_str());
+        let connection = pool.get(&source, VOLUME, DIAL_WITHIN).await;
+        let connection = connection.map_err(|error| unreachable_source(&error))?;
+        let exchange = async {
+            let mut stream = connection
+                .open_duplex()
+                .await
+                .map_err(std::io::Error::other)?;
+            framing::send(&mut stream, &TransferRequest { volume, id, pass }).await?;
+            let reply = framing::receive(&mut stream).await?;
+            Ok::<_, std::io::Error>((stream, reply))
+        };
+        let exchanged = timeout(ACCEPT_WITHIN, exchange).await;
+        let exchanged = exchanged.unwrap_or_else(|elapsed| Err(elapsed.into()));
+        match exchanged.map_err(|error| unreachable_source(&error))? {
+            (_, TransferReply::Refused(refusal)) => Err(refusal.into()),
+            (stream, TransferReply::Accepted { labels, options }) => {
+                let desired = EngineVolume {
+                    labels,
+                    options,
+                    ..EngineVolume::local(&self.key.0)
+                };
+                Ok((stream, desired))
+            }
+        }
+    }
+
+    /// Creates the volume unless it exists, and returns its directory.
+    async fn prepare(&self, desired: &EngineVolume) -> Result<PathBuf, Failure> {
+        // Other options would let the source choose a path of this host.
+        if !desired.is_plain() {
+            let reason = format!("volume {} has mount options", desired.name);
+            return Err(Failure::Permanent(reason));
+        }
+        let runtime = &self.volumes.runtime;
+        let volume = match runtime.inspect_volume(&desired.name).await? {
+            Some(existing) => existing,
+            None => runtime.create_volume(desired).await?,
+        };
+        data_directory(&volume).map_err(|reason| Failure::Permanent(on_target(reason)))
+    }
+}
+
+/// Another live round shortens the downtime if the last one was large, and smaller than the one before.
+fn is_worth_repeating(last: Summary, before: Option<Summary>) -> bool {
+    let shrinks = |amount: fn(Summary) -> u64| {
+        amount(last) > amount(SMALL_ROUND)
+            && before.is_none_or(|before| amount(last) < amount(before) / 4 * 3)
+    };
+    shrinks(|it| it.bytes) || shrinks(|it| it.entries)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn live_rounds_repeat_while_they_are_large_and_shrink() {
+        let round = |mib: u64, entries| Summary {
+            bytes: mib << 20,
+            entries,
+        };
+        for (last, before, expected) in [
+            (round(10, 10), None, false),
+            (round(1_000, 10), None, true),
+            (round(1, 50_000), None, true),
+            (round(200, 10), Some(round(1_000, 10)), true),
+            (round(190, 10), Some(round(200, 10)), false),
+            (round(5, 10), Some(round(200, 10)), false),
+        ] {
+            assert_eq!(is_worth_repeating(last, before), expected, "{last:?}");
+        }
+    }
+}

@@ -1,0 +1,151 @@
+//! The source's side of a volume move. It serves only what its own assignment names, and only reads.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use swarmr_net::quic::{Connection, Duplex};
+use swarmr_volume::sync::{Round, Source};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use super::{TransferKey, Volumes, blocking, data_directory, find, lock};
+use crate::agent::runtime::EngineVolume;
+use crate::framing;
+use crate::message::volume::{TransferRefusal, TransferReply, TransferRequest};
+use crate::spec::NodeId;
+use crate::state::volume::{AssignedTransfer, Pass};
+
+/// For the request, and for this node's assignment to catch up with the target's.
+const REQUEST_WITHIN: Duration = Duration::from_secs(3);
+/// A connection without streams is closed after this time.
+const IDLE_MAX: Duration = Duration::from_secs(60);
+
+/// The indexes that the rounds of each transfer share.
+pub(super) type Sources = Mutex<BTreeMap<TransferKey, Arc<tokio::sync::Mutex<Source>>>>;
+
+/// One round that a node has requested.
+#[derive(Clone)]
+struct Requested {
+    key: TransferKey,
+    pass: Pass,
+    source: NodeId,
+    target: NodeId,
+}
+
+impl Requested {
+    fn is_in(&self, transfers: &[AssignedTransfer]) -> bool {
+        find(transfers, &self.key).is_some_and(|it| {
+            (it.source, it.target) == (self.source, self.target)
+                && (self.pass == Pass::Live || it.pass == Some(Pass::Final))
+        })
+    }
+}
+
+impl Volumes {
+    /// Serves a target's connection, with one stream for each round.
+    pub(crate) async fn serve_transfers(self: Arc<Self>, connection: Connection) {
+        let Some(peer) = connection.peer().node_id().and_then(|id| id.parse().ok()) else {
+            return connection.close("the peer is not a node");
+        };
+        let mut rounds = JoinSet::new();
+        let serving = async {
+            loop {
+                let accepted = timeout(IDLE_MAX, connection.accept_duplex()).await;
+                while rounds.try_join_next().is_some() {}
+                match accepted {
+                    Ok(Ok(stream)) => drop(rounds.spawn(self.clone().serve_round(peer, stream))),
+                    Ok(Err(_)) => return,
+                    Err(_) if rounds.is_empty() => return connection.close("idle"),
+                    Err(_) => {}
+                }
+            }
+        };
+        self.stop.run_until_cancelled(serving).await;
+    }
+
+    async fn serve_round(self: Arc<Self>, target: NodeId, mut stream: Duplex) {
+        let received = timeout(REQUEST_WITHIN, framing::receive(&mut stream)).await;
+        let Ok(Ok(TransferRequest { volume, id, pass })) = received else {
+            return;
+        };
+        let requested = Requested {
+            key: (volume, id),
+            pass,
+            source: self.node,
+            target,
+        };
+        let (volume, root) = match self.admit(&requested).await {
+            Ok(admitted) => admitted,
+            Err(refusal) => {
+                // The target retries if this does not arrive.
+                let _ = framing::send(&mut stream, &TransferReply::Refused(refusal)).await;
+                return;
+            }
+        };
+        let (labels, options) = (volume.labels, volume.options);
+        let accepted = TransferReply::Accepted { labels, options };
+        if framing::send(&mut stream, &accepted).await.is_err() {
+            return;
+        }
+        let mut transfers = self.transfers.subscribe();
+        let withdrawn = async { drop(transfers.wait_for(|all| !requested.is_in(all)).await) };
+        tokio::select! {
+            () = withdrawn => {}
+            sent = self.send_round(&requested, root, stream) => if let Err(error) = sent {
+                tracing::warn!(volume = requested.key.0, %error, "cannot send a volume");
+            }
+        }
+    }
+
+    async fn admit(
+        &self,
+        requested: &Requested,
+    ) -> Result<(EngineVolume, PathBuf), TransferRefusal> {
+        let (name, mut transfers) = (&requested.key.0, self.transfers.subscribe());
+        let assigned = async { transfers.wait_for(|all| requested.is_in(all)).await.is_ok() };
+        if timeout(REQUEST_WITHIN, assigned).await != Ok(true) {
+            let reason = "the leader has not assigned this transfer";
+            return Err(TransferRefusal::transient(reason));
+        }
+        let volume = self.runtime.inspect_volume(name).await;
+        let volume = volume.map_err(TransferRefusal::transient)?;
+        let missing = || TransferRefusal::permanent(format!("volume {name} does not exist"));
+        let volume = volume.ok_or_else(missing)?;
+        let root = data_directory(&volume).map_err(TransferRefusal::permanent)?;
+        if requested.pass == Pass::Final {
+            let unused = self.check_unused(name).await;
+            unused.map_err(TransferRefusal::transient)?;
+        }
+        Ok((volume, root))
+    }
+
+    async fn send_round(
+        self: &Arc<Self>,
+        requested: &Requested,
+        root: PathBuf,
+        stream: Duplex,
+    ) -> swarmr_volume::Result<u64> {
+        let fresh = || Arc::new(tokio::sync::Mutex::new(Source::new(rand::random())));
+        let key = requested.key.clone();
+        let source = lock(&self.sources).entry(key).or_insert_with(fresh).clone();
+        let mut source = source.lock_owned().await;
+        let (volumes, requested) = (self.clone(), requested.clone());
+        blocking::run(move |waiter| {
+            let mut is_still_unused = || {
+                let unused = async { Ok(volumes.check_unused(&requested.key.0).await) };
+                waiter
+                    .wait(unused)
+                    .map_err(|error: io::Error| error.to_string())?
+            };
+            let round = match requested.pass {
+                Pass::Live => Round::Live,
+                Pass::Final => Round::Final(&mut is_still_unused),
+            };
+            source.send(&root, round, waiter.stream(stream))
+        })
+        .await
+    }
+}
