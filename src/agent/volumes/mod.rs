@@ -10,6 +10,8 @@ mod catalog;
 mod pause;
 mod receive;
 mod send;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;

@@ -1,0 +1,247 @@
+//! Transfers between nodes on the loopback, with fake engines.
+
+use std::fs;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::time::SystemTime;
+
+use swarmr_net::identity::{Ca, NodeIdentity, NodeKey, Role};
+use swarmr_net::quic::{Access, Credentials, Door, PoolOptions, Router};
+use tokio::time::timeout;
+
+use super::*;
+use crate::agent::FakeRuntime;
+use crate::agent::container::{ContainerWant, Networking};
+use crate::message::VOLUME;
+use crate::spec::{ClusterId, ContainerSpec, parse};
+use crate::state::volume::{Pass, TransferStatus};
+
+struct Node {
+    volumes: Arc<Volumes>,
+    engine: FakeRuntime,
+    door: Door,
+    directory: tempfile::TempDir,
+}
+
+fn nodes<const COUNT: usize>() -> [Node; COUNT] {
+    let (cluster, now) = (ClusterId::from_bits(7).to_string(), SystemTime::now());
+    let ca = Ca::create(&cluster, now).unwrap();
+    std::array::from_fn(|number| {
+        let (id, key) = (
+            NodeId::from_bits(number as u128 + 1),
+            NodeKey::generate().unwrap(),
+        );
+        let (csr, day) = (key.csr().unwrap(), Duration::from_secs(86_400));
+        let chain = ca.issue(&csr, &id.to_string(), Role::Worker, &cluster, day, now);
+        let identity = NodeIdentity::from_pem(&chain.unwrap(), key, ca.root_pem()).unwrap();
+        let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+        let door = Door::bind(loopback, Credentials::new(identity).unwrap()).unwrap();
+        let (engine, directory) = (FakeRuntime::default(), tempfile::tempdir().unwrap());
+        let volumes = Arc::new(Volumes::new(
+            id,
+            (Arc::new(engine.clone()), Board::new(id, BTreeMap::new())),
+            Some(Pool::new(&door, PoolOptions::default())),
+            directory.path().to_owned(),
+            CancellationToken::new(),
+        ));
+        tokio::spawn(volumes.clone().receive_transfers());
+        let serving = volumes.clone();
+        let serve = move |connection| serving.clone().serve_transfers(connection);
+        door.serve(Router::new().route(VOLUME, Access::Node, serve))
+            .unwrap();
+        Node {
+            volumes,
+            engine,
+            door,
+            directory,
+        }
+    })
+}
+
+impl Node {
+    async fn create(&self, volume: &EngineVolume) -> PathBuf {
+        self.engine.create_volume(volume).await.unwrap().mountpoint
+    }
+
+    async fn data(&self) -> Option<EngineVolume> {
+        self.engine.inspect_volume("data").await.unwrap()
+    }
+
+    async fn read(&self) -> String {
+        fs::read_to_string(self.data().await.unwrap().mountpoint.join("file")).unwrap()
+    }
+
+    /// Starts a standalone container that mounts the volume.
+    async fn run_container(&self) -> String {
+        let want = ContainerWant {
+            name: "intruder".to_owned(),
+            labels: BTreeMap::new(),
+            spec: ContainerSpec {
+                mounts: vec![parse::mount("src=data,dst=/data").unwrap()],
+                ..ContainerSpec::default()
+            },
+            limits: Default::default(),
+            reservations: Default::default(),
+            swap: Default::default(),
+            host_config: Default::default(),
+            log_driver: None,
+            networking: Networking::None,
+            name_servers: Vec::new(),
+            host_ports: Vec::new(),
+            devices: Vec::new(),
+            device_requests: Vec::new(),
+            local_networks: Vec::new(),
+        };
+        let id = self.engine.create(&want).await.unwrap();
+        self.engine.start(&id).await.unwrap();
+        id
+    }
+
+    /// Waits, as a new session would, for a status of the pass whose text contains `expected`.
+    async fn reports(&self, pass: Pass, expected: &str) -> TransferStatus {
+        let (mut reports, mut seen) = (self.volumes.reports(), Vec::new());
+        let waiting = async {
+            loop {
+                let report = reports.next().await;
+                if report.pass == pass && format!("{:?}", report.status).contains(expected) {
+                    return report.status;
+                }
+                seen.push(report);
+            }
+        };
+        let found = timeout(Duration::from_secs(60), waiting).await;
+        found.unwrap_or_else(|_| panic!("no {expected} among {seen:?}"))
+    }
+}
+
+fn transfer(source: &Node, target: &Node, pass: Option<Pass>) -> [AssignedTransfer; 1] {
+    [AssignedTransfer {
+        volume: "data".to_owned(),
+        id: 7,
+        source: source.volumes.node,
+        source_addr: source.door.local_addr().unwrap().to_string(),
+        target: target.volumes.node,
+        pass,
+    }]
+}
+
+fn assign(source: &Node, target: &Node, pass: Option<Pass>) {
+    for node in [target, source] {
+        node.volumes.assign(&transfer(source, target, pass));
+    }
+}
+
+#[tokio::test]
+async fn the_final_pass_waits_for_the_sources_containers_and_brings_the_last_changes() {
+    let [source, target] = nodes();
+    let mut volume = EngineVolume::local("data");
+    volume.labels.insert("a".to_owned(), "b".to_owned());
+    let file = source.create(&volume).await.join("file");
+    fs::write(&file, "first").unwrap();
+    let container = source.run_container().await;
+    assign(&source, &target, Some(Pass::Live));
+    target.reports(Pass::Live, "Done").await;
+    assert_eq!(target.data().await.unwrap().labels, volume.labels);
+    assert_eq!(target.read().await, "first");
+    let refusal = target.volumes.remove("data").await.unwrap_err();
+    assert!(refusal.to_string().contains("is being moved"));
+
+    assign(&source, &target, None);
+    fs::write(&file, "later").unwrap();
+    assign(&source, &target, Some(Pass::Final));
+    let in_use = "on the source node: the running container intruder";
+    target.reports(Pass::Final, in_use).await;
+    source
+        .engine
+        .stop(&container, Duration::ZERO)
+        .await
+        .unwrap();
+    for _session in 0..2 {
+        target.reports(Pass::Final, "Done").await;
+    }
+    assert_eq!(
+        [source.read().await, target.read().await],
+        ["later", "later"]
+    );
+}
+
+#[tokio::test]
+async fn a_source_serves_only_the_target_and_the_pass_that_its_assignment_names() {
+    let [source, target, other] = nodes();
+    source.create(&EngineVolume::local("data")).await;
+    source
+        .volumes
+        .assign(&transfer(&source, &target, Some(Pass::Live)));
+    for (node, pass) in [(&other, Pass::Live), (&target, Pass::Final)] {
+        node.volumes.assign(&transfer(&source, node, Some(pass)));
+        node.reports(pass, "has not assigned this transfer").await;
+        assert_eq!(node.data().await, None);
+    }
+}
+
+#[tokio::test]
+async fn a_target_does_not_write_under_a_running_container() {
+    let [source, target] = nodes();
+    for (node, text) in [(&source, "new"), (&target, "old")] {
+        let root = node.create(&EngineVolume::local("data")).await;
+        fs::write(root.join("file"), text).unwrap();
+    }
+    let container = target.run_container().await;
+    assign(&source, &target, Some(Pass::Live));
+    let in_use = "on the target node: the running container intruder";
+    target.reports(Pass::Live, in_use).await;
+    assert_eq!(target.read().await, "old");
+    target
+        .engine
+        .stop(&container, Duration::ZERO)
+        .await
+        .unwrap();
+    target.reports(Pass::Live, "Done").await;
+    assert_eq!(target.read().await, "new");
+}
+
+#[tokio::test]
+async fn missing_and_unsupported_volumes_fail_the_move() {
+    let (mut bind, mut plugin) = (EngineVolume::local("data"), EngineVolume::local("data"));
+    bind.options.insert("o".to_owned(), "bind".to_owned());
+    plugin.driver = "rexray".to_owned();
+    for (volume, expected) in [
+        (None, "does not exist"),
+        (Some(bind), "has mount options"),
+        (Some(plugin), "uses the driver rexray"),
+    ] {
+        let [source, target] = nodes();
+        if let Some(volume) = volume {
+            source.create(&volume).await;
+        }
+        assign(&source, &target, Some(Pass::Live));
+        let status = target.reports(Pass::Live, expected).await;
+        assert!(matches!(status, TransferStatus::Failed(_)), "{status:?}");
+        assert_eq!(target.data().await, None);
+    }
+    let hidden = EngineVolume {
+        mountpoint: "/nonexistent/data/_data".into(),
+        ..EngineVolume::local("data")
+    };
+    assert!(
+        data_directory(&hidden)
+            .unwrap_err()
+            .contains("cannot reach")
+    );
+}
+
+#[tokio::test]
+async fn containers_that_a_killed_daemon_left_paused_are_unpaused() {
+    let [node] = nodes();
+    let container = node.run_container().await;
+    let running = node.volumes.running_users("data").await.unwrap();
+    let mut pause = node.volumes.pauser.begin().unwrap();
+    pause.pause(&running).await.unwrap();
+    drop(pause);
+    assert_eq!(node.engine.set_paused(&container, true).await, Ok(false));
+    let file = node.directory.path().join("paused");
+    Pauser::new(Arc::new(node.engine.clone()), file.clone())
+        .recover()
+        .await;
+    assert_eq!(node.engine.set_paused(&container, false).await, Ok(false));
+    assert!(!file.exists());
+}

@@ -1,0 +1,283 @@
+//! The rate of a volume move beside `tar | nc`, and its downtime. `scripts/bench-volume-move` explains the rows.
+
+use std::fmt::Write as _;
+use std::fs::{self, File};
+use std::io::{self, Read as _};
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::thread;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use testhosts::{Host, Hosts, IMAGE_TOOLS, Report, Setup, Words, bench, eventually, needs_program};
+
+const PATIENCE: Duration = Duration::from_secs(120);
+const SMALL_FILE_BYTES: u64 = 64 << 10;
+const PAGE_BYTES: u64 = 8 << 10;
+/// Data at rest. A move reads files that changed in the last two seconds twice.
+const REST: Duration = Duration::from_secs(3);
+/// The task changes the data when it is stopped, which is after the live copy and before the downtime.
+const TASK: &str = "trap 'sh /data/on-stop; exit' TERM; sleep 9999 & wait";
+
+struct Options {
+    json: bool,
+    mib: u64,
+    rounds: usize,
+    swarmr: PathBuf,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Shape {
+    BigFile,
+    ManyFiles,
+}
+
+fn main() -> ExitCode {
+    bench("bench-volume-move", options(), run)
+}
+
+fn options() -> Result<Option<Options>> {
+    let mut options = Options {
+        json: false,
+        mib: 1024,
+        rounds: 3,
+        swarmr: PathBuf::new(),
+    };
+    let mut words = Words::given();
+    while let Some(word) = words.next() {
+        match word.as_str() {
+            "--json" => options.json = true,
+            "--mib" => options.mib = words.number(&word)?,
+            "--rounds" => options.rounds = words.number(&word)?,
+            "--swarmr" => options.swarmr = words.file(&word)?,
+            other => bail!(
+                "unknown option {other}; there are --json, --mib N, --rounds N and --swarmr PATH"
+            ),
+        }
+    }
+    needs_program(&options.swarmr)?;
+    ensure!(
+        options.mib > 0 && options.rounds > 0,
+        "--mib and --rounds must be at least 1"
+    );
+    Ok(Some(options))
+}
+
+fn run(options: &Options) -> Result<()> {
+    let hosts = Hosts::with_engines(&Setup::swarmr(2, &options.swarmr))?;
+    let report = hosts.explain(form(&hosts).and_then(|()| measure(options, &hosts)))?;
+    print!("{}", report.text(options.json));
+    Ok(())
+}
+
+fn form(hosts: &Hosts) -> Result<()> {
+    hosts.each(|host| host.start_daemon(&[]))?;
+    let address = hosts[0].address().to_string();
+    hosts[0]
+        .swarmr(&["init", "--advertise-addr", &address])?
+        .ok()?;
+    let token = hosts[0].swarmr(&["join-token", "-q", "worker"])?.ok()?;
+    let join = ["join", "--token", token.trim(), &format!("{address}:2377")];
+    hosts[1].swarmr(&join)?.ok().map(drop)
+}
+
+fn measure(options: &Options, hosts: &Hosts) -> Result<Report> {
+    let (mut report, mib) = (Report::default(), options.mib as f64);
+    for (shape, label) in [
+        (Shape::BigFile, "big_file"),
+        (Shape::ManyFiles, "many_files"),
+    ] {
+        let [mut ours, mut plain, mut synced, mut down, mut start] = [const { Vec::new() }; 5];
+        for round in 0..options.rounds {
+            let still = Case::new(hosts, format!("{label}_{round}"), shape, options.mib)?;
+            let (copy, copy_and_sync) = still.tar_and_nc()?;
+            plain.push(mib / copy.as_secs_f64());
+            synced.push(mib / copy_and_sync.as_secs_f64());
+            ours.push(mib / still.move_volume("")?.total);
+            let changing = Case::new(
+                hosts,
+                format!("{label}_{round}_changing"),
+                shape,
+                options.mib,
+            )?;
+            let times = changing.move_volume(&changes(shape, options.mib)?)?;
+            down.push(times.down * 1_000.0);
+            start.push(times.start * 1_000.0);
+        }
+        let name = |row| format!("{label}_{row}");
+        report.beside(&name("rate"), "MiB/s", ours.clone(), ("tar | nc", plain));
+        report.beside(
+            &name("durable_rate"),
+            "MiB/s",
+            ours,
+            ("tar | nc; sync", synced),
+        );
+        report.alone(&name("downtime"), "ms", down);
+        report.alone(&name("start"), "ms", start);
+    }
+    Ok(report)
+}
+
+/// A script that overwrites 1 % of the data.
+fn changes(shape: Shape, mib: u64) -> Result<String> {
+    let (mut script, bytes) = (String::new(), mib << 20);
+    let overwrite = "busybox dd if=/dev/urandom count=1 conv=notrunc status=none";
+    let unit = if shape == Shape::BigFile {
+        PAGE_BYTES
+    } else {
+        SMALL_FILE_BYTES
+    };
+    for number in (0..bytes / unit).step_by(100) {
+        match shape {
+            Shape::BigFile => writeln!(script, "{overwrite} bs={unit} seek={number} of=/data/big")?,
+            Shape::ManyFiles => writeln!(
+                script,
+                "{overwrite} bs={unit} of=/data/{}",
+                small_file(number)
+            )?,
+        }
+    }
+    Ok(script)
+}
+
+fn small_file(number: u64) -> String {
+    format!("{}/{number}", number / 256)
+}
+
+/// A service with a filled volume of the same name.
+struct Case<'a> {
+    name: String,
+    manager: &'a Host,
+    source: &'a Host,
+    target: &'a Host,
+    container: String,
+}
+
+/// In seconds.
+struct Times {
+    total: f64,
+    down: f64,
+    start: f64,
+}
+
+impl<'a> Case<'a> {
+    fn new(hosts: &'a Hosts, name: String, shape: Shape, mib: u64) -> Result<Self> {
+        let mount = format!("type=volume,src={name},dst=/data");
+        let mut create = vec!["service", "create", "--no-resolve-image", "--name", &name];
+        create.extend(["--stop-grace-period", "2m", "--mount", &mount]);
+        create.extend([IMAGE_TOOLS, "sh", "-c", TASK]);
+        hosts[0].swarmr(&create)?.ok()?;
+        let first = usize::from(hosts[0].service_containers(&name)?.is_empty());
+        let case = Self {
+            container: container(&hosts[first], &name)?,
+            manager: &hosts[0],
+            source: &hosts[first],
+            target: &hosts[1 - first],
+            name,
+        };
+        let root = case.source.path(&case.directory(case.source)?)?;
+        let random = File::open("/dev/urandom")?;
+        let write = |path: PathBuf, bytes| {
+            fs::create_dir_all(path.parent().unwrap_or(&root))?;
+            io::copy(&mut (&random).take(bytes), &mut File::create(&path)?).map(drop)
+        };
+        match shape {
+            Shape::BigFile => write(root.join("big"), mib << 20)?,
+            Shape::ManyFiles => (0..(mib << 20) / SMALL_FILE_BYTES)
+                .try_for_each(|number| write(root.join(small_file(number)), SMALL_FILE_BYTES))?,
+        }
+        case.source.run(&["sync"])?.ok()?;
+        thread::sleep(REST);
+        Ok(case)
+    }
+
+    fn directory(&self, host: &Host) -> Result<String> {
+        let words = [
+            "volume",
+            "inspect",
+            "--format",
+            "{{.Mountpoint}}",
+            &self.name,
+        ];
+        Ok(host.docker(&words)?.ok()?.trim().to_owned())
+    }
+
+    /// The time until the files are extracted, and until they are on disk.
+    fn tar_and_nc(&self) -> Result<(Duration, Duration)> {
+        let (from, to) = (
+            self.directory(self.source)?,
+            self.target.folder().join("tar"),
+        );
+        fs::create_dir(&to)?;
+        let (address, shown) = (self.target.address(), to.display());
+        let listen = format!("timeout 120 nc.openbsd -dl {address} 7000 | tar -xC {shown}");
+        let send = format!("tar -cC {from} . | nc.openbsd -N {address} 7000");
+        let began = thread::scope(|scope| {
+            let receiver = scope.spawn(|| self.target.sh(&listen)?.ok());
+            eventually("nc listens", PATIENCE, || {
+                self.target.sh("ss -ltn | grep :7000")?.ok()
+            })?;
+            let began = Instant::now();
+            self.source.sh(&send)?.ok()?;
+            let received = receiver
+                .join()
+                .map_err(|_| anyhow!("the receiver panicked"))?;
+            received.map(|_| began)
+        })?;
+        let copied = began.elapsed();
+        self.target.sh(&format!("sync -f {shown}"))?.ok()?;
+        let synced = began.elapsed();
+        self.target.sh(&format!("rm -r {shown} && sync"))?.ok()?;
+        Ok((copied, synced))
+    }
+
+    /// Moves the volume, compares the copy with the source, and removes both.
+    fn move_volume(self, on_stop: &str) -> Result<Times> {
+        let from = self.directory(self.source)?;
+        fs::write(self.source.path(&from)?.join("on-stop"), on_stop)?;
+        let began = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs_f64();
+        let words = ["volume", "move", &self.name, self.target.name()];
+        self.manager.swarmr(&words)?.ok()?;
+        let new = container(self.target, &self.name)?;
+        let started = time_of(self.target, &new, ".State.StartedAt")?;
+        let times = Times {
+            total: started - began,
+            down: started - time_of(self.source, &self.container, ".State.FinishedAt")?,
+            start: started - time_of(self.target, &new, ".Created")?,
+        };
+        let to = self.directory(self.target)?;
+        let sum = |host: &Host, root: &str| {
+            host.sh(&format!("tar --sort=name -cC {root} . | cksum"))?
+                .ok()
+        };
+        ensure!(
+            sum(self.source, &from)? == sum(self.target, &to)?,
+            "the copy differs"
+        );
+        fs::write(self.target.path(&to)?.join("on-stop"), "")?;
+        self.manager.swarmr(&["service", "rm", &self.name])?.ok()?;
+        for host in [self.source, self.target] {
+            let remove = || host.docker(&["volume", "rm", &self.name])?.ok();
+            eventually("the volume is removed", PATIENCE, remove)?;
+        }
+        Ok(times)
+    }
+}
+
+fn container(host: &Host, service: &str) -> Result<String> {
+    eventually("the task runs", PATIENCE, || {
+        host.service_containers(service)?
+            .pop()
+            .context("no container")
+    })
+}
+
+/// A time of a container, in seconds since the Unix epoch.
+fn time_of(host: &Host, container: &str, field: &str) -> Result<f64> {
+    let format = format!("{{{{{field}}}}}");
+    let text = host
+        .docker(&["inspect", "--format", &format, container])?
+        .ok()?;
+    let seconds = host.run(&["date", "-d", text.trim(), "+%s.%N"])?.ok()?;
+    Ok(seconds.trim().parse()?)
+}
