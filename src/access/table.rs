@@ -168,6 +168,13 @@ const TABLE: &[Rule] = &[
     ("POST",   "/volumes/create",                    Operator, NewVolume),
     ("POST",   "/volumes/prune",                     Operator, Nothing),
     ("DELETE", "/volumes/{}",                        Operator, Nothing),
+    ("GET",    "/swarmr/v1/volumes",                 Viewer,   Nothing),
+    ("GET",    "/swarmr/v1/volumes/{}",              Viewer,   Nothing),
+    ("DELETE", "/swarmr/v1/volumes/{}",              Operator, Nothing),
+    ("POST",   "/swarmr/v1/volumes/{}/bind",         Operator, Nothing),
+    ("POST",   "/swarmr/v1/volumes/{}/release",      Operator, Nothing),
+    ("POST",   "/swarmr/v1/volumes/{}/move",         Operator, Nothing),
+    ("POST",   "/swarmr/v1/volumes/{}/cancel-move",  Operator, Nothing),
     ("GET",    "/plugins",                           Viewer,   Nothing),
     ("GET",    "/plugins/{..}/json",                 Viewer,   Nothing),
 ];

@@ -64,6 +64,7 @@ mod tokens;
 mod traces;
 mod unique;
 mod upload;
+mod volumes;
 mod warnings;
 mod webhooks;
 mod whereabouts;

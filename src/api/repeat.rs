@@ -53,6 +53,7 @@ pub(super) fn repeat(api: &Api, state: &State, route: &Route, record: &Record) -
         | Route::ClientRemove(_)
         | Route::TokenRemove(_)
         | Route::RegistryRemove(_)
+        | Route::VolumeRemove(_)
         | Route::WebhookRemove(_) => reply::empty(StatusCode::NO_CONTENT),
         _ => reply::empty(StatusCode::OK),
     }

@@ -4,6 +4,7 @@ use hyper::Method;
 
 use super::query::segments;
 use super::steer::Verb;
+use super::volumes;
 
 /// What a request asks for. Names and ids are as the client wrote them.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -100,6 +101,10 @@ pub(super) enum Route {
     NetworkDoctor,
     ImageList,
     ImageRemove(String),
+    VolumeList,
+    VolumeInspect(String),
+    VolumeRemove(String),
+    VolumeChange(String, volumes::Verb),
     ServiceExplain(String),
     /// `None` for a service that there is not yet.
     ServicePlan(Option<String>),
@@ -143,6 +148,8 @@ impl Route {
                 | Self::RegistryRemove(_)
                 | Self::WebhookCreate
                 | Self::WebhookRemove(_)
+                | Self::VolumeRemove(_)
+                | Self::VolumeChange(..)
         )
     }
 
@@ -170,6 +177,8 @@ impl Route {
                 | Self::TokenList
                 | Self::RegistryList
                 | Self::WebhookList
+                | Self::VolumeList
+                | Self::VolumeInspect(_)
                 | Self::Operation(_)
                 | Self::Audit
                 | Self::AuditCheck
@@ -247,6 +256,7 @@ pub(super) fn route(method: &Method, path: &str) -> Route {
         ("POST", ["swarmr", "v1", "containers", container, "connect"]) => {
             Route::ContainerConnect((*container).to_owned())
         }
+        (method, ["swarmr", "v1", "volumes", rest @ ..]) => own_volumes(method, rest),
         (method, ["swarmr", "v1", "services", rest @ ..]) => own_services(method, rest),
         ("POST", ["swarmr", "v1", "configs", config, "renew"]) => {
             Route::ConfigRenew((*config).to_owned())
@@ -305,6 +315,18 @@ fn own_services(method: &str, rest: &[&str]) -> Route {
         }
         ("POST", [service, verb]) => Verb::parse(verb).map_or(Route::Unknown, |verb| {
             Route::ServiceSteer((*service).to_owned(), verb)
+        }),
+        _ => Route::Unknown,
+    }
+}
+
+fn own_volumes(method: &str, rest: &[&str]) -> Route {
+    match (method, rest) {
+        ("GET", []) => Route::VolumeList,
+        ("GET", [volume]) => Route::VolumeInspect((*volume).to_owned()),
+        ("DELETE", [volume]) => Route::VolumeRemove((*volume).to_owned()),
+        ("POST", [volume, verb]) => volumes::Verb::parse(verb).map_or(Route::Unknown, |verb| {
+            Route::VolumeChange((*volume).to_owned(), verb)
         }),
         _ => Route::Unknown,
     }

@@ -13,14 +13,14 @@ use super::images::REGISTRY_AUTH;
 use super::query::encode;
 use super::server::{Api, Asked};
 use super::wire::{self, Created, RunStarted, ServiceUpdated};
-use super::{Answer, admit, lenient, mounts, names, reply, steer};
+use super::{Answer, admit, lenient, mounts, names, reply, steer, volumes};
 use crate::spec::network::is_nodes_own;
 use crate::spec::secret::SecretPayload;
 use crate::spec::topology::Topology;
 use crate::spec::{Mode, RequestId, ServiceId, ServiceSpec, image};
 use crate::state::command::ServiceChange;
 use crate::state::job::Cause;
-use crate::state::{FindError, Login, Op, Service, State};
+use crate::state::{FindError, Login, Op, Rejected, Service, State};
 
 pub(super) const FILTERS: [&str; 5] = ["id", "label", "mode", "name", "runtime"];
 /// To say what one of its networks is called.
@@ -49,6 +49,7 @@ pub(super) async fn create(api: &Api, asked: &Asked) -> Answer {
     let (id, spec) = new_service(api, asked).await?;
     let login = login(&asked.headers, &spec.task_template.container_spec.image);
     let mut warnings = without_effect(&spec);
+    warnings.extend(volumes::warnings(&api.control.local_state(), id, &spec));
     let missing = mounts::missing(api, &spec);
     let created = api.propose(Op::CreateService { id, spec, login });
     // Only who may mount a path hears whether it is there.
@@ -114,10 +115,19 @@ pub(super) async fn plan(api: &Api, asked: &Asked, name: Option<&str>) -> Answer
         }
     };
     let may_mount = api.judge(&op).is_ok();
+    let of_volumes = match &op {
+        Op::CreateService { spec, .. } => volumes::warnings(&state, id, spec),
+        Op::UpdateService { change, .. } => match &**change {
+            ServiceChange::Spec(spec) => volumes::warnings(&state, id, spec),
+            ServiceChange::RollBack => Vec::new(),
+        },
+        _ => Vec::new(),
+    };
     let mut rehearsal = api.control.rehearse(&state, op, (id, &name))?;
     if may_mount {
         rehearsal.warnings = missing.await;
     }
+    rehearsal.warnings.extend(of_volumes);
     reply::ok(&rehearsal)
 }
 
@@ -163,6 +173,11 @@ pub(super) async fn update(api: &Api, asked: &Asked, name: &str) -> Answer {
     let login = login(&asked.headers, image);
     let next = spec_after(&service, &change);
     let mut warnings = without_effect(next);
+    warnings.extend(volumes::warnings(
+        &api.control.local_state(),
+        service.id,
+        next,
+    ));
     if matches!(change, ServiceChange::Spec(_)) {
         warnings.extend(admit::asked_for(&service, next, version));
     }
@@ -260,6 +275,23 @@ pub(super) async fn rebalance(api: &Api, name: &str) -> Answer {
             "service {} is not replicated: only tasks of replicated services are moved",
             service.name()
         )));
+    }
+    let mut uses = state
+        .slot_volumes(service.id, &service.spec)
+        .into_iter()
+        .flatten();
+    if let Some(used) = uses.find(|used| used.bound_node().is_some()) {
+        let problem = format!(
+            "it binds the tasks of service {} to its node, so they cannot be rebalanced. Run \
+             `swarmr volume move {} NODE` instead",
+            service.name(),
+            used.name
+        );
+        return Err(Rejected::Volume {
+            name: used.name,
+            problem,
+        }
+        .into());
     }
     let service = service.id;
     api.propose(Op::Rebalance { service }).await?;

@@ -3,6 +3,7 @@
 
 mod nodes;
 mod services;
+mod volumes;
 
 use std::time::Duration;
 
@@ -111,6 +112,7 @@ pub(super) fn examine(
     for service in state.services() {
         describe_service(state, service, &mut report);
     }
+    volumes::describe_volumes(state, &mut report);
     warnings::add(state, consensus, &mut report);
     report
 }

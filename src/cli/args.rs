@@ -35,6 +35,7 @@ use super::stack::StackCommand;
 use super::status::StatusArgs;
 use super::system::{InfoArgs, VersionArgs};
 use super::uninstall::UninstallArgs;
+use super::volume::VolumeCommand;
 use super::webhook::WebhookCommand;
 
 /// A decentralized container orchestrator that speaks Docker's own API
@@ -201,6 +202,11 @@ pub(crate) enum Command {
     Client {
         #[command(subcommand)]
         command: ClientCommand,
+    },
+    /// Manage the named volumes of all nodes
+    Volume {
+        #[command(subcommand)]
+        command: VolumeCommand,
     },
     /// Manage images: one that any node has runs on every node
     Image {

@@ -37,6 +37,7 @@ mod task_table;
 mod terminal;
 mod uninstall;
 mod values;
+mod volume;
 mod webhook;
 
 use std::process::ExitCode;
@@ -177,6 +178,7 @@ async fn dispatch(context: &Context, global: &Global, command: Command) -> Resul
         Command::Stack { command } => stack::run(context, command).await,
         Command::Network { command } => network::run(context, command).await,
         Command::Image { command } => image::run(context, command).await,
+        Command::Volume { command } => volume::run(context, command).await,
         Command::Registry { command } => registry::run(context, command).await,
         Command::Webhook { command } => webhook::run(context, command).await,
         Command::Client { command } => client::run(context, command).await,

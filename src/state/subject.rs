@@ -133,6 +133,7 @@ impl State {
                     VolumeAction::Release => "volume release",
                     VolumeAction::Move { .. } => "volume move",
                     VolumeAction::CancelMove => "volume move --cancel",
+                    VolumeAction::Remove { .. } => "volume rm",
                 };
                 Subject::new(action, &"", &**name)
             }

@@ -206,6 +206,7 @@ fn sessions_are_written_as_their_releases_understand_them() {
         },
         ToManager::AskTime(Timestamp(5_000)),
         ToManager::Called([ServiceId::from_bits(1)].into()),
+        ToManager::Transfer(super::volumes::transfer_report()),
     ];
     let to_agent = [
         ToAgent::Redirect {

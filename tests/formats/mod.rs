@@ -7,6 +7,7 @@ mod networking;
 mod operations;
 mod samples;
 mod states;
+mod volumes;
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;

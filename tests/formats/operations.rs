@@ -6,14 +6,20 @@ use swarmr::state::{Change, Command, Op};
 
 use super::later::later;
 use super::samples::{origin, story};
-use super::{hold, hold_all, networking, none_is_missing};
+use super::{hold, hold_all, networking, none_is_missing, volumes};
 
 const CODE: &str = "state/command.rs";
 
 #[test]
 fn every_operation_is_written_as_its_releases_understand_it() {
     let mut group = Group::open("operations", Form::Named);
-    let ops: Vec<Op> = [story(), later(), networking::operations()].concat();
+    let ops: Vec<Op> = [
+        story(),
+        later(),
+        networking::operations(),
+        volumes::operations(),
+    ]
+    .concat();
     let (mut changes, mut steers) = (Vec::<Change>::new(), Vec::new());
     for op in &ops {
         match op {

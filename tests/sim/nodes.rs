@@ -6,7 +6,7 @@ use swarmr::spec::device::Device;
 use swarmr::spec::generic::GenericResource;
 use swarmr::spec::{Availability, Nanos, NodeId, NodeSpec, Role};
 use swarmr::state::command::{AddNode, NodeObservation};
-use swarmr::state::node::{NodeDescription, NodeState};
+use swarmr::state::node::{NodeDescription, NodeState, NodeStatus};
 use swarmr::state::{Op, Reply};
 
 use super::world::World;
@@ -79,6 +79,16 @@ impl World {
             description: None,
             addr: None,
         }]));
+    }
+
+    pub(super) fn stop_daemon(&mut self, node: NodeId) -> Reply {
+        self.agents.set_up(node, false, self.now);
+        self.propose(Op::ObserveNodes(vec![NodeObservation {
+            node,
+            state: Some((NodeState::Unknown, NodeStatus::UNREACHABLE.to_owned())),
+            description: None,
+            addr: None,
+        }]))
     }
 
     pub(super) fn set_availability(&mut self, node: NodeId, availability: Availability) -> Reply {

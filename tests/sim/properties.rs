@@ -4,6 +4,7 @@ mod always;
 mod found;
 mod quiet;
 mod rest;
+mod volumes;
 
 use std::cell::RefCell;
 use std::rc::Rc;

@@ -27,6 +27,9 @@
 //! scaling NAME                       how many tasks that asks for, and how it scaled so far
 //! advance LENGTH                     silently
 //! watch NAME LENGTH                  one line whenever the service's slots change
+//! volume create|delete|bind|move NAME NODE · volume release|cancel NAME · volumes
+//! transfers fail|work
+//! node unreachable NAME              its daemon stops, and its containers keep running
 //! leader crash                       another manager takes over
 //! managers N                         the cluster chooses so many by itself
 //! managers watch LENGTH              one line whenever it changes a role, and how it stands in the end
@@ -41,6 +44,7 @@ use swarmr::spec::{Availability, Nanos, NetworkId, NetworkSpec, NodeId, Role};
 use swarmr::state::command::{ServiceChange, Steer};
 use swarmr::state::node::NodeState;
 use swarmr::state::task::TaskState;
+use swarmr::state::volume::VolumeAction;
 use swarmr::state::{Op, Reply, Service};
 
 use super::loads;
@@ -118,6 +122,15 @@ impl Script {
                 };
                 let node = self.node(name);
                 self.world.drain(node, Some(limit))
+            }
+            ["volume", verb, name, node @ ..] => {
+                self.volume_verb(verb, name, node.first().copied())
+            }
+            ["volumes"] => return self.titled(World::volumes),
+            ["transfers", behaviour] => {
+                self.world.disks.transfer_error =
+                    (*behaviour == "fail").then(|| "no space left".to_owned());
+                return String::new();
             }
             ["node", verb, name] => self.node_verb(verb, name),
             ["network", "create", name, subnet @ ..] => self.create_network(name, subnet),
@@ -267,6 +280,22 @@ impl Script {
         Reply::Done
     }
 
+    fn volume_verb(&mut self, verb: &str, name: &str, node: Option<&str>) -> Reply {
+        match (verb, node.map(|node| self.node(node))) {
+            ("create", Some(node)) => self.world.disks.create(node, name),
+            ("delete", Some(node)) => self.world.disks.delete(node, name),
+            ("bind", Some(node)) => {
+                return self.world.change_volume(name, VolumeAction::Bind { node });
+            }
+            ("move", Some(to)) => return self.world.change_volume(name, VolumeAction::Move { to }),
+            ("release", None) => return self.world.change_volume(name, VolumeAction::Release),
+            ("cancel", None) => return self.world.change_volume(name, VolumeAction::CancelMove),
+            _ => panic!("no such verb: {verb}"),
+        }
+        self.world.report_volumes();
+        Reply::Done
+    }
+
     fn node_verb(&mut self, verb: &str, name: &str) -> Reply {
         let node = self.node(name);
         let availability = match verb {
@@ -280,6 +309,7 @@ impl Script {
                 self.world.observe(node, NodeState::Ready);
                 return Reply::Done;
             }
+            "unreachable" => return self.world.stop_daemon(node),
             "promote" => return self.world.set_role(node, Role::Manager),
             "demote" => return self.world.set_role(node, Role::Worker),
             "break" => {

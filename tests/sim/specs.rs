@@ -50,6 +50,16 @@ pub(super) fn spec(name: &str, words: &Words) -> ServiceSpec {
         ..LogDriver::default()
     });
     template.container_spec.mounts = word("volume-driver").map(volume).into_iter().collect();
+    let mounts = word("mount")
+        .into_iter()
+        .flat_map(|it| it.split(';'))
+        .enumerate();
+    template
+        .container_spec
+        .mounts
+        .extend(mounts.map(|(number, text)| {
+            parse::mount(&format!("dst=/{number},src={text}")).expect("a mount such as data,ro")
+        }));
     template.networks = word("network")
         .map(|network| NetworkAttachmentConfig {
             target: network.to_owned(),
@@ -83,6 +93,10 @@ pub(super) fn spec(name: &str, words: &Words) -> ServiceSpec {
     }
     if word("rebalance") == Some("auto") {
         spec.swarmr.get_or_insert_default().rebalance = Some(Rebalance::Auto);
+    }
+    if let Some(setting) = word("replace-after") {
+        spec.swarmr.get_or_insert_default().replace_after =
+            Some(setting.parse().expect("a duration or never"));
     }
     if word("strict") == Some("yes") {
         spec.swarmr.get_or_insert_default().strict_single = true;
@@ -237,7 +251,10 @@ fn placement(words: &Words) -> Option<Placement> {
             .flat_map(|value| value.split(','))
     };
     let placement = Placement {
-        constraints: list("constraint").map(ToOwned::to_owned).collect(),
+        constraints: list("constraint")
+            .filter(|it| *it != "none")
+            .map(ToOwned::to_owned)
+            .collect(),
         preferences: list("spread")
             .map(|descriptor| PlacementPreference {
                 spread: Some(SpreadOver {

@@ -17,6 +17,7 @@ use swarmr::state::node::NodeState;
 use swarmr::state::{Change, Command, Node, Op, Reply, State, Task};
 
 use super::agents::Agents;
+use super::disks::Disks;
 use super::loads::{Load, is_due};
 use super::nodes::Machine;
 
@@ -39,6 +40,7 @@ pub(super) type Observer = Box<dyn FnMut(&State, &Plan)>;
 pub(super) struct World {
     pub(super) state: State,
     pub(super) agents: Agents,
+    pub(super) disks: Disks,
     pub(super) now: Timestamp,
     agenda: Agenda,
     /// What the leader's last passes said of rollouts.
@@ -61,6 +63,7 @@ impl World {
         let mut world = Self {
             state: State::default(),
             agents: Agents::new(),
+            disks: Disks::default(),
             now: START,
             agenda: Agenda::new_leader(),
             last: Vec::new(),
@@ -197,6 +200,7 @@ impl World {
                 if reported {
                     self.propose(Op::Report(reports));
                 }
+                reported |= self.run_disks();
                 reported |= self.watch_silent_nodes();
                 reported |= is_due(self.now - START) && self.look_at_loads();
             }
@@ -213,7 +217,8 @@ impl World {
 
     /// Says of nodes that they have had their time to stop what must not run twice. Whether of any.
     fn watch_silent_nodes(&mut self) -> bool {
-        let down = |node: &&Arc<Node>| node.is_down() && !node.status.fenced;
+        let down =
+            |node: &&Arc<Node>| (node.is_down() || node.is_unreachable()) && !node.status.fenced;
         let down = self.state.nodes().filter(down);
         let down: BTreeMap<_, _> = down.map(|node| (node.id, node.status.since)).collect();
         self.silent.retain(|node, _| down.contains_key(node));

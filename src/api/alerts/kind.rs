@@ -67,6 +67,10 @@ kinds! {
         "The last run of a job has failed."
     DRAIN_BLOCKED    "drain-blocked"    Warning  120    60
         "A drained node keeps tasks, for there is no other place for them."
+    VOLUME_LOST      "volume-lost"      Critical 0      0
+        "A bound volume has disappeared from its node, or its node was removed."
+    VOLUME_LEFT_BEHIND "volume-left-behind" Warning 0   0
+        "A replica moved to another node and started without the data of its local volume."
     NETWORK_FULL     "network-full"     Warning  60     600
         "A network has given out 80 % of its addresses."
     NETWORK_CONFLICT "network-conflict" Warning  60     60

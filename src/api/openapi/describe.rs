@@ -18,13 +18,15 @@ use crate::api::wire::planning::{Explanation, Rehearsal};
 use crate::api::wire::registry::{Registry, RegistryLogin};
 use crate::api::wire::revision::Revision;
 use crate::api::wire::token::{Token, TokenCreate};
+use crate::api::wire::volume::{Volume, VolumeList};
 use crate::api::wire::webhook::{Webhook, WebhookCreate, WebhookTested};
 use crate::api::wire::{
     Config, Created, EngineVersion, Event, Network, NetworkCreate, NetworkCreated, Node, Renewed,
     RunStarted, Secret, Service, ServiceUpdated, Swarm, SwarmInit, SwarmJoin, Task, UnlockKey,
 };
 use crate::api::{
-    clients, control, events, files, networks, nodes, registries, services, tasks, tokens, webhooks,
+    clients, control, events, files, networks, nodes, registries, services, tasks, tokens, volumes,
+    webhooks,
 };
 use crate::spec::{ClusterSpec, ConfigSpec, NodeSpec, SecretSpec, ServiceSpec};
 
@@ -33,6 +35,7 @@ const LOGS: &[&str] = &[
     "application/vnd.docker.multiplexed-stream",
     "application/vnd.docker.raw-stream",
 ];
+const VOLUME_SIZES: &str = "Queries the nodes for sizes, mount points and labels.";
 const BACKUP_KEY: &str = "The key of the backup: SWMBAK-1-….";
 const REGISTRY_AUTH: &str = "X-Registry-Auth";
 const LOGIN: &str = "A login for the image's registry: base 64 of an AuthConfig in JSON.";
@@ -112,6 +115,29 @@ pub(super) fn describe(route: &Route) -> Operation {
         Route::ImageList => new("The images of all nodes.").answers::<ImageList>(),
         Route::ImageRemove(_) => {
             new("Takes an image away from all nodes.").answers::<ImageRemoved>()
+        }
+        Route::VolumeList => new("The named volumes of all nodes.")
+            .filters(&volumes::FILTERS)
+            .flag("size", VOLUME_SIZES)
+            .answers::<VolumeList>(),
+        Route::VolumeInspect(_) => new("One volume, with its copies on all nodes.")
+            .flag("size", VOLUME_SIZES)
+            .answers::<Volume>(),
+        Route::VolumeRemove(_) => new("Deletes a volume that no service uses.")
+            .text("node", "Only the copy on this node. By default, all copies.")
+            .status(StatusCode::NO_CONTENT),
+        Route::VolumeChange(_, volumes::Verb::Bind) => {
+            new("Binds a volume to a node without copying data.").text("node", "The node. Required.")
+        }
+        Route::VolumeChange(_, volumes::Verb::Release) => {
+            new("Gives up a volume's data, so that its tasks can start on an empty volume.")
+        }
+        Route::VolumeChange(_, volumes::Verb::Move) => {
+            new("Starts moving a volume to another node. The volume's Move shows the progress.")
+                .text("node", "The target. By default, the eligible node with the fewest volumes.")
+        }
+        Route::VolumeChange(_, volumes::Verb::CancelMove) => {
+            new("Cancels a move. The volume stays on its node.")
         }
         Route::ContainerList => {
             new("The containers of this node, and those of tasks on all others.")

@@ -144,6 +144,13 @@ pub(in crate::api) const EXAMPLES: &[(&str, &str)] = &[
     ("POST", "/swarmr/v1/network/doctor"),
     ("GET", "/swarmr/v1/images"),
     ("DELETE", "/swarmr/v1/images/a"),
+    ("GET", "/swarmr/v1/volumes"),
+    ("GET", "/swarmr/v1/volumes/a"),
+    ("DELETE", "/swarmr/v1/volumes/a"),
+    ("POST", "/swarmr/v1/volumes/a/bind"),
+    ("POST", "/swarmr/v1/volumes/a/release"),
+    ("POST", "/swarmr/v1/volumes/a/move"),
+    ("POST", "/swarmr/v1/volumes/a/cancel-move"),
     ("GET", "/swarmr/v1/services/a/explain"),
     ("POST", "/swarmr/v1/services/a/plan"),
 ];

@@ -11,7 +11,7 @@ use crate::api::upload::Upload;
 use crate::api::{
     Answer, audit, backup, clients, containers, doctor, events, files, front, images, info, loads,
     logs, metrics, networks, nodes, openapi, registries, reply, services, stale, status, steer,
-    swarm, tasks, tokens, webhooks,
+    swarm, tasks, tokens, volumes, webhooks,
 };
 use crate::spec::{ConfigSpec, SecretSpec};
 
@@ -108,6 +108,10 @@ pub(in crate::api) async fn handle(api: &Api, asked: &Asked, route: Route) -> An
         Route::NetworkDoctor => doctor::examine(api, asked).await,
         Route::ImageList => images::list(api).await,
         Route::ImageRemove(name) => images::remove(api, &name).await,
+        Route::VolumeList => volumes::list(api, asked).await,
+        Route::VolumeInspect(name) => volumes::inspect(api, asked, &name).await,
+        Route::VolumeRemove(name) => volumes::remove(api, asked, &name).await,
+        Route::VolumeChange(name, verb) => volumes::change(api, asked, &name, verb).await,
         Route::ClientList => clients::list(api, asked).await,
         Route::ClientCreate => clients::create(api, asked).await,
         Route::ClientRemove(name) => clients::remove(api, &name).await,

@@ -19,6 +19,7 @@ pub(super) fn describe_nodes(state: &State, consensus: &Consensus, report: &mut 
                 (false, _) if node.goes_down() => "going down",
                 _ if node.is_expected_back(report.at) => "shut down",
                 (true, _) => "unreachable",
+                _ if node.is_unreachable() => "unreachable",
                 (false, NodeState::Ready) => "ready",
                 (false, NodeState::Down) => "down",
                 (false, NodeState::Unknown) => "unknown",
@@ -108,7 +109,11 @@ pub(super) fn missing_managers(
 pub(super) fn missing_workers(state: &State, now: Timestamp, report: &mut StatusReport) {
     let mut down: Vec<_> = state
         .nodes()
-        .filter(|node| node.is_down() && !node.is_manager() && !node.is_expected_back(now))
+        .filter(|node| {
+            (node.is_down() || node.is_unreachable())
+                && !node.is_manager()
+                && !node.is_expected_back(now)
+        })
         .collect();
     // The next one that goes down must not take the place of one that still is: that would end its alert.
     down.sort_by_key(|node| node.status.since);
@@ -118,14 +123,18 @@ pub(super) fn missing_workers(state: &State, now: Timestamp, report: &mut Status
             "" => String::new(),
             reason => format!(": {reason}"),
         };
-        report.problem(
-            NODE_DOWN,
-            (name, Some(node.status.since)),
-            format!("node {name} ({}) is down{since}{why}", node.addr),
-            format!(
-                "start it again; its tasks run elsewhere. If it is gone for good: swarmr node rm {name}"
+        let (what, next) = match node.is_down() {
+            true => (
+                "down",
+                format!("start it again. If it is gone for good: swarmr node rm {name}"),
             ),
-        );
+            false => (
+                "unreachable",
+                "start its daemon again before the node is declared down".to_owned(),
+            ),
+        };
+        let what = format!("node {name} ({}) is {what}{since}{why}", node.addr);
+        report.problem(NODE_DOWN, (name, Some(node.status.since)), what, next);
     }
     if let Some(more) = down
         .len()

@@ -29,6 +29,7 @@ pub mod task;
 pub mod token;
 pub mod trust;
 pub mod version;
+pub mod volume;
 pub mod webhook;
 
 pub use cluster::{JoinTokens, Swarm, SwarmInit, SwarmJoin, TlsInfo, UnlockKey};

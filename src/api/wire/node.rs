@@ -97,6 +97,12 @@ pub struct Leaving {
     pub reason: String,
     /// It will not leave unless something else changes.
     pub blocked: bool,
+    /// The volume that binds it to the node, if that is why it stays.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub volume: String,
+    /// It belongs to a global service, and stops after all other tasks have left.
+    #[serde(skip_serializing_if = "is_default")]
+    pub global: bool,
 }
 
 impl Node {
@@ -288,8 +294,16 @@ fn leaving(task: &state::Task, state: &State) -> Leaving {
         None if task.is_wanted() => ("is about to leave".to_owned(), false),
         None => ("is being stopped".to_owned(), false),
     };
+    let mut uses = state.task_volumes(task).into_iter();
+    let bound =
+        uses.find(|used| used.bound_node() == task.node && state.volume_move(&used.name).is_none());
+    let global = task.slot.node().is_some();
     Leaving {
         id: task.id.to_string(),
+        volume: bound
+            .filter(|_| task.is_wanted() && !global)
+            .map_or_else(String::new, |used| used.name),
+        global: global && task.is_wanted(),
         name: match task.slot.number() {
             Some(number) => format!("{service}.{number}"),
             None => service,

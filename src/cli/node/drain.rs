@@ -11,6 +11,7 @@ use crate::api::wire::node::{Drain, Leaving};
 use crate::cli::context::Context;
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::progress::{Line, Painter};
+use crate::cli::volume;
 use crate::spec::{Availability, Nanos, parse};
 
 const POLL_PERIOD: Duration = Duration::from_millis(500);
@@ -21,7 +22,8 @@ const PATIENCE: u32 = 60;
 #[command(
     after_help = "Tasks leave the node as an update would replace them: in their service's \
     order, as many at a time as it allows. What can run nowhere else stays and says why, until \
-    there is room, the timeout ends, or --force."
+    there is room, the timeout ends, or --force. A task that is bound to a volume stays, unless you give \
+    --move-volumes."
 )]
 pub(crate) struct DrainArgs {
     /// Ids, names, or "self"
@@ -36,6 +38,9 @@ pub(crate) struct DrainArgs {
     /// Show progress until nothing is left on the nodes
     #[arg(short, long)]
     wait: bool,
+    /// First move the node's bound volumes, and their tasks, to other nodes
+    #[arg(long)]
+    move_volumes: bool,
     /// Do not show progress
     #[arg(short, long)]
     quiet: bool,
@@ -52,11 +57,10 @@ impl DrainArgs {
 }
 
 pub(super) async fn drain(context: &Context, args: &DrainArgs) -> Result<(), Failure> {
-    let limit = args.limit();
     let mut failures = Vec::new();
     let mut drained = Vec::new();
     for node in &args.nodes {
-        match change::set_availability(context, node, Availability::Drain, limit).await {
+        match start(context, node, args).await {
             Ok(()) => drained.push(node),
             Err(failure) => failures.push(failure),
         }
@@ -73,6 +77,52 @@ pub(super) async fn drain(context: &Context, args: &DrainArgs) -> Result<(), Fai
         }
     }
     Failure::join(failures)
+}
+
+async fn start(context: &Context, node: &str, args: &DrainArgs) -> Result<(), Failure> {
+    let name = context.node_name(node).await?;
+    // Before the drain, so that the tasks of a move that fails can start here again.
+    if args.move_volumes {
+        volume::move_all_from(context, &name, args.quiet).await?;
+    }
+    // Read first, because a forced drain stops the tasks at once.
+    let volumes = volume::bound_to(context, &name).await?;
+    change::set_availability(context, node, Availability::Drain, args.limit()).await?;
+    let fate = match args.limit() {
+        None if args.wait => return Ok(()),
+        None => "keeps running".to_owned(),
+        Some(Nanos::ZERO) => "is stopped, and waits for this node".to_owned(),
+        Some(limit) => format!("is stopped in {limit}, and then waits for this node"),
+    };
+    for (volume, tasks) in volumes {
+        for task in tasks {
+            context.say(&format!(
+                "warning: task {task} {fate}: it is bound to volume {volume} on node {node}. \
+                 \"swarmr volume move {volume} NODE\" moves both"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// The failure of a drain that only the user can complete, because only bound tasks remain.
+fn held_by_volumes(node: &str, drain: &Drain) -> Option<Failure> {
+    let stays = |task: &Leaving| task.global || (task.blocked && !task.volume.is_empty());
+    let bound = drain.tasks.iter().filter(|task| !task.volume.is_empty());
+    let bound: Vec<String> = bound
+        .map(|it| format!("{} (volume {})", it.name, it.volume))
+        .collect();
+    if drain.deadline.is_some() || bound.is_empty() || !drain.tasks.iter().all(stays) {
+        return None;
+    }
+    let text = format!(
+        "node {node} keeps the tasks that are bound to its volumes: {}",
+        bound.join(", ")
+    );
+    Some(Failure::new(Exit::CannotBePlaced, text).next(format!(
+        "Move them with \"swarmr node drain --move-volumes {node}\" or \"swarmr volume move VOLUME NODE\", \
+         or stop them with \"swarmr node drain --force {node}\"."
+    )))
 }
 
 pub(super) async fn set(
@@ -115,6 +165,9 @@ async fn wait(context: &Context, name: &str, quiet: bool) -> Result<(), Failure>
                 painter.paint(&lines(&name, drain));
                 if drain.tasks.is_empty() {
                     return Ok(());
+                }
+                if let Some(failure) = held_by_volumes(node.name(), drain) {
+                    return Err(failure);
                 }
             }
             // A leader may just be elected: this only reads, so it may be done again.

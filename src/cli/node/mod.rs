@@ -151,12 +151,25 @@ async fn remove(context: &Context, args: RemoveArgs) -> Result<(), Failure> {
     let query: &[(&str, &str)] = if args.force { &[("force", "1")] } else { &[] };
     let mut failures = Vec::new();
     for node in &args.nodes {
+        // The removal reports any error that this query could.
+        let volumes = super::volume::bound_to(context, node)
+            .await
+            .unwrap_or_default();
         match context
             .client
             .delete(&target(&["nodes", node], query))
             .await
         {
-            Ok(()) => context.print(&format!("{node}\n"))?,
+            Ok(()) => {
+                for (volume, _) in volumes {
+                    context.say(&format!(
+                        "warning: volume {volume} is stranded on node {node}, and its tasks wait. If the data \
+                         is lost, run \"swarmr volume release {volume}\"; if the host joins again, \
+                         \"swarmr volume bind {volume} NODE\""
+                    ));
+                }
+                context.print(&format!("{node}\n"))?;
+            }
             Err(error) => failures.push(error.into()),
         }
     }

@@ -42,6 +42,15 @@ pub(crate) struct ProgressFlags {
 }
 
 impl ProgressFlags {
+    /// For a command that always waits.
+    pub(crate) const fn waiting(quiet: bool) -> Self {
+        Self {
+            detach: None,
+            quiet,
+            wait_timeout: None,
+        }
+    }
+
     /// For who waits for many services at once and tells of them itself.
     pub(crate) const fn unseen(wait_timeout: Option<Nanos>) -> Self {
         Self {

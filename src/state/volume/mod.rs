@@ -98,6 +98,10 @@ pub enum VolumeAction {
         to: NodeId,
     },
     CancelMove,
+    /// Checks and records the deletion of one copy, or of all. The nodes delete the data afterwards.
+    Remove {
+        node: Option<NodeId>,
+    },
 }
 
 impl NodeDescription {

@@ -31,6 +31,7 @@ impl State {
             VolumeAction::Bind { node } => self.bind_by_user(index, at, name, node),
             VolumeAction::Release => self.release_volume(index, at, name),
             VolumeAction::Move { to } => self.start_move(index, at, name, to),
+            VolumeAction::Remove { node } => self.check_removal(name, node).map(|()| Reply::Done),
             VolumeAction::CancelMove => {
                 let moving = self.volume_move(name).map(|moving| moving.id);
                 let id = moving.ok_or_else(|| refused(name, "it is not being moved"))?;
@@ -38,6 +39,48 @@ impl State {
                 Ok(Reply::Written { version: index })
             }
         }
+    }
+
+    fn check_removal(&self, name: &str, only: Option<NodeId>) -> Result<(), Rejected> {
+        self.check_not_moving(name)?;
+        let is_meant = |node: NodeId| only.is_none_or(|only| only == node);
+        let bound = self.volume_node(name);
+        if !self.volume_copies(name).any(is_meant) {
+            return Err(match bound.filter(|node| is_meant(*node)) {
+                Some(_) => refused(
+                    name,
+                    format!(
+                        "no node has its data; `swarmr volume release {name}` removes its binding"
+                    ),
+                ),
+                None => not_found(Kind::Volume, &name),
+            });
+        }
+        let user = self.volume_users(name).into_iter().find(|(service, used)| {
+            let mut live = self.tasks_of(service.id).filter(|task| task.is_wanted());
+            match (only, used.bound_node()) {
+                (None, _) => true,
+                (Some(only), Some(bound)) => only == bound,
+                (Some(only), None) => live.any(|task| task.node == Some(only)),
+            }
+        });
+        let Some((service, _)) = user else {
+            return Ok(());
+        };
+        let outdated = self
+            .volume_copies(name)
+            .find(|it| self.is_outdated_copy(name, *it));
+        let alternative = outdated.map_or_else(String::new, |node| {
+            format!(
+                ", or remove only the outdated copy with --node {}",
+                self.volume_host(name, node)
+            )
+        });
+        let problem = format!(
+            "it is in use by service {}; remove the service first{alternative}",
+            service.name()
+        );
+        Err(refused(name, problem))
     }
 
     fn bind_by_user(&mut self, index: u64, at: Timestamp, name: &str, node: NodeId) -> Applied {

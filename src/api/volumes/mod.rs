@@ -1,0 +1,209 @@
+//! The volumes of all nodes: `/swarmr/v1/volumes`. Docker's `/volumes` remains the local engine's.
+
+mod warnings;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use hyper::StatusCode;
+use tokio::time::{sleep, timeout};
+
+use super::error::ApiError;
+use super::filters::Filters;
+use super::server::{Api, Asked};
+use super::wire::image::NodeError;
+use super::wire::volume::{Volume, VolumeList, render};
+use super::{Answer, reply};
+use crate::spec::NodeId;
+use crate::state::rejected::Kind;
+use crate::state::volume::VolumeAction;
+use crate::state::{Op, Rejected, State};
+
+pub(super) use warnings::warnings;
+
+pub(super) const FILTERS: [&str; 4] = ["driver", "name", "node", "service"];
+/// Nodes that are queried concurrently.
+const CONCURRENCY: usize = 32;
+/// How long a removal waits for the nodes' new volume lists to be replicated.
+const UNLISTED_WITHIN: Duration = Duration::from_secs(3);
+const UNLISTED_POLL: Duration = Duration::from_millis(25);
+
+/// A change of a volume's binding.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Verb {
+    Bind,
+    Release,
+    Move,
+    CancelMove,
+}
+
+impl Verb {
+    pub(super) fn parse(word: &str) -> Option<Self> {
+        match word {
+            "bind" => Some(Self::Bind),
+            "release" => Some(Self::Release),
+            "move" => Some(Self::Move),
+            "cancel-move" => Some(Self::CancelMove),
+            _ => None,
+        }
+    }
+}
+
+pub(super) async fn list(api: &Api, asked: &Asked) -> Answer {
+    let filters = Filters::parse(asked.query.get("filters"), &FILTERS)?;
+    let state = api.read().await?;
+    let names = state.volume_names().into_iter();
+    let names = names.filter(|name| filters.fits_part("name", name));
+    let mut volumes: Vec<Volume> = names.map(|name| render(name, &state)).collect();
+    volumes.retain_mut(|volume| {
+        volume.copies.retain(|copy| {
+            filters.fits("driver", |driver| copy.driver == driver)
+                && filters.fits("node", |node| {
+                    state.find_node(node).is_ok_and(|it| it.id == copy.node_id) || copy.node == node
+                })
+        });
+        !volume.copies.is_empty()
+            && filters.fits("service", |service| {
+                volume.services.iter().any(|it| it == service)
+            })
+    });
+    let errors = match asked.query.strict_flag("size")? {
+        true => add_sizes(api, &state, &mut volumes).await,
+        false => Vec::new(),
+    };
+    reply::ok(&VolumeList { volumes, errors })
+}
+
+pub(super) async fn inspect(api: &Api, asked: &Asked, name: &str) -> Answer {
+    let state = api.read().await?;
+    let mut volumes = [render(name, &state)];
+    if volumes[0].copies.is_empty() {
+        let name = name.to_owned();
+        return Err(Rejected::NotFound {
+            kind: Kind::Volume,
+            name,
+        }
+        .into());
+    }
+    if asked.query.strict_flag("size")? {
+        add_sizes(api, &state, &mut volumes).await;
+    }
+    reply::ok(&volumes[0])
+}
+
+/// Adds what only the nodes know. Returns the nodes that did not answer.
+pub(crate) async fn add_sizes(api: &Api, state: &State, volumes: &mut [Volume]) -> Vec<NodeError> {
+    let copies = volumes.iter().flat_map(|volume| &volume.copies);
+    let ids: BTreeSet<NodeId> = copies.map(|copy| copy.node_id).collect();
+    let nodes: Vec<_> = ids
+        .into_iter()
+        .filter_map(|id| state.node(id).cloned())
+        .collect();
+    let queries = futures::stream::iter(nodes).map(|node| async move {
+        let held = match node.is_down() || node.is_unreachable() {
+            true => Err("the node does not respond".to_owned()),
+            false => api.control.volumes_of(node.id).await,
+        };
+        (node, held)
+    });
+    let mut errors = Vec::new();
+    for (node, held) in queries.buffered(CONCURRENCY).collect::<Vec<_>>().await {
+        let held = held.unwrap_or_else(|error| {
+            let hostname = node.description.hostname.clone();
+            errors.push(NodeError { hostname, error });
+            Vec::new()
+        });
+        for held in held {
+            let volume = volumes.iter_mut().find(|volume| volume.name == held.name);
+            let copy =
+                volume.and_then(|it| it.copies.iter_mut().find(|copy| copy.node_id == node.id));
+            if let Some(copy) = copy {
+                (copy.size, copy.mountpoint, copy.labels) =
+                    (held.size, held.mountpoint, held.labels);
+            }
+        }
+    }
+    errors
+}
+
+pub(super) async fn change(api: &Api, asked: &Asked, name: &str, verb: Verb) -> Answer {
+    let state = api.read().await?;
+    let action = match (verb, node(asked, &state)?) {
+        (Verb::Bind, Some(node)) => VolumeAction::Bind { node },
+        (Verb::Bind, None) => return Err(ApiError::bad_request("the parameter node is required")),
+        (Verb::Move, Some(to)) => VolumeAction::Move { to },
+        (Verb::Move, None) => VolumeAction::Move {
+            to: state.move_target(name)?,
+        },
+        (Verb::Release, None) => VolumeAction::Release,
+        (Verb::CancelMove, None) => VolumeAction::CancelMove,
+        (Verb::Release | Verb::CancelMove, Some(_)) => {
+            return Err(ApiError::bad_request(
+                "this request takes no parameter node",
+            ));
+        }
+    };
+    let name = name.to_owned();
+    api.propose(Op::ChangeVolume { name, action }).await?;
+    reply::empty(StatusCode::OK)
+}
+
+/// Deletes the data of one copy, or of all.
+pub(super) async fn remove(api: &Api, asked: &Asked, name: &str) -> Answer {
+    let state = api.read().await?;
+    let only = node(asked, &state)?;
+    let action = VolumeAction::Remove { node: only };
+    api.propose(Op::ChangeVolume {
+        name: name.to_owned(),
+        action,
+    })
+    .await?;
+    let copies = state
+        .volume_copies(name)
+        .filter(|id| only.is_none_or(|only| only == *id));
+    let (mut removed, mut errors) = (Vec::new(), Vec::new());
+    for node in copies
+        .filter_map(|id| state.node(id))
+        .cloned()
+        .collect::<Vec<_>>()
+    {
+        let result = match node.is_down() || node.is_unreachable() {
+            true => Err("the node does not respond".to_owned()),
+            false => api.control.remove_volume(node.id, name).await,
+        };
+        match result {
+            Ok(()) => removed.push(node.id),
+            Err(error) => errors.push(format!("node {}: {error}", node.description.hostname)),
+        }
+    }
+    // A service that is created next must not be bound to a copy that is gone.
+    let unlisted = async {
+        while api
+            .control
+            .local_state()
+            .volume_copies(name)
+            .any(|it| removed.contains(&it))
+        {
+            sleep(UNLISTED_POLL).await;
+        }
+    };
+    let _ = timeout(UNLISTED_WITHIN, unlisted).await;
+    if errors.is_empty() {
+        return reply::empty(StatusCode::NO_CONTENT);
+    }
+    let problem = format!("cannot remove it from {}", errors.join("; "));
+    Err(Rejected::Volume {
+        name: name.to_owned(),
+        problem,
+    }
+    .into())
+}
+
+fn node(asked: &Asked, state: &State) -> Result<Option<NodeId>, ApiError> {
+    let name = asked.query.get("node").filter(|name| !name.is_empty());
+    Ok(name
+        .map(|name| state.find_node(name))
+        .transpose()?
+        .map(|node| node.id))
+}

@@ -1,0 +1,233 @@
+//! Samples of volume bindings, moves and displaced tasks, and the bindings that an upgrade creates.
+
+use std::collections::BTreeSet;
+
+use golden::{Form, Group};
+use serde_json::json;
+use swarmr::plan::Agenda;
+use swarmr::spec::{Nanos, NodeId, ServiceId, Timestamp};
+use swarmr::state::assignment::Stamp;
+use swarmr::state::command::{NodeObservation, RaiseLevel, TaskReport};
+use swarmr::state::level::{Level, Release};
+use swarmr::state::node::NodeState;
+use swarmr::state::task::{Displaced, Replacement, TaskState, Waiting};
+use swarmr::state::volume::{
+    BindCause, NodeVolume, Pass, TransferReport, TransferStatus, VolumeAction, VolumeProblem,
+    VolumeWait,
+};
+use swarmr::state::{Change, Command, Op, Reply, State, Task};
+
+use super::samples::{description, node, spec, story, task};
+use super::{hold, hold_all};
+
+pub(super) fn transfer_report() -> TransferReport {
+    TransferReport {
+        volume: "rows".to_owned(),
+        id: 7,
+        pass: Pass::Live,
+        status: TransferStatus::Progress {
+            copied: 1,
+            total: 2,
+        },
+    }
+}
+
+pub(super) fn operations() -> Vec<Op> {
+    let volume = Box::new(VolumeWait {
+        volume: "rows".to_owned(),
+        node: node(2),
+        hostname: "n2".to_owned(),
+        problem: VolumeProblem::Moving {
+            to: "n3".to_owned(),
+        },
+    });
+    let waits = |waiting| Change::SetWaiting {
+        task: task(1),
+        waiting: Some(Box::new(waiting)),
+    };
+    vec![
+        Op::ChangeVolume {
+            name: "rows".to_owned(),
+            action: VolumeAction::Move { to: node(3) },
+        },
+        Op::ReportTransfer {
+            node: node(3),
+            report: Box::new(transfer_report()),
+        },
+        Op::NoteSilences(vec![(node(2), Nanos::from_secs(2))]),
+        Op::Plan(vec![
+            Change::BindVolumes { task: task(1) },
+            Change::SetDisplaced {
+                task: task(1),
+                displaced: Displaced::Revocable,
+            },
+            Change::Reinstate { task: task(1) },
+            waits(Waiting::Volume(volume)),
+            waits(Waiting::NodeDown(Replacement::At(Timestamp(9_000)))),
+        ]),
+    ]
+}
+
+/// A cluster of the previous level, in which `db` and `other` each run on their own node with a volume
+/// named `rows`.
+struct Cluster {
+    state: State,
+}
+
+impl Cluster {
+    fn before_the_upgrade() -> Self {
+        let mut cluster = Self {
+            state: State::default(),
+        };
+        story().into_iter().for_each(|op| cluster.apply(op));
+        // Only this test's services should be planned.
+        for id in cluster.state.services().map(|it| it.id).collect::<Vec<_>>() {
+            cluster.apply(Op::RemoveService { id });
+        }
+        for number in 1..=3 {
+            let (id, version) = (
+                node(number),
+                cluster.state.node(node(number)).unwrap().meta.version,
+            );
+            let mut spec = cluster.state.node(id).unwrap().spec.clone();
+            spec.availability = swarmr::spec::Availability::Active;
+            cluster.apply(Op::UpdateNode {
+                id,
+                version,
+                spec,
+                drain_limit: None,
+            });
+            let state = Some((NodeState::Ready, String::new()));
+            cluster.apply(Op::ObserveNodes(vec![NodeObservation {
+                node: id,
+                state,
+                description: None,
+                addr: None,
+            }]));
+        }
+        for (number, name) in [(2, "db"), (1, "other")] {
+            cluster.apply(Op::CreateService {
+                id: ServiceId::from_bits((number + 10) << 64 | number),
+                spec: Box::new(spec(json!({
+                    "Name": name,
+                    "TaskTemplate": {
+                        "ContainerSpec": {"Image": "db:1", "Mounts": [{"Source": "rows", "Target": "/data"}]},
+                        "Placement": {"Constraints": [format!("node.id=={}", node(number))]}
+                    }
+                }))),
+                login: None,
+            });
+            cluster.plan();
+        }
+        for name in ["other", "db"] {
+            let task = cluster.task_of(name);
+            cluster.apply(Op::Report(vec![TaskReport {
+                node: task.node.unwrap(),
+                task: task.id,
+                state: TaskState::Running,
+                at: Timestamp(1_000),
+                message: String::new(),
+                err: String::new(),
+                container: None,
+            }]));
+        }
+        cluster
+    }
+
+    fn upgrade(&mut self) {
+        let described = |number: u128| {
+            let mut description = description(&format!("n{number}"));
+            description.release = Some(Release {
+                level: Level::THIRD,
+                version: "1.3.0".to_owned(),
+            });
+            let rows = NodeVolume {
+                name: "rows".to_owned(),
+                driver: "local".to_owned(),
+                shared: false,
+            };
+            description.volumes = Some(if number < 3 { vec![rows] } else { Vec::new() });
+            (node(number), description)
+        };
+        let nodes = (1..=3).map(described).collect();
+        let seen = self.state.index();
+        self.apply(Op::RaiseLevel(Box::new(RaiseLevel {
+            level: Level::THIRD,
+            seen,
+            nodes,
+        })));
+    }
+
+    fn apply(&mut self, op: Op) {
+        let (index, text) = (self.state.index() + 1, format!("{op:?}"));
+        let reply = self.state.apply(index, Command::new(Timestamp(1_000), op));
+        assert!(!matches!(reply, Reply::Rejected(_)), "{text}: {reply:?}");
+    }
+
+    fn plan(&mut self) -> Vec<Change> {
+        let changes = Agenda::new_leader()
+            .pass(&self.state, Timestamp(1_000))
+            .changes;
+        let op = Op::Plan(changes.clone());
+        self.state.permits(&op).unwrap();
+        self.apply(op);
+        changes
+    }
+
+    fn task_of(&self, service: &str) -> Task {
+        let service = self.state.find_service(service).unwrap();
+        Task::clone(self.state.tasks_of(service.id).next().unwrap())
+    }
+
+    fn bound_node(&self, service: &str) -> Option<NodeId> {
+        self.state.task_volumes(&self.task_of(service))[0].bound_node()
+    }
+}
+
+#[test]
+fn an_upgrade_binds_each_service_to_its_running_task_and_restarts_nothing() {
+    let mut cluster = Cluster::before_the_upgrade();
+    assert_eq!(cluster.bound_node("db"), None);
+    cluster.upgrade();
+    assert_eq!(cluster.bound_node("db"), Some(node(2)));
+    assert_eq!(cluster.bound_node("other"), Some(node(1)));
+    assert_eq!(
+        cluster.state.volume_binding("rows").unwrap().cause,
+        BindCause::Upgrade
+    );
+    assert_eq!(cluster.plan(), []);
+}
+
+#[test]
+fn volume_state_is_written_as_its_releases_understand_it() {
+    let mut cluster = Cluster::before_the_upgrade();
+    cluster.upgrade();
+    let id = cluster.state.find_service("db").unwrap().id;
+    cluster.apply(Op::RemoveService { id });
+    cluster.apply(operations().remove(0));
+    let (state, mut group) = (cluster.state, Group::open("volumes", Form::Named));
+    let again = |bytes: &[u8]| -> anyhow::Result<Vec<u8>> {
+        Ok(State::from_snapshot(bytes)?.to_snapshot()?)
+    };
+    group.hold("snapshot", state.to_snapshot().unwrap(), again);
+    let assignment = state
+        .assignment(node(3), Stamp::default(), &BTreeSet::new())
+        .unwrap();
+    assert_eq!(assignment.volume_transfers.len(), 1);
+    hold(&mut group, "assignment", &assignment);
+    let actions = [
+        VolumeAction::Bind { node: node(1) },
+        VolumeAction::Release,
+        VolumeAction::Move { to: node(1) },
+        VolumeAction::CancelMove,
+        VolumeAction::Remove {
+            node: Some(node(1)),
+        },
+    ];
+    hold_all(
+        &mut group,
+        ("state/volume/mod.rs", "VolumeAction"),
+        &actions,
+    );
+    group.finish();
+}
