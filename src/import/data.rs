@@ -2,16 +2,57 @@
 
 use std::collections::BTreeSet;
 
-use super::swarm::{Service, Swarm};
+use super::swarm::{Service, Swarm, Task};
 use crate::spec::ServiceSpec;
 use crate::spec::container::Mount;
+use crate::spec::template::{TemplateFields, expand};
+use crate::spec::volume::NameScope;
 
-/// Named volumes of the node itself that the service writes to. Those of other drivers, or of the local
-/// one with options (NFS), are elsewhere.
-pub(super) fn volumes(spec: &ServiceSpec) -> Vec<&str> {
-    let mounts = spec.task_template.container_spec.mounts.iter();
-    let volumes = mounts.filter(|mount| is_written(mount) && is_local_volume(mount));
-    volumes.map(|mount| mount.source.as_str()).collect()
+/// The named volumes on a node's own disk that the service writes to.
+pub(super) fn volumes(spec: &ServiceSpec) -> impl Iterator<Item = &Mount> {
+    let written = spec.named_volumes().filter(|mount| is_written(mount));
+    written.filter(|mount| !mount.keeps_no_local_data() && mount.name_scope() != NameScope::Task)
+}
+
+/// The volumes that bind a slot of the service, each with the node that has its data. `None` if that
+/// is not one node for each, or if another service has its own data under the same name.
+pub(super) fn bindings(
+    old: &Swarm,
+    service: &Service,
+    spec: &ServiceSpec,
+) -> Option<Vec<(String, String)>> {
+    let own = locations(old, service, spec);
+    let others = old.services.iter().filter(|other| other.id != service.id);
+    let all: BTreeSet<_> = others
+        .flat_map(|it| locations(old, it, &it.spec))
+        .chain(own.clone())
+        .collect();
+    let is_unique =
+        |(name, _): &(String, String)| all.iter().filter(|(other, _)| other == name).count() == 1;
+    let binds = |mount: &Mount| match mount.name_scope() {
+        NameScope::Service => spec.is_single(),
+        NameScope::Slot => !spec.is_global(),
+        NameScope::Node | NameScope::Task => false,
+    };
+    (volumes(spec).all(binds) && own.iter().all(is_unique)).then(|| own.into_iter().collect())
+}
+
+/// The names of the local volumes of the service's tasks, with the host names of their nodes.
+fn locations(old: &Swarm, service: &Service, spec: &ServiceSpec) -> BTreeSet<(String, String)> {
+    let mut found = BTreeSet::new();
+    for task in tasks(old, service) {
+        let fields = TemplateFields {
+            service_id: service.id.clone(),
+            service_name: spec.name.clone(),
+            service_labels: spec.labels.clone(),
+            task_slot: task.slot.to_string(),
+            ..TemplateFields::default()
+        };
+        let names = volumes(spec).filter_map(|mount| expand(&mount.source, &fields).ok());
+        found
+            .extend(names.filter_map(|name| Some((name, old.hostname(&task.node_id)?.to_owned()))));
+    }
+    found
 }
 
 /// What two containers would write to if both ran: volumes wherever they are, and folders of the node.
@@ -27,36 +68,34 @@ pub(super) fn shared(spec: &ServiceSpec) -> Vec<&str> {
     shared.map(|mount| mount.source.as_str()).collect()
 }
 
-/// The names of the nodes where the service's tasks are, or were if there are none.
+/// The service's current tasks, or its earlier ones if it has none.
+fn tasks<'a>(old: &'a Swarm, service: &Service) -> Vec<&'a Task> {
+    let tasks = old
+        .tasks
+        .iter()
+        .filter(|task| task.service_id == service.id);
+    let (there, ended): (Vec<_>, Vec<_>) = tasks.partition(|task| task.is_there());
+    if there.is_empty() { ended } else { there }
+}
+
+/// The host names of the nodes of those tasks.
 pub(super) fn nodes<'a>(old: &'a Swarm, service: &Service) -> Vec<&'a str> {
-    let tasks = old.tasks.iter();
-    let (there, ended): (Vec<_>, Vec<_>) = tasks
-        .filter(|task| task.service_id == service.id)
-        .partition(|task| task.is_there());
-    let tasks = if there.is_empty() { ended } else { there };
-    let nodes = tasks.iter().filter_map(|it| old.hostname(&it.node_id));
+    let nodes = tasks(old, service)
+        .into_iter()
+        .filter_map(|it| old.hostname(&it.node_id));
     nodes.collect::<BTreeSet<_>>().into_iter().collect()
 }
 
 /// Whether its user said already which node it is for.
 pub(super) fn is_pinned(spec: &ServiceSpec) -> bool {
     let mut constraints = spec.task_template.constraints().iter();
-    constraints.any(|it| it.trim_start().starts_with("node.hostname") && it.contains("=="))
+    constraints.any(|it| selects_hostname(it))
+}
+
+pub(super) fn selects_hostname(constraint: &str) -> bool {
+    constraint.trim_start().starts_with("node.hostname") && constraint.contains("==")
 }
 
 fn is_written(mount: &Mount) -> bool {
     !mount.read_only && !mount.source.is_empty()
-}
-
-fn is_local_volume(mount: &Mount) -> bool {
-    let driver = &mount
-        .options
-        .get("VolumeOptions")
-        .map(|it| &it["DriverConfig"]);
-    let is_plain = driver.is_none_or(|driver| {
-        let name = driver["Name"].as_str().unwrap_or_default();
-        let options = driver["Options"].as_object();
-        matches!(name, "" | "local") && options.is_none_or(serde_json::Map::is_empty)
-    });
-    mount.kind.as_deref().unwrap_or("volume") == "volume" && is_plain
 }

@@ -14,6 +14,6 @@ mod refusal;
 mod services;
 mod swarm;
 
-pub use moving::{Move, chosen, is_parked, moves, parked, unparked};
+pub use moving::{Move, chosen, constrained_to, is_parked, moves, parked, unparked};
 pub use plan::{Fate, Item, Kind, Note, Plan, Wishes, plan};
 pub use swarm::{Swarm, Task};

@@ -183,6 +183,17 @@ pub fn unparked(spec: &Value) -> Option<Value> {
     Some(spec)
 }
 
+/// The spec with a constraint to one node in place of any earlier one. Docker Swarm has no other way to
+/// keep a task with its volume.
+pub fn constrained_to(mut spec: Value, hostname: &str) -> Value {
+    let constraints = &mut spec["TaskTemplate"]["Placement"]["Constraints"];
+    let mut kept = constraints.as_array().cloned().unwrap_or_default();
+    kept.retain(|it| !it.as_str().is_some_and(data::selects_hostname));
+    kept.push(json!(format!("node.hostname=={hostname}")));
+    *constraints = kept.into();
+    spec
+}
+
 /// The same of a spec that was read.
 pub(super) fn restored(spec: &ServiceSpec) -> Option<ServiceSpec> {
     let spec = unparked(&serde_json::to_value(spec).ok()?)?;

@@ -71,6 +71,11 @@ pub enum Note {
     Dropped(String),
     /// Nothing changes, but something has to be known.
     Mind(String),
+    /// The volume is bound to the node with this host name before the service is created.
+    Bound {
+        volume: String,
+        node: String,
+    },
 }
 
 /// What it takes to have in `here` what `old` has. Nothing that is there is ever changed, but for the
@@ -162,6 +167,10 @@ impl fmt::Display for Note {
             Self::Changed(what) => write!(f, "changed: {what}"),
             Self::Dropped(what) => write!(f, "dropped: {what}"),
             Self::Mind(what) => write!(f, "mind: {what}"),
+            Self::Bound { volume, node } => write!(
+                f,
+                "bound: volume {volume} to node {node}, which has its data"
+            ),
         }
     }
 }

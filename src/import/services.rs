@@ -177,7 +177,8 @@ impl Scene<'_> {
                     .to_owned(),
             ));
         }
-        let volumes = volumes(spec);
+        let sources: Vec<String> = volumes(spec).map(|mount| mount.source.clone()).collect();
+        let volumes: Vec<&str> = sources.iter().map(String::as_str).collect();
         if volumes.is_empty() {
             return;
         }
@@ -188,20 +189,30 @@ impl Scene<'_> {
             )));
             return;
         }
-        let nodes = data::nodes(self.old, service);
-        match nodes.as_slice() {
+        if let Some(bindings) = data::bindings(self.old, service, spec) {
+            return notes.extend(
+                bindings
+                    .into_iter()
+                    .map(|(volume, node)| Note::Bound { volume, node }),
+            );
+        }
+        match data::nodes(self.old, service).as_slice() {
             [] => {}
-            _ if self.here.nodes.len() < 2 || data::is_pinned(spec) => {}
+            // A volume has one binding, so services with different data under one name cannot use it.
             [node] => {
+                let mounts = spec.task_template.container_spec.mounts.iter_mut();
+                mounts.filter(|it| sources.contains(&it.source)).for_each(|it| it.set_pin(false));
                 let constraint = format!("node.hostname=={node}");
                 notes.push(Note::Changed(format!(
-                    "it is bound to {node} ({constraint}), where its volumes {volumes} are"
+                    "it is kept on {node}, which has its volumes {volumes}, by the constraint {constraint} and pin=false"
                 )));
-                let placement = spec.task_template.placement.get_or_insert_default();
-                placement.constraints.push(constraint);
+                if !data::is_pinned(spec) {
+                    let placement = spec.task_template.placement.get_or_insert_default();
+                    placement.constraints.push(constraint);
+                }
             }
             nodes => notes.push(Note::Mind(format!(
-                "its volumes {volumes} have their content on {}: on other nodes they begin empty",
+                "its volumes {volumes} have data on each of {}: tasks prefer those nodes, and start empty on others",
                 listed(nodes)
             ))),
         }

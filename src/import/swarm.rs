@@ -193,6 +193,9 @@ pub struct Task {
     pub service_id: String,
     #[serde(rename = "NodeID", deserialize_with = "nullable")]
     pub node_id: String,
+    /// 0 for a global service.
+    #[serde(deserialize_with = "nullable")]
+    pub slot: u64,
     #[serde(deserialize_with = "nullable")]
     pub status: Status,
 }

@@ -13,6 +13,7 @@ use crate::api::wire::Event;
 use crate::api::wire::image::ImageList;
 use crate::api::wire::load::LoadReport;
 use crate::api::wire::planning::Explanation;
+use crate::api::wire::volume::VolumeList;
 use crate::api::{Insider, LogLine, Query, Refusal};
 use crate::spec::remote::ClientRole;
 use crate::spec::{Nanos, Timestamp};
@@ -50,6 +51,7 @@ pub(super) struct Told {
     /// What a node, service or task uses and has used.
     pub(super) load: Option<Answer<LoadReport>>,
     pub(super) images: Option<Answer<ImageList>>,
+    pub(super) volumes: Option<Answer<VolumeList>>,
     /// The lines that a list begins with which grows by itself.
     pub(super) log: Vec<LogLine>,
     pub(super) events: Vec<Event>,
@@ -64,6 +66,7 @@ pub(super) struct Memory {
     until: Option<Instant>,
     load: Option<Answer<LoadReport>>,
     images: Option<Answer<ImageList>>,
+    volumes: Option<Answer<VolumeList>>,
 }
 
 impl Scene {
@@ -86,6 +89,7 @@ impl Scene {
                 explanations: explanations(insider, &state, view).await,
                 load: memory.load.clone(),
                 images: memory.images.clone(),
+                volumes: memory.volumes.clone(),
                 ..Told::default()
             },
             now: insider.now(),
@@ -135,7 +139,14 @@ impl Memory {
             let images = client.get(&target(&["swarmr", "v1", "images"], &[])).await;
             self.images = Some(Arc::new(images.map_err(why)));
         }
+        if *view == View::Volumes {
+            let volumes = client
+                .get(&target(&["swarmr", "v1", "volumes"], &[("size", "1")]))
+                .await;
+            self.volumes = Some(Arc::new(volumes.map_err(why)));
+        }
         let was_slow = self.load.as_ref().is_some_and(|it| it.is_err())
+            || self.volumes.as_ref().is_some_and(|it| it.is_err())
             || self.images.as_ref().is_some_and(|it| it.is_err());
         let pause = if is_first && was_slow {
             Duration::ZERO

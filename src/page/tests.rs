@@ -210,6 +210,50 @@ fn views_are_drawn_as_they_were() {
 }
 
 #[test]
+fn volumes_are_listed_with_their_nodes_and_sizes() {
+    use crate::api::wire::volume::{VolumeList, render};
+    use crate::state::command::NodeObservation;
+    use crate::state::volume::NodeVolume;
+    use crate::state::{Command, Op};
+
+    let mut state = furnished();
+    let node = state.find_node("n1").unwrap().clone();
+    let mut description = node.description.clone();
+    let name = "<rows>".to_owned();
+    description.volumes = Some(vec![NodeVolume {
+        name: name.clone(),
+        driver: "local".to_owned(),
+        shared: false,
+    }]);
+    let observation = NodeObservation {
+        node: node.id,
+        state: None,
+        description: Some(description),
+        addr: None,
+    };
+    state.apply(
+        state.index() + 1,
+        Command::new(NOW, Op::ObserveNodes(vec![observation])),
+    );
+    let mut measured = render(&name, &state);
+    measured.copies[0].size = Some(3 << 20);
+    let mut scene = scene(state);
+    scene.told.volumes = Some(Arc::new(Ok(VolumeList {
+        volumes: vec![measured],
+        errors: Vec::new(),
+    })));
+    let html = parts(&View::Volumes.draw(&scene).unwrap()).0;
+    for expected in [
+        "&lt;rows&gt;",
+        ">n1<",
+        "unbound",
+        &crate::words::load::bytes(Some(3 << 20)),
+    ] {
+        assert!(html.contains(expected), "{expected} is missing in {html}");
+    }
+}
+
+#[test]
 fn only_admins_see_what_lets_others_in() {
     let mut scene = scene(furnished());
     let drawn = |scene: &Scene| parts(&View::Access.draw(scene).unwrap()).0;

@@ -43,4 +43,5 @@ mod tokens;
 mod twins;
 pub(crate) mod upgrade;
 mod visitor;
+mod volumes;
 mod webhooks;

@@ -46,6 +46,7 @@ fn views(server: &Server, task: TaskId) -> Vec<String> {
         "/page/files",
         "/page/find?q=e",
         "/page/images",
+        "/page/volumes",
         "/page/logs",
         "/page/logs?of=web",
         "/page/networks",

@@ -91,6 +91,7 @@ async fn empty_lists_name_commands_that_make_the_first() {
         ("files", "swarmr secret create"),
         ("files", "swarmr config create"),
         ("images", "swarmr image load"),
+        ("volumes", "swarmr service create"),
         ("access", "swarmr client create"),
     ] {
         let page = text(&visitor.get(&format!("/page/{list}")).await.expect(200));

@@ -18,6 +18,7 @@ mod narrow;
 mod network;
 mod networking;
 mod page;
+mod postgres;
 mod registry;
 mod rules;
 mod secrets;

@@ -101,6 +101,7 @@ fn sees_everything(browser: &Browser, node: &LocalNode, base: &str) -> Result<()
         ("network", "/networks/ingress".to_owned()),
         ("files", "/files".to_owned()),
         ("images", "/images".to_owned()),
+        ("volumes", "/volumes".to_owned()),
         ("logs", "/logs".to_owned()),
         ("lines", "/logs?of=web".to_owned()),
         ("events", "/events".to_owned()),

@@ -93,7 +93,7 @@ pub(super) async fn inspect(api: &Api, asked: &Asked, name: &str) -> Answer {
 }
 
 /// Adds what only the nodes know. Returns the nodes that did not answer.
-pub(crate) async fn add_sizes(api: &Api, state: &State, volumes: &mut [Volume]) -> Vec<NodeError> {
+async fn add_sizes(api: &Api, state: &State, volumes: &mut [Volume]) -> Vec<NodeError> {
     let copies = volumes.iter().flat_map(|volume| &volume.copies);
     let ids: BTreeSet<NodeId> = copies.map(|copy| copy.node_id).collect();
     let nodes: Vec<_> = ids

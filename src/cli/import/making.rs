@@ -37,7 +37,7 @@ impl Job<'_> {
             match item.kind {
                 Kind::Node => self.label(body).await?,
                 Kind::Service if !wanted(&item.name) => {}
-                Kind::Service => services.push((&item.name, self.service(body).await?)),
+                Kind::Service => services.push((&item.name, self.service(item, body).await?)),
                 Kind::Network | Kind::Config | Kind::Secret => self.create(item, body).await?,
             }
         }
@@ -51,7 +51,8 @@ impl Job<'_> {
     }
 
     /// Makes one service and gives its id.
-    pub(super) async fn service(&self, body: &Value) -> Result<String, Failure> {
+    pub(super) async fn service(&self, item: &Item, body: &Value) -> Result<String, Failure> {
+        super::volumes::bind(self.context, item).await?;
         let mut body = body.clone();
         let container = &mut body["TaskTemplate"]["ContainerSpec"];
         for (kind, list, word) in [

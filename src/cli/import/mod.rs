@@ -6,6 +6,7 @@ mod contents;
 mod making;
 mod moving;
 mod source;
+mod volumes;
 
 use std::collections::BTreeSet;
 

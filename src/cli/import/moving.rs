@@ -11,7 +11,7 @@ use crate::api::client::{ClientError, target};
 use crate::api::wire::doctor::NodeReport;
 use crate::cli::context::Context;
 use crate::cli::failure::{Exit, Failure};
-use crate::import::{Fate, Kind, Move, Plan, Swarm, Task, parked, unparked};
+use crate::import::{Fate, Kind, Move, Plan, Swarm, Task, constrained_to, parked, unparked};
 use crate::spec::Nanos;
 
 const POLL_PERIOD: Duration = Duration::from_millis(200);
@@ -65,8 +65,8 @@ async fn one(job: &Job<'_>, old: &Context, plan: &Plan, step: &Move) -> Result<(
 async fn start(job: &Job<'_>, plan: &Plan, name: &str) -> Result<(), Failure> {
     let mut items = plan.items.iter();
     let item = items.find(|it| it.kind == Kind::Service && it.name == name);
-    let id = match item.map(|it| &it.fate) {
-        Some(Fate::Made(body)) => job.service(body).await?,
+    let id = match item.map(|it| (it, &it.fate)) {
+        Some((item, Fate::Made(body))) => job.service(item, body).await?,
         _ => {
             let service: Value = job.context.get(&["services", name], &[]).await?;
             id_of(&service).to_owned()
@@ -180,8 +180,18 @@ pub(super) async fn undo(
         context.print(&format!(
             "< service {name}: is removed here, then starts in Docker's Swarm\n"
         ))?;
+        let node = super::volumes::bound_node(context, name).await?;
+        if let Some(node) = &node {
+            context.print(&format!(
+                "    changed: it is constrained to {node}, which has its volumes\n"
+            ))?;
+        }
         if dry_run {
             continue;
+        }
+        // Before the removal, after which nothing would tell an interrupted undo where the data is.
+        if let Some(node) = &node {
+            change(old, name, |spec| Some(constrained_to(spec.clone(), node))).await?;
         }
         match context.get::<Value>(&["services", name], &[]).await {
             Ok(here) => {

@@ -18,6 +18,7 @@ mod service;
 mod services;
 mod stacks;
 mod task;
+mod volumes;
 mod waiting;
 mod weak;
 
@@ -36,6 +37,7 @@ pub(super) enum View {
     Networks,
     /// Secrets and configs.
     Files,
+    Volumes,
     Images,
     Logs,
     Events,
@@ -51,13 +53,14 @@ pub(super) enum View {
 
 impl View {
     /// Those that every page leads to.
-    pub(super) const MAIN: [(&'static str, &'static [&'static str], Self); 10] = [
+    pub(super) const MAIN: [(&'static str, &'static [&'static str], Self); 11] = [
         ("Cluster", &[], Self::Overview),
         ("Services", &["services"], Self::Services),
         ("Stacks", &["stacks"], Self::Stacks),
         ("Nodes", &["nodes"], Self::Board),
         ("Networks", &["networks"], Self::Networks),
         ("Secrets and configs", &["files"], Self::Files),
+        ("Volumes", &["volumes"], Self::Volumes),
         ("Images", &["images"], Self::Images),
         ("Logs", &["logs"], Self::Logs),
         ("Events", &["events"], Self::Events),
@@ -93,6 +96,7 @@ impl View {
             Self::Stacks => stacks::draw(scene),
             Self::Networks => networks::draw(scene),
             Self::Files => files::draw(scene),
+            Self::Volumes => volumes::draw(scene),
             Self::Images => images::draw(scene),
             Self::Logs => logs::draw(scene),
             Self::Events => events::draw(scene),

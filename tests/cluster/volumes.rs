@@ -1,0 +1,212 @@
+//! Volume bindings and moves on real daemons, whose fake engines keep volumes in directories.
+
+use std::fs;
+use std::path::PathBuf;
+
+use anyhow::ensure;
+use serde_json::Value;
+use testhosts::{Local, LocalNode, eventually};
+
+use super::look::{SOON, cluster, converged, id, leader, run, text};
+
+const CREATE: &str =
+    "service create -d --name db --update-monitor 100ms --mount src=rows,dst=/data db:1";
+
+fn directory(node: &LocalNode) -> PathBuf {
+    node.state_dir().join("fake-volumes/rows/_data")
+}
+
+/// Runs a command, and returns its standard error after checking the exit code.
+#[track_caller]
+fn stderr(node: &LocalNode, words: &str, code: i32) -> String {
+    let output = node.swarmr(&words.split(' ').collect::<Vec<_>>()).unwrap();
+    assert_eq!(output.code, Some(code), "{output:?}");
+    output.stderr
+}
+
+fn inspect(by: &LocalNode) -> anyhow::Result<Value> {
+    let text = by.swarmr(&["volume", "inspect", "rows"])?.ok()?;
+    Ok(serde_json::from_str::<Value>(&text)?[0].take())
+}
+
+/// Starts `db` on that node, without a constraint, and writes to its volume.
+fn database_on(local: &Local, home: usize) -> Value {
+    let (first, node) = (&local[0], id(&local[home]).unwrap());
+    run(first, &format!("volume bind rows {node}"));
+    run(first, CREATE);
+    let task = converged(first, "db", 1).unwrap().remove(0);
+    assert_eq!(text(&task, "/NodeID"), node);
+    fs::write(directory(&local[home]).join("row"), "precious").unwrap();
+    listed(first, &format!("{} bound", hostname(&local[home])));
+    task
+}
+
+fn hostname(node: &LocalNode) -> String {
+    let info = node.swarmr(&["info", "--format", "{{.Name}}"]);
+    info.unwrap().ok().unwrap().trim().to_owned()
+}
+
+/// Waits until `volume ls` shows exactly these copies, each with a size.
+fn listed(by: &LocalNode, expected: &str) {
+    eventually(&format!("the copies are {expected}"), SOON, || {
+        let rows = by
+            .swarmr(&[
+                "volume",
+                "ls",
+                "--format",
+                "{{.Node}} {{.Status}}|{{.Size}}",
+            ])?
+            .ok()?;
+        let copies: Vec<&str> = rows
+            .lines()
+            .filter_map(|row| Some(row.split_once('|')?.0))
+            .collect();
+        ensure!(
+            copies.join(", ") == expected && !rows.contains("N/A"),
+            "{rows}"
+        );
+        Ok(())
+    })
+    .unwrap();
+}
+
+#[test]
+fn a_drain_names_the_bound_task_and_can_move_it() {
+    let local = cluster(1, 2).unwrap();
+    let (manager, worker) = (&local[0], &local[1]);
+    let (manager_name, worker_name) = (hostname(manager), hostname(worker));
+    let task = database_on(&local, 1);
+
+    let refusal = stderr(
+        manager,
+        "service update -d --constraint-add node.role==manager db",
+        4,
+    );
+    assert!(refusal.contains("swarmr volume move rows"), "{refusal}");
+    assert!(stderr(manager, "volume rm rows", 4).contains("in use by service db"));
+    assert!(stderr(manager, "service scale -d db=1", 0).is_empty());
+    let plan = stderr(
+        manager,
+        "service update -d --update-order start-first db",
+        0,
+    );
+    assert!(
+        plan.contains("two containers write to volume rows"),
+        "{plan}"
+    );
+    run(manager, "service update -d --update-order stop-first db");
+
+    let held = stderr(manager, &format!("node drain --wait {worker_name}"), 9);
+    assert!(
+        held.contains("db.1 (volume rows)") && held.contains("--move-volumes"),
+        "{held}"
+    );
+    for command in ["status", "service ps --no-trunc db", "service explain db"] {
+        let shown = run(manager, command);
+        let reason = format!("volume rows is on node {worker_name}, which is drained");
+        assert!(
+            shown.contains(&reason) && shown.contains("swarmr volume move rows"),
+            "{shown}"
+        );
+    }
+    assert_eq!(converged(manager, "db", 1).unwrap()[0]["ID"], task["ID"]);
+
+    run(
+        manager,
+        &format!("node drain --wait --move-volumes {worker_name}"),
+    );
+    let moved = converged(manager, "db", 1).unwrap().remove(0);
+    assert_eq!(text(&moved, "/NodeID"), id(manager).unwrap());
+    for node in [manager, worker] {
+        assert_eq!(fs::read(directory(node).join("row")).unwrap(), b"precious");
+    }
+    listed(
+        manager,
+        &format!("{manager_name} bound, {worker_name} outdated"),
+    );
+    run(manager, &format!("volume rm --node {worker_name} rows"));
+    listed(manager, &format!("{manager_name} bound"));
+    assert!(!directory(worker).exists());
+
+    let stopped = stderr(manager, &format!("node drain --force {manager_name}"), 0);
+    assert!(stopped.contains("task db.1 is stopped"), "{stopped}");
+}
+
+#[test]
+fn removing_a_node_strands_its_volume_until_it_is_released() {
+    let local = cluster(1, 2).unwrap();
+    let (manager, name) = (&local[0], hostname(&local[1]));
+    database_on(&local, 1);
+    local[1].kill().unwrap();
+    let warning = stderr(manager, &format!("node rm --force {name}"), 0);
+    assert!(warning.contains("volume rows is stranded"), "{warning}");
+    eventually("the task waits for the volume", SOON, || {
+        let tasks = run(manager, "service ps --no-trunc db");
+        ensure!(tasks.contains("swarmr volume release rows"), "{tasks}");
+        Ok(())
+    })
+    .unwrap();
+    assert!(!directory(manager).exists());
+    assert!(!run(manager, "status").contains("All is well"));
+    run(manager, "volume release rows");
+    converged(manager, "db", 1).unwrap();
+    assert_eq!(inspect(manager).unwrap()["Node"], hostname(manager));
+}
+
+#[test]
+fn changing_the_pin_restarts_nothing() {
+    let local = cluster(1, 2).unwrap();
+    let (manager, task) = (&local[0], database_on(&local, 1));
+    run(manager, "service update --volume-pin rows=false db");
+    listed(manager, &format!("{} unbound", hostname(&local[1])));
+    run(manager, "service update --volume-pin /data=true db");
+    listed(manager, &format!("{} bound", hostname(&local[1])));
+    assert_eq!(converged(manager, "db", 1).unwrap()[0]["ID"], task["ID"]);
+    stderr(manager, "service update --volume-pin other=false db", 2);
+}
+
+#[test]
+fn a_move_survives_the_death_of_either_node_and_of_the_leader() {
+    let local = cluster(3, 5).unwrap();
+    let (mut source, mut target) = (3, 4);
+    database_on(&local, source);
+    for (round, victim) in ["source", "target", "leader"].into_iter().enumerate() {
+        // Large enough that the kill comes while it is being copied.
+        let content: Vec<u8> = (0..16_u32 << 20)
+            .map(|n| (n >> 12) as u8 ^ round as u8)
+            .collect();
+        fs::write(directory(&local[source]).join("large"), &content).unwrap();
+        let led = leader(&local).unwrap();
+        let (by, to) = (&local[(led + 1) % 3], id(&local[target]).unwrap());
+        let victim = match victim {
+            "source" => source,
+            "target" => target,
+            _ => led,
+        };
+        run(by, &format!("volume move -d rows {to}"));
+        local[victim].kill().unwrap();
+        local[victim].start().unwrap();
+        eventually("the move has ended", SOON, || {
+            let volume = inspect(by)?;
+            ensure!(
+                volume["Move"].is_null() && volume["NodeID"] == to,
+                "{volume}"
+            );
+            Ok(())
+        })
+        .unwrap();
+        let task = converged(by, "db", 1).unwrap().remove(0);
+        assert_eq!(text(&task, "/NodeID"), to);
+        assert!(fs::read(directory(&local[target]).join("large")).unwrap() == content);
+        let volume = inspect(by).unwrap();
+        let users = volume["Copies"].as_array().unwrap().iter();
+        assert_eq!(
+            users
+                .filter(|copy| copy["Tasks"] != serde_json::json!([]))
+                .count(),
+            1,
+            "{volume}"
+        );
+        (source, target) = (target, source);
+    }
+}
