@@ -42,7 +42,7 @@ kinds! {
     MANAGER_SILENT   "manager-silent"   Warning  60     30
         "A manager does not answer."
     NODE_DOWN        "node-down"        Warning  60     30
-        "A worker does not answer. Its tasks run elsewhere, where there is room."
+        "A worker does not respond."
     NODE_CUT_OFF     "node-cut-off"     Warning  60     30
         "A node did not hear of the cluster's new root and trusts no manager any more."
     CERTIFICATE      "certificate"      Warning  60     60

@@ -127,7 +127,7 @@ pub(super) fn describe(route: &Route) -> Operation {
             .text("node", "Only the copy on this node. By default, all copies.")
             .status(StatusCode::NO_CONTENT),
         Route::VolumeChange(_, volumes::Verb::Bind) => {
-            new("Binds a volume to a node without copying data.").text("node", "The node. Required.")
+            new("Binds a volume to a node without copying data.").text("node", "The node. Required.").flag("force", "Binds it even if that node lacks the data.")
         }
         Route::VolumeChange(_, volumes::Verb::Release) => {
             new("Gives up a volume's data, so that its tasks can start on an empty volume.")

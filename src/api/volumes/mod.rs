@@ -23,6 +23,7 @@ use crate::state::{Op, Rejected, State};
 pub(super) use warnings::warnings;
 
 pub(super) const FILTERS: [&str; 4] = ["driver", "name", "node", "service"];
+const NAME_BYTES_MAX: usize = 255;
 /// Nodes that are queried concurrently.
 const CONCURRENCY: usize = 32;
 /// How long a removal waits for the nodes' new volume lists to be replicated.
@@ -130,7 +131,10 @@ async fn add_sizes(api: &Api, state: &State, volumes: &mut [Volume]) -> Vec<Node
 pub(super) async fn change(api: &Api, asked: &Asked, name: &str, verb: Verb) -> Answer {
     let state = api.read().await?;
     let action = match (verb, node(asked, &state)?) {
-        (Verb::Bind, Some(node)) => VolumeAction::Bind { node },
+        (Verb::Bind, Some(node)) => {
+            check_binding(&state, name, node, asked.query.strict_flag("force")?)?;
+            VolumeAction::Bind { node }
+        }
         (Verb::Bind, None) => return Err(ApiError::bad_request("the parameter node is required")),
         (Verb::Move, Some(to)) => VolumeAction::Move { to },
         (Verb::Move, None) => VolumeAction::Move {
@@ -147,6 +151,37 @@ pub(super) async fn change(api: &Api, asked: &Asked, name: &str, verb: Verb) -> 
     let name = name.to_owned();
     api.propose(Op::ChangeVolume { name, action }).await?;
     reply::empty(StatusCode::OK)
+}
+
+/// A volume can be bound before it exists, which selects its node in advance. Binding it to a node without
+/// its data needs `force`.
+fn check_binding(state: &State, name: &str, node: NodeId, force: bool) -> Result<(), ApiError> {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
+    if name.len() > NAME_BYTES_MAX
+        || !name.starts_with(|it: char| it.is_ascii_alphanumeric())
+        || !name.bytes().all(is_allowed)
+    {
+        return Err(ApiError::bad_request(format!(
+            "invalid volume name: expected up to {NAME_BYTES_MAX} letters, digits, '_', '.' and '-', starting with a letter or digit"
+        )));
+    }
+    let copies: Vec<NodeId> = state.volume_copies(name).collect();
+    let data = state.volume_node(name).or(copies.first().copied());
+    match data.filter(|data| *data != node && !copies.contains(&node) && !force) {
+        None => Ok(()),
+        Some(data) => {
+            let (target, data) = (state.volume_host(name, node), state.volume_host(name, data));
+            let problem = format!(
+                "node {target} has no copy of it, and its data is on node {data}. Run `swarmr volume move {name} \
+                 {target}`, or give --force to start on an empty volume"
+            );
+            Err(Rejected::Volume {
+                name: name.to_owned(),
+                problem,
+            }
+            .into())
+        }
+    }
 }
 
 /// Deletes the data of one copy, or of all.

@@ -56,6 +56,9 @@ pub(crate) struct BindArgs {
     volume: String,
     /// ID, name, or "self". Running tasks restart there
     node: String,
+    /// Bind it even if that node has no copy, so that tasks start on an empty volume
+    #[arg(short, long)]
+    force: bool,
 }
 
 #[derive(Debug, Args)]
@@ -150,7 +153,14 @@ async fn remove(context: &Context, args: &RemoveArgs) -> Result<(), Failure> {
 
 async fn bind(context: &Context, args: &BindArgs) -> Result<(), Failure> {
     let node = context.node_name(&args.node).await?;
-    post(context, &args.volume, "bind", Some(&node)).await?;
+    let query = [
+        ("node", node.as_str()),
+        ("force", if args.force { "1" } else { "0" }),
+    ];
+    context
+        .client
+        .post_empty(&target(&path(&[&args.volume, "bind"]), &query))
+        .await?;
     context.print(&format!("{}\n", args.volume))
 }
 
