@@ -109,7 +109,7 @@ async fn hand_over(
             ),
         ));
     };
-    if there.node.is_down() {
+    if !there.node.responds() {
         return Err(ApiError::engine_unreachable(format!(
             "this container is on node {}, which is down",
             name(&there.node)

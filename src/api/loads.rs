@@ -72,7 +72,7 @@ async fn history(
     let want = HistoryWant { of, since, step_s };
     let nodes = scope.nodes(state).into_iter();
     let nodes = nodes.filter_map(|id| state.node(id).cloned());
-    let nodes: Vec<Arc<Node>> = nodes.filter(|node| !node.is_down()).collect();
+    let nodes: Vec<Arc<Node>> = nodes.filter(|node| node.responds()).collect();
     let asked = futures::stream::iter(nodes).map(|node| async move {
         let told = api.control.load_history(node.id, &node.addr, want).await;
         (node.id, told)

@@ -37,6 +37,21 @@ pub(super) fn bindings(
     (volumes(spec).all(binds) && own.iter().all(is_unique)).then(|| own.into_iter().collect())
 }
 
+/// A slot with its own volume that a new service with as many replicas would not have.
+pub(super) fn slot_beyond_replicas(
+    old: &Swarm,
+    service: &Service,
+    spec: &ServiceSpec,
+) -> Option<u64> {
+    let replicas = spec
+        .replicas()
+        .filter(|_| volumes(spec).any(|it| it.name_scope() == NameScope::Slot))?;
+    let current = tasks(old, service)
+        .into_iter()
+        .filter(|task| task.is_there());
+    current.map(|task| task.slot).find(|slot| *slot > replicas)
+}
+
 /// The names of the local volumes of the service's tasks, with the host names of their nodes.
 fn locations(old: &Swarm, service: &Service, spec: &ServiceSpec) -> BTreeSet<(String, String)> {
     let mut found = BTreeSet::new();

@@ -190,6 +190,12 @@ impl Scene<'_> {
             return;
         }
         if let Some(bindings) = data::bindings(self.old, service, spec) {
+            if let Some(slot) = data::slot_beyond_replicas(self.old, service, spec) {
+                notes.push(Note::Mind(format!(
+                    "it has a task in slot {slot}, but its slots here are numbered from 1 without gaps: that \
+                     slot's volume is not mounted until you scale up or restore it under another name"
+                )));
+            }
             return notes.extend(
                 bindings
                     .into_iter()

@@ -85,7 +85,7 @@ impl LoadReader {
 
     async fn load_of(&self, state: &State, id: NodeId) -> Answer {
         let node = state.node(id).ok_or("the cluster has no such node")?;
-        if node.is_down() {
+        if !node.responds() {
             return Err("the node is down".to_owned());
         }
         let last = self.last_answers().entry(id).or_default().clone();

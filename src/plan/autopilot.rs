@@ -331,7 +331,7 @@ impl<'a> Look<'a> {
     }
 
     fn is_gone(&self, node: &Node) -> bool {
-        !answers(node) && node.status.since + self.patience <= self.now
+        !answers(node) && node.silent_since() + self.patience <= self.now
     }
 }
 

@@ -58,7 +58,7 @@ fn progress(state: &State, service: &Service, condition: Condition) -> (u64, u64
     }
     let reached: BTreeSet<Slot> = state
         .tasks_of(service.id)
-        .filter(|task| holds(task, condition))
+        .filter(|task| holds(state, task, condition))
         .map(|task| task.slot)
         .collect();
     let reached = reached.len() as u64;
@@ -68,7 +68,7 @@ fn progress(state: &State, service: &Service, condition: Condition) -> (u64, u64
         Mode::Global(_) | Mode::GlobalJob(_) => {
             let slots: BTreeSet<Slot> = state
                 .tasks_of(service.id)
-                .filter(|task| task.is_wanted() || holds(task, condition))
+                .filter(|task| is_live(state, task) || holds(state, task, condition))
                 .map(|task| task.slot)
                 .collect();
             // Before it has any task nothing can be said of it.
@@ -94,11 +94,16 @@ fn job_progress(state: &State, service: &Service, job: &Job) -> (u64, u64) {
     (reached, total.max(reached + 1))
 }
 
-fn holds(task: &Task, condition: Condition) -> bool {
-    let state = task.status.state;
+/// Desired, and not kept on a node that is down.
+fn is_live(state: &State, task: &Task) -> bool {
+    task.is_wanted() && (task.node.is_none() || state.is_on_live_node(task))
+}
+
+fn holds(state: &State, task: &Task, condition: Condition) -> bool {
+    let (is_live, state) = (is_live(state, task), task.status.state);
     match condition {
-        Condition::Started => task.is_wanted() && has_begun(task),
-        Condition::Healthy => task.is_wanted() && state == TaskState::Running,
+        Condition::Started => is_live && has_begun(task),
+        Condition::Healthy => is_live && state == TaskState::Running,
         Condition::Completed => state == TaskState::Complete,
     }
 }

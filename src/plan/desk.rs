@@ -11,7 +11,7 @@ use super::filters::Needs;
 use super::kinship::Kinship;
 use super::roster::Roster;
 use super::wait::Wait;
-use super::{Look, rollout, volumes};
+use super::{Look, node_loss, rollout, volumes};
 use crate::spec::id::Ids;
 use crate::spec::policy::RestartCondition;
 use crate::spec::{Nanos, RestartPolicy, ServiceId, ServiceSpec, TaskId, Timestamp};
@@ -251,12 +251,15 @@ impl<'a> Desk<'a> {
         self.is_lost(task)
             && !self.state.may_run_unseen(task)
             && volumes::holding(self, task).is_none()
+            && !node_loss::forbids_duplicate(self, task)
     }
 
     /// Whether a successor must wait until the task's node reports that it has stopped, however long
     /// that takes.
     pub(super) fn is_exclusive(&self, task: &Task) -> bool {
-        self.is_strict(task) || volumes::holding(self, task).is_some()
+        self.is_strict(task)
+            || volumes::holding(self, task).is_some()
+            || node_loss::forbids_duplicate(self, task)
     }
 
     /// Whether a slot never has two tasks running, as far as this task and what follows it go.

@@ -13,13 +13,13 @@ use crate::state::{Change, Level, Node, Task};
 
 /// Whether a node failed, as opposed to having left or being emptied by a deadline.
 pub(super) fn may_return(node: &Node, now: Timestamp) -> bool {
-    node.is_down() && !node.status.has_left() && node.drained_by().is_none_or(|by| by > now)
+    !node.responds() && !node.status.has_left() && node.drained_by().is_none_or(|by| by > now)
 }
 
 /// Why a task is kept although its node is down; `None` if it is not.
 pub(super) fn reason_to_keep(desk: &Desk<'_>, task: &Task) -> Option<Waiting> {
     let node = desk.state.node(task.node?)?;
-    if !may_return(node, desk.now) {
+    if !may_return(node, desk.now) || !desk.is_lost(task) {
         return None;
     }
     if let Some(name) = volumes::holding(desk, task) {
@@ -40,6 +40,16 @@ pub(super) fn reason_to_keep(desk: &Desk<'_>, task: &Task) -> Option<Waiting> {
         }
     };
     Some(Waiting::NodeDown(replacement))
+}
+
+/// Whether `--replace-after never` forbids a second copy of a task whose node has failed. An update then
+/// waits for that node too.
+pub(super) fn forbids_duplicate(desk: &Desk<'_>, task: &Task) -> bool {
+    desk.service.spec.replace_after() == Some(ReplaceAfter::Never)
+        && task
+            .node
+            .and_then(|node| desk.state.node(node))
+            .is_some_and(|node| may_return(node, desk.now) && !node.is_drained())
 }
 
 fn default_setting(desk: &Desk<'_>, task: &Task) -> ReplaceAfter {

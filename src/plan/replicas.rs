@@ -39,10 +39,23 @@ pub(super) fn settle(desk: &mut Desk<'_>) -> Vec<Slot> {
     held
 }
 
-/// Fills the lowest free slot numbers.
+/// Fills the lowest free slot numbers, after the vacant slots that have a bound volume.
 fn add(desk: &mut Desk<'_>, held: &[Slot], missing: u64) -> Vec<Slot> {
-    let free: Vec<Slot> = (1..)
+    let mut bound = if volumes::are_mounted(desk) {
+        desk.slots()
+    } else {
+        Vec::new()
+    };
+    bound.retain(|slot| {
+        let mut kept = desk
+            .in_slot(*slot)
+            .filter(|task| task.desired != DesiredState::Remove);
+        kept.any(|task| volumes::is_bound(desk, task))
+    });
+    let others = (1..)
         .map(Slot::Replica)
+        .filter(|slot| bound.binary_search(slot).is_err());
+    let free: Vec<Slot> = (bound.iter().copied().chain(others))
         .filter(|slot| held.binary_search(slot).is_err())
         .take(usize::try_from(missing.min(SLOTS_AT_ONCE)).unwrap_or(0))
         .collect();
@@ -70,11 +83,9 @@ fn add(desk: &mut Desk<'_>, held: &[Slot], missing: u64) -> Vec<Slot> {
 /// first, so that a service that is deployed again finds the volumes of the slots that were kept.
 fn keep_best(desk: &Desk<'_>, held: &mut Vec<Slot>, count: usize) {
     let is_bound = |slot: &Slot| {
-        desk.wanted(*slot).iter().any(|task| {
-            volumes::of(desk, task)
-                .iter()
-                .any(|used| used.bound_node().is_some())
-        })
+        desk.wanted(*slot)
+            .iter()
+            .any(|task| volumes::is_bound(desk, task))
     };
     if volumes::are_mounted(desk) && held.iter().any(is_bound) {
         return held.truncate(count);
@@ -85,9 +96,9 @@ fn keep_best(desk: &Desk<'_>, held: &mut Vec<Slot>, count: usize) {
             let wanted = desk.wanted(*slot);
             let idle = !wanted
                 .iter()
-                .any(|task| task.status.state == TaskState::Running);
+                .any(|task| task.status.state == TaskState::Running && !desk.is_lost(task));
             let node = match wanted.as_slice() {
-                [task] if !desk.is_leaving(task) => task.node,
+                [task] if !desk.is_leaving(task) && !desk.is_lost(task) => task.node,
                 // Being replaced or moved, or ended: it counts for no node and is the first to go.
                 _ => None,
             };

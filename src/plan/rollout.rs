@@ -183,7 +183,7 @@ fn take(
     let stepped = *room < u64::MAX;
     let age = |task: &Task| Reverse(if stepped { task.spec_version } else { 0 });
     dirty.sort_by_key(|task| {
-        let runs = task.status.state == TaskState::Running;
+        let runs = task.status.state == TaskState::Running && !desk.is_lost(task);
         (runs, age(task), task.slot)
     });
     // A former rollout took some of these slots; they stay in flight.

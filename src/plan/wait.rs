@@ -4,6 +4,7 @@ use std::fmt;
 
 use crate::spec::{TaskId, Timestamp};
 use crate::state::dependency::Unmet;
+use crate::state::volume::VolumeWait;
 
 /// Why the next step is not taken now.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,6 +36,8 @@ pub enum Wait {
     NoTimes(String),
     /// Tasks of runs that were stopped for a new one are still stopping.
     RunsStopping(Vec<TaskId>),
+    /// The only node that a global job can run on is unavailable.
+    Volume(Box<VolumeWait>),
 }
 
 /// Where an update with steps is.
@@ -72,6 +75,7 @@ impl fmt::Display for Wait {
             Self::PausedByUser => f.write_str("paused by the user"),
             Self::Stopped => f.write_str("the service is stopped"),
             Self::Dependency(unmet) => unmet.fmt(f),
+            Self::Volume(wait) => wait.fmt(f),
             Self::Paused(why) => f.write_str(why),
             Self::NextRun(at) => write!(f, "next run at {at}"),
             Self::Suspended => f.write_str("the schedule is suspended"),

@@ -188,7 +188,8 @@ impl State {
         task.is_serving() && self.is_on_live_node(task)
     }
 
-    fn is_on_live_node(&self, task: &Task) -> bool {
+    /// Whether a task has a node that is not down.
+    pub fn is_on_live_node(&self, task: &Task) -> bool {
         let node = task.node.and_then(|node| self.node(node));
         node.is_some_and(|node| !node.is_down())
     }

@@ -180,6 +180,11 @@ impl Node {
         self.status.state == NodeState::Unknown && self.status.message == NodeStatus::UNREACHABLE
     }
 
+    /// Whether a call to its daemon is worth trying.
+    pub fn responds(&self) -> bool {
+        !self.is_down() && !self.is_unreachable()
+    }
+
     /// When a node that is down or unreachable stopped responding, at the latest.
     pub fn silent_since(&self) -> Timestamp {
         self.status.silent_since.unwrap_or(self.status.since)

@@ -111,6 +111,8 @@ goldens! {
     replacement_is_in_proportion_to_the_cost_of_a_duplicate: "replace_after",
     a_task_is_kept_if_its_node_returns_before_the_replacement_runs: "node_returns",
     a_node_without_its_daemon_keeps_its_running_tasks: "daemon_stop",
+    a_release_never_leads_to_an_outdated_copy: "volume_release",
+    a_move_checks_its_target_again_and_a_rollback_checks_the_binding: "volume_move_checks",
     a_drained_nodes_tasks_move: "drain",
     a_drain_keeps_parallelism_and_delay: "drain_order",
     a_drain_starts_first_where_the_service_does: "drain_start_first",

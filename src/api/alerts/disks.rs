@@ -14,7 +14,7 @@ const NEARLY_FULL: u64 = 90;
 /// Asks every node. Who does not answer has nothing to say.
 pub(super) async fn nearly_full(control: &dyn Control) -> Vec<Alert> {
     let state = control.local_state();
-    let nodes = state.nodes().filter(|node| !node.is_down());
+    let nodes = state.nodes().filter(|node| node.responds());
     let nodes: Vec<NodeId> = nodes.map(|node| node.id).collect();
     let loads = control.loads(&nodes).await.unwrap_or_default();
     found(&state, &loads, control.now())

@@ -238,7 +238,7 @@ impl Wanted {
     /// The containers of another node's tasks, or the node's name when it does not tell.
     async fn list_of(&self, api: &Api, node: Arc<Node>) -> Result<Vec<Value>, String> {
         let hostname = name(&node).to_owned();
-        if node.is_down() {
+        if !node.responds() {
             return Err(hostname);
         }
         let engine = api.engine.of_node(&node, api.control.clone());

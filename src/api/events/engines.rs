@@ -192,7 +192,7 @@ impl Source {
             None => self.engine.clone(),
             Some(node) => {
                 let state = self.control.local_state();
-                let node = state.node(node).filter(|node| !node.is_down()).ok_or(())?;
+                let node = state.node(node).filter(|node| node.responds()).ok_or(())?;
                 Arc::new(self.engine.of_node(node, self.control.clone()))
             }
         };

@@ -136,7 +136,7 @@ impl Reader {
         let state = self.control.local_state();
         let node = source.task.node.and_then(|node| state.node(node));
         let node = node.ok_or_else(|| Missing::Unreadable("its node was removed".to_owned()))?;
-        if node.is_down() {
+        if !node.responds() {
             return Err(Missing::Unreadable(format!("node {} is down", name(node))));
         }
         Ok(Arc::new(self.engine.of_node(node, self.control.clone())))

@@ -28,7 +28,7 @@ pub(super) fn describe_nodes(state: &State, consensus: &Consensus, report: &mut 
             availability: node.spec.availability.to_string(),
             tasks: state
                 .tasks_on(node.id)
-                .filter(|task| task.is_serving())
+                .filter(|task| state.is_serving(task))
                 .count() as u64,
         };
         if node.is_manager() {
@@ -109,11 +109,7 @@ pub(super) fn missing_managers(
 pub(super) fn missing_workers(state: &State, now: Timestamp, report: &mut StatusReport) {
     let mut down: Vec<_> = state
         .nodes()
-        .filter(|node| {
-            (node.is_down() || node.is_unreachable())
-                && !node.is_manager()
-                && !node.is_expected_back(now)
-        })
+        .filter(|node| !node.responds() && !node.is_manager() && !node.is_expected_back(now))
         .collect();
     // The next one that goes down must not take the place of one that still is: that would end its alert.
     down.sort_by_key(|node| node.status.since);

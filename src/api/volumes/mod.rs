@@ -102,7 +102,7 @@ async fn add_sizes(api: &Api, state: &State, volumes: &mut [Volume]) -> Vec<Node
         .filter_map(|id| state.node(id).cloned())
         .collect();
     let queries = futures::stream::iter(nodes).map(|node| async move {
-        let held = match node.is_down() || node.is_unreachable() {
+        let held = match !node.responds() {
             true => Err("the node does not respond".to_owned()),
             false => api.control.volumes_of(node.id).await,
         };
@@ -203,7 +203,7 @@ pub(super) async fn remove(api: &Api, asked: &Asked, name: &str) -> Answer {
         .cloned()
         .collect::<Vec<_>>()
     {
-        let result = match node.is_down() || node.is_unreachable() {
+        let result = match !node.responds() {
             true => Err("the node does not respond".to_owned()),
             false => api.control.remove_volume(node.id, name).await,
         };

@@ -425,7 +425,7 @@ fn services(network: &state::Network, state: &State) -> BTreeMap<String, Service
         .map(|service| {
             let tasks = state
                 .tasks_of(service.id)
-                .filter(|task| task.is_serving())
+                .filter(|task| state.is_serving(task))
                 .filter_map(|task| task_info(task, network.id, state))
                 .collect();
             let info = ServiceInfo {

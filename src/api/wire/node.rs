@@ -290,7 +290,7 @@ fn leaving(task: &state::Task, state: &State) -> Leaving {
     let service = service.map_or_else(|| task.service.to_string(), |it| it.name().to_owned());
     let (reason, blocked) = match task.waiting.as_deref() {
         Some(Waiting::Leaving(stay)) => (stay.to_string(), stay.is_blocked()),
-        Some(waiting) => (waiting.to_string(), false),
+        Some(waiting) => (waiting.to_string(), matches!(waiting, Waiting::Volume(_))),
         None if task.is_wanted() => ("is about to leave".to_owned(), false),
         None => ("is being stopped".to_owned(), false),
     };

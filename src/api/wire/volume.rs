@@ -235,7 +235,7 @@ pub fn progress(name: &str, moving: &VolumeMove, state: &State) -> MoveProgress 
     let nodes = [moving.from, moving.to]
         .into_iter()
         .filter_map(|id| state.node(id));
-    for node in nodes.filter(|node| node.is_down() || node.is_unreachable()) {
+    for node in nodes.filter(|node| !node.responds()) {
         progress.message = format!(
             "waiting for node {}, which does not respond",
             node.description.hostname

@@ -224,6 +224,7 @@ mod tests {
             name: name.to_owned(),
             reason: reason.to_owned(),
             blocked,
+            ..Leaving::default()
         }
     }
 

@@ -6,8 +6,8 @@ use clap::Args;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::{bound_to, path, post};
-use crate::api::wire::Service;
-use crate::api::wire::volume::{MovePhase, MoveProgress, Volume};
+use crate::api::wire::volume::{CopyStatus, MovePhase, MoveProgress, Volume};
+use crate::api::wire::{Node, Service};
 use crate::cli::context::Context;
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::progress::{self, Line, Operation, Painter, ProgressFlags};
@@ -60,14 +60,21 @@ pub(in crate::cli) async fn move_all_from(
     node: &str,
     quiet: bool,
 ) -> Result<(), Failure> {
+    let id = context.get::<Node>(&["nodes", node], &[]).await?.id;
     for (name, _) in bound_to(context, node).await? {
-        // It may have moved together with an earlier one.
-        if bound_to(context, node)
-            .await?
-            .iter()
-            .any(|(left, _)| *left == name)
-        {
+        // It may have moved with an earlier one, or this node may have one service's separate copy.
+        let volume: Volume = context.get(&path(&[&name]), &[]).await?;
+        if volume.node_id == Some(id) {
             move_and_wait(context, &name, None, quiet).await?;
+        } else if volume
+            .copies
+            .iter()
+            .any(|it| it.node_id == id && it.status == CopyStatus::Bound)
+        {
+            context.say(&format!(
+                "warning: volume {name} stays: this node has a service's separate copy, which only \
+                 \"swarmr volume backup\" and \"restore\" can transfer"
+            ));
         }
     }
     Ok(())

@@ -136,8 +136,7 @@ impl Liveness {
         for node in state.nodes() {
             let known = self.known(node.id);
             // An unreachable node gets no lease either.
-            let is_unreachable = node.is_unreachable() && state.level() >= Level::THIRD;
-            if !node.is_down() && !is_unreachable {
+            if node.responds() {
                 known.down_since = None;
             } else if !node.status.fenced {
                 let since = *known.down_since.get_or_insert_with(Instant::now);
@@ -195,7 +194,10 @@ impl Liveness {
                 let id = gossip::NodeId(node.id.bits());
                 let absence = view.absent.get(&id).copied();
                 // A host that announced its shutdown has stopped its containers.
-                let is_live = view.live_hosts.contains(&id) && !node.goes_down();
+                // Below level 3 an unreachable node cannot be fenced, which would delay strict services.
+                let is_live = view.live_hosts.contains(&id)
+                    && !node.goes_down()
+                    && state.level() >= Level::THIRD;
                 let grace = is_live.then(|| daemon_timeout.to_std());
                 self.look_at(node, (absence, grace), tolerated, remark(node.id))
             })

@@ -65,7 +65,10 @@ fn health(scene: &Scene) -> Part {
     let (mood, sentence) = sentence(report);
     let nodes = cluster.nodes();
     let (all, down) = (nodes.len(), nodes.filter(|node| node.is_down()).count());
-    let running = cluster.tasks().filter(|task| task.is_serving()).count();
+    let running = cluster
+        .tasks()
+        .filter(|task| cluster.is_serving(task))
+        .count();
     let managers = html! {
         (count(scene.consensus.voters.len(), "manager"))
         @if let Some(leader) = &report.leader { ", " (leader) " leads" }

@@ -44,7 +44,7 @@ fn only_node(state: &State, service: &Service) -> Option<NodeId> {
     }
     let mut nodes = state
         .tasks_of(service.id)
-        .filter(|task| task.is_serving())
+        .filter(|task| state.is_serving(task))
         .filter_map(|task| task.node);
     let first = nodes.next()?;
     nodes.all(|node| node == first).then_some(first)

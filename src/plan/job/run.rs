@@ -6,8 +6,9 @@ use super::has_completed;
 use crate::plan::board::Board;
 use crate::plan::desk::Desk;
 use crate::plan::filters::Needs;
-use crate::plan::{moves, replicas, restart, volumes};
-use crate::spec::{Mode, NodeId};
+use crate::plan::{Wait, moves, node_loss, replicas, restart, volumes};
+use crate::spec::extension::ReplaceAfter;
+use crate::spec::{Mode, NodeId, Timestamp};
 use crate::state::Node;
 use crate::state::job::{End, Outcome, Run};
 use crate::state::task::{DesiredState, Gate, Slot};
@@ -74,7 +75,13 @@ pub(super) fn settle(
             for slot in vacant.iter().filter(|_| may_begin) {
                 fill(desk, run, *slot);
             }
-            (slots, counts.live + vacant.len() as u64)
+            // Otherwise the run would count as completed on no node.
+            let wait = volumes::global_wait(desk.state, desk.service).filter(|_| counts.done == 0);
+            let held = u64::from(wait.is_some());
+            if let Some(wait) = wait {
+                desk.wait(Wait::Volume(Box::new(wait)));
+            }
+            (slots, counts.live + vacant.len() as u64 + held)
         }
         Mode::Replicated(_) | Mode::Global(_) => return None,
     };
@@ -130,6 +137,12 @@ fn nodes(desk: &mut Desk<'_>, run: &Run) -> BTreeSet<NodeId> {
             nodes.insert(id);
         } else if desk.state.node(id).is_none() {
             replicas::remove(desk, slot);
+        } else if let Some(until) = outage_ends(desk, slot, id, &needs) {
+            // The task is kept. The run waits for it only briefly, or one lost node would hold up all runs.
+            if until > now {
+                desk.wake(until);
+                nodes.insert(id);
+            }
         } else {
             for task in desk.wanted(slot) {
                 desk.set_desired(task.id, DesiredState::Shutdown);
@@ -137,6 +150,17 @@ fn nodes(desk: &mut Desk<'_>, run: &Run) -> BTreeSet<NodeId> {
         }
     }
     nodes
+}
+
+/// If the slot's task was running when its node failed: until when that counts as a brief outage.
+fn outage_ends(desk: &Desk<'_>, slot: Slot, node: NodeId, needs: &Needs<'_>) -> Option<Timestamp> {
+    let node = desk.state.node(node)?;
+    let is_kept = node_loss::may_return(node, desk.now)
+        && !node.is_drained()
+        && needs.suits(node)
+        && volumes::allow_global(desk.state, desk.service, node.id)
+        && desk.in_slot(slot).any(|task| task.is_serving());
+    is_kept.then(|| node.silent_since() + ReplaceAfter::CAUTIOUS)
 }
 
 /// Slots that want a task and whose nodes take some. A paused node keeps what it has.

@@ -8,7 +8,7 @@ use super::desk::Desk;
 use super::restart;
 use crate::spec::NodeId;
 use crate::state::task::{DesiredState, Slot};
-use crate::state::volume::{Affinity, BindCause, VolumeUse};
+use crate::state::volume::{Affinity, BindCause, VolumeProblem, VolumeUse, VolumeWait};
 use crate::state::{Change, Service, State, Task};
 
 pub(super) use place::{place, preferred_node};
@@ -26,6 +26,13 @@ pub(super) fn are_mounted(desk: &Desk<'_>) -> bool {
         .specs
         .values()
         .any(|spec| spec.has_named_volumes())
+}
+
+/// Whether a volume of the task is bound, to whichever node.
+pub(super) fn is_bound(desk: &Desk<'_>, task: &Task) -> bool {
+    of(desk, task)
+        .iter()
+        .any(|used| used.bound_node().is_some())
 }
 
 /// The name of a volume that holds a placed task on its node.
@@ -69,8 +76,8 @@ pub(super) fn bind(desk: &mut Desk<'_>) -> bool {
     !tasks.is_empty()
 }
 
-/// Replaces the tasks that mount a volume which is about to switch nodes, or a copy that is not the
-/// bound one. Tasks of global services are stopped by their own reconciler.
+/// Replaces the tasks that mount a volume which is about to switch nodes, or a copy that was released
+/// or is not the bound one. Tasks of global services are stopped by their own reconciler.
 pub(super) fn evict(desk: &mut Desk<'_>) {
     for (task, node) in placed(desk) {
         if task.slot.node().is_some() || !must_leave(desk, &task, node) {
@@ -91,6 +98,11 @@ pub(super) fn evict(desk: &mut Desk<'_>) {
 
 fn must_leave(desk: &Desk<'_>, task: &Task, node: NodeId) -> bool {
     let mut uses = of(desk, task);
+    let is_released =
+        |used: &VolumeUse| used.affinity == Affinity::Binds && !is_bindable(desk, used, node);
+    if uses.iter().any(is_released) {
+        return true;
+    }
     // An upgrade restarts nothing. Such a task follows the binding when it is next replaced.
     uses.retain(|used| {
         let binding = desk.state.volume_binding(&used.name);
@@ -103,4 +115,23 @@ fn must_leave(desk: &Desk<'_>, task: &Task, node: NodeId) -> bool {
 pub(super) fn allow_global(state: &State, service: &Service, node: NodeId) -> bool {
     let uses = state.volume_uses(service.id, &service.spec, &service.spec, Slot::Node(node));
     state.volumes_allow(&uses, node)
+}
+
+/// Why a global job cannot run on the node that its volumes are bound to, if there is one.
+pub(super) fn global_wait(state: &State, service: &Service) -> Option<VolumeWait> {
+    let uses = state
+        .slot_volumes(service.id, &service.spec)
+        .into_iter()
+        .flatten();
+    let mut bound = uses.filter_map(|used| Some((used.bound_node()?, used.name)));
+    bound.find_map(|(node, name)| {
+        let moving = state
+            .volume_move(&name)
+            .filter(|it| it.stopping_since.is_some());
+        let moving = moving.map(|it| VolumeProblem::Moving {
+            to: state.volume_host(&name, it.to),
+        });
+        let problem = moving.or_else(|| state.volume_node_problem(node))?;
+        Some(state.volume_wait(&name, node, problem))
+    })
 }

@@ -10,7 +10,7 @@ use crate::plan::neighbours::Neighbours;
 use crate::plan::{node_loss, place as general, room};
 use crate::spec::extension::ReplaceAfter;
 use crate::spec::{NodeId, ServiceSpec, TaskId};
-use crate::state::task::{NodeRejection, Replacement, TaskState, Waiting};
+use crate::state::task::{DesiredState, NodeRejection, Replacement, TaskState, Waiting};
 use crate::state::volume::{Affinity, VolumeProblem, VolumeUse};
 use crate::state::{Level, State, Task};
 
@@ -113,8 +113,10 @@ fn choose(
             return Err(waiting);
         }
     }
-    let holder = filters.free_holder(state, board, &uses);
-    Ok(holder.or_else(|| filters.without_outdated_copy(state, board, &uses)))
+    match filters.without_other_copy(state, board, &uses)? {
+        None => Ok(filters.free_holder(state, board, &uses)),
+        node => Ok(node),
+    }
 }
 
 /// The nodes to which a task's volumes restrict it, or why it cannot run anywhere now.
@@ -166,13 +168,13 @@ fn required(state: &State, uses: &[VolumeUse]) -> Result<Option<Required>, Waiti
     Ok(required)
 }
 
-/// A task of a removed service that still writes to one of the volumes on that node, as happens when a
+/// A task of a removed service or slot that still writes to one of the volumes on that node, as happens when a
 /// stack is removed and deployed again at once.
 fn departed_writer(state: &State, uses: &[VolumeUse], node: NodeId) -> Option<TaskId> {
     let stopping = state
         .tasks_on(node)
         .filter(|task| !task.is_wanted() && !task.has_ended());
-    let mut departed = stopping.filter(|task| state.service(task.service).is_none());
+    let mut departed = stopping.filter(|task| task.desired == DesiredState::Remove);
     let writer = departed.find(|task| {
         let mut written = state
             .task_volumes(task)
@@ -306,27 +308,40 @@ impl<'a> Filters<'a> {
         self.best(state, board, holders.filter(|node| self.own_on(*node) == 0))
     }
 
-    /// After a release, a task starts on an empty volume, not on an old or incomplete copy.
-    fn without_outdated_copy(
+    /// After a release, a task starts on an empty volume, never on an old or incomplete copy, or on another
+    /// service's. `None` if there is no such copy to avoid, or no eligible node at all.
+    fn without_other_copy(
         &self,
         state: &State,
         board: &Board<'_>,
         uses: &[VolumeUse],
-    ) -> Option<NodeId> {
+    ) -> Result<Option<NodeId>, Waiting> {
         let unbound = uses.iter().filter(|used| used.affinity == Affinity::Binds);
-        let records = unbound.filter_map(|used| state.volume(&used.name));
-        let avoided: Vec<NodeId> = records
-            .flat_map(|it| {
-                it.outdated
-                    .iter()
-                    .copied()
-                    .chain(state.volume_node(&it.name))
+        let avoided: BTreeMap<NodeId, &str> = unbound
+            .flat_map(|used| {
+                state
+                    .volume_copies(&used.name)
+                    .map(|node| (node, used.name.as_str()))
             })
             .collect();
         if avoided.is_empty() {
-            return None;
+            return Ok(None);
         }
-        let nodes = state.nodes().map(|node| node.id);
-        self.best(state, board, nodes.filter(|node| !avoided.contains(node)))
+        let others = state
+            .nodes()
+            .map(|node| node.id)
+            .filter(|node| !avoided.contains_key(node));
+        if let Some(node) = self.best(state, board, others) {
+            return Ok(Some(node));
+        }
+        let mut avoided = avoided.into_iter();
+        match avoided.find(|(node, _)| self.reject(state, board, *node).is_none()) {
+            Some((node, name)) => Err(Waiting::Volume(Box::new(state.volume_wait(
+                name,
+                node,
+                VolumeProblem::Outdated,
+            )))),
+            None => Ok(None),
+        }
     }
 }

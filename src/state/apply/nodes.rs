@@ -374,7 +374,7 @@ impl State {
     pub(super) fn index_node(&mut self, id: NodeId) {
         let node = self.nodes.get(&id);
         let drained = node.is_some_and(|node| node.is_drained());
-        let down = node.is_some_and(|node| node.is_down() || node.is_unreachable());
+        let down = node.is_some_and(|node| !node.responds());
         let blocked = node.is_some_and(|node| !node.blocked_networks.is_empty());
         for (set, is_in) in [
             (&mut self.drained, drained),

@@ -103,6 +103,7 @@ impl State {
         // Networks and files of the old spec may be gone by now; a rollback to them cannot be done.
         self.check_networks(&back.to.spec)?;
         self.check_files(&back.to.spec)?;
+        self.check_volumes(id, &back.to.spec)?;
         let endpoint = self.allocate_endpoint(id, &back.to.spec, &service.endpoint)?;
         let mut service = Arc::unwrap_or_clone(service);
         service.remember_what_it_is();

@@ -269,7 +269,12 @@ impl State {
         self.index_balance(id);
         self.index_dependencies(id, former.as_ref().map(|former| former.spec.as_ref()));
         self.settle_gateways(&networks);
-        self.reconcile_bindings(index, self.clock, id);
+        self.reconcile_bindings(
+            index,
+            self.clock,
+            id,
+            former.as_ref().map(|it| it.spec.as_ref()),
+        );
         // It may hold addresses or ports now that others wait for, or have given some back.
         self.touch_waiting(index);
         self.touched.service(id, index);

@@ -163,7 +163,14 @@ impl State {
     /// Whether a node reports it as network storage. A mount of an existing volume need not repeat its options.
     pub fn is_network_volume(&self, name: &str) -> bool {
         let copies = self.volume_copies.get(name);
-        copies.is_some_and(|copies| copies.values().any(|shared| *shared))
+        // Local data stays bound, whatever another node calls by the same name.
+        match self
+            .volume_binding(name)
+            .filter(|it| it.progress == BindProgress::Listed)
+        {
+            Some(binding) => copies.is_some_and(|copies| copies.get(&binding.node) == Some(&true)),
+            None => copies.is_some_and(|copies| copies.values().any(|shared| *shared)),
+        }
     }
 
     /// Whether a bound volume has disappeared from its node.

@@ -98,7 +98,10 @@ impl State {
             return Some(Pass::Live);
         }
         let mut names = moving.volumes.keys();
-        let is_in_use = names.any(|name| self.is_volume_mounted_on(name, moving.from));
+        let is_in_use = names.any(|name| {
+            self.is_volume_mounted_on(name, moving.from)
+                || self.is_volume_mounted_on(name, moving.to)
+        });
         (!is_in_use).then_some(Pass::Final)
     }
 

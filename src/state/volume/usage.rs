@@ -83,8 +83,17 @@ impl State {
 
     /// The distinct sets of volumes that the slots of a service would mount with this spec.
     pub fn slot_volumes(&self, service: ServiceId, spec: &ServiceSpec) -> Vec<Vec<VolumeUse>> {
+        let uses = |slot| self.volume_uses(service, spec, spec, slot);
+        self.volume_slots(service, spec)
+            .into_iter()
+            .map(uses)
+            .collect()
+    }
+
+    /// One slot for each distinct set of volumes.
+    fn volume_slots(&self, service: ServiceId, spec: &ServiceSpec) -> BTreeSet<Slot> {
         let mut mounts = spec.named_volumes();
-        let slots: BTreeSet<Slot> = if mounts.any(|it| it.name_scope() == NameScope::Slot) {
+        if mounts.any(|it| it.name_scope() == NameScope::Slot) {
             let numbers = match &spec.mode {
                 Mode::ReplicatedJob(job) => 0..job.total_completions().min(SLOTS_MAX),
                 _ => 1..spec.replicas().unwrap_or(0).clamp(1, SLOTS_MAX) + 1,
@@ -96,18 +105,18 @@ impl State {
             [Slot::Replica(1)].into()
         } else {
             BTreeSet::new()
-        };
-        let uses = |slot| self.volume_uses(service, spec, spec, slot);
-        slots.into_iter().map(uses).collect()
+        }
     }
 
     /// The services whose newest spec mounts a volume, with how they use it.
     pub fn volume_users(&self, name: &str) -> Vec<(&Arc<Service>, VolumeUse)> {
         let users = self.services_that_may_mount(name).filter_map(|service| {
-            let mut uses = self
-                .slot_volumes(service.id, &service.spec)
+            let spec = &service.spec;
+            let slots = self
+                .volume_slots(service.id, spec)
                 .into_iter()
-                .flatten();
+                .filter(slot_filter(service, name));
+            let mut uses = slots.flat_map(|slot| self.volume_uses(service.id, spec, spec, slot));
             Some((service, uses.find(|used| used.name == name)?))
         });
         users.collect()
@@ -120,13 +129,22 @@ impl State {
     ) -> impl Iterator<Item = (&'a Arc<Task>, VolumeUse)> {
         let departed = self.departed.values().filter(move |it| may_mount(it, name));
         let services = self.services_that_may_mount(name).chain(departed);
-        let tasks = services.flat_map(|service| self.tasks_of(service.id));
-        tasks
-            .filter(|task| task.node.is_some())
-            .filter_map(move |task| {
-                let mut uses = self.task_volumes(task).into_iter();
-                Some((task, uses.find(|used| used.name == name)?))
-            })
+        services.flat_map(move |service| self.tasks_mounting(service, name))
+    }
+
+    pub(in crate::state) fn tasks_mounting<'a>(
+        &'a self,
+        service: &Service,
+        name: &'a str,
+    ) -> impl Iterator<Item = (&'a Arc<Task>, VolumeUse)> + use<'a> {
+        let may_have = slot_filter(service, name);
+        let placed = self
+            .tasks_of(service.id)
+            .filter(move |task| task.node.is_some() && may_have(&task.slot));
+        placed.filter_map(move |task| {
+            let mut uses = self.task_volumes(task).into_iter();
+            Some((task, uses.find(|used| used.name == name)?))
+        })
     }
 
     /// Whether a task on that node mounts the volume and has not ended.
@@ -182,11 +200,29 @@ impl State {
 }
 
 fn may_mount(service: &Service, name: &str) -> bool {
-    let mut mounts = service.specs.values().flat_map(|spec| spec.named_volumes());
-    mounts.any(|mount| match mount.source.split_once("{{") {
+    matching_mounts(service, name).next().is_some()
+}
+
+/// The mounts of any spec of the service whose source can expand to that name.
+fn matching_mounts<'a>(service: &'a Service, name: &'a str) -> impl Iterator<Item = &'a Mount> {
+    let mounts = service.specs.values().flat_map(|spec| spec.named_volumes());
+    mounts.filter(move |mount| match mount.source.split_once("{{") {
         Some((prefix, _)) => name.starts_with(prefix.trim_end()),
         None => mount.source == name,
     })
+}
+
+/// Rules out most slots of a service with a volume per slot without expanding its templates: the name
+/// must contain the slot's number.
+fn slot_filter(service: &Service, name: &str) -> impl Fn(&Slot) -> bool + use<> {
+    let is_per_slot = matching_mounts(service, name).all(|it| it.name_scope() == NameScope::Slot);
+    let mut numbers = BTreeSet::new();
+    for start in (0..name.len()).filter(|_| is_per_slot) {
+        let prefixes =
+            (start + 1..=name.len()).map_while(|end| name.get(start..end)?.parse::<u64>().ok());
+        numbers.extend(prefixes);
+    }
+    move |slot| !is_per_slot || slot.number().is_none_or(|number| numbers.contains(&number))
 }
 
 /// `None` if each task gets a new volume, or if the template is invalid, which fails the task on its node.

@@ -36,6 +36,8 @@ pub enum VolumeProblem {
         hostname: String,
     },
     Rejected(NodeRejection),
+    /// The volume is not bound, and every eligible node has a copy that the task must not use.
+    Outdated,
 }
 
 impl State {
@@ -55,7 +57,7 @@ impl State {
         };
         match node.spec.availability {
             _ if node.takes_tasks() => None,
-            _ if node.is_down() || node.is_unreachable() => Some(VolumeProblem::Down),
+            _ if !node.responds() => Some(VolumeProblem::Down),
             Availability::Drain => Some(VolumeProblem::Drained),
             Availability::Pause => Some(VolumeProblem::Paused),
             Availability::Active => Some(VolumeProblem::Down),
@@ -83,6 +85,11 @@ impl VolumeWait {
             }
             VolumeProblem::Conflict { volume, hostname } => {
                 format!("{place}, but volume {volume} is on node {hostname}")
+            }
+            VolumeProblem::Outdated => {
+                format!(
+                    "volume {volume} was released, and node {hostname} has a copy that may be outdated or incomplete"
+                )
             }
             VolumeProblem::Rejected(why) => format!("{place}, which cannot run the task ({why})"),
         }
@@ -112,6 +119,10 @@ impl VolumeWait {
             VolumeProblem::Conflict { hostname, .. } => {
                 format!("run `swarmr volume move {volume} {hostname}`")
             }
+            VolumeProblem::Outdated => format!(
+                "use that copy with `swarmr volume bind {volume} {hostname}`, or delete it with \
+                 `swarmr volume rm --node {hostname} {volume}`"
+            ),
             VolumeProblem::Rejected(_) => format!("change the service or the node, or {moving}"),
         }
     }

@@ -202,14 +202,16 @@ impl State {
         cause: BindCause,
     ) -> BTreeMap<String, Option<NodeId>> {
         let mut separate = BTreeMap::new();
-        for (task, used) in self.volume_tasks(name) {
-            let Some(service) = self.service(task.service).filter(|it| it.id != binder) else {
-                continue;
-            };
+        let others = self
+            .services_that_may_mount(name)
+            .filter(|it| it.id != binder);
+        let tasks =
+            others.flat_map(|it| self.tasks_mounting(it, name).map(move |found| (it, found)));
+        for (service, (task, used)) in tasks {
             let is_upgrade = cause == BindCause::Upgrade;
             // An upgrade stops no task, and a global service cannot keep tasks on excluded nodes.
             let keeps_copy = used.writable || (is_upgrade && service.spec.is_global());
-            let is_current = task.is_wanted() || (is_upgrade && service.stopped);
+            let is_current = task.is_wanted() || service.stopped;
             let elsewhere = task
                 .node
                 .filter(|it| *it != node && !self.is_outdated_copy(name, *it));
@@ -238,7 +240,7 @@ impl State {
             }
             if progress_of(task) > BindProgress::Reserved {
                 self.set_progress(index, at, &used.name, BindProgress::Used);
-            } else if !self.is_volume_mounted_on(&used.name, node) {
+            } else if task.has_ended() && !self.is_volume_mounted_on(&used.name, node) {
                 self.edit_volume(index, at, &used.name, |volume| volume.binding = None);
             }
         }
@@ -288,7 +290,7 @@ impl State {
         }
         // The node was not known to have it as network storage when a task bound it.
         if copy.shared
-            && self.volume_binding(&copy.name).is_some()
+            && self.volume_node(&copy.name) == Some(node)
             && self.followers(&copy.name).is_empty()
         {
             self.edit_volume(index, at, &copy.name, |volume| volume.binding = None);
@@ -297,15 +299,10 @@ impl State {
     }
 
     fn copy_disappeared(&mut self, index: u64, at: Timestamp, name: &str, node: NodeId) {
-        // An engine refuses to remove a volume that a container mounts. If a desired task has it, the
-        // data was lost, and the binding keeps the task from starting on an empty volume.
-        let is_lost = self
-            .volume_tasks(name)
-            .any(|(task, _)| task.node == Some(node) && task.is_wanted())
-            || self.volume_users(name).iter().any(|(service, used)| {
-                used.bound_node() == Some(node)
-                    && self.tasks_of(service.id).any(|it| it.is_unplaced())
-            });
+        // While a service has the volume, its disappearance may mean a lost or unmounted disk. The binding
+        // then keeps the service from starting on an empty volume.
+        let mut users = self.volume_users(name).into_iter();
+        let is_lost = users.any(|(_, used)| used.bound_node() == Some(node));
         self.edit_volume(index, at, name, |volume| {
             volume.outdated.remove(&node);
             if !is_lost {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::refused;
-use crate::spec::{Nanos, NodeId, Timestamp};
+use crate::spec::{Availability, Nanos, NodeId, Timestamp};
 use crate::state::apply::{Applied, not_found};
 use crate::state::command::Reply;
 use crate::state::node::NodeState;
@@ -248,11 +248,15 @@ impl State {
             }
             _ => {
                 moving.volumes.insert(report.volume, Some(report.status));
-                let mut statuses = moving.volumes.values();
-                match (
-                    statuses.all(|it| *it == Some(TransferStatus::Done)),
-                    report.pass,
-                ) {
+                let is_done = moving
+                    .volumes
+                    .values()
+                    .all(|it| *it == Some(TransferStatus::Done));
+                if is_done && let Err(refusal) = self.check_target_still_fits(&moving) {
+                    self.abandon_move(index, at, moving.id, &refusal);
+                    return Reply::Done;
+                }
+                match (is_done, report.pass) {
                     (true, Pass::Final) => self.complete_move(index, at, &moving),
                     (true, Pass::Live) => {
                         moving.stopping_since = Some(at);
@@ -268,6 +272,18 @@ impl State {
             }
         }
         Reply::Done
+    }
+
+    /// The target or the services may have changed during the copy.
+    fn check_target_still_fits(&self, moving: &VolumeMove) -> Result<(), String> {
+        let target = self
+            .node(moving.to)
+            .filter(|it| it.spec.availability == Availability::Active && !it.goes_down());
+        let target = target.ok_or("the target no longer takes tasks")?;
+        let mut names = moving.volumes.keys();
+        names
+            .try_for_each(|name| self.check_users_fit(name, target))
+            .map_err(|it| it.to_string())
     }
 
     /// The move that a report is about, if it comes from the target and concerns the current pass.

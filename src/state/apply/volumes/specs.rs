@@ -144,6 +144,7 @@ impl State {
         index: u64,
         at: Timestamp,
         id: ServiceId,
+        former: Option<&ServiceSpec>,
     ) {
         let Some(service) = self
             .service(id)
@@ -153,12 +154,22 @@ impl State {
             return;
         };
         let uses = self.slot_volumes(id, &service.spec).into_iter().flatten();
+        let before = former
+            .into_iter()
+            .flat_map(|it| self.slot_volumes(id, it))
+            .flatten();
+        let followed: BTreeSet<String> = before
+            .filter(VolumeUse::is_local)
+            .map(|it| it.name)
+            .collect();
         let mut seen = BTreeSet::new();
         for used in uses.filter(|used| seen.insert(used.name.clone())) {
             let name = used.name.as_str();
             match used.affinity {
                 Affinity::None
-                    if self.volume(name).is_some() && self.volume_move(name).is_none() =>
+                    if followed.contains(name)
+                        && self.volume(name).is_some()
+                        && self.volume_move(name).is_none() =>
                 {
                     let is_needed = !self.followers(name).is_empty();
                     self.edit_volume(index, at, name, |volume| {
