@@ -175,6 +175,9 @@ const TABLE: &[Rule] = &[
     ("POST",   "/swarmr/v1/volumes/{}/release",      Operator, Nothing),
     ("POST",   "/swarmr/v1/volumes/{}/move",         Operator, Nothing),
     ("POST",   "/swarmr/v1/volumes/{}/cancel-move",  Operator, Nothing),
+    // An operator can also mount any volume in a service.
+    ("POST",   "/swarmr/v1/volumes/{}/backup",       Operator, Nothing),
+    ("POST",   "/swarmr/v1/volumes/{}/restore",      Operator, Nothing),
     ("GET",    "/plugins",                           Viewer,   Nothing),
     ("GET",    "/plugins/{..}/json",                 Viewer,   Nothing),
 ];

@@ -69,6 +69,9 @@ pub(super) enum Route {
     ContainerList,
     ContainerConnect(String),
 
+    VolumeBackup(String),
+    VolumeRestore(String),
+
     ClientList,
     ClientCreate,
     ClientRemove(String),
@@ -222,6 +225,12 @@ pub(super) fn route(method: &Method, path: &str) -> Route {
         ("GET", ["swarmr", "v1", "clients"]) => Route::ClientList,
         ("POST", ["swarmr", "v1", "clients"]) => Route::ClientCreate,
         ("DELETE", ["swarmr", "v1", "clients", name]) => Route::ClientRemove((*name).to_owned()),
+        ("POST", ["swarmr", "v1", "volumes", name, "backup"]) => {
+            Route::VolumeBackup((*name).to_owned())
+        }
+        ("POST", ["swarmr", "v1", "volumes", name, "restore"]) => {
+            Route::VolumeRestore((*name).to_owned())
+        }
         ("POST", ["swarmr", "v1", "backup"]) => Route::Backup,
         ("POST", ["swarmr", "v1", "backup", "check"]) => Route::BackupCheck,
         ("POST", ["swarmr", "v1", "restore"]) => Route::Restore,

@@ -132,6 +132,8 @@ impl State {
                     VolumeAction::Bind { .. } => "volume bind",
                     VolumeAction::Release => "volume release",
                     VolumeAction::Move { .. } => "volume move",
+                    VolumeAction::Backup { .. } => "volume backup",
+                    VolumeAction::Restore { .. } => "volume restore",
                     VolumeAction::CancelMove => "volume move --cancel",
                     VolumeAction::Remove { .. } => "volume rm",
                 };

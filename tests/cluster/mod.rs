@@ -43,5 +43,6 @@ mod tokens;
 mod twins;
 pub(crate) mod upgrade;
 mod visitor;
+mod volume_archives;
 mod volumes;
 mod webhooks;

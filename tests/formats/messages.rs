@@ -15,7 +15,10 @@ use swarmr::message::load::{
     DiskLoad, HistoryWant, LoadHistory, NodeLoad, Subject, TaskLoad, Usage,
 };
 use swarmr::message::session::{ToAgent, ToManager};
-use swarmr::message::volume::{HeldVolume, VolumeUser};
+use swarmr::message::volume::{
+    ArchiveError, ArchiveMessage, HeldVolume, Quiesce, TransferRefusal, TransferReply,
+    TransferRequest, VolumeUser,
+};
 use swarmr::spec::{Availability, ClusterId, Digest, Nanos, Role, ServiceId, TaskId, Timestamp};
 use swarmr::state::assignment::{ManagerAddr, Stamp};
 use swarmr::state::command::TaskReport;
@@ -389,5 +392,45 @@ fn images_are_handed_on_as_their_releases_understand_it() {
     ];
     hold_all(&mut group, ("message/image.rs", "Ask"), &asks);
     hold_all(&mut group, ("message/image.rs", "Answer"), &answers);
+    group.finish();
+}
+
+#[test]
+fn volume_streams_are_written_as_their_releases_understand_them() {
+    let mut group = Group::open("volume-streams", Form::Named);
+    let (volume, code) = (text("data"), "message/volume.rs");
+    let request = TransferRequest {
+        volume: volume.clone(),
+        id: 7,
+        pass: swarmr::state::volume::Pass::Final,
+    };
+    hold(&mut group, "TransferRequest", &request);
+    let replies = [
+        TransferReply::Accepted {
+            labels: [(text("a"), text("b"))].into(),
+            options: [(text("size"), text("1g"))].into(),
+        },
+        TransferReply::Refused(TransferRefusal::permanent(text("no"))),
+    ];
+    hold_all(&mut group, (code, "TransferReply"), &replies);
+    let messages = [
+        ArchiveMessage::Backup {
+            volume: volume.clone(),
+            quiesce: Quiesce::Pause,
+        },
+        ArchiveMessage::Restore {
+            volume,
+            stop: true,
+            force: false,
+        },
+        ArchiveMessage::Ready {
+            running: vec![text("db.1")],
+        },
+        ArchiveMessage::Proceed,
+        ArchiveMessage::Data(vec![0, 255].into()),
+        ArchiveMessage::End,
+        ArchiveMessage::Error(ArchiveError::Conflict(text("in use"))),
+    ];
+    hold_all(&mut group, (code, "ArchiveMessage"), &messages);
     group.finish();
 }

@@ -223,6 +223,8 @@ fn volume_state_is_written_as_its_releases_understand_it() {
         VolumeAction::Remove {
             node: Some(node(1)),
         },
+        VolumeAction::Backup { node: node(1) },
+        VolumeAction::Restore { node: node(1) },
     ];
     hold_all(
         &mut group,

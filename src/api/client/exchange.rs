@@ -48,16 +48,11 @@ impl Client {
                     may_have_happened: false,
                 }));
         }
-        let content_type = response
-            .headers()
-            .get(header::CONTENT_TYPE)
-            .and_then(|value| value.to_str().ok())
-            .unwrap_or_default()
-            .to_owned();
+        let (head, body) = response.into_parts();
         Ok(Streamed {
             socket: self.socket.clone(),
-            content_type,
-            body: response.into_body(),
+            headers: head.headers,
+            body,
         })
     }
 

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 use http_body_util::BodyExt as _;
+use hyper::HeaderMap;
 use hyper::body::Incoming;
 
 use super::ClientError;
@@ -12,14 +13,18 @@ use super::ClientError;
 #[derive(Debug)]
 pub struct Streamed {
     pub(super) socket: PathBuf,
-    pub(super) content_type: String,
+    pub(super) headers: HeaderMap,
     pub(super) body: Incoming,
 }
 
 impl Streamed {
     /// What the other side says the body is.
     pub fn content_type(&self) -> &str {
-        &self.content_type
+        self.header("content-type").unwrap_or_default()
+    }
+
+    pub fn header(&self, name: &str) -> Option<&str> {
+        self.headers.get(name)?.to_str().ok()
     }
 
     /// The next piece; `None` at the end. Waits as long as it takes, for a stream may be quiet.

@@ -19,6 +19,7 @@ use crate::api::wire::registry::{Registry, RegistryLogin};
 use crate::api::wire::revision::Revision;
 use crate::api::wire::token::{Token, TokenCreate};
 use crate::api::wire::volume::{Volume, VolumeList};
+use crate::api::wire::volume_archive::{ARCHIVE_TYPE, VolumeRestored};
 use crate::api::wire::webhook::{Webhook, WebhookCreate, WebhookTested};
 use crate::api::wire::{
     Config, Created, EngineVersion, Event, Network, NetworkCreate, NetworkCreated, Node, Renewed,
@@ -173,6 +174,21 @@ pub(super) fn describe(route: &Route) -> Operation {
             new("Lets nobody in by a token any more.").status(StatusCode::NO_CONTENT)
         }
 
+        Route::VolumeBackup(_) => new(
+            "A volume's content as a tar archive. After a failure, the connection is aborted before the archive's end.",
+        )
+        .text("node", "The node whose copy to read. By default the one that the volume is bound to.")
+        .flag("stop", "Stops the services that use the volume, and starts them afterwards.")
+        .flag("pause", "Pauses the containers that use the volume meanwhile.")
+        .streams(&[ARCHIVE_TYPE]),
+        Route::VolumeRestore(_) => new(
+            "Replaces a volume's content with a tar archive, completely or not at all. Creates a missing volume.",
+        )
+        .text("node", "The node to restore on. By default the one that the volume is bound to.")
+        .flag("stop", "Stops the services that use the volume, and starts them afterwards.")
+        .flag("force", "Also if the volume is not empty.")
+        .takes_file()
+        .answers::<VolumeRestored>(),
         Route::Backup => new("The state of the cluster in one file, sealed with the key.")
             .header(BACKUP_KEY_HEADER, BACKUP_KEY)
             .flag("stale", "Also without a quorum: what this manager knows.")

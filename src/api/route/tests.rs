@@ -129,6 +129,8 @@ pub(in crate::api) const EXAMPLES: &[(&str, &str)] = &[
     ("GET", "/swarmr/v1/registries"),
     ("POST", "/swarmr/v1/registries"),
     ("DELETE", "/swarmr/v1/registries/a"),
+    ("POST", "/swarmr/v1/volumes/a/backup"),
+    ("POST", "/swarmr/v1/volumes/a/restore"),
     ("GET", "/swarmr/v1/webhooks"),
     ("POST", "/swarmr/v1/webhooks"),
     ("DELETE", "/swarmr/v1/webhooks/a"),

@@ -26,6 +26,12 @@ pub(in crate::api) async fn dispatch(api: &Api, request: Request<Upload>) -> Ans
     if let Route::ContainerConnect(container) = route {
         return containers::connect(api, request, version, &container, look).await;
     }
+    // Archives are streamed, not read whole.
+    match &route {
+        Route::VolumeBackup(name) => return volumes::archive::backup(api, request, name).await,
+        Route::VolumeRestore(name) => return volumes::archive::restore(api, request, name).await,
+        _ => {}
+    }
     let asked = Asked::read(version, &path, request).await?;
     respond(api, &asked, route).await
 }
@@ -132,7 +138,10 @@ pub(in crate::api) async fn handle(api: &Api, asked: &Asked, route: Route) -> An
         Route::Metrics => metrics::answer(api, asked).await,
         Route::Status => reply::ok(&status::now(api).await),
         Route::PageOpen => front::invite(api, asked).await,
-        Route::Engine | Route::ContainerConnect(_) => Err(ApiError::page_not_found()),
+        Route::Engine
+        | Route::ContainerConnect(_)
+        | Route::VolumeBackup(_)
+        | Route::VolumeRestore(_) => Err(ApiError::page_not_found()),
         Route::Unknown => {
             let path = asked.target.split('?').next().unwrap_or_default();
             Err(ApiError::no_such_request(&asked.method, &methods_of(path)))

@@ -1,5 +1,6 @@
 //! The volumes of all nodes: `/swarmr/v1/volumes`. Docker's `/volumes` remains the local engine's.
 
+pub(super) mod archive;
 mod warnings;
 
 use std::collections::BTreeSet;

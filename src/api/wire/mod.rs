@@ -30,6 +30,7 @@ pub mod token;
 pub mod trust;
 pub mod version;
 pub mod volume;
+pub mod volume_archive;
 pub mod webhook;
 
 pub use cluster::{JoinTokens, Swarm, SwarmInit, SwarmJoin, TlsInfo, UnlockKey};

@@ -1,5 +1,6 @@
 //! `swarmr volume`: the named volumes of all nodes.
 
+mod archive;
 mod list;
 mod moving;
 
@@ -31,6 +32,10 @@ pub(crate) enum VolumeCommand {
     Bind(BindArgs),
     /// Give up the data of volumes whose node is lost, so that their tasks start on empty ones
     Release(ReleaseArgs),
+    /// Write a volume's content as a tar archive
+    Backup(archive::BackupArgs),
+    /// Replace a volume's content with a tar archive
+    Restore(archive::RestoreArgs),
 }
 
 #[derive(Debug, Args)]
@@ -75,6 +80,8 @@ pub(crate) async fn run(context: &Context, command: VolumeCommand) -> Result<(),
         VolumeCommand::Move(args) => moving::run(context, &args).await,
         VolumeCommand::Bind(args) => bind(context, &args).await,
         VolumeCommand::Release(args) => release(context, &args).await,
+        VolumeCommand::Backup(args) => archive::backup(context, args).await,
+        VolumeCommand::Restore(args) => archive::restore(context, args).await,
     }
 }
 

@@ -102,6 +102,14 @@ pub enum VolumeAction {
     Remove {
         node: Option<NodeId>,
     },
+    /// Records a backup in the audit log. It changes nothing.
+    Backup {
+        node: NodeId,
+    },
+    /// Records a restore in the audit log. It is refused during a move.
+    Restore {
+        node: NodeId,
+    },
 }
 
 impl NodeDescription {

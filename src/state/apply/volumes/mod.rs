@@ -32,6 +32,8 @@ impl State {
             VolumeAction::Release => self.release_volume(index, at, name),
             VolumeAction::Move { to } => self.start_move(index, at, name, to),
             VolumeAction::Remove { node } => self.check_removal(name, node).map(|()| Reply::Done),
+            VolumeAction::Backup { .. } => Ok(Reply::Done),
+            VolumeAction::Restore { .. } => self.check_not_moving(name).map(|()| Reply::Done),
             VolumeAction::CancelMove => {
                 let moving = self.volume_move(name).map(|moving| moving.id);
                 let id = moving.ok_or_else(|| refused(name, "it is not being moved"))?;

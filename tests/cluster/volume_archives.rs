@@ -1,0 +1,191 @@
+//! Backups and restores of volumes, through a manager to another node.
+
+use std::fs;
+use std::io::{Read as _, Write as _};
+use std::os::unix::net::UnixStream;
+use std::path::PathBuf;
+
+use anyhow::ensure;
+use serde_json::Value;
+use testhosts::{Local, LocalNode, eventually};
+
+use super::look::{SOON, cluster, converged, id, run, text};
+
+/// A manager, and a worker on which the service `db` runs with the volume `data`.
+struct Scene {
+    local: Local,
+    files: tempfile::TempDir,
+}
+
+impl Scene {
+    fn new() -> Self {
+        let local = cluster(1, 2).unwrap();
+        let worker = id(&local[1]).unwrap();
+        let flags = format!("--constraint node.id=={worker} --mount src=data,dst=/data");
+        run(&local[0], &format!("service create --name db {flags} db:1"));
+        let files = tempfile::tempdir().unwrap();
+        let scene = Self { local, files };
+        scene.task();
+        fs::write(scene.row(), "first").unwrap();
+        scene
+    }
+
+    fn row(&self) -> PathBuf {
+        volume(&self.local[1], "data").join("row")
+    }
+
+    /// Much more than all buffers between the node and a client hold.
+    fn add_large_file(&self) {
+        fs::write(self.row().with_file_name("large"), vec![7; 48 << 20]).unwrap();
+    }
+
+    fn file(&self, name: &str) -> String {
+        self.files.path().join(name).display().to_string()
+    }
+
+    fn task(&self) -> String {
+        text(&converged(&self.local[0], "db", 1).unwrap()[0], "/ID")
+    }
+
+    #[track_caller]
+    fn expect(&self, words: &str, code: i32, stderr: &str) {
+        let words: Vec<&str> = words.split(' ').collect();
+        let output = self.local[0].swarmr(&words).unwrap();
+        assert!(
+            output.code == Some(code) && output.stderr.contains(stderr),
+            "{output:?}"
+        );
+        assert!(!stderr.is_empty() || output.stderr.is_empty(), "{output:?}");
+    }
+
+    fn is_paused(&self) -> bool {
+        let engine = fs::read(self.local[1].state_dir().join("fake-engine")).unwrap();
+        let engine: Value = serde_json::from_slice(&engine).unwrap();
+        let mut containers = engine["containers"].as_object().unwrap().values();
+        containers.any(|container| container["paused"] == true)
+    }
+
+    /// Begins a backup and reads no more than its status.
+    fn stalled_backup(&self, query: &str) -> UnixStream {
+        let mut stream = UnixStream::connect(self.local[0].socket()).unwrap();
+        stream.set_read_timeout(Some(SOON)).unwrap();
+        let path = format!("/swarmr/v1/volumes/data/backup?{query}");
+        write!(stream, "POST {path} HTTP/1.1\r\nHost: swarmr\r\n\r\n").unwrap();
+        let mut status = [0; 12];
+        stream.read_exact(&mut status).unwrap();
+        assert_eq!(&status, b"HTTP/1.1 200");
+        stream
+    }
+}
+
+fn volume(node: &LocalNode, name: &str) -> PathBuf {
+    node.state_dir().join(format!("fake-volumes/{name}/_data"))
+}
+
+#[test]
+fn a_backup_is_restored_on_the_bound_node_or_on_another() {
+    let scene = Scene::new();
+    let (manager, file) = (&scene.local[0], scene.file("data.tar"));
+    let task = scene.task();
+    scene.expect(
+        &format!("volume backup data -o {file}"),
+        0,
+        "may be inconsistent",
+    );
+    scene.expect(&format!("volume backup data --pause -o {file}"), 0, "");
+    assert!(scene.task() == task && !scene.is_paused());
+    scene.expect(&format!("volume backup data --stop -o {file}"), 0, "");
+    assert_ne!(scene.task(), task);
+
+    fs::write(scene.row(), "later").unwrap();
+    let restore = format!("volume restore data -i {file}");
+    scene.expect(&format!("{restore} --force"), 4, "use --stop");
+    scene.expect(&format!("{restore} --stop"), 4, "use --force");
+    assert_eq!(fs::read(scene.row()).unwrap(), b"later");
+    let task = scene.task();
+    scene.expect(&format!("{restore} --stop --force"), 0, "");
+    assert_eq!(fs::read(scene.row()).unwrap(), b"first");
+    assert_ne!(scene.task(), task);
+
+    scene.expect(
+        &format!("{restore} --node self"),
+        0,
+        "swarmr volume bind data",
+    );
+    assert_eq!(
+        fs::read(volume(manager, "data").join("row")).unwrap(),
+        b"first"
+    );
+    let volumes = fs::read_dir(manager.state_dir().join("fake-volumes"));
+    assert_eq!(volumes.unwrap().count(), 1);
+    scene.expect(&format!("volume restore new -i {file}"), 1, "--node");
+    scene.expect(&format!("volume backup new -o {file}"), 3, "no such volume");
+    scene.expect(
+        &format!("volume backup .data -o {file}"),
+        1,
+        "invalid volume name",
+    );
+    assert_eq!(fs::read_dir(scene.files.path()).unwrap().count(), 1);
+    let audit = run(manager, "audit");
+    for action in ["volume backup", "volume restore", "service stop"] {
+        assert!(audit.contains(action), "{audit}");
+    }
+}
+
+#[test]
+fn a_bad_archive_stops_no_task_and_creates_no_volume() {
+    let scene = Scene::new();
+    scene.add_large_file();
+    let (task, file) = (scene.task(), scene.file("data.tar"));
+    scene.expect(&format!("volume backup data --pause -o {file}"), 0, "");
+    fs::write(scene.row(), "later").unwrap();
+    let mut archive = fs::read(&file).unwrap();
+    archive.truncate(archive.len() - 1024);
+    for problem in ["truncated", "not a tar archive"] {
+        fs::write(&file, &archive).unwrap();
+        scene.expect(
+            &format!("volume restore data --stop --force -i {file}"),
+            1,
+            problem,
+        );
+        scene.expect(
+            &format!("volume restore new --node self -i {file}"),
+            1,
+            problem,
+        );
+        archive[0] ^= 1;
+    }
+    assert_eq!(fs::read(scene.row()).unwrap(), b"later");
+    assert_eq!(scene.task(), task);
+    let volumes = fs::read_dir(scene.local[0].state_dir().join("fake-volumes"));
+    assert_eq!(volumes.unwrap().count(), 0);
+}
+
+#[test]
+fn an_interrupted_backup_is_incomplete_and_leaves_the_task_running() {
+    let scene = Scene::new();
+    scene.add_large_file();
+    let task = scene.task();
+    drop(scene.stalled_backup("stop=1"));
+    assert_ne!(scene.task(), task);
+
+    let is_unpaused = || {
+        ensure!(!scene.is_paused(), "a container is paused");
+        Ok(())
+    };
+    let stream = scene.stalled_backup("pause=1");
+    assert!(scene.is_paused());
+    drop(stream);
+    eventually("the client's end unpauses", SOON, is_unpaused).unwrap();
+
+    let mut stream = scene.stalled_backup("pause=1");
+    scene.local[1].kill().unwrap();
+    scene.local[1].start().unwrap();
+    eventually("the restart unpauses", SOON, is_unpaused).unwrap();
+    let mut rest = Vec::new();
+    stream.read_to_end(&mut rest).unwrap();
+    assert!(
+        !rest.ends_with(b"\r\n0\r\n\r\n"),
+        "the response looks complete"
+    );
+}
