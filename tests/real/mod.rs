@@ -27,6 +27,7 @@ mod stack;
 mod strict;
 mod updates;
 mod upgrade;
+mod volume_archives;
 
 use std::net::SocketAddr;
 use std::time::Duration;
