@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use swarmr::agent::runtime::EngineVolume;
 use swarmr::agent::{Agent, Runtime as _};
-use swarmr::spec::{ContainerSpec, parse};
+use swarmr::spec::{ContainerSpec, NodeId, parse};
 use swarmr::state::assignment::Want;
 use swarmr::state::task::TaskState;
+use swarmr::state::volume::AssignedTransfer;
 
 use super::Node;
 use crate::agent::fixture::{eventually, reaches};
@@ -79,4 +80,33 @@ async fn a_volume_is_removed_with_the_containers_of_ended_tasks_only() {
     reaches(&agent, task, TaskState::Shutdown).await;
     agent.remove_volume("data").await.unwrap();
     lists(&agent, &[]).await;
+}
+
+#[tokio::test]
+async fn a_transfer_on_disk_is_ignored_until_a_leader_confirms_it() {
+    let mut node = Node::new();
+    let mut assignment = node.fixture.assignment();
+    assignment.volume_transfers.push(AssignedTransfer {
+        volume: "data".to_owned(),
+        id: 7,
+        source: NodeId::from_bits(99),
+        source_addr: "127.0.0.1:1".to_owned(),
+        target: assignment.node,
+        pass: None,
+    });
+    // A volume cannot be removed while its transfer is active.
+    let is_active = async |agent: &Agent| agent.remove_volume("data").await.is_err();
+    let agent = node.start();
+    agent.assign(assignment.clone());
+    assert!(is_active(&agent).await);
+    agent.close().await;
+
+    let agent = node.start();
+    assert_eq!(agent.assignment().unwrap().volume_transfers.len(), 1);
+    assert!(!is_active(&agent).await);
+    agent.assign(assignment.clone());
+    assert!(is_active(&agent).await);
+    agent.assign(node.fixture.assignment());
+    agent.assign(assignment);
+    assert!(!is_active(&agent).await);
 }
