@@ -24,7 +24,7 @@ enum Part {
 }
 
 /// What a part of a path names, by the part before it.
-const NAMES: [(&str, &str); 17] = [
+const NAMES: [(&str, &str); 18] = [
     ("clients", "client"),
     ("configs", "config"),
     ("containers", "container"),
@@ -41,6 +41,7 @@ const NAMES: [(&str, &str); 17] = [
     ("services", "service"),
     ("tasks", "task"),
     ("tokens", "token"),
+    ("volumes", "volume"),
     ("webhooks", "webhook"),
 ];
 
