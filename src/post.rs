@@ -1,4 +1,4 @@
-//! Tells somebody outside of the cluster: one body, over HTTP or HTTPS, and whether it was taken. Layer: shell.
+//! Single HTTP or HTTPS requests to servers outside the cluster. Response bodies are not read. Layer: shell.
 
 use std::fmt;
 use std::io;
@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::header::{CONTENT_TYPE, HOST, HeaderMap, HeaderValue, USER_AGENT};
+use hyper::http::response::Parts;
 use hyper::{Request, StatusCode, Uri};
 use hyper_util::rt::TokioIo;
 use swarmr_net::in_words;
@@ -73,18 +74,26 @@ impl Target {
         }
     }
 
-    async fn send(&self, headers: HeaderMap, body: Vec<u8>) -> io::Result<StatusCode> {
+    /// Sends a HEAD request. The caller sets the deadline.
+    pub(crate) async fn head(&self) -> io::Result<Parts> {
+        let request = Request::head(&*self.path).body(Full::default());
+        self.request(request.map_err(io::Error::other)?).await
+    }
+
+    async fn send(&self, mut headers: HeaderMap, body: Vec<u8>) -> io::Result<StatusCode> {
         let mut request = Request::post(&*self.path)
-            .header(HOST, &*self.authority)
             .body(Full::new(Bytes::from(body)))
             .map_err(io::Error::other)?;
-        let own = [
-            (CONTENT_TYPE, "application/json"),
-            (USER_AGENT, concat!("swarmr/", env!("CARGO_PKG_VERSION"))),
-        ];
-        let all = request.headers_mut();
-        all.extend(headers);
-        all.extend(own.map(|(name, value)| (name, HeaderValue::from_static(value))));
+        headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        *request.headers_mut() = headers;
+        Ok(self.request(request).await?.status)
+    }
+
+    async fn request(&self, mut request: Request<Full<Bytes>>) -> io::Result<Parts> {
+        let host = HeaderValue::from_str(&self.authority).map_err(io::Error::other)?;
+        let agent = HeaderValue::from_static(concat!("swarmr/", env!("CARGO_PKG_VERSION")));
+        request.headers_mut().insert(HOST, host);
+        request.headers_mut().insert(USER_AGENT, agent);
         match self.is_encrypted {
             true => exchange(call_outside(&self.host, self.port).await?, request).await,
             false => {
@@ -98,12 +107,12 @@ impl Target {
 async fn exchange(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     request: Request<Full<Bytes>>,
-) -> io::Result<StatusCode> {
+) -> io::Result<Parts> {
     let connected = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await;
     let (mut sender, connection) = connected.map_err(io::Error::other)?;
     let _connection = AbortOnDropHandle::new(tokio::spawn(connection));
     let answer = sender.send_request(request).await;
-    Ok(answer.map_err(io::Error::other)?.status())
+    Ok(answer.map_err(io::Error::other)?.into_parts().0)
 }
 
 impl FromStr for Target {

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::{Notify, watch};
 
 use super::step::Facts;
-use crate::spec::{NodeId, TaskId};
+use crate::spec::{NodeId, TaskId, Timestamp};
 use crate::state::command::TaskReport;
 use crate::state::task::ContainerStatus;
 
@@ -58,6 +58,10 @@ impl Board {
     /// Notes what is to be told of a task. Nothing happens if it was told already.
     pub(super) fn put(&self, task: TaskId, facts: &Facts) {
         let mut inner = self.inner();
+        let facts = &Facts {
+            signalled_at: inner.facts.get(&task).and_then(|known| known.signalled_at),
+            ..facts.clone()
+        };
         let before = inner.facts.insert(task, facts.clone());
         if before.as_ref() == Some(facts) {
             return;
@@ -74,6 +78,18 @@ impl Board {
             self.unsent.notify_one();
         }
         self.count();
+    }
+
+    /// Records that the engine has sent a task's container a signal, or is about to.
+    pub(super) fn note_signal(&self, task: TaskId, at: Timestamp) {
+        if let Some(facts) = self.inner().facts.get_mut(&task) {
+            facts.signalled_at = Some(at);
+        }
+        self.count();
+    }
+
+    pub(super) fn signalled_at(&self, task: TaskId) -> Option<Timestamp> {
+        self.inner().facts.get(&task)?.signalled_at
     }
 
     /// Notes that a task's container does not run (any more), or does after all.
@@ -185,7 +201,6 @@ fn same_news(before: &Facts, now: &Facts) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::spec::Timestamp;
     use crate::state::task::TaskState;
 
     fn facts(state: TaskState) -> Facts {

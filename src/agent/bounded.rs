@@ -13,8 +13,9 @@ use tokio::time::timeout;
 use super::container::ContainerWant;
 use super::measure::Counters;
 use super::runtime::{
-    ContainerView, EngineNetwork, EngineNetworkWant, EngineVolume, ListedContainer, ListenedPorts,
-    PullPolicy, Runtime, RuntimeError, RuntimeEvent, StandaloneContainer, VolumeUsers,
+    ContainerView, EngineNetwork, EngineNetworkWant, EngineVolume, ExitRecord, ListedContainer,
+    ListenedPorts, PullPolicy, Runtime, RuntimeError, RuntimeEvent, StandaloneContainer,
+    VolumeUsers,
 };
 use crate::spec::ClusterId;
 use crate::spec::extension::MetricsEndpoint;
@@ -149,6 +150,11 @@ impl Runtime for Bounded {
             self.inner.inspect(container),
         )
         .await
+    }
+
+    async fn exit_record(&self, container: &str) -> Result<ExitRecord, RuntimeError> {
+        let call = self.inner.exit_record(container);
+        within("read events", self.deadlines.look, call).await
     }
 
     async fn listened_ports(&self, pid: i64, among: &[u16]) -> Option<ListenedPorts> {

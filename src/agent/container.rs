@@ -293,6 +293,7 @@ mod tests {
         };
         service.task_template.container_spec = spec;
         Order {
+            delay: None,
             cluster: ClusterId::from_bits(1),
             node: NodeId::from_bits(2),
             hostname: "h1".to_owned(),

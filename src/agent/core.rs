@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::engine::{EngineNews, EngineState};
 use super::order::{Order, Wanted, orders};
-use super::runtime::ListedContainer;
+use super::runtime::{EventKind, ListedContainer};
 use super::step::Facts;
 use super::worker::{Shared, Worker};
 use crate::spec::TaskId;
@@ -77,11 +77,13 @@ impl Core {
 
     fn hear(&mut self, workers: &mut Workers, news: EngineNews) {
         match news {
-            EngineNews::Event(event) => {
-                if let Some(task) = event.task {
-                    workers.nudge(task);
+            EngineNews::Event(event) => match (event.task, event.kind) {
+                (Some(task), EventKind::Signalled) => {
+                    self.shared.board.note_signal(task, self.shared.clock.now());
                 }
-            }
+                (Some(task), _) => workers.nudge(task),
+                (None, _) => {}
+            },
             EngineNews::Back(containers) => {
                 workers.listed = Some(by_task(containers));
                 for handle in workers.handles.values() {

@@ -29,7 +29,7 @@ use crate::message::examination::Examination;
 use crate::message::image::HeldImage;
 use crate::message::load::{HistoryWant, LoadHistory, NodeLoad};
 use crate::message::volume::HeldVolume;
-use crate::spec::{ClusterId, NodeId, ServiceId, TaskId};
+use crate::spec::{ClusterId, NodeId, ServiceId, TaskId, Timestamp};
 use crate::state::assignment::{Assignment, Stamp};
 use crate::state::certificate::NodeCertificate;
 use crate::state::command::TaskReport;
@@ -173,6 +173,14 @@ impl Agent {
     /// A leader has answered what this node sent then.
     pub(crate) fn answered(&self, sent: Moment) {
         self.fence.answered(sent);
+    }
+
+    /// Records that the host is shutting down. The engine will stop the containers after this agent
+    /// has gone, and its next run must not take their exit for a completion.
+    pub fn note_host_shutdown(&self, now: Timestamp) {
+        for (task, _) in self.board.running() {
+            self.board.note_signal(task, now);
+        }
     }
 
     /// The tasks here whose containers do not run, though they did.

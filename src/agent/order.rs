@@ -14,7 +14,7 @@ use crate::state::assignment::{
     AssignedDevice, AssignedFile, AssignedLogin, AssignedNetwork, AssignedSpec, Assignment, Stamp,
     Want,
 };
-use crate::state::task::Slot;
+use crate::state::task::{PreparationDelay, Slot};
 use crate::state::{Level, LocalNetwork};
 
 /// Between a task's name and the number of its init container, in that one's name.
@@ -45,6 +45,10 @@ impl Wanted {
         }
     }
 
+    pub(super) fn is_delayed(&self) -> bool {
+        matches!(self, Self::Assigned(order) if order.delay.is_some())
+    }
+
     pub(super) fn want(&self) -> Option<Want> {
         match self {
             Self::Assigned(order) => Some(order.want),
@@ -63,6 +67,8 @@ pub(super) struct Order {
     pub(super) service: crate::spec::ServiceId,
     pub(super) slot: Slot,
     pub(super) want: Want,
+    /// Set while the task must not be prepared.
+    pub(super) delay: Option<PreparationDelay>,
     pub(super) spec: Arc<ServiceSpec>,
     pub(super) host_ports: Vec<PortConfig>,
     pub(super) networks: Vec<OrderNetwork>,
@@ -195,6 +201,7 @@ pub(super) fn orders(
                 service: task.service,
                 slot: task.slot,
                 want: task.want,
+                delay: task.delay,
                 spec: spec.spec.clone(),
                 host_ports: spec.host_ports.clone(),
                 networks,

@@ -1,6 +1,7 @@
 //! Pulling images from their registries, with the login that a service or the cluster has there.
 
 mod refusal;
+mod throttling;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -48,7 +49,9 @@ pub(super) async fn pull(
     login: Option<&Login>,
 ) -> Result<(), RuntimeError> {
     let pulled = pull_with(runtime, reference, login).await;
-    pulled.map_err(|error| explained(reference, error))
+    let Err(error) = pulled else { return Ok(()) };
+    let error = throttling::with_retry_after(reference, error).await;
+    Err(explained(reference, error))
 }
 
 async fn pull_with(

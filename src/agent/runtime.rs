@@ -21,7 +21,7 @@ use crate::spec::extension::MetricsEndpoint;
 use crate::spec::network::Subnet;
 use crate::spec::secret::SecretPayload;
 use crate::spec::subnet6::Subnet6;
-use crate::spec::{ClusterId, NetworkId, TaskId};
+use crate::spec::{ClusterId, NetworkId, TaskId, Timestamp};
 use crate::state::LocalNetwork;
 use crate::state::node::NodeDescription;
 use crate::state::task::ContainerStatus;
@@ -67,6 +67,12 @@ pub trait Runtime: Send + Sync + fmt::Debug {
 
     /// Looks at one container by id or name; `None` when there is none.
     async fn inspect(&self, container: &str) -> Result<Option<ContainerView>, RuntimeError>;
+
+    /// What the engine remembers of how an exited container ended. The default is for engines that
+    /// keep no history.
+    async fn exit_record(&self, _container: &str) -> Result<ExitRecord, RuntimeError> {
+        Ok(ExitRecord::default())
+    }
 
     /// Which of these ports something in the container of process `pid` listens on, for others
     /// than itself. `None` where that cannot be seen. Asks the kernel, not the engine.
@@ -241,6 +247,16 @@ pub struct ContainerView {
     pub addresses: BTreeMap<String, Ipv4Addr>,
 }
 
+/// The circumstances of a container's exit.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ExitRecord {
+    pub finished_at: Timestamp,
+    /// When the running engine last sent it a signal.
+    pub signalled_at: Option<Timestamp>,
+    /// It exited before the running engine started, so an earlier one may have stopped it.
+    pub precedes_engine: bool,
+}
+
 /// A container that is not a task.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct StandaloneContainer {
@@ -311,6 +327,8 @@ pub struct RuntimeEvent {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum EventKind {
     Started,
+    /// The engine sent it a signal.
+    Signalled,
     Exited,
     HealthChanged,
     Removed,

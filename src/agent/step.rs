@@ -29,6 +29,10 @@ pub(super) struct Facts {
     /// next container is made.
     #[serde(default)]
     pub(super) stage: u32,
+    /// When the engine last sent the container a signal, or the host began to shut down. Only the
+    /// board's copy is kept up to date.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) signalled_at: Option<Timestamp>,
 }
 
 impl Facts {
@@ -41,6 +45,7 @@ impl Facts {
             container: None,
             fate: None,
             stage: 0,
+            signalled_at: None,
         }
     }
 
@@ -79,6 +84,8 @@ pub(super) enum NetworksReady {
 pub(super) struct Situation<'a> {
     /// `None`: the managers have forgotten the task.
     pub(super) want: Option<Want>,
+    /// The restart delay has not elapsed.
+    pub(super) delayed: bool,
     pub(super) sight: &'a Sight,
     pub(super) facts: &'a Facts,
     pub(super) networks: &'a NetworksReady,
@@ -107,6 +114,8 @@ pub(super) struct Init<'a> {
 pub(super) enum Step {
     Observe,
     Tell(News),
+    /// Wait for the restart delay before preparing anything.
+    Delay,
     Pull,
     Create,
     Start,
@@ -135,6 +144,8 @@ pub(super) struct News {
 
 /// Why a task of a strict service is stopped.
 const UNHEARD: &str = "no word from a leader for 10 s, and it must not run twice";
+/// Why a task has failed although its container exited with 0.
+pub(super) const INTERRUPTED: &str = "stopped by a shutdown or restart of the container engine";
 /// Why one does not start.
 const UNPERMITTED: &str = "waiting for a word from a leader: it must not run twice";
 
@@ -215,6 +226,10 @@ fn run(situation: &Situation<'_>) -> Step {
     if facts.state < TaskState::Accepted {
         return tell(TaskState::Accepted, "accepted");
     }
+    if situation.delayed && facts.state < TaskState::Preparing && *situation.sight == Sight::Absent
+    {
+        return Step::Delay;
+    }
     if situation.permit == Permit::Lost && is_running(situation) {
         return match facts.fate {
             None => Step::GiveUp(UNHEARD),
@@ -259,7 +274,9 @@ fn run_init(situation: &Situation<'_>, init: Init<'_>) -> Step {
         Sight::Present(Phase::Running(_)) => Step::Wait(Some(format!(
             "waiting for init container {name} to end ({place} of {total})"
         ))),
-        Sight::Present(Phase::Exited { code: 0, .. }) => Step::Advance,
+        Sight::Present(Phase::Exited { code: 0, .. }) if situation.facts.fate.is_none() => {
+            Step::Advance
+        }
         Sight::Present(Phase::Exited {
             code,
             out_of_memory,
@@ -269,7 +286,12 @@ fn run_init(situation: &Situation<'_>, init: Init<'_>) -> Step {
             message: message.into(),
             err: format!(
                 "init container {name}: {}",
-                exit_text(None, *code, *out_of_memory, error)
+                exit_text(
+                    situation.facts.fate.as_deref(),
+                    *code,
+                    *out_of_memory,
+                    error
+                )
             ),
         }),
     }
@@ -349,6 +371,9 @@ fn end(facts: &Facts, code: i64, out_of_memory: bool, error: &str) -> Step {
 }
 
 fn exit_text(fate: Option<&str>, code: i64, out_of_memory: bool, error: &str) -> String {
+    if fate == Some(INTERRUPTED) {
+        return format!("task: {INTERRUPTED}");
+    }
     let mut err = format!("task: non-zero exit ({code})");
     let memory = out_of_memory.then_some("killed because it used more memory than its limit");
     let error = Some(error).filter(|error| !error.is_empty());

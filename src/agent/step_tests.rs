@@ -29,6 +29,7 @@ fn next_with(
     networks: &NetworksReady,
 ) -> Step {
     step(&Situation {
+        delayed: false,
         want: want.into(),
         sight: &sight,
         facts,
@@ -42,6 +43,7 @@ fn next_with(
 
 fn next_permitted(permit: Permit, sight: Sight, facts: &Facts) -> Step {
     step(&Situation {
+        delayed: false,
         want: Some(Want::Running),
         sight: &sight,
         facts,
@@ -126,6 +128,7 @@ fn what_is_not_known_is_looked_at_first() {
 #[test]
 fn an_image_that_the_engine_lacks_is_pulled_before_the_next_try() {
     let step = step(&Situation {
+        delayed: false,
         init: None,
         want: Some(Want::Running),
         sight: &Sight::Absent,
@@ -316,6 +319,7 @@ fn nobody_is_sent_to_an_application_that_does_not_listen_yet() {
     let facts = facts(TaskState::Starting);
     let at = |health, state, open| {
         step(&Situation {
+            delayed: false,
             init: None,
             want: Some(Want::Running),
             sight: &Sight::Present(Phase::Running(health)),
@@ -356,6 +360,7 @@ fn an_init_container_runs_to_its_end_before_the_next() {
             ..facts(state)
         };
         step(&Situation {
+            delayed: false,
             permit: Permit::Granted,
             want: Some(want),
             sight,

@@ -4,6 +4,8 @@
 //! have deadlines; one whose outcome is unknown is followed by a look.
 
 mod create;
+mod delay;
+mod exit;
 mod image;
 mod observe;
 mod stop;
@@ -17,6 +19,7 @@ use tokio::time::Instant;
 use self::image::Image;
 use super::backoff::Backoff;
 use super::board::Board;
+use super::engine::EngineState;
 use super::fence::{Fence, Permit};
 use super::images::Images;
 use super::limit::Limit;
@@ -50,6 +53,7 @@ pub(super) struct Shared {
     pub(super) assignment: watch::Receiver<Option<Arc<Assignment>>>,
     pub(super) progress: watch::Receiver<Progress>,
     pub(super) machine: watch::Receiver<NodeDescription>,
+    pub(super) engine: watch::Receiver<EngineState>,
     pub(super) signals: Arc<Signals>,
     pub(super) memory: Arc<Memory>,
     /// How long an application may take to listen on its published ports.
@@ -76,6 +80,8 @@ pub(super) struct Worker {
     facts: Facts,
     image: Image,
     timeouts: u32,
+    /// The connection to the engine during which the container was last known to run.
+    running_in: Option<u64>,
     backoff: Backoff,
     opening: Opening,
 }
@@ -115,6 +121,7 @@ impl Worker {
             facts,
             image: Image::Unknown,
             timeouts: 0,
+            running_in: None,
             backoff: Backoff::new(RETRY.0, RETRY.1),
             opening: Opening::new(),
         }
@@ -146,6 +153,7 @@ impl Worker {
                 init,
                 permit,
                 want: wanted.want(),
+                delayed: wanted.is_delayed(),
                 sight: &self.sight,
                 facts: &self.facts,
                 networks: &networks,
@@ -174,6 +182,7 @@ impl Worker {
         match (next, order) {
             (Step::Observe, _) => self.observe(wanted).await,
             (Step::Tell(news), _) => self.tell(news),
+            (Step::Delay, Some(order)) => self.delay(order).await,
             (Step::Pull, Some(order)) => self.pull(order).await,
             (Step::Create, Some(order)) => self.create(order).await,
             (Step::Start, _) => self.start(wanted.is_strict()).await,
@@ -183,11 +192,20 @@ impl Worker {
             (Step::Stop, _) => self.stop(order.map(Arc::as_ref)).await,
             (Step::Remove, _) => self.remove().await,
             (Step::Wait(reason), _) => {
+                self.backoff.reset();
                 self.explain(reason.unwrap_or_default());
                 self.changed(None).await;
             }
             // `step` neither begins nor forgets what nobody ordered.
-            (Step::Forget | Step::Pull | Step::Create | Step::Listen | Step::Advance, _) => {}
+            (
+                Step::Forget
+                | Step::Delay
+                | Step::Pull
+                | Step::Create
+                | Step::Listen
+                | Step::Advance,
+                _,
+            ) => {}
         }
     }
 
@@ -208,6 +226,7 @@ impl Worker {
 
     fn tell(&mut self, news: News) {
         tracing::debug!(task = %self.task, state = ?news.state, err = %news.err, "task");
+        self.backoff.reset();
         self.facts.state = news.state;
         self.facts.at = self.shared.clock.now();
         self.facts.message = news.message.into_owned();
@@ -254,6 +273,7 @@ impl Worker {
         match result {
             Ok(()) => {
                 self.backoff.reset();
+                self.running_in = self.engine_epoch();
                 self.sight = Sight::Unknown;
             }
             Err(RuntimeError::NoSuchContainer(_)) => self.sight = Sight::Unknown,

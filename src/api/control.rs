@@ -1,6 +1,6 @@
 //! What the API needs of the daemon: a trait, so that the API knows neither the manager nor Raft.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,6 +14,7 @@ use tokio::sync::watch;
 use super::figures::Figures;
 use super::wire::doctor::Examination;
 use super::wire::planning::{Explanation, Rehearsal};
+use super::wire::service::Settled;
 use crate::backup::Backup;
 use crate::message::attachment::{AttachError, OverlayAddress, ReservedAttachment};
 use crate::message::image::HeldImage;
@@ -22,7 +23,7 @@ use crate::message::volume::HeldVolume;
 use crate::post::Target;
 use crate::spec::network::Subnet;
 use crate::spec::{
-    Availability, ClusterId, ClusterSpec, NodeId, Role, ServiceId, Timestamp, UnlockKey,
+    Availability, ClusterId, ClusterSpec, NodeId, Role, ServiceId, TaskId, Timestamp, UnlockKey,
 };
 use crate::state::assignment::Assignment;
 use crate::state::standalone::AttachRequest;
@@ -93,6 +94,22 @@ pub trait Control: Send + Sync + std::fmt::Debug + 'static {
 
     /// Why a service's tasks wait, and what would let them run.
     fn explain(&self, state: &State, service: &Service) -> Explanation;
+
+    /// The tasks that a client waits for. The default compares only versions, so it misses the tasks
+    /// that an update leaves running.
+    fn current_tasks(&self, state: &State, service: &Service) -> BTreeSet<TaskId> {
+        let tasks = state.tasks_of(service.id);
+        let current = tasks.filter(|task| match (&service.job, task.slot.run()) {
+            (Some(job), Some(run)) => run == job.iteration,
+            _ => service.spec_version == task.spec_version,
+        });
+        current.map(|task| task.id).collect()
+    }
+
+    /// Why a service stays as it is although not all of its tasks run.
+    fn settled(&self, _state: &State, _service: &Service) -> Option<Settled> {
+        None
+    }
 
     /// What a change of a service would do, by its id and name. Nothing is done.
     fn rehearse(
@@ -409,6 +426,14 @@ pub struct StatusReport {
     /// What of it has lasted, most urgent first: for whoever watches the cluster.
     #[serde(default)]
     pub alerts: Vec<Alert>,
+}
+
+impl StatusReport {
+    /// A manager that was shut down on purpose is not listed as a problem, but it rules out a clean
+    /// verdict.
+    pub fn are_managers_ready(&self) -> bool {
+        self.managers.iter().all(|it| it.state == "ready")
+    }
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -49,7 +49,7 @@ pub fn body(bytes: &[u8]) -> Option<()> {
             assert_eq!(judge(&mut judged, &[]), Ok(()));
         }
     }
-    let service = admit::service(value.clone()).ok();
+    let service = admit::service(value.clone(), None).ok();
     let cluster = admit::cluster(value).ok();
     let network = lenient::read::<NetworkCreate>(bytes).and_then(admit::network);
     let (network, node) = (network.ok(), admit::node(bytes).ok());

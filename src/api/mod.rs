@@ -17,6 +17,7 @@ mod conditions;
 mod connect;
 mod containers;
 pub mod control;
+mod docker_wait;
 mod doctor;
 mod engine;
 mod error;

@@ -13,7 +13,7 @@ use super::images::REGISTRY_AUTH;
 use super::query::encode;
 use super::server::{Api, Asked};
 use super::wire::{self, Created, RunStarted, ServiceUpdated};
-use super::{Answer, admit, lenient, mounts, names, reply, steer, volumes};
+use super::{Answer, admit, docker_wait, lenient, mounts, names, reply, steer, volumes};
 use crate::spec::network::is_nodes_own;
 use crate::spec::secret::SecretPayload;
 use crate::spec::topology::Topology;
@@ -62,9 +62,10 @@ pub(super) async fn create(api: &Api, asked: &Asked) -> Answer {
 }
 
 async fn new_service(api: &Api, asked: &Asked) -> Result<(ServiceId, Box<ServiceSpec>), ApiError> {
-    let mut spec = admit::service(admit::with_name(&asked.body, || {
-        names::generated(api.control.fresh_id())
-    })?)?;
+    let mut spec = admit::service(
+        admit::with_name(&asked.body, || names::generated(api.control.fresh_id()))?,
+        None,
+    )?;
     admit::scale_new(&mut spec)?;
     resolve_networks(api, &mut spec).await?;
     admit::leave_nodes_theirs(&spec, &api.control.local_state())?;
@@ -152,6 +153,12 @@ pub(super) async fn inspect(api: &Api, asked: &Asked, name: &str) -> Answer {
     if insert_defaults {
         service.spec = wire::service::insert_defaults(&service.spec).into();
     }
+    if asked.query.strict_flag("settled")? {
+        service.swarmr.settled = api.control.settled(&state, found);
+    }
+    if !insert_defaults && docker_wait::is_docker_cli(&asked.headers) {
+        docker_wait::end(&mut service, api.control.settled(&state, found));
+    }
     reply::ok(&service)
 }
 
@@ -221,7 +228,7 @@ async fn change(api: &Api, asked: &Asked, service: &Service) -> Result<ServiceCh
             )));
         }
     }
-    let mut spec = admit::service(lenient::parse(&asked.body)?)?;
+    let mut spec = admit::service(lenient::parse(&asked.body)?, Some(&service.spec))?;
     resolve_networks(api, &mut spec).await?;
     admit::leave_nodes_theirs(&spec, &api.control.local_state())?;
     // A client that knows Docker's fields only has lost ours on the way.

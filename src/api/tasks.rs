@@ -1,7 +1,7 @@
 //! Tasks. A waiting client asks for the tasks of one service five times a second, so that list
 //! comes from the index.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::error::ApiError;
@@ -9,7 +9,7 @@ use super::filters::Filters;
 use super::server::Api;
 use super::server::Asked;
 use super::{Answer, reply, wire};
-use crate::state::{Service, State, Task};
+use crate::state::{State, Task};
 
 pub(super) const FILTERS: [&str; 8] = [
     "_up-to-date",
@@ -31,7 +31,11 @@ pub(super) async fn list(api: &Api, asked: &Asked) -> Answer {
         ],
     )?;
     let state = api.read().await?;
-    let tasks: Vec<wire::Task> = candidates(&state, &filters)?
+    let mut tasks = candidates(&state, &filters)?;
+    if filters.has("_up-to-date") {
+        retain_current(api, &state, &mut tasks);
+    }
+    let tasks: Vec<wire::Task> = tasks
         .into_iter()
         .filter(|task| fits(task, &state, &filters))
         .map(|task| wire::task::render(task, &state))
@@ -84,14 +88,16 @@ fn fits(task: &Task, state: &State, filters: &Filters) -> bool {
         && (!filters.has("name") || filters.fits_start("name", &wire::task::name(task, state)))
         && (!filters.has("label")
             || service.is_some_and(|service| filters.fits_labels("label", &service.spec.labels)))
-        && (!filters.has("_up-to-date")
-            || service.is_some_and(|service| is_up_to_date(service, task)))
 }
 
-/// Of the newest spec, or of the newest run of a job.
-fn is_up_to_date(service: &Service, task: &Task) -> bool {
-    match (&service.job, task.slot.run()) {
-        (Some(job), Some(run)) => run == job.iteration,
-        _ => service.spec_version == task.spec_version,
-    }
+/// Keeps the tasks that a waiting client counts.
+fn retain_current(api: &Api, state: &State, tasks: &mut Vec<&Arc<Task>>) {
+    let mut current = BTreeMap::new();
+    tasks.retain(|task| {
+        let of_service = current.entry(task.service).or_insert_with(|| {
+            let service = state.service(task.service);
+            service.map(|service| api.control.current_tasks(state, service))
+        });
+        of_service.as_ref().is_some_and(|it| it.contains(&task.id))
+    });
 }

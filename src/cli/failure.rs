@@ -67,7 +67,7 @@ pub(crate) const EXIT_CODES: &str = "Exit codes:
   7    outcome unknown: the change may or may not have been made
   8    update rolled back or paused
   9    cannot be placed on any node
-  10   a job has failed: tasks ended badly and are not tried again
+  10   tasks of a job or service have failed and are not tried again
   124  timed out
   130  interrupted (the operation goes on)";
 

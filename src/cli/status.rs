@@ -88,7 +88,10 @@ fn write_screen(text: &mut String, report: &StatusReport) -> std::fmt::Result {
     }
     write_problems(text, report)?;
     write_alerts(text, report)?;
-    let is_well = report.problems.is_empty() && report.converging.is_empty();
+    let is_well = report.problems.is_empty()
+        && report.converging.is_empty()
+        && report.alerts.is_empty()
+        && report.are_managers_ready();
     if is_manager && report.has_quorum && is_well {
         writeln!(text, "\nAll is well.")?;
     }
@@ -197,6 +200,33 @@ mod tests {
             Alerts\n  SEVERITY   ALERT       ABOUT     SINCE\n  \
             warning    node-down   h3        2 minutes\n";
         assert_eq!(screen(&report), want);
+    }
+
+    #[test]
+    fn an_alert_or_a_missing_manager_rules_out_a_clean_verdict() {
+        let healthy = StatusReport {
+            cluster: "abc".into(),
+            has_quorum: true,
+            managers: vec![node("h1", "ready")],
+            ..StatusReport::default()
+        };
+        assert!(screen(&healthy).contains("All is well"));
+        for state in ["down", "unreachable", "shut down", "unknown"] {
+            let mut report = healthy.clone();
+            report.managers.push(node("h2", state));
+            assert!(!screen(&report).contains("All is well"), "{state}");
+        }
+        let mut report = healthy;
+        report.alerts.push(Alert {
+            id: "crash-loop".into(),
+            severity: Severity::Warning,
+            about: "web".into(),
+            since: Timestamp(0),
+            raised_at: Timestamp(0),
+            what: String::new(),
+            next: String::new(),
+        });
+        assert!(!screen(&report).contains("All is well"));
     }
 
     #[test]

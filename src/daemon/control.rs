@@ -1,5 +1,6 @@
 //! The daemon as the API sees it.
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
@@ -18,6 +19,7 @@ use crate::api::control::{
 use crate::api::figures::Figures;
 use crate::api::load_history_of;
 use crate::api::wire::planning::{Explanation, Rehearsal};
+use crate::api::wire::service::Settled;
 use crate::manager::{Manager, peers};
 use crate::message::ARCHIVE;
 use crate::message::control::{Answer, Ask};
@@ -27,7 +29,7 @@ use crate::message::load::{HistoryWant, LoadHistory, Loads};
 use crate::message::volume::{ARCHIVE_CHUNK_BYTES, HeldVolume};
 use crate::plan;
 use crate::post::Target;
-use crate::spec::{NodeId, Role, ServiceId, Timestamp, UnlockKey};
+use crate::spec::{NodeId, Role, ServiceId, TaskId, Timestamp, UnlockKey};
 use crate::state::assignment::Assignment;
 use crate::state::{Op, Origin, Rejected, Reply, Service, State};
 
@@ -244,6 +246,14 @@ impl Control for Daemon {
 
     fn explain(&self, state: &State, service: &Service) -> Explanation {
         planning::explain(state, service, self.now())
+    }
+
+    fn current_tasks(&self, state: &State, service: &Service) -> BTreeSet<TaskId> {
+        plan::current_tasks(state, service.id, self.now())
+    }
+
+    fn settled(&self, state: &State, service: &Service) -> Option<Settled> {
+        planning::settled(state, service, self.now())
     }
 
     fn rehearse(

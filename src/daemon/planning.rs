@@ -3,6 +3,7 @@
 use crate::api::wire::planning::{
     Explanation, NodeVerdict, Obstacle, Rehearsal, Step, StillWaiting, WaitingTasks,
 };
+use crate::api::wire::service::Settled;
 use crate::plan;
 use crate::spec::{Nanos, NodeId, ServiceId, Timestamp};
 use crate::state::task::Slot;
@@ -36,6 +37,15 @@ pub fn explain(state: &State, service: &Service, now: Timestamp) -> Explanation 
         rollout: found.rollout.iter().map(ToString::to_string).collect(),
         scaling: Vec::new(),
     }
+}
+
+/// Why a service stays as it is although not all of its tasks run.
+pub fn settled(state: &State, service: &Service, now: Timestamp) -> Option<Settled> {
+    Some(match plan::settled(state, service.id, now)? {
+        plan::Settled::Completed => Settled::Completed,
+        plan::Settled::Failed => Settled::Failed,
+        plan::Settled::Idle => Settled::Idle,
+    })
 }
 
 /// What follows from the figures of a service that scales by itself, and what followed from them lately.

@@ -44,6 +44,7 @@ impl Daemon {
             },
             signal = socket::wait_for_signal() => signal?,
         }
+        node.agent.note_host_shutdown(self.clock.now());
         Ok(())
     }
 }

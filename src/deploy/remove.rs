@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::DeployError;
 use super::change::{Journal, Verb};
 use crate::api::client::{Client, ClientError, target};
-use crate::api::wire::{Service, Task};
+use crate::api::wire::{Node, Service, Task};
 
 const POLL_PERIOD: Duration = Duration::from_millis(200);
 
@@ -87,9 +87,14 @@ async fn wait_for_tasks(
     while !services.is_empty() {
         // There is no filter for services that are gone.
         let tasks: Vec<Task> = client.get(&target(&["tasks"], &[])).await?;
+        // A node that is down removes its containers when it returns, which may be never.
+        let nodes: Vec<Node> = client.get(&target(&["nodes"], &[])).await?;
+        let down = nodes.iter().filter(|node| node.is_down());
+        let down: BTreeSet<_> = down.map(|node| node.id).collect();
         let left = tasks
             .iter()
             .filter(|task| services.contains(&task.service_id.to_string()))
+            .filter(|task| task.node_id.is_none_or(|node| !down.contains(&node)))
             .count();
         if left == 0 {
             break;

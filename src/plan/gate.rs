@@ -3,10 +3,10 @@
 
 use super::depends;
 use super::desk::Desk;
-use crate::spec::{Nanos, Timestamp};
-use crate::state::Task;
+use crate::spec::{Nanos, Timestamp, retry_after};
 use crate::state::fence::FENCED_AFTER;
-use crate::state::task::{CrashLoop, DesiredState, Fence, Waiting};
+use crate::state::task::{CrashLoop, DesiredState, Fence, TaskState, Waiting};
+use crate::state::{Level, Task};
 
 /// How long a task waits for another to stop at most, unless two must never run.
 const PATIENCE: Nanos = Nanos::from_secs(60);
@@ -48,7 +48,8 @@ fn former_may_return(desk: &Desk<'_>, task: &Task) -> bool {
 
 /// What keeps a gate closed, and until when at the latest.
 fn closed(desk: &Desk<'_>, task: &Task) -> Option<(Waiting, Option<Timestamp>)> {
-    if let Some(start) = task.gate.not_before.filter(|start| *start > desk.now) {
+    let delayed_until = task.gate.not_before.filter(|start| *start > desk.now);
+    if let Some(start) = delayed_until.filter(|_| !has_image_arrived(desk, task)) {
         return Some((restart_delay(desk, task, start), Some(start)));
     }
     if let Some(predecessor) = predecessor(desk, task) {
@@ -71,6 +72,15 @@ fn closed(desk: &Desk<'_>, task: &Task) -> Option<(Waiting, Option<Timestamp>)> 
     Some((Waiting::Dependency(Box::new(unmet)), None))
 }
 
+/// Whether the agent has found the image that the rejected attempt lacked, which it reports by
+/// preparing the task. Older agents prepare every task at once, so theirs means nothing.
+fn has_image_arrived(desk: &Desk<'_>, task: &Task) -> bool {
+    let node = task.node.and_then(|node| desk.state.node(node));
+    task.restarts.rejections > 0
+        && task.status.state >= TaskState::Preparing
+        && node.is_some_and(|node| node.description.level() >= Level::THIRD)
+}
+
 /// What a silent node is waited for that may run the former task still.
 fn fence(desk: &Desk<'_>, former: &Task) -> Option<Fence> {
     let node = former
@@ -84,27 +94,39 @@ fn fence(desk: &Desk<'_>, former: &Task) -> Option<Fence> {
 }
 
 fn restart_delay(desk: &Desk<'_>, task: &Task, until: Timestamp) -> Waiting {
-    if task.restarts.streak < 2 {
-        return Waiting::RestartDelay(until);
-    }
     let last = desk
         .in_slot(task.slot)
         .rev()
         .find(|other| other.has_ended() && other.id != task.id)
         .map(|ended| &ended.status);
+    // A registry may ask for an hour, and so long a wait must show its cause.
+    let is_requested = last.is_some_and(|status| retry_after::find(&status.err).is_some());
+    if task.restarts.streak < 2 && !is_requested {
+        return Waiting::RestartDelay(until);
+    }
     let last = last.map_or_else(String::new, |status| {
         let text = if status.err.is_empty() {
             &status.message
         } else {
             &status.err
         };
-        text.chars().take(LONGEST_REASON).collect()
+        abridged(text)
     });
     Waiting::CrashLoop(Box::new(CrashLoop {
         until,
         restart: task.restarts.streak,
         last,
     }))
+}
+
+/// At most [`LONGEST_REASON`] characters, cut between words where possible.
+fn abridged(text: &str) -> String {
+    let Some((end, _)) = text.char_indices().nth(LONGEST_REASON) else {
+        return text.to_owned();
+    };
+    let kept = &text[..end];
+    let words = kept.rsplit_once(' ').map_or(kept, |(words, _)| words);
+    format!("{words} …")
 }
 
 /// The oldest task of the slot that is still to stop. Not only the direct predecessor: that may

@@ -5,11 +5,12 @@ use std::sync::Arc;
 
 use super::desk::{Desk, Successor};
 use super::{flight, node_loss};
+use crate::spec::extension::Backoff;
 use crate::spec::policy::RestartCondition;
-use crate::spec::{Nanos, RestartPolicy, TaskId, Timestamp};
-use crate::state::Task;
+use crate::spec::{Nanos, RestartPolicy, TaskId, Timestamp, retry_after};
 use crate::state::rare::Rare;
 use crate::state::task::{DesiredState, Gate, Restarts, Slot, TaskState};
+use crate::state::{Level, Task};
 
 /// Gives ended and lost tasks of these slots their successors.
 pub(super) fn repair(desk: &mut Desk<'_>, slots: &[Slot]) {
@@ -177,10 +178,12 @@ fn restarted(desk: &Desk<'_>, task: &Task) -> Successor {
         .running_since
         .is_some_and(|since| backoff.resets_after(ended_at - since));
     let streak = if was_well { 0 } else { task.restarts.streak };
-    let not_before = Some(ended_at + backoff.delay(streak)).filter(|start| *start > desk.now);
+    let (delay, streak, rejections) = back_off(desk, task, &backoff, streak);
+    let not_before = Some(ended_at + delay).filter(|start| *start > desk.now);
     let restarts = if keeps_count(desk, task, spec_version) {
         Rare::from(Restarts {
-            streak: streak + 1,
+            streak,
+            rejections,
             ..counted(&task.restarts, ended_at, &policy)
         })
     } else {
@@ -200,6 +203,29 @@ fn restarted(desk: &Desk<'_>, task: &Task) -> Successor {
     }
 }
 
+/// The delay after an ended task, and its successor's [`Restarts::streak`] and
+/// [`Restarts::rejections`]. Rejections and exits back off separately: a registry outage must not
+/// lengthen the delay after a later crash, nor a crash loop the delay after a failed pull.
+fn back_off(desk: &Desk<'_>, task: &Task, backoff: &Backoff, streak: u64) -> (Nanos, u64, u64) {
+    let rejections = task.restarts.rejections;
+    if task.status.state != TaskState::Rejected {
+        let exits = streak.saturating_sub(rejections);
+        let delay = match task.running_since {
+            Some(_) => backoff.delay(exits),
+            None => backoff.delay_after_failed_start(exits),
+        };
+        return (delay, exits + 1, 0);
+    }
+    // Older managers would drop the count.
+    let (in_a_row, counted) = match desk.state.level() >= Level::THIRD {
+        true => (rejections, rejections + 1),
+        false => (streak, 0),
+    };
+    let requested = retry_after::find(&task.status.err).unwrap_or_default();
+    let delay = backoff.delay_after_rejection(in_a_row).max(requested);
+    (delay, streak + 1, counted)
+}
+
 /// Attempts count for the same spec only; one that means the same is the same.
 fn keeps_count(desk: &Desk<'_>, task: &Task, spec_version: u64) -> bool {
     spec_version == task.spec_version || desk.is_clean(task)
@@ -216,6 +242,7 @@ fn counted(restarts: &Restarts, at: Timestamp, policy: &RestartPolicy) -> Restar
         count: restarts.count + 1,
         recent,
         streak: restarts.streak,
+        rejections: restarts.rejections,
     }
 }
 

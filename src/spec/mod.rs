@@ -29,6 +29,7 @@ pub mod parse;
 pub mod policy;
 mod publishing;
 pub mod remote;
+pub(crate) mod retry_after;
 pub mod schedule;
 mod schema;
 pub mod secret;

@@ -104,6 +104,15 @@ pub fn expand_file(
     })
 }
 
+/// The first placeholder in `text` that [`expand`] fails on, with its braces.
+pub(crate) fn invalid_placeholder(text: &str) -> Option<String> {
+    match expand(text, &TemplateFields::default()) {
+        Err(TemplateError::Unknown { placeholder, .. }) => Some(format!("{{{{{placeholder}}}}}")),
+        Err(TemplateError::Unclosed { .. }) => Some("{{".to_owned()),
+        Ok(_) | Err(TemplateError::TooLong) => None,
+    }
+}
+
 /// Whether a file has only placeholders that there are.
 pub fn check_file(text: &str) -> Result<(), FileTemplateError> {
     expand_file(text, &TemplateFields::default(), |_| Some(String::new())).map(drop)

@@ -15,6 +15,7 @@ use super::stay::Stay;
 use super::text::Text;
 use super::usage::Reserved;
 use super::volume::VolumeWait;
+use crate::spec::nullable::is_default;
 use crate::spec::service::Protocol;
 use crate::spec::{NetworkId, NodeId, ServiceId, TaskId, Timestamp};
 
@@ -116,6 +117,21 @@ impl Task {
     /// Whether what its service depends on has not let it start yet.
     pub fn waits_for_dependencies(&self) -> bool {
         self.gate.dependencies && self.desired == DesiredState::Ready
+    }
+
+    /// Why its node must not prepare it yet. Pulling the image and creating the container are part
+    /// of the attempt, so they wait for the restart delay too.
+    pub fn preparation_delay(&self) -> Option<PreparationDelay> {
+        let has_elapsed = matches!(
+            self.waiting.as_deref(),
+            Some(Waiting::Predecessor(_) | Waiting::Fence(_) | Waiting::Dependency(_))
+        );
+        let is_delayed =
+            self.desired == DesiredState::Ready && self.gate.not_before.is_some() && !has_elapsed;
+        is_delayed.then(|| match self.restarts.rejections {
+            0 => PreparationDelay::Fixed,
+            _ => PreparationDelay::UntilImageArrives,
+        })
     }
 
     /// The ports that take connections while it is still starting.
@@ -269,6 +285,15 @@ impl Usual for Gate {
     };
 }
 
+/// A restart delay, as an agent sees it. The leader ends it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PreparationDelay {
+    Fixed,
+    /// The previous attempt was rejected. If a missing image appears in the cluster, the agent
+    /// starts preparing, and the leader then ends the delay early.
+    UntilImageArrives,
+}
+
 /// Earlier attempts of a slot at the same spec: what restart limits count.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Restarts {
@@ -278,6 +303,9 @@ pub struct Restarts {
     /// How many ended one after the other without having been well: what the delay grows with.
     #[serde(default)]
     pub streak: u64,
+    /// How many of the streak's latest attempts were rejected. Counted from level 3 on.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub rejections: u64,
 }
 
 impl Usual for Restarts {
@@ -285,6 +313,7 @@ impl Usual for Restarts {
         count: 0,
         recent: Vec::new(),
         streak: 0,
+        rejections: 0,
     };
 }
 

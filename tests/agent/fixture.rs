@@ -11,7 +11,7 @@ use swarmr::spec::extension::init::InitContainer;
 use swarmr::spec::network::Subnet;
 use swarmr::spec::service::{EndpointSpec, PortConfig};
 use swarmr::spec::{
-    ClusterId, ContainerSpec, Nanos, NetworkId, NodeId, Role, ServiceId, ServiceSpec, TaskId,
+    ClusterId, ContainerSpec, Mode, Nanos, NetworkId, NodeId, Role, ServiceId, ServiceSpec, TaskId,
     TaskSpec,
 };
 use swarmr::state::assignment::{
@@ -90,6 +90,11 @@ impl Fixture {
         };
         self.services.push((id, spec));
         id
+    }
+
+    pub(super) fn set_mode(&mut self, service: ServiceId, mode: Mode) {
+        let known = self.services.iter_mut().find(|(id, _)| *id == service);
+        known.expect("a service").1.mode = mode;
     }
 
     pub(super) fn checked_service(&mut self, image: &str) -> ServiceId {
@@ -205,6 +210,7 @@ impl Fixture {
             attachments,
             resources: Vec::new(),
             devices: Vec::new(),
+            delay: None,
         });
         id
     }

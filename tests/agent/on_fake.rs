@@ -4,6 +4,7 @@ mod adoption;
 mod engine_faults;
 mod init_containers;
 mod readiness;
+mod restarts;
 mod volumes;
 
 use std::net::Ipv4Addr;

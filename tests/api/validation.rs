@@ -5,7 +5,10 @@ use swarmr::spec::config::Payload;
 use swarmr::spec::validate::{
     MAX_CONFIG_BYTES, validate, validate_config, validate_network, validate_node,
 };
-use swarmr::spec::{ConfigSpec, NetworkSpec, NodeSpec, ServiceSpec};
+use swarmr::spec::{ConfigSpec, NetworkSpec, NodeSpec, ServiceId, ServiceSpec};
+use swarmr::state::Op;
+
+use super::harness::{Server, version_of};
 
 fn fields(spec: serde_json::Value) -> Vec<String> {
     let spec: ServiceSpec = serde_json::from_value(spec).unwrap();
@@ -144,4 +147,30 @@ fn networks_configs_and_nodes_are_checked() {
         ..NodeSpec::default()
     };
     assert_eq!(validate_node(&node).len(), 1);
+}
+
+#[tokio::test]
+async fn a_stored_service_with_an_unknown_placeholder_can_be_scaled_and_removed() {
+    let server = Server::manager();
+    let spec = |replicas: u64, env: &[&str]| {
+        json!({"Name": "old", "Mode": {"Replicated": {"Replicas": replicas}},
+            "TaskTemplate": {"ContainerSpec": {"Image": "app:1", "Env": env}}})
+    };
+    let stored = spec(1, &["A={{.Task.Number}}"]);
+    let refused = server.post("/services/create", &stored).await.expect(400);
+    assert!(refused.message().contains("{{.Task.Number}}"));
+    server.control.apply(Op::CreateService {
+        id: ServiceId::from_bits(1 << 64),
+        spec: serde_json::from_value(stored).unwrap(),
+        login: None,
+    });
+    for (changed, status) in [
+        (spec(0, &["B=1", "A={{.Task.Number}}"]), 200),
+        (spec(0, &["B={{.Node.Name}}", "A={{.Task.Number}}"]), 400),
+    ] {
+        let version = version_of(&server, "/services/old").await;
+        let path = format!("/services/old/update?version={version}");
+        server.post(&path, &changed).await.expect(status);
+    }
+    server.ask("DELETE", "/services/old", "").await.expect(200);
 }

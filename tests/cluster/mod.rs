@@ -45,4 +45,5 @@ pub(crate) mod upgrade;
 mod visitor;
 mod volume_archives;
 mod volumes;
+mod waiting;
 mod webhooks;

@@ -126,6 +126,7 @@ pub(super) fn later() -> Vec<Op> {
                         count: 2,
                         recent: vec![Timestamp(5_000)],
                         streak: 1,
+                        rejections: 0,
                     }),
                     ..new_task(3, version, None)
                 },

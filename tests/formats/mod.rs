@@ -5,6 +5,7 @@ mod later;
 mod messages;
 mod networking;
 mod operations;
+mod retries;
 mod samples;
 mod states;
 mod volumes;

@@ -20,6 +20,7 @@ mod networking;
 mod page;
 mod postgres;
 mod registry;
+mod restarts;
 mod rules;
 mod secrets;
 mod sources;

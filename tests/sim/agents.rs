@@ -126,6 +126,7 @@ impl Agents {
                 }
                 let image = self.image_of(state, task);
                 let container = match self.next_init(state, task) {
+                    _ if task.preparation_delay().is_some() => self.delay(task),
                     Some(init) => self.prepare(task, init),
                     None => self.step(task, image),
                 };
@@ -163,6 +164,17 @@ impl Agents {
         let image = self.images.get(&init.image).copied();
         let prepares = task.is_wanted() && !task.has_ended();
         prepares.then(|| image.unwrap_or_default())
+    }
+
+    /// Nothing is prepared during the restart delay.
+    fn delay(&mut self, task: &Task) -> TaskState {
+        let container = self.containers.entry(task.id).or_insert(Container {
+            state: TaskState::Accepted,
+            age: 0,
+            patience: 1,
+            inits: 0,
+        });
+        container.state
     }
 
     /// A second of an init container: only a task that may start runs any.
@@ -231,8 +243,12 @@ fn next_state(task: &Task, container: &Container, image: Image) -> TaskState {
             _ => state,
         },
         _ if patient => state,
-        TaskState::Ready | TaskState::Starting if task.desired == DesiredState::Running => {
+        // After the restart delay, creating and starting the container take one step.
+        TaskState::Accepted | TaskState::Ready | TaskState::Starting
+            if task.desired == DesiredState::Running =>
+        {
             match image {
+                Image::Missing if state == TaskState::Accepted => TaskState::Rejected,
                 Image::Fails => TaskState::Failed,
                 Image::Hangs | Image::Stalls => TaskState::Starting,
                 _ => TaskState::Running,

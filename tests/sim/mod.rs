@@ -16,6 +16,7 @@ mod nodes;
 mod placement_properties;
 mod planning;
 mod properties;
+mod retries;
 mod rounds;
 mod runs;
 mod script;

@@ -18,14 +18,14 @@ use swarmr_net::inside::Inside;
 
 use super::create_body::create_request;
 use super::error::{Call, runtime_error};
-use super::{Client, Docker, observe, standalone, volumes};
+use super::{Client, Docker, exit, observe, standalone, volumes};
 use crate::agent::container::ContainerWant;
 use crate::agent::listening::listened_ports;
 use crate::agent::measure::{Counters, Kernel};
 use crate::agent::runtime::{
-    ContainerView, EngineNetwork, EngineNetworkWant, EngineVolume, LABEL_CLUSTER, ListedContainer,
-    ListenedPorts, PullPolicy, Runtime, RuntimeError, RuntimeEvent, StandaloneContainer,
-    VolumeUsers,
+    ContainerView, EngineNetwork, EngineNetworkWant, EngineVolume, ExitRecord, LABEL_CLUSTER,
+    ListedContainer, ListenedPorts, PullPolicy, Runtime, RuntimeError, RuntimeEvent,
+    StandaloneContainer, VolumeUsers,
 };
 use crate::api::fetch;
 use crate::spec::ClusterId;
@@ -162,6 +162,10 @@ impl Runtime for Docker {
         }
     }
 
+    async fn exit_record(&self, container: &str) -> Result<ExitRecord, RuntimeError> {
+        exit::record(&*self.client().await?, container).await
+    }
+
     async fn listened_ports(&self, pid: i64, among: &[u16]) -> Option<ListenedPorts> {
         let mut ports = listened_ports(pid).await?;
         ports.all.retain(|port| among.contains(port));
@@ -210,7 +214,7 @@ impl Runtime for Docker {
         filters.insert("type", vec!["container".to_owned()]);
         filters.insert(
             "event",
-            ["start", "die", "destroy", "health_status"]
+            ["start", "kill", "die", "destroy", "health_status"]
                 .map(str::to_owned)
                 .to_vec(),
         );

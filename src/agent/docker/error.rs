@@ -40,6 +40,8 @@ fn refusal(call: Call, status: u16, message: String) -> RuntimeError {
     let lower = message.to_lowercase();
     let about_network = lower.contains("network");
     match (call, status) {
+        // The engine passes on the registry's status, including 503.
+        (Call::Pull, _) => pull_failure(message),
         // An engine that is shutting down.
         (_, 503) => RuntimeError::Unavailable(message),
         (Call::CreateContainer, 404) if lower.contains("no such image") => {
@@ -57,7 +59,6 @@ fn refusal(call: Call, status: u16, message: String) -> RuntimeError {
                  it (--constraint), or have it made (bind-create-src)"
             ))
         }
-        (Call::Pull, _) => pull_failure(message),
         (Call::Image, 404) => RuntimeError::NoSuchImage(message),
         (Call::Network, 404) => RuntimeError::NoSuchNetwork(message),
         (Call::Network, _) if lower.contains("active endpoints") => {
@@ -134,6 +135,7 @@ mod tests {
                 "invalid mount config",
                 RuntimeError::Refused,
             ),
+            (Pull, 503, "unavailable: maintenance", RuntimeError::Refused),
             (Container, 503, "shutting down", RuntimeError::Unavailable),
         ];
         for (call, status_code, message, want) in rows {

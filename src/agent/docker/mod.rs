@@ -8,6 +8,7 @@ mod calls;
 mod create_body;
 mod dns_setting;
 mod error;
+mod exit;
 mod images;
 mod mounts;
 mod network;

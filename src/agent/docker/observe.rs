@@ -95,6 +95,7 @@ pub(super) fn listed(found: ContainerSummary) -> ListedContainer {
 pub(super) fn event(message: EventMessage) -> Option<RuntimeEvent> {
     let kind = match message.action.as_deref()? {
         "start" => EventKind::Started,
+        "kill" => EventKind::Signalled,
         "die" => EventKind::Exited,
         "destroy" => EventKind::Removed,
         action if action.starts_with("health_status") => EventKind::HealthChanged,

@@ -14,8 +14,9 @@ use super::{FakeRuntime, Listened, exited, lock, no_such, volumes};
 use crate::agent::container::ContainerWant;
 use crate::agent::measure::{Counters, Kernel};
 use crate::agent::runtime::{
-    ContainerView, EngineNetwork, EngineNetworkWant, EngineVolume, EventKind, LABEL_CLUSTER,
-    ListedContainer, ListenedPorts, PullPolicy, Runtime, RuntimeError, RuntimeEvent, VolumeUsers,
+    ContainerView, EngineNetwork, EngineNetworkWant, EngineVolume, EventKind, ExitRecord,
+    LABEL_CLUSTER, ListedContainer, ListenedPorts, PullPolicy, Runtime, RuntimeError, RuntimeEvent,
+    VolumeUsers,
 };
 use crate::message::volume::VolumeUser;
 use crate::spec::ClusterId;
@@ -176,6 +177,12 @@ impl Runtime for FakeRuntime {
         Ok(lock(&self.inner.state)
             .find(container)
             .map(FakeContainer::view))
+    }
+
+    async fn exit_record(&self, container: &str) -> Result<ExitRecord, RuntimeError> {
+        self.check_up()?;
+        let record = lock(&self.inner.state).find(container).map(|it| it.exit);
+        record.ok_or_else(|| no_such(container))
     }
 
     async fn listened_ports(&self, _pid: i64, among: &[u16]) -> Option<ListenedPorts> {

@@ -38,6 +38,7 @@ use tokio::sync::broadcast;
 use super::runtime::{
     ContainerView, EventKind, Health, LABEL_TASK, Phase, RuntimeError, RuntimeEvent,
 };
+use crate::clock::{Clock as _, SystemClock};
 use crate::spec::TaskId;
 use crate::spec::network::Subnet;
 
@@ -133,6 +134,29 @@ impl FakeRuntime {
                 }
             });
         }
+    }
+
+    /// The engine shuts down in order: it signals its containers, which exit with 0.
+    pub fn shut_down(&self) {
+        let events = lock(&self.inner.events).take();
+        self.change(|state| {
+            for container in state.containers.values_mut() {
+                container.exit.precedes_engine = true;
+                if !container.is_running() {
+                    continue;
+                }
+                container.phase = exited(0);
+                container.exit.finished_at = SystemClock.now();
+                if let Some(events) = &events {
+                    // There may be no subscriber.
+                    let _ = events.send(RuntimeEvent {
+                        container: container.id.clone(),
+                        task: container.task(),
+                        kind: EventKind::Signalled,
+                    });
+                }
+            }
+        });
     }
 
     /// The engine answers again.

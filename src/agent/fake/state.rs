@@ -12,7 +12,9 @@ use serde::{Deserialize, Serialize};
 use super::exited;
 use crate::agent::container::{ContainerWant, Networking};
 use crate::agent::measure::Counters;
-use crate::agent::runtime::{ContainerView, EngineNetworkWant, Health, Phase, RuntimeError};
+use crate::agent::runtime::{
+    ContainerView, EngineNetworkWant, ExitRecord, Health, Phase, RuntimeError,
+};
 use crate::spec::network::Subnet;
 use crate::spec::{ClusterId, NetworkId, TaskId};
 
@@ -46,6 +48,8 @@ pub(super) struct FakeContainer {
     pub(super) volumes: BTreeSet<String>,
     #[serde(default)]
     pub(super) paused: bool,
+    #[serde(default)]
+    pub(super) exit: ExitRecord,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -178,6 +182,7 @@ impl FakeState {
                 has_healthcheck,
                 paused: false,
                 volumes: named.map(|mount| mount.source.clone()).collect(),
+                exit: ExitRecord::default(),
             },
         );
         Ok(id)

@@ -258,6 +258,7 @@ impl Parts {
                 progress: progress.subscribe(),
                 machine: watcher.machine.subscribe(),
                 signals: signals.clone(),
+                engine: watcher.state.subscribe(),
                 memory: Arc::new(Memory::new(config.memory_dir.clone())),
                 listen_within: config.deadlines.listen,
                 fence,

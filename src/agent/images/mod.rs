@@ -9,6 +9,7 @@
 //! Any node of the cluster may ask for any image: a worker cannot know what others are to run.
 
 mod archive;
+mod arrival;
 mod choose;
 mod draft;
 pub(super) mod engine;
@@ -67,6 +68,7 @@ pub(crate) struct Images {
     shelf: Shelf,
     known: Mutex<BTreeMap<Digest, Arc<ImageContents>>>,
     works: OneByOne,
+    polls: arrival::Polls,
 }
 
 impl Images {
@@ -83,6 +85,7 @@ impl Images {
             shelf: Shelf::new(folder),
             known: Mutex::default(),
             works: OneByOne::default(),
+            polls: arrival::Polls::default(),
         }
     }
 

@@ -146,6 +146,24 @@ fn node(cluster: ClusterId, id: NodeId, door: Door, members: &[ClusterMember]) -
     }
 }
 
+#[tokio::test]
+async fn only_a_new_copy_of_a_missing_image_ends_the_wait_for_it() {
+    let nodes = nodes(3);
+    let image = Built::new(&[layer(1, 100)]);
+    nodes[1].engine.add(image.clone(), NAME);
+    nodes[0].engine.add(Built::new(&[layer(2, 100)]), "init:1");
+    let (references, polls) = (["init:1", NAME], Duration::from_millis(1_500));
+    // First another node gets it, then this one.
+    for loader in [2, 0] {
+        let mut arrival = Box::pin(nodes[0].images.arrival(&references));
+        nodes[loader].engine.add(Built::new(&[]), "unrelated:1");
+        assert!(tokio::time::timeout(polls, &mut arrival).await.is_err());
+        nodes[loader].engine.add(image.clone(), NAME);
+        let arrived = tokio::time::timeout(Duration::from_secs(60), arrival).await;
+        assert!(arrived.is_ok(), "loaded on node {loader}");
+    }
+}
+
 /// Bytes that differ from piece to piece.
 fn layer(seed: u8, bytes: usize) -> Bytes {
     let byte = |at: usize| seed ^ u8::try_from((at / 1000) % 251).unwrap();

@@ -96,6 +96,7 @@ pub(in crate::agent) fn assignment() -> Assignment {
     let mut db = service("db", None);
     db.endpoints = vec![endpoint(4, 2, HERE, true)];
     let task = |number: u64, networks: &[(NetworkId, u8)]| AssignedTask {
+        delay: None,
         id: TaskId::from_bits(u128::from(number)),
         service: ServiceId::from_bits(1),
         slot: Slot::Replica(number),

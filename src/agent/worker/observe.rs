@@ -19,12 +19,14 @@ impl Worker {
         };
         match self.shared.runtime.inspect(&known).await {
             Ok(view) => {
-                self.backoff.reset();
                 self.see(view.filter(|view| self.is_ours(view)));
                 if wanted.is_strict() {
                     self.fence().await;
                 }
                 self.sweep_what_is_over().await;
+                if let Wanted::Assigned(order) = wanted {
+                    self.check_exit(order).await;
+                }
             }
             Err(error) => self.retry_later(&error).await,
         }
@@ -71,6 +73,9 @@ impl Worker {
             }
         };
         let runs = matches!(self.sight, Sight::Present(Phase::Running(_)));
+        if runs {
+            self.running_in = self.engine_epoch();
+        }
         if runs && self.facts.state == TaskState::Running {
             // Somebody may have restarted the container: it is another process then.
             self.shared.board.put(self.task, &self.facts);

@@ -2,14 +2,13 @@
 //! sends. A client that does not know of it must neither lose it nor fight with it.
 
 use crate::api::error::ApiError;
-use crate::spec::service::Labels;
-use crate::spec::validate::validate;
+use crate::spec::validate::{allow_stored, validate};
 use crate::spec::{Mode, ServiceSpec};
 use crate::state::Service;
 
 /// Lets a new service scale as its labels say.
 pub(in crate::api) fn scale_new(spec: &mut ServiceSpec) -> Result<(), ApiError> {
-    heed_labels(spec, &Labels::new())
+    heed_labels(spec, &ServiceSpec::default())
 }
 
 /// The same for a change of one. Whoever `knows_ours` means the number of tasks that he sends, unless it is the one
@@ -19,7 +18,7 @@ pub(in crate::api) fn scale_changed(
     service: &Service,
     knows_ours: bool,
 ) -> Result<(), ApiError> {
-    heed_labels(spec, &service.spec.labels)?;
+    heed_labels(spec, &service.spec)?;
     let scales = spec.autoscale().is_some() && service.spec.autoscale().is_some();
     if let Mode::Replicated(mode) = &mut spec.mode
         && scales
@@ -31,16 +30,18 @@ pub(in crate::api) fn scale_changed(
     Ok(())
 }
 
-fn heed_labels(spec: &mut ServiceSpec, former: &Labels) -> Result<(), ApiError> {
-    spec.heed_autoscale_labels(former)
+fn heed_labels(spec: &mut ServiceSpec, stored: &ServiceSpec) -> Result<(), ApiError> {
+    spec.heed_autoscale_labels(&stored.labels)
         .map_err(|error| ApiError::bad_request(error.to_string()))?;
     if spec.autoscale().is_none() {
         return Ok(());
     }
     // It came from another place than the rest, which may not fit it.
-    match validate(spec) {
-        problems if problems.is_empty() => Ok(()),
-        problems => Err(ApiError::invalid("service", problems)),
+    let mut problems = validate(spec);
+    allow_stored(&mut problems, stored);
+    match problems.is_empty() {
+        true => Ok(()),
+        false => Err(ApiError::invalid("service", problems)),
     }
 }
 

@@ -8,17 +8,24 @@ use crate::api::lenient::{decode, is_trivial, parse};
 use crate::spec::network::is_nodes_own;
 use crate::spec::policy::{FailureAction, UpdateConfig, UpdateOrder};
 use crate::spec::service::{EndpointMode, NetworkAttachmentConfig};
-use crate::spec::validate::{Problem, validate};
+use crate::spec::validate::{Problem, allow_stored, validate};
 use crate::spec::{Mode, ServiceSpec};
 use crate::state::{AnyNetwork, FindError, State};
 
 /// A service as it is stored, but for the ids of its networks.
-pub(in crate::api) fn service(mut value: Value) -> Result<ServiceSpec, ApiError> {
+/// `stored` is the spec that it replaces.
+pub(in crate::api) fn service(
+    mut value: Value,
+    stored: Option<&ServiceSpec>,
+) -> Result<ServiceSpec, ApiError> {
     refuse_unbuilt_service(&value)?;
     let mut problems = read_mode(&mut value);
     let mut spec: ServiceSpec = decode(value)?;
     normalise(&mut spec);
     problems.extend(validate(&spec));
+    if let Some(stored) = stored {
+        allow_stored(&mut problems, stored);
+    }
     if problems.is_empty() {
         Ok(spec)
     } else {

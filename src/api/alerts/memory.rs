@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use super::kind::Kind;
+use super::subject;
 use crate::spec::{Nanos, Timestamp};
 use crate::state::alert::{Alert, AlertKey, Severity};
 use crate::state::{Op, State};
@@ -47,7 +48,11 @@ impl Memory {
         let is_over = |key: &AlertKey, seen: &Seen| {
             let kind = Kind::of(&key.0);
             let patience = kind.map_or(Nanos::ZERO, |kind| kind.ends_after);
-            !current.contains_key(key) && now - seen.last >= patience
+            let is_removed = || match state.alert(key) {
+                Some(alert) => subject::is_obsolete(state, alert),
+                None => !subject::existed(state, &key.0, &key.1, seen.last),
+            };
+            !current.contains_key(key) && (now - seen.last >= patience || is_removed())
         };
         let ended = state.alerts().map(|alert| alert.key());
         let ended = ended.filter(|key| self.0.get(key).is_some_and(|seen| is_over(key, seen)));
@@ -77,7 +82,9 @@ impl Memory {
 mod tests {
     use super::*;
     use crate::api::alerts::kind::{CLOCK_OFF, NODE_DOWN, QUORUM_AT_RISK};
+    use crate::spec::{NodeId, Role};
     use crate::state::Command;
+    use crate::state::tests::{add_node, begun_by};
 
     struct Story {
         state: State,
@@ -107,9 +114,19 @@ mod tests {
         }
     }
 
+    /// With the workers h2 and h3.
     fn story() -> Story {
+        let mut state = State::default();
+        let first = Op::InitCluster(Box::new(begun_by(add_node(1, Role::Manager))));
+        state.apply(1, Command::new(Timestamp(1), first));
+        for number in [2, 3] {
+            let mut node = add_node(number, Role::Worker);
+            node.description.hostname = format!("h{number}");
+            let add = Command::new(Timestamp(1), Op::AddNode(Box::new(node)));
+            state.apply(state.index() + 1, add);
+        }
         Story {
-            state: State::default(),
+            state,
             memory: Memory::default(),
         }
     }
@@ -129,6 +146,21 @@ mod tests {
         assert_eq!(story.at(210, &[off(210)]), raised);
         assert_eq!(story.at(269, &[]), raised);
         assert_eq!(story.at(270, &[]), []);
+    }
+
+    #[test]
+    fn an_alert_ends_with_its_object() {
+        let mut story = story();
+        let down = [(NODE_DOWN, "h2", 0), (NODE_DOWN, "h3", 0)];
+        assert_eq!(story.at(60, &down).len(), 2);
+        let remove = Op::RemoveNode {
+            id: NodeId::from_bits(3),
+            force: true,
+        };
+        let index = story.state.index() + 1;
+        story.state.apply(index, Command::new(Timestamp(1), remove));
+        assert_eq!(crate::api::alerts::standing(&story.state, &[]).len(), 1);
+        assert_eq!(story.at(61, &[]), [("h2".to_owned(), 0)]);
     }
 
     #[test]

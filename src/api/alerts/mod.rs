@@ -7,6 +7,7 @@
 mod disks;
 mod kind;
 mod memory;
+mod subject;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -72,15 +73,19 @@ impl StatusReport {
 pub(super) fn standing(state: &State, found: &[Alert]) -> Vec<Alert> {
     let lost = found.iter().filter(|alert| alert.id == QUORUM_LOST.id);
     let mut standing: Vec<Alert> = lost.cloned().collect();
-    standing.extend(state.alerts().map(|alert| {
+    standing.extend(state.alerts().filter_map(|alert| {
         // Lengths of time in it have changed since it was written down.
         let is_same = |it: &&Alert| it.id == alert.id && it.about == alert.about;
         let now = found.iter().find(is_same);
-        Alert {
+        // The leader ends it at its next check.
+        if now.is_none() && subject::is_obsolete(state, alert) {
+            return None;
+        }
+        Some(Alert {
             since: alert.since,
             raised_at: alert.raised_at,
             ..now.map_or_else(|| Alert::clone(alert), Alert::clone)
-        }
+        })
     }));
     standing.sort_by_key(|alert| std::cmp::Reverse(alert.severity));
     standing
@@ -115,6 +120,7 @@ pub(super) async fn follow(control: Arc<dyn Control>, shutdown: CancellationToke
             continue;
         }
         let mut found = report.alerts;
+        full_disks.retain(|alert| subject::existed(&state, &alert.id, &alert.about, now));
         found.extend_from_slice(&full_disks);
         let Some(change) = memory.look(&state, found, now) else {
             continue;

@@ -294,6 +294,7 @@ pub(super) fn describe(route: &Route) -> Operation {
             .answers::<Created>(),
         Route::ServiceInspect(_) => new("One service.")
             .flag("insertDefaults", "With what its spec leaves unsaid.")
+            .flag("settled", "With `Swarmr.Settled`, for clients that wait for the service.")
             .answers::<Service>(),
         Route::ServiceUpdate(_) => {
             new("Changes a service: what is left out is as if it were never said.")

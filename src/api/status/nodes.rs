@@ -1,5 +1,7 @@
 //! What there is to say of nodes: which there are, which are missing, and which cannot be drained.
 
+use std::collections::BTreeSet;
+
 use super::{MOST_PROBLEMS, answering, name, name_of};
 use crate::api::alerts::{DRAIN_BLOCKED, MANAGER_SILENT, NODE_DOWN, QUORUM_AT_RISK, QUORUM_LOST};
 use crate::api::control::{Consensus, StatusNode, StatusProblem, StatusReport};
@@ -49,7 +51,13 @@ pub(super) fn missing_managers(
         let node = state.node(**id);
         node.is_none_or(|node| !node.is_expected_back(now))
     };
-    let lost: Vec<&NodeId> = consensus.unreachable.iter().filter(is_lost).collect();
+    // Raft reports only its members, and a manager that does not lead may not know yet.
+    let down = state
+        .nodes()
+        .filter(|node| node.is_manager() && node.is_down());
+    let down = down.map(|node| &node.id);
+    let missing: BTreeSet<&NodeId> = consensus.unreachable.iter().chain(down).collect();
+    let lost: Vec<&NodeId> = missing.into_iter().filter(is_lost).collect();
     for id in lost.iter().copied() {
         let node = state.node(*id);
         let since = match consensus.missed_since.get(id) {

@@ -138,6 +138,9 @@ fn stuck(task: &Task) -> Option<(&'static Kind, String)> {
         // It runs; that it cannot leave is its node's problem.
         Some(Waiting::Leaving(_)) => None,
         // Their times differ; what is wrong does not.
+        Some(Waiting::CrashLoop(crash_loop)) if task.restarts.rejections > 0 => {
+            Some((CRASH_LOOP, format!("rejected: {}", crash_loop.last)))
+        }
         Some(Waiting::CrashLoop(crash_loop)) => Some((
             CRASH_LOOP,
             format!("crash loop, last exit: {}", crash_loop.last),

@@ -106,6 +106,10 @@ pub struct Leaving {
 }
 
 impl Node {
+    pub fn is_down(&self) -> bool {
+        self.status.state == NodeState::Down
+    }
+
     /// What users call it: the name they gave, else its host name.
     pub fn name(&self) -> &str {
         if self.spec.name.is_empty() {
@@ -276,6 +280,8 @@ fn drain(node: &state::Node, state: &State) -> Drain {
     let mut tasks: Vec<Leaving> = state
         .tasks_on(node.id)
         .filter(|task| !task.has_ended())
+        // A node that is down never reports that its tasks have stopped.
+        .filter(|task| task.is_wanted() || !node.is_down() || state.may_run_unseen(task))
         .map(|task| leaving(task, state))
         .collect();
     tasks.sort_by(|left, right| left.name.cmp(&right.name));

@@ -54,6 +54,21 @@ pub struct Standing {
     /// Why its update does not go on.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hold: Option<HoldWord>,
+    /// Only where the client asked for it with `settled=true`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub settled: Option<Settled>,
+}
+
+/// Why a service stays as it is, with fewer running tasks than a client would wait for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Settled {
+    /// The tasks that do not run have completed and are not restarted.
+    Completed,
+    /// A task has failed and is not restarted.
+    Failed,
+    /// No task is due: no node is eligible, or a scheduled job is between runs.
+    Idle,
 }
 
 /// Why an update does not go on, in a word.
@@ -157,6 +172,7 @@ pub fn render(service: &state::Service, state: &State) -> Service {
         service_status: None,
         swarmr: Standing {
             stopped: service.stopped,
+            settled: None,
             hold: service
                 .rollout
                 .as_ref()

@@ -5,7 +5,10 @@ mod tasks;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tasks::{is_ordinary_wait, newest_by_slot, position, position_of_running, progress};
+use crate::api::wire::service::Settled;
+use tasks::{
+    has_failed, is_ordinary_wait, is_stuck, newest_by_slot, position, position_of_running, progress,
+};
 
 /// Above this many tasks there is one line for all of them.
 const MAX_TASK_LINES: u64 = 20;
@@ -17,6 +20,10 @@ pub(super) struct Snapshot {
     pub(super) goal: Goal,
     /// The update that our change began, if it began one.
     pub(super) update: Option<Update>,
+    /// The message of an earlier update that is paused. `tasks` then has those of all specs.
+    pub(super) paused_before: Option<String>,
+    /// Set if no further task will come to run.
+    pub(super) settled: Option<Settled>,
     /// How long it must stay converged.
     pub(super) monitor: Duration,
     /// The run of a job that is waited for, as far as the daemon tells of it.
@@ -91,6 +98,8 @@ pub(super) enum Verdict {
     RollbackPaused(String),
     /// A job's run ended, but not as it should have.
     RunEnded(String),
+    /// A task has failed and is not restarted; with its error.
+    TaskFailed(String),
 }
 
 /// What is remembered from look to look.
@@ -155,6 +164,27 @@ impl Tracker {
             "paused" if awaits_promotion => Verdict::AwaitsPromotion(message()),
             "paused" => Verdict::Paused(message()),
             "rollback_paused" => Verdict::RollbackPaused(message()),
+            _ if snapshot.settled == Some(Settled::Failed) => {
+                let ended = snapshot.tasks.iter().filter(|task| has_failed(task));
+                let error = ended.map(|task| task.error.clone()).next_back();
+                Verdict::TaskFailed(error.unwrap_or_else(|| "it lost its node".to_owned()))
+            }
+            "rollback_completed" if snapshot.settled.is_some() && !self.wants_rollback => {
+                Verdict::RolledBack(message())
+            }
+            _ if snapshot.settled.is_some() => {
+                let reason = match snapshot.settled {
+                    Some(Settled::Idle) => "no node is eligible for its tasks",
+                    _ => "completed tasks are not restarted",
+                };
+                let text = format!("Service {} converged: {reason}", snapshot.name);
+                lines.push(Line::plain("verify", text));
+                Verdict::Converged
+            }
+            // Nothing will replace these tasks until the update is resumed.
+            _ if snapshot.paused_before.is_some() && tasks.values().any(|it| is_stuck(it)) => {
+                Verdict::Paused(snapshot.paused_before.clone().unwrap_or_default())
+            }
             _ => {
                 let stable = self.judge_convergence(snapshot, reached, wanted, now, &mut lines);
                 match stable {

@@ -223,6 +223,14 @@ impl Follower<'_> {
                     service = self.service
                 ),
             ))),
+            Verdict::TaskFailed(error) => Some(Err(Failure::new(
+                Exit::JobFailed,
+                format!("a task has failed and its restart policy allows no further attempt: {error}"),
+            )
+            .next(format!(
+                "\"swarmr service ps {service}\" shows which. \"swarmr service restart {service}\" tries again.",
+                service = self.service
+            )))),
             Verdict::RolledBack(message) => Some(Err(Failure::new(
                 Exit::RolledBack,
                 format!("service rolled back: {message}"),
@@ -240,11 +248,12 @@ impl Follower<'_> {
     }
 
     async fn snapshot(&self) -> Result<(Service, Snapshot), Failure> {
-        let service: Service = self.context.get(&["services", self.service], &[]).await?;
-        let wanted = [
-            ("service".to_owned(), service.id.to_string()),
-            ("_up-to-date".to_owned(), "true".to_owned()),
-        ];
+        let path = ["services", self.service];
+        let service: Service = self.context.get(&path, &[("settled", "true")]).await?;
+        let mut wanted = vec![("service".to_owned(), service.id.to_string())];
+        if paused_before(&service, &self.operation).is_none() {
+            wanted.push(("_up-to-date".to_owned(), "true".to_owned()));
+        }
         let filters = filters(&wanted).unwrap_or_default();
         let tasks: Vec<Task> = self
             .context
@@ -296,6 +305,12 @@ fn run_view(service: &Service, number: Option<u64>) -> Option<RunView> {
     })
 }
 
+/// An update that began before this operation and is paused, so that old tasks stay.
+fn paused_before<'a>(service: &'a Service, operation: &Operation) -> Option<&'a UpdateStatus> {
+    let update = service.update_status.as_ref()?;
+    (update.state.is_paused() && operation.before == Some(began(update))).then_some(update)
+}
+
 /// What matters of three answers. An update that began before ours is left out.
 fn snapshot(service: &Service, tasks: &[Task], nodes: &[Node], operation: &Operation) -> Snapshot {
     let before = operation.before.as_deref();
@@ -324,6 +339,8 @@ fn snapshot(service: &Service, tasks: &[Task], nodes: &[Node], operation: &Opera
                 awaits_promotion: service.swarmr.hold == Some(HoldWord::Promotion),
                 message: update.message.clone(),
             }),
+        paused_before: paused_before(service, operation).map(|it| it.message.clone()),
+        settled: service.swarmr.settled,
         run: run_view(service, operation.run),
         monitor: if spec.mode.is_job() {
             Duration::ZERO

@@ -33,9 +33,16 @@ pub(super) fn draw(scene: &Scene) -> Drawing {
 }
 
 /// How the cluster does, in one sentence. What is wrong stands below it, each thing once.
-fn sentence(report: &StatusReport) -> (Mood, String) {
+fn sentence(report: &StatusReport, active_alerts: usize) -> (Mood, String) {
     let (wrong, on_their_way) = (report.problems.len(), report.converging.len());
     match (wrong, on_their_way) {
+        (0, _) if active_alerts > 0 => {
+            let alerts = count(active_alerts, "active alert");
+            (Mood::Busy, format!("The cluster has {alerts}."))
+        }
+        (0, _) if !report.are_managers_ready() => {
+            (Mood::Busy, "A manager is not ready.".to_owned())
+        }
         (0, 0) => (Mood::Good, "All is well.".to_owned()),
         (0, changes) => {
             let changes = count(changes, "change");
@@ -62,7 +69,7 @@ fn margin(consensus: &Consensus) -> String {
 
 fn health(scene: &Scene) -> Part {
     let (report, cluster) = (&scene.told.report, &scene.state);
-    let (mood, sentence) = sentence(report);
+    let (mood, sentence) = sentence(report, cluster.alerts().len());
     let nodes = cluster.nodes();
     let (all, down) = (nodes.len(), nodes.filter(|node| node.is_down()).count());
     let running = cluster

@@ -39,6 +39,8 @@ impl Backoff {
     const RESET: Nanos = Nanos::from_secs(10 * 60);
     /// What a delay of nothing grows from: a task that cannot start must not keep a node busy.
     const SEED: Nanos = Nanos::from_secs(1);
+    /// A rejection costs the node little, and its cause is usually fixed from outside.
+    const LONGEST_AFTER_REJECTION: Nanos = Nanos::from_secs(30);
 
     /// Docker's delay is always the same. So it is here where the number of attempts is limited,
     /// for Docker's windows are reckoned with that; without a limit it doubles unless told
@@ -76,6 +78,21 @@ impl Backoff {
         }
     }
 
+    /// The delay after a task that never ran. Unlike [`Self::delay`], no policy can make it zero
+    /// twice in a row.
+    pub fn delay_after_failed_start(&self, streak: u64) -> Nanos {
+        match streak {
+            0 => self.first,
+            _ => self.delay(streak).max(Self::SEED),
+        }
+    }
+
+    /// The delay after a rejection that follows `streak` others.
+    pub fn delay_after_rejection(&self, streak: u64) -> Nanos {
+        let longest = Self::LONGEST_AFTER_REJECTION.max(self.first);
+        self.delay_after_failed_start(streak).min(longest)
+    }
+
     /// Whether a task that ran for so long was well.
     pub fn resets_after(&self, ran: Nanos) -> bool {
         ran >= self.reset
@@ -97,6 +114,25 @@ mod tests {
     fn delays_double_up_to_five_minutes() {
         let policy = RestartPolicy::default();
         assert_eq!(delays(&policy, None), [5, 10, 20, 40, 300, 300, 300, 300]);
+    }
+
+    #[test]
+    fn rejections_back_off_to_30_seconds_or_the_restart_delay() {
+        let delays = |delay: i64, backoff: Option<f64>| {
+            let policy = RestartPolicy {
+                delay: Some(Nanos::from_secs(delay)),
+                ..RestartPolicy::default()
+            };
+            let extension = RestartExtension {
+                backoff,
+                ..RestartExtension::default()
+            };
+            let backoff = Backoff::new(&policy, Some(&extension));
+            [0, 1, 2, 3, u64::MAX].map(|it| backoff.delay_after_rejection(it).0 / 1_000_000_000)
+        };
+        assert_eq!(delays(5, None), [5, 10, 20, 30, 30]);
+        assert_eq!(delays(90, None), [90; 5]);
+        assert_eq!(delays(0, Some(1.0)), [0, 1, 1, 1, 1]);
     }
 
     #[test]

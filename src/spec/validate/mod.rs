@@ -8,6 +8,7 @@ mod files;
 mod host;
 mod inventory;
 mod job;
+mod launch;
 mod mounts;
 mod objects;
 mod ports;
@@ -23,6 +24,7 @@ use serde::{Deserialize, Serialize};
 use super::Nanos;
 
 pub use files::{validate_config, validate_secret};
+pub(crate) use launch::allow_stored;
 pub use objects::{validate_local_network, validate_network, validate_node};
 pub use service::validate;
 pub(crate) use shown::{quoted, quoted_with};

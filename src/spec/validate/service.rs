@@ -6,6 +6,7 @@ use super::extension::check_extension;
 use super::files::check_references;
 use super::inventory::check_generic;
 use super::job::check_job;
+use super::launch::check_launch;
 use super::mounts::{check_mounts, check_pins};
 use super::start::{check_dependencies, check_init_containers};
 use super::{
@@ -51,6 +52,7 @@ pub fn validate(spec: &ServiceSpec) -> Vec<Problem> {
     check_job(spec, &mut found);
     check_endpoint(spec, &mut found);
     check_networks(spec, &mut found);
+    check_launch(spec, &mut found);
     found.problems
 }
 

@@ -17,7 +17,7 @@ use crate::state::revision::RevisionCause;
 use crate::state::scaling::Scaling;
 use crate::state::service::{Endpoint, Hold, Previous, Rollout, RolloutState};
 use crate::state::task::DesiredState;
-use crate::state::{Job, Service, State};
+use crate::state::{Job, Level, Service, State};
 
 impl State {
     pub(super) fn create_service(
@@ -124,6 +124,10 @@ impl State {
                 restart: rollout.restart,
                 ..Rollout::started(state, rollout.target, at, message)
             };
+        }
+        if !redeploys && self.level() >= Level::THIRD {
+            // As in Docker, whose CLI stops waiting as soon as it sees a completed update.
+            service.rollout.take_if(|rollout| !rollout.is_unfinished());
         }
         if redeploys {
             service.spec_version = index;

@@ -9,8 +9,8 @@ use crate::spec::device::Device;
 use crate::spec::generic::GenericResource;
 use crate::spec::service::{PortConfig, PublishMode};
 use crate::spec::{ServiceId, ServiceSpec, TaskId};
-use crate::state::task::{Attachment, DesiredState, Slot};
-use crate::state::{Node, State, Task};
+use crate::state::task::{Attachment, DesiredState, PreparationDelay, Slot};
+use crate::state::{Level, Node, State, Task};
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct AssignedSpec {
@@ -36,6 +36,9 @@ pub struct AssignedTask {
     /// The devices that it was given.
     #[serde(default)]
     pub devices: Vec<AssignedDevice>,
+    /// Set while the task must not be prepared.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub delay: Option<PreparationDelay>,
 }
 
 /// A device for a task.
@@ -123,5 +126,8 @@ pub(super) fn assigned_task(task: &Task, node: &Node, drained: &BTreeSet<TaskId>
             DesiredState::Remove => Want::Removed,
         },
         attachments: task.attachments.to_vec(),
+        delay: task
+            .preparation_delay()
+            .filter(|_| node.description.level() >= Level::THIRD),
     }
 }

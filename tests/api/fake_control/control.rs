@@ -1,5 +1,6 @@
 //! What the API asks of a daemon, answered from memory.
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,11 +14,12 @@ use swarmr::api::control::{
 };
 use swarmr::api::wire::doctor::Examination;
 use swarmr::api::wire::planning::{Explanation, Rehearsal};
+use swarmr::api::wire::service::Settled;
 use swarmr::daemon::planning;
 use swarmr::message::image::HeldImage;
 use swarmr::message::load::{HistoryWant, LoadHistory, Loads, Subject};
 use swarmr::message::volume::HeldVolume;
-use swarmr::spec::{ClusterId, NetworkId, NodeId, Role, ServiceId, Timestamp, UnlockKey};
+use swarmr::spec::{ClusterId, NetworkId, NodeId, Role, ServiceId, TaskId, Timestamp, UnlockKey};
 use swarmr::state::cluster::Authority;
 use swarmr::state::{Op, Origin, Rejected, Reply, Service, State};
 use tokio::sync::watch;
@@ -267,6 +269,14 @@ impl Control for FakeControl {
 
     fn explain(&self, state: &State, service: &Service) -> Explanation {
         planning::explain(state, service, self.now())
+    }
+
+    fn current_tasks(&self, state: &State, service: &Service) -> BTreeSet<TaskId> {
+        swarmr::plan::current_tasks(state, service.id, self.now())
+    }
+
+    fn settled(&self, state: &State, service: &Service) -> Option<Settled> {
+        planning::settled(state, service, self.now())
     }
 
     fn rehearse(

@@ -76,6 +76,16 @@ pub(super) fn is_ordinary_wait(reason: &str) -> bool {
     .any(|ordinary| reason.starts_with(ordinary))
 }
 
+pub(super) fn has_failed(task: &TaskView) -> bool {
+    matches!(task.state.as_str(), "failed" | "rejected")
+}
+
+/// Whether it keeps failing or has no node.
+pub(super) fn is_stuck(task: &TaskView) -> bool {
+    let reasons = ["restarting at", "no suitable node"];
+    is_wanted(task) && reasons.iter().any(|reason| task.error.starts_with(reason))
+}
+
 pub(super) fn position_of_running() -> u64 {
     position("running")
 }

@@ -23,6 +23,8 @@ fn replicas(wanted: u64, states: &[&str]) -> Snapshot {
         goal: Goal::Replicas(wanted),
         update: None,
         monitor: MONITOR,
+        paused_before: None,
+        settled: None,
         run: None,
         tasks: (1..)
             .zip(states)

@@ -1,0 +1,47 @@
+//! The wait for the restart delay, before anything of a task is prepared.
+
+use std::future::pending;
+
+use tokio::sync::watch;
+
+use super::Worker;
+use crate::agent::images::Images;
+use crate::agent::order::{Order, Wanted};
+use crate::agent::step::News;
+use crate::state::task::{PreparationDelay, TaskState};
+
+impl Worker {
+    /// Returns when the leader ends the delay, or an image that the task lacked has arrived.
+    pub(super) async fn delay(&mut self, order: &Order) {
+        // The reason that users see is the leader's, which names the time.
+        self.explain(String::new());
+        let images = self.shared.images.clone();
+        tokio::select! {
+            () = elapsed(&mut self.wanted) => {}
+            () = image_arrives(images.as_deref(), order) => self.tell(News {
+                state: TaskState::Preparing,
+                message: "preparing".into(),
+                err: String::new(),
+            }),
+        }
+    }
+}
+
+async fn elapsed(wanted: &mut watch::Receiver<Wanted>) {
+    let is_closed = wanted.wait_for(|it| !it.is_delayed()).await.is_err();
+    if is_closed {
+        // The agent is stopping, and this worker with it.
+        pending::<()>().await;
+    }
+}
+
+async fn image_arrives(images: Option<&Images>, order: &Order) {
+    let watches = order.delay == Some(PreparationDelay::UntilImageArrives);
+    let Some(images) = images.filter(|_| watches) else {
+        return pending().await;
+    };
+    let inits = order.inits().iter().map(|init| init.image.as_str());
+    let own = order.spec.task_template.container_spec.image.as_str();
+    let references: Vec<&str> = inits.chain([own]).collect();
+    images.arrival(&references).await;
+}

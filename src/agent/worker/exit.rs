@@ -1,0 +1,127 @@
+//! Distinguishes a container that completed from one that exited with 0 because the engine stopped it.
+
+use super::Worker;
+use crate::agent::order::Order;
+use crate::agent::runtime::{ExitRecord, Phase};
+use crate::agent::step::{INTERRUPTED, Sight};
+use crate::spec::{Nanos, Timestamp};
+use crate::state::assignment::Want;
+
+/// Added to the grace period: an earlier signal, such as one to reload, did not cause the exit.
+const SIGNAL_SLACK: Nanos = Nanos::from_secs(30);
+
+/// What the agent knows of an exit in addition to the engine's record.
+#[derive(Debug, Clone, Copy)]
+struct Context {
+    /// The engine has been reachable ever since the container was last known to run.
+    is_same_connection: bool,
+    signalled_at: Option<Timestamp>,
+    grace_period: Nanos,
+    is_job: bool,
+}
+
+impl Worker {
+    /// Identifies the current connection to the engine, if there is one.
+    pub(super) fn engine_epoch(&self) -> Option<u64> {
+        let engine = self.shared.engine.borrow();
+        engine.up.then_some(engine.epoch)
+    }
+
+    /// Marks a container that has exited with 0 as failed if the engine's shutdown stopped it.
+    pub(super) async fn check_exit(&mut self, order: &Order) {
+        let is_undecided = matches!(self.sight, Sight::Present(Phase::Exited { code: 0, .. }))
+            && !matches!(order.want, Want::Stopped | Want::Removed)
+            && !self.facts.has_ended()
+            && self.facts.fate.is_none();
+        let Some(container) = self.container.clone().filter(|_| is_undecided) else {
+            return;
+        };
+        let record = match self.shared.runtime.exit_record(&container).await {
+            Ok(record) => record,
+            Err(error) if error.is_passing() => return self.retry_later(&error).await,
+            Err(error) => {
+                tracing::warn!(task = %self.task, %error, "cannot read why the container exited");
+                return;
+            }
+        };
+        let context = Context {
+            is_same_connection: self.running_in.is_some() && self.running_in == self.engine_epoch(),
+            signalled_at: self.shared.board.signalled_at(self.task),
+            grace_period: order.spec.task_template.container_spec.stop_grace_period(),
+            is_job: order.spec.mode.is_job(),
+        };
+        if was_interrupted(record, context) {
+            self.give_up(INTERRUPTED);
+        }
+    }
+}
+
+fn was_interrupted(record: ExitRecord, context: Context) -> bool {
+    // An engine stops listening before it stops its containers, so this signal was a user's.
+    if context.is_same_connection {
+        return false;
+    }
+    let signalled_at = record.signalled_at.max(context.signalled_at);
+    let was_signalled = signalled_at
+        .is_some_and(|at| record.finished_at <= at + context.grace_period + SIGNAL_SLACK);
+    // Without a witness the cause is unknown. A job must not run twice; a service must not stay down.
+    was_signalled || (record.precedes_engine && !context.is_job)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(second: i64) -> Timestamp {
+        Timestamp(Nanos::from_secs(second).0)
+    }
+
+    #[test]
+    fn an_exit_is_an_interruption_only_with_evidence_of_one() {
+        // Same connection, signal seen by the agent, signal in the history, earlier engine.
+        for (case, evidence, service, job) in [
+            ("completed", (true, None, None, false), false, false),
+            (
+                "docker stop",
+                (true, Some(99), Some(99), false),
+                false,
+                false,
+            ),
+            ("engine restart", (false, Some(99), None, true), true, true),
+            (
+                "cleanup after a crash",
+                (false, None, Some(99), false),
+                true,
+                true,
+            ),
+            ("completed unseen", (false, None, None, false), false, false),
+            (
+                "reloaded long before",
+                (false, Some(9), Some(9), false),
+                false,
+                false,
+            ),
+            (
+                "engine restart unseen",
+                (false, None, None, true),
+                true,
+                false,
+            ),
+        ] {
+            let (is_same_connection, seen, recorded, precedes_engine) = evidence;
+            let record = ExitRecord {
+                finished_at: at(100),
+                signalled_at: recorded.map(at),
+                precedes_engine,
+            };
+            let context = |is_job| Context {
+                is_same_connection,
+                signalled_at: seen.map(at),
+                grace_period: Nanos::from_secs(10),
+                is_job,
+            };
+            assert_eq!(was_interrupted(record, context(false)), service, "{case}");
+            assert_eq!(was_interrupted(record, context(true)), job, "{case}, job");
+        }
+    }
+}

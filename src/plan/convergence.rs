@@ -1,0 +1,114 @@
+//! What a waiting client needs from the planner: which tasks count, and whether waiting is over
+//! although not all of them run.
+
+use std::collections::BTreeSet;
+
+use super::board::Board;
+use super::desk::Desk;
+use super::{look, restart, rollout};
+use crate::spec::{Mode, ServiceId, TaskId, Timestamp};
+use crate::state::job::Outcome;
+use crate::state::task::{Slot, TaskState};
+use crate::state::{Job, State, Task};
+
+/// Why a service stays as it is, with fewer running tasks than a client would wait for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Settled {
+    /// The tasks that do not run have completed, and the restart policy leaves it at that.
+    Completed,
+    /// A task has failed and is not restarted.
+    Failed,
+    /// No task is due: no node is eligible, or a scheduled job is between runs.
+    Idle,
+}
+
+/// The tasks that no rollout is going to replace. Of a global service, only those on nodes where a
+/// task is expected, because clients infer the number of nodes from them.
+pub fn current_tasks(state: &State, service: ServiceId, now: Timestamp) -> BTreeSet<TaskId> {
+    let Some(desk) = Desk::of(state, service, now.max(state.clock())) else {
+        return BTreeSet::new();
+    };
+    let is_current = |task: &Task| match (&desk.service.job, task.slot.run()) {
+        (Some(job), Some(run)) => run == job.iteration,
+        _ => desk.is_clean(task) && expects_task(&desk, task.slot),
+    };
+    let tasks = desk.tasks().filter(|task| is_current(task));
+    tasks.map(|task| task.id).collect()
+}
+
+/// `None` while tasks may still come to run, and when all of them do.
+pub fn settled(state: &State, service: ServiceId, now: Timestamp) -> Option<Settled> {
+    let now = now.max(state.clock());
+    let desk = Desk::of(state, service, now)?;
+    let settled = match &desk.service.job {
+        Some(job) => of_job(&desk, job),
+        None => of_slots(&desk),
+    }?;
+    // The leader may not have reacted to the latest change yet.
+    let pending = look(state, service, now, &mut Board::new(state)).changes;
+    pending.is_empty().then_some(settled)
+}
+
+fn of_job(desk: &Desk<'_>, job: &Job) -> Option<Settled> {
+    if job.live_runs().next().is_some() {
+        return None;
+    }
+    if desk.service.spec.schedule().is_some() {
+        return Some(Settled::Idle);
+    }
+    let end = job.run(job.iteration)?.end.as_ref()?;
+    match end.outcome {
+        Outcome::Failed => Some(Settled::Failed),
+        _ => (end.completed == 0).then_some(Settled::Idle),
+    }
+}
+
+fn of_slots(desk: &Desk<'_>) -> Option<Settled> {
+    if desk.service.stopped || rollout::advances(desk) {
+        return None;
+    }
+    let (mut running, mut completed, mut failed) = (false, false, false);
+    for slot in desk.slots() {
+        if !expects_task(desk, slot) || restart::is_vacant(desk, slot) {
+            continue;
+        }
+        if restart::is_finished(desk, slot) {
+            match desk.in_slot(slot).next_back()?.status.state {
+                TaskState::Complete => completed = true,
+                _ => failed = true,
+            }
+        } else if desk
+            .in_slot(slot)
+            .any(|it| it.is_serving() && !desk.is_lost(it))
+        {
+            running = true;
+        } else {
+            return None;
+        }
+    }
+    if failed {
+        Some(Settled::Failed)
+    } else if completed {
+        Some(Settled::Completed)
+    } else {
+        let is_global = matches!(desk.service.spec.mode, Mode::Global(_));
+        (is_global && !running).then_some(Settled::Idle)
+    }
+}
+
+/// False for a global service's slot on a node that is down, drained or no longer eligible.
+fn expects_task(desk: &Desk<'_>, slot: Slot) -> bool {
+    let Slot::Node(node) = slot else {
+        return true;
+    };
+    let has_run_there = |task: &Task| task.ended_by_itself() && desk.is_clean(task);
+    let is_finished = || {
+        restart::is_finished(desk, slot)
+            && desk
+                .in_slot(slot)
+                .next_back()
+                .is_some_and(|it| has_run_there(it))
+    };
+    desk.state.node(node).is_some_and(|node| !node.is_down())
+        && (desk.in_slot(slot).any(|task| task.is_wanted()) || is_finished())
+}

@@ -1,0 +1,54 @@
+//! The delay that a registry asks for, as it is written in a rejected task's error.
+//!
+//! Some registries put `retry-after: DURATION` into their error message. Agents add the same note
+//! for those that send only the HTTP header, so the planner and the user read one form.
+
+use super::{Nanos, parse};
+
+const MARKER: &str = "retry-after: ";
+/// A registry cannot postpone a task for longer than this.
+const LONGEST: Nanos = Nanos::from_secs(60 * 60);
+
+/// The note for an error message.
+pub(crate) fn note(delay: Nanos) -> String {
+    format!("{MARKER}{}", delay.clamp(Nanos::ZERO, LONGEST))
+}
+
+/// The delay that an error message asks for.
+pub(crate) fn find(error: &str) -> Option<Nanos> {
+    let (_, rest) = error.split_once(MARKER)?;
+    let mut words = rest.split(|char: char| !char.is_alphanumeric() && char != '.');
+    let delay = parse::duration(words.next()?.trim_end_matches('.')).ok()?;
+    Some(delay.min(LONGEST))
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn the_delay_is_found_in_a_registrys_own_message() {
+        let error = "toomanyrequests: retry-after: 1.5s, allowed: 100/minute";
+        assert_eq!(find(error), Some(Nanos::from_millis(1_500)));
+        assert_eq!(find("retry-after: 250µs."), Some(Nanos(250_000)));
+        assert_eq!(find("retry-after: 48h"), Some(LONGEST));
+        assert_eq!(find("retry-after: soon"), None);
+        assert_eq!(find("manifest unknown"), None);
+    }
+
+    proptest! {
+        #[test]
+        fn a_note_is_read_back(nanos: i64) {
+            let error = format!("slow down ({}); no other node has it", note(Nanos(nanos)));
+            prop_assert_eq!(find(&error), Some(Nanos(nanos).clamp(Nanos::ZERO, LONGEST)));
+        }
+
+        #[test]
+        fn no_text_gives_a_delay_out_of_range(text in "[0-9.hmsµ ,+-]{0,30}\\PC{0,5}") {
+            let delay = find(&format!("{MARKER}{text}")).unwrap_or_default();
+            prop_assert!((Nanos::ZERO..=LONGEST).contains(&delay));
+        }
+    }
+}

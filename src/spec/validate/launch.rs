@@ -1,0 +1,141 @@
+//! Settings with which no node could ever create or start the container.
+
+use serde_json::Value;
+
+use super::{Findings, Problem, is_name_char, quoted};
+use crate::spec::ServiceSpec;
+use crate::spec::container::Mount;
+use crate::spec::template::invalid_placeholder;
+
+const CONTAINER: &str = "TaskTemplate.ContainerSpec";
+const PLACEHOLDERS: &str = "a placeholder is closed by }} and is one of .Service.ID, .Service.Name, \
+    .Service.Labels.NAME, .Node.ID, .Node.Hostname, .Node.Platform.OS, .Node.Platform.Architecture, \
+    .Task.ID, .Task.Name and .Task.Slot";
+
+pub(super) fn check_launch(spec: &ServiceSpec, found: &mut Findings) {
+    let container = &spec.task_template.container_spec;
+    check_template(format!("{CONTAINER}.Hostname"), &container.hostname, found);
+    check_environment(CONTAINER, &container.env, found);
+    let inits = spec.swarmr.iter().flat_map(|it| &it.init_containers);
+    for (index, init) in inits.enumerate() {
+        check_environment(&format!("Swarmr.InitContainers[{index}]"), &init.env, found);
+    }
+    for (index, mount) in container.mounts.iter().enumerate() {
+        check_mount(&format!("{CONTAINER}.Mounts[{index}]"), mount, found);
+    }
+    if !container.dir.is_empty() && !container.dir.starts_with('/') {
+        found.add(
+            format!("{CONTAINER}.Dir"),
+            quoted(&container.dir),
+            "the working directory is an absolute path",
+            "begin it with /",
+        );
+    }
+}
+
+/// Removes the problems of this module that `stored` has too. Earlier releases accepted such
+/// services, and they must remain scalable and fixable one step at a time.
+pub(crate) fn allow_stored(problems: &mut Vec<Problem>, stored: &ServiceSpec) {
+    let mut known = Findings::default();
+    check_launch(stored, &mut known);
+    for known in known.problems {
+        // Not by field, because an entry's index changes when another one is added or removed.
+        let is_same = |it: &Problem| it.got == known.got && it.allowed == known.allowed;
+        if let Some(index) = problems.iter().position(is_same) {
+            problems.remove(index);
+        }
+    }
+}
+
+fn check_environment(at: &str, env: &[String], found: &mut Findings) {
+    for (index, entry) in env.iter().enumerate() {
+        check_template(format!("{at}.Env[{index}]"), entry, found);
+    }
+}
+
+/// Quotes only the placeholder, because the rest of a variable may be a password.
+fn check_template(field: String, text: &str, found: &mut Findings) {
+    if let Some(placeholder) = invalid_placeholder(text) {
+        let fix = "correct it, or put literal braces into a config or secret";
+        found.add(field, quoted(&placeholder), PLACEHOLDERS, fix);
+    }
+}
+
+fn check_mount(at: &str, mount: &Mount, found: &mut Findings) {
+    check_template(format!("{at}.Source"), &mount.source, found);
+    check_template(format!("{at}.Target"), &mount.target, found);
+    if mount.target == "/" {
+        found.add(
+            format!("{at}.Target"),
+            quoted(&mount.target),
+            "nothing can be mounted over the container's root directory",
+            "choose a directory such as /data",
+        );
+    }
+    // Other drivers have their own rules for names.
+    let options = mount.options.get("VolumeOptions");
+    let driver = options.and_then(|options| options.pointer("/DriverConfig/Name"));
+    let is_local = matches!(mount.kind.as_deref(), None | Some("volume"))
+        && matches!(driver.and_then(Value::as_str), None | Some("" | "local"));
+    if is_local && !mount.source.contains("{{") && !mount.source.chars().all(is_name_char) {
+        found.add(
+            format!("{at}.Source"),
+            quoted(&mount.source),
+            "a local volume's name has only letters, digits, '_', '.' and '-'",
+            "use type=bind to mount a path of the node",
+        );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::spec::validate::validate;
+
+    fn spec(mut container: Value) -> ServiceSpec {
+        container["Image"] = json!("app:1");
+        let spec = json!({"Name": "web", "TaskTemplate": {"ContainerSpec": container}});
+        serde_json::from_value(spec).unwrap()
+    }
+
+    #[test]
+    fn settings_that_fail_on_every_node_are_refused() {
+        let mount =
+            |source: &str, target: &str| json!({"Mounts": [{"Source": source, "Target": target}]});
+        for (container, field) in [
+            (json!({"Hostname": "{{.Node.Name}}"}), "Hostname"),
+            (json!({"Env": ["A=1", "B=hunter2{{.Task.Slot"]}), "Env[1]"),
+            (json!({"Env": ["B=hunter2{{.Task.slot}}"]}), "Env[0]"),
+            (json!({"Dir": "srv"}), "Dir"),
+            (mount("data-{{.Slot}}", "/data"), "Mounts[0].Source"),
+            (mount("./data", "/data"), "Mounts[0].Source"),
+            (mount("data", "/{{}}"), "Mounts[0].Target"),
+            (mount("data", "/"), "Mounts[0].Target"),
+        ] {
+            let problems = validate(&spec(container));
+            assert_eq!(problems.len(), 1, "{field}: {problems:?}");
+            assert_eq!(problems[0].field, format!("{CONTAINER}.{field}"));
+            assert!(!problems[0].to_string().contains("hunter2"));
+        }
+        let valid = json!({
+            "Hostname": "{{.Node.Hostname}}",
+            "Env": ["A={{index .Service.Labels \"absent\"}}", "JSON={\"a\":{\"b\":1}}"],
+            "Mounts": [
+                {"Source": "data-{{.Task.Slot}}", "Target": "/data"},
+                {"Source": "a/b", "Target": "/b", "VolumeOptions": {"DriverConfig": {"Name": "nas"}}}
+            ]
+        });
+        assert_eq!(validate(&spec(valid)), []);
+    }
+
+    #[test]
+    fn a_stored_problem_is_allowed_and_a_new_one_is_not() {
+        let stored = spec(json!({"Env": ["B={{.Old}}"]}));
+        let mut problems = validate(&spec(json!({"Env": ["A={{.New}}", "B={{.Old}}"]})));
+        allow_stored(&mut problems, &stored);
+        assert_eq!(problems.len(), 1);
+        assert!(problems[0].got.contains("{{.New}}"), "{problems:?}");
+    }
+}

@@ -1,0 +1,39 @@
+//! Samples of what format level 3 added for paced retries.
+
+use golden::{Form, Group};
+use swarmr::spec::ServiceId;
+use swarmr::state::assignment::{AssignedTask, Want};
+use swarmr::state::task::{PreparationDelay, Restarts, Slot};
+
+use super::hold;
+use super::samples::task;
+
+#[test]
+fn retries_are_written_as_their_releases_understand_them() {
+    let mut group = Group::open("retries", Form::Named);
+    let restarts = Restarts {
+        count: 3,
+        recent: Vec::new(),
+        streak: 3,
+        rejections: 2,
+    };
+    hold(&mut group, "restarts", &restarts);
+    for (name, delay) in [
+        ("delayed", PreparationDelay::Fixed),
+        ("delayed-until-image", PreparationDelay::UntilImageArrives),
+    ] {
+        let assigned = AssignedTask {
+            id: task(1),
+            service: ServiceId::from_bits(1),
+            slot: Slot::Replica(1),
+            spec_version: 1,
+            want: Want::Ready,
+            attachments: Vec::new(),
+            resources: Vec::new(),
+            devices: Vec::new(),
+            delay: Some(delay),
+        };
+        hold(&mut group, name, &assigned);
+    }
+    group.finish();
+}

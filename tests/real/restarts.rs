@@ -1,0 +1,132 @@
+//! Tasks come back after their engine does, and as soon as their image is there.
+
+use std::io::{Read as _, Write as _};
+use std::net::{Ipv4Addr, TcpListener};
+use std::thread;
+
+use anyhow::{Result, ensure};
+use testhosts::{Host, Hosts, IMAGE_TOOLS, Setup, eventually};
+
+use super::{PATIENCE, form};
+
+/// Exits with 0 on SIGTERM, and by itself once `/dev/shm/done` exists.
+const SCRIPT: &str = "trap 'exit 0' TERM; until [ -e /dev/shm/done ]; do busybox sleep 0.1; done";
+
+fn create(host: &Host, name: &str, flags: &str, image: &str) -> Result<()> {
+    let words = format!("service create -d --no-resolve-image --name {name} {flags} {image} sh -c");
+    let mut words: Vec<&str> = words.split(' ').collect();
+    words.push(SCRIPT);
+    host.swarmr(&words)?.ok().map(drop)
+}
+
+/// Waits until the states of the service's tasks, sorted, are `want`.
+fn reaches(host: &Host, service: &str, want: &[&str]) -> Result<()> {
+    eventually(&format!("{service} has {want:?}"), PATIENCE, || {
+        let words = ["service", "ps", "--format", "{{.CurrentState}}", service];
+        let listed = host.swarmr(&words)?.ok()?;
+        let mut states: Vec<_> = listed
+            .lines()
+            .filter_map(|it| it.split(' ').next())
+            .collect();
+        states.sort_unstable();
+        ensure!(states == want, "{states:?}");
+        Ok(())
+    })
+}
+
+fn complete(host: &Host, service: &str) -> Result<()> {
+    for container in host.service_containers(service)? {
+        // The container may exit before the command returns.
+        host.docker(&["exec", &container, "sh", "-c", ": >/dev/shm/done"])?;
+        host.docker(&["wait", &container])?.ok()?;
+    }
+    Ok(())
+}
+
+fn survive_the_engine(host: &Host) -> Result<()> {
+    let service = "--restart-condition on-failure --restart-delay 100ms";
+    let job = "--mode replicated-job --restart-delay 100ms";
+    let all = [
+        ("web", service),
+        ("once", service),
+        ("stopped", service),
+        ("job", job),
+    ];
+    for (name, flags) in all {
+        create(host, name, flags, IMAGE_TOOLS)?;
+        reaches(host, name, &["Running"])?;
+    }
+    complete(host, "once")?;
+    reaches(host, "once", &["Complete"])?;
+    // As in Docker Swarm, a user's `docker stop` is judged by the exit code.
+    host.docker(&["stop", &host.service_containers("stopped")?[0]])?
+        .ok()?;
+    reaches(host, "stopped", &["Complete"])?;
+
+    host.stop_engine()?;
+    host.start_engine()?;
+    for name in ["web", "job"] {
+        reaches(host, name, &["Failed", "Running"])?;
+    }
+    host.kill_engine()?;
+    host.start_engine()?;
+    for name in ["web", "job"] {
+        reaches(host, name, &["Failed", "Failed", "Running"])?;
+    }
+
+    host.stop_daemon()?;
+    complete(host, "job")?;
+    host.stop_engine()?;
+    host.start_engine()?;
+    host.start_daemon(&[])?;
+    reaches(host, "web", &["Failed", "Failed", "Failed", "Running"])?;
+    reaches(host, "job", &["Complete", "Failed", "Failed"])?;
+    reaches(host, "once", &["Complete"])
+}
+
+fn start_when_the_image_arrives(host: &Host) -> Result<()> {
+    // Nothing listens on that port of the host.
+    let image = "127.0.0.1:9/late:1";
+    create(host, "late", "--restart-delay 1h", image)?;
+    reaches(host, "late", &["Accepted", "Rejected"])?;
+    host.docker(&["tag", IMAGE_TOOLS, image])?.ok()?;
+    reaches(host, "late", &["Rejected", "Running"])
+}
+
+fn honour_retry_after(host: &Host) -> Result<()> {
+    let listener = host.inside(|| Ok(TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?))?;
+    let image = format!("{}/busy:1", listener.local_addr()?);
+    thread::spawn(move || {
+        let body = r#"{"errors":[{"code":"TOOMANYREQUESTS","message":"slow down"}]}"#;
+        let head = "HTTP/1.1 429 Too Many Requests\r\nRetry-After: 600\r\nConnection: close";
+        let response = format!("{head}\r\nContent-Type: application/json\r\n\r\n{body}");
+        for mut client in listener.incoming().flatten().take(100) {
+            if client.read(&mut [0; 8192]).is_ok() {
+                let _ = client.write_all(response.as_bytes());
+            }
+        }
+    });
+    create(host, "busy", "--restart-delay 0s", &image)?;
+    reaches(host, "busy", &["Accepted", "Rejected"])?;
+    let listed = host
+        .swarmr(&["service", "ps", "--no-trunc", "busy"])?
+        .ok()?;
+    ensure!(listed.matches("retry-after: 10m").count() == 2, "{listed}");
+    host.swarmr(&["service", "rm", "busy"])?.ok().map(drop)
+}
+
+#[test]
+fn tasks_return_with_their_engine_and_their_image() -> Result<()> {
+    let hosts = Hosts::with_engines(&Setup {
+        live_restore: false,
+        ..Setup::swarmr(1, env!("CARGO_BIN_EXE_swarmr"))
+    })?;
+    hosts[0].start_daemon(&[])?;
+    form(&hosts)?;
+    let checks = || {
+        honour_retry_after(&hosts[0])?;
+        start_when_the_image_arrives(&hosts[0])?;
+        survive_the_engine(&hosts[0])
+    };
+    hosts.explain(checks())
+}
