@@ -46,9 +46,6 @@ fn recovers(cluster: &Cluster, host: &Host, flush: &str) -> Result<()> {
         Ok(())
     };
     is_connected().context("before the flush")?;
-    // The node copies the engine's rules every few seconds, and so does the doctor. Rules that
-    // are newer than the last copy cannot be restored.
-    cluster.reports_health()?;
     host.sh(flush)?.ok()?;
     // The sockets belong to the original containers, so an engine restart cannot pass this.
     is_connected().context("after the flush")?;

@@ -4,7 +4,7 @@
 //! Without them containers on its bridges have no outbound traffic, its published
 //! ports are not forwarded, and it cannot create networks until it is restarted.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use nix::net::if_::if_nametoindex;
 
@@ -18,14 +18,19 @@ use crate::overlay::OverlayWant;
 /// Between the two looks that must both find a table empty. A starting engine
 /// removes its rules and writes them again, and a reload may take several steps.
 const CONFIRM_AFTER: Duration = Duration::from_millis(500);
+/// The engine creates a bridge before it writes the rules for it. For so long after a
+/// bridge has appeared, every apply looks for new rules; the periodic check finds later ones.
+const RULES_FOLLOW_WITHIN: Duration = Duration::from_secs(10);
 
 /// The copies of both families.
 #[derive(Debug, Default)]
 pub(crate) struct EngineRules {
     /// Our bridges at the last apply; `None` while no copy is wanted.
     bridges: Option<Bridges>,
-    /// The bridges have changed since the copies were taken.
-    is_outdated: bool,
+    /// When the bridges last changed.
+    changed_at: Option<Instant>,
+    /// The nftables generation at the last copy since then.
+    copied: Option<u32>,
     /// The nftables generation at which nothing was left to restore.
     checked: Option<u32>,
     /// Changes through the legacy backend of iptables do not show in that generation.
@@ -42,14 +47,24 @@ impl EngineRules {
             return;
         }
         let bridges = Some(bridges(Family::V4, overlay));
-        self.is_outdated |= self.bridges != bridges;
+        if self.bridges != bridges {
+            (self.changed_at, self.copied) = (Some(Instant::now()), None);
+        }
         self.bridges = bridges;
     }
 
-    /// Refreshes the copies if the bridges have changed. Restores nothing.
-    pub(crate) async fn copy_if_outdated(&mut self) -> Result<(), FirewallError> {
-        if std::mem::take(&mut self.is_outdated) {
+    /// Whether the engine may still be writing the rules of a new bridge.
+    pub(crate) fn expects_rules(&self) -> bool {
+        self.changed_at
+            .is_some_and(|at| at.elapsed() < RULES_FOLLOW_WITHIN)
+    }
+
+    /// Refreshes the copies, unless `generation` shows that nothing has changed.
+    /// Restores nothing.
+    pub(crate) async fn copy(&mut self, generation: Option<u32>) -> Result<(), FirewallError> {
+        if generation.is_none() || generation != self.copied || self.is_legacy {
             self.refresh().await?;
+            self.copied = generation;
         }
         Ok(())
     }

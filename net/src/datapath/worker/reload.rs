@@ -28,10 +28,14 @@ impl Worker {
         result
     }
 
-    /// Refreshes the copy if bridges have changed, without waiting for the next
-    /// poll: a reload may come first.
+    /// Refreshes the copy if bridges have changed lately, without waiting for the
+    /// next poll: a reload may come first.
     pub(super) async fn copy_engine_rules(&mut self) {
-        if let Err(error) = self.engine_rules.copy_if_outdated().await {
+        if !self.engine_rules.expects_rules() {
+            return;
+        }
+        let generation = self.tables.foreign_generation().await;
+        if let Err(error) = self.engine_rules.copy(generation).await {
             tracing::warn!("cannot copy the engine's rules: {}", in_words(&error));
         }
     }
