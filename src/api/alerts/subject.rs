@@ -25,6 +25,7 @@ const OF_SERVICES: &[&Kind] = &[
     SERVICE_FLAPPING,
     ROLLOUT_STUCK,
     JOB_FAILED,
+    VOLUME_LEFT_BEHIND,
 ];
 
 /// Whether the alert's object was removed, or replaced by another of the same name.
@@ -49,6 +50,8 @@ pub(super) fn existed(state: &State, kind: &str, about: &str, by: Timestamp) -> 
     } else if is_among(&[NETWORK_FULL]) {
         let mut networks = state.networks();
         networks.find(|it| it.name() == about).map(|it| it.meta)
+    } else if is_among(&[VOLUME_LOST]) {
+        return state.volume_binding(about).is_some();
     } else if is_among(&[WEBHOOK_FAILING]) {
         state.webhook(about).map(|it| it.meta)
     } else {

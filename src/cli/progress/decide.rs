@@ -144,7 +144,7 @@ impl Tracker {
         let tasks = newest_by_slot(&snapshot.tasks);
         self.unplaced = tasks
             .values()
-            .find(|task| task.state == "pending" && task.error.contains("no suitable node"))
+            .find(|task| task.state == "pending" && tasks::lacks_node(task))
             .map(|task| task.error.clone());
         let (reached, wanted) = progress(snapshot.goal, &tasks);
         let mut lines = vec![overall(snapshot.goal, reached, wanted, rolls_back)];

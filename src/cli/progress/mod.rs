@@ -320,6 +320,14 @@ fn snapshot(service: &Service, tasks: &[Task], nodes: &[Node], operation: &Opera
         .filter(|node| word(&node.status.state) != "down")
         .map(|node| node.id.to_string())
         .collect();
+    let is_on_live_node = |task: &Task| {
+        task.node_id
+            .is_none_or(|node| active.contains(&node.to_string()))
+    };
+    // A replica that is kept on a node that is down does not run, and its error says why.
+    let is_kept = |task: &Task| {
+        !spec.is_global() && word(&task.desired_state) == "running" && !task.status.err.is_empty()
+    };
     Snapshot {
         name: spec.name.clone(),
         goal: match &spec.mode {
@@ -349,17 +357,17 @@ fn snapshot(service: &Service, tasks: &[Task], nodes: &[Node], operation: &Opera
         },
         tasks: tasks
             .iter()
-            .filter(|task| {
-                task.node_id
-                    .is_none_or(|node| active.contains(&node.to_string()))
-            })
+            .filter(|task| is_on_live_node(task) || is_kept(task))
             .map(|task| TaskView {
                 slot: match (task.slot, task.node_id) {
                     (Some(slot), _) => slot.to_string(),
                     (None, node) => node.map(|node| node.to_string()).unwrap_or_default(),
                 },
                 desired: word(&task.desired_state),
-                state: word(&task.status.state),
+                state: match is_on_live_node(task) {
+                    true => word(&task.status.state),
+                    false => "pending".to_owned(),
+                },
                 error: task.status.err.clone(),
             })
             .collect(),

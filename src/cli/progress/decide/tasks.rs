@@ -82,8 +82,14 @@ pub(super) fn has_failed(task: &TaskView) -> bool {
 
 /// Whether it keeps failing or has no node.
 pub(super) fn is_stuck(task: &TaskView) -> bool {
-    let reasons = ["restarting at", "no suitable node"];
-    is_wanted(task) && reasons.iter().any(|reason| task.error.starts_with(reason))
+    is_wanted(task) && (task.error.starts_with("restarting at") || lacks_node(task))
+}
+
+/// Whether it waits for a node, which includes the node of its volume.
+pub(super) fn lacks_node(task: &TaskView) -> bool {
+    let reasons = ["no suitable node", "volume ", "its node is down"];
+    reasons.iter().any(|reason| task.error.starts_with(reason))
+        && !task.error.contains(" is moving from ")
 }
 
 pub(super) fn position_of_running() -> u64 {
