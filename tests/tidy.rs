@@ -203,7 +203,7 @@ const RULES: &[(&str, &[&str])] = &[
     ),
     ("raft/src", &["swarmr::", "net::quic", "quinn"]),
     ("net/src", &["swarmr::", "openraft", "raft::"]),
-    ("volume/src", &["swarmr::", "tokio"]),
+    ("src/volume/src", &["swarmr::", "tokio"]),
 ];
 
 /// What a function of its inputs alone cannot need.
@@ -286,7 +286,7 @@ fn no_type_of_openraft_is_in_a_public_signature_of_the_raft_crate() {
 #[test]
 fn every_module_says_what_it_is() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let silent: Vec<String> = ["src", "raft/src", "net/src", "volume/src"]
+    let silent: Vec<String> = ["src", "raft/src", "net/src"]
         .iter()
         .flat_map(|folder| rust_files(&root.join(folder)))
         .filter(|file| {
