@@ -26,7 +26,7 @@ use super::standalone::Tracker;
 use super::volumes::Volumes;
 use super::wants::{Paths, spoken};
 use crate::message::examination::Examination;
-use crate::message::image::HeldImage;
+use crate::message::image::{HeldImage, ImageHolder};
 use crate::message::load::{HistoryWant, LoadHistory, NodeLoad};
 use crate::message::volume::HeldVolume;
 use crate::spec::{ClusterId, NodeId, ServiceId, TaskId, Timestamp};
@@ -238,6 +238,14 @@ impl Agent {
         match &self.images {
             Some(images) => images.list().await,
             None => Ok(Vec::new()),
+        }
+    }
+
+    /// The nodes that have an image under this reference, including this one.
+    pub async fn image_holders(&self, reference: &str) -> Vec<ImageHolder> {
+        match &self.images {
+            Some(images) => images.holders(reference).await,
+            None => Vec::new(),
         }
     }
 

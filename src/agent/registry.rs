@@ -46,39 +46,38 @@ struct Said {
 pub(super) async fn pull(
     runtime: &dyn Runtime,
     reference: &str,
+    policy: PullPolicy,
     login: Option<&Login>,
 ) -> Result<(), RuntimeError> {
-    let pulled = pull_with(runtime, reference, login).await;
+    let pull = |auth: Option<SecretPayload>| async move {
+        runtime.pull(reference, policy, auth.as_ref()).await
+    };
+    let pulled = with_login(reference, login, pull).await;
     let Err(error) = pulled else { return Ok(()) };
     let error = throttling::with_retry_after(reference, error).await;
     Err(explained(reference, error))
 }
 
-async fn pull_with(
-    runtime: &dyn Runtime,
+/// Runs a request to the registry of `reference` with the credentials that `login` stands for.
+pub(super) async fn with_login<F: Future<Output = Result<(), RuntimeError>>>(
     reference: &str,
     login: Option<&Login>,
+    request: impl Fn(Option<SecretPayload>) -> F,
 ) -> Result<(), RuntimeError> {
     let (name, keyring) = match login {
-        None => return runtime.pull(reference, PullPolicy::Missing, None).await,
-        Some(Login::Known(auth)) => {
-            let pulling = runtime.pull(reference, PullPolicy::Missing, Some(auth));
-            return pulling.await;
-        }
+        None => return request(None).await,
+        Some(Login::Known(auth)) => return request(Some(auth.clone())).await,
         Some(Login::Helper { name, keyring }) => (name, keyring),
     };
     let began = Instant::now();
     let registry = image::registry(reference);
     let said = keyring.ask(name, registry, None).await?;
-    let pulling = runtime.pull(reference, PullPolicy::Missing, said.auth.as_ref());
-    match pulling.await {
+    match request(said.auth).await {
         // The password may have been replaced since.
         Err(RuntimeError::NoSuchImage(_) | RuntimeError::Refused(_)) if said.at < began => {
-            let anew = keyring.ask(name, registry, Some(said.at)).await?;
-            let pulling = runtime.pull(reference, PullPolicy::Missing, anew.auth.as_ref());
-            pulling.await
+            request(keyring.ask(name, registry, Some(said.at)).await?.auth).await
         }
-        pulled => pulled,
+        result => result,
     }
 }
 

@@ -91,7 +91,7 @@ pub(super) struct Situation<'a> {
     pub(super) networks: &'a NetworksReady,
     /// Whether this node may run it: always, unless its service is strict.
     pub(super) permit: Permit,
-    /// The engine said that it has no such image.
+    /// The image has yet to be obtained.
     pub(super) image_missing: bool,
     /// The application takes connections where others will make them, as far as that is known and
     /// waited for.

@@ -182,7 +182,7 @@ fn error(what: &'static str, path: &Path, source: io::Error) -> StoreError {
 }
 
 /// Replaces a file: after a crash at any time the old one or the new one is there, whole.
-fn write_whole(path: &Path, bytes: &[u8]) -> io::Result<()> {
+pub(super) fn write_whole(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let temporary = path.with_extension("new");
     let mut file = File::options()
         .write(true)

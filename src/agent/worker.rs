@@ -79,6 +79,8 @@ pub(super) struct Worker {
     sight: Sight,
     facts: Facts,
     image: Image,
+    /// Why an image of this task may not be the one that was asked for.
+    image_warning: Option<String>,
     timeouts: u32,
     /// The connection to the engine during which the container was last known to run.
     running_in: Option<u64>,
@@ -120,6 +122,7 @@ impl Worker {
             container,
             facts,
             image: Image::Unknown,
+            image_warning: None,
             timeouts: 0,
             running_in: None,
             backoff: Backoff::new(RETRY.0, RETRY.1),
@@ -157,7 +160,7 @@ impl Worker {
                 sight: &self.sight,
                 facts: &self.facts,
                 networks: &networks,
-                image_missing: self.image == Image::Missing,
+                image_missing: self.needs_image(),
                 open: self.opening.is_done(),
             });
             tracing::trace!(task = %self.task, ?next, "step");
@@ -230,7 +233,7 @@ impl Worker {
         self.facts.state = news.state;
         self.facts.at = self.shared.clock.now();
         self.facts.message = news.message.into_owned();
-        self.facts.err = news.err;
+        self.facts.err = self.or_image_warning(news.err);
         if self.facts.has_ended() {
             self.shared.memory.release(self.task);
         }
@@ -239,6 +242,7 @@ impl Worker {
 
     /// Says why the task is not further. Nothing waits without a reason.
     fn explain(&mut self, reason: String) {
+        let reason = self.or_image_warning(reason);
         if !self.facts.has_ended() && self.facts.err != reason {
             self.facts.err = reason;
             self.shared.board.put(self.task, &self.facts);

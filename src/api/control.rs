@@ -17,7 +17,7 @@ use super::wire::planning::{Explanation, Rehearsal};
 use super::wire::service::Settled;
 use crate::backup::Backup;
 use crate::message::attachment::{AttachError, OverlayAddress, ReservedAttachment};
-use crate::message::image::HeldImage;
+use crate::message::image::{HeldImage, ImageHolder};
 use crate::message::load::{HistoryWant, LoadHistory, Loads};
 use crate::message::volume::HeldVolume;
 use crate::post::Target;
@@ -139,6 +139,12 @@ pub trait Control: Send + Sync + std::fmt::Debug + 'static {
 
     /// The images of a node's engine; else why they are not known.
     async fn images(&self, node: NodeId, addr: &str) -> Result<Vec<HeldImage>, String>;
+
+    /// The nodes that have an image under this reference. Nodes that do not answer within a few
+    /// seconds are left out.
+    async fn image_holders(&self, _reference: &str) -> Vec<ImageHolder> {
+        Vec::new()
+    }
 
     /// Which of these paths a node's machine lacks; else why that is not known.
     async fn missing_paths(

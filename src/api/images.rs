@@ -1,27 +1,30 @@
-//! The images of all nodes as one list: `/swarmr/v1/images`, and the digests of those that no registry
-//! knows.
+//! The images of all nodes as one list, `/swarmr/v1/images`, and the resolution of tags.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+mod force;
+mod registry;
+mod resolve;
+mod warnings;
+
+use std::collections::BTreeMap;
 
 use futures::StreamExt as _;
-use hyper::header::{HeaderMap, HeaderName};
-use hyper::{Method, StatusCode};
-use serde_json::json;
+use hyper::StatusCode;
+use hyper::header::HeaderName;
 
+pub(super) use self::force::resolve_forced_update;
+pub(super) use self::resolve::distribution;
+pub(super) use self::warnings::PendingWarnings;
 use super::error::ApiError;
-use super::server::{Api, Asked};
+use super::server::Api;
 use super::status::name;
 use super::wire::image::{Image, ImageList, ImageRemoved, NodeError};
-use super::{Answer, admit, reply};
+use super::{Answer, reply};
 use crate::message::image::HeldImage;
 use crate::spec::{NodeId, image};
 use crate::state::node::NodeState;
 
 /// Nodes that are asked at once.
 const AT_ONCE: usize = 32;
-/// A client that creates a service waits for this before anything else, and goes on without it.
-const REGISTRY_DEADLINE: Duration = Duration::from_secs(2);
 pub(super) const REGISTRY_AUTH: HeaderName = HeaderName::from_static("x-registry-auth");
 
 /// What one node has.
@@ -97,54 +100,6 @@ fn is_meant(held: &HeldImage, name: &str) -> bool {
     let familiar = image::familiar(name);
     let hex = held.id.strip_prefix("sha256:").unwrap_or(&held.id);
     held.names.contains(&familiar) || held.id == name || (name.len() >= 12 && hex.starts_with(name))
-}
-
-/// `GET /distribution/{name}/json`: what a registry says of an image, by way of the engine; where none
-/// answers, the image that the cluster's nodes have. So clients pin either by its digest.
-pub(super) async fn distribution(api: &Api, asked: &Asked, name: &str) -> Answer {
-    let login = asked.headers.get_all(&REGISTRY_AUTH).iter();
-    let headers: HeaderMap = login.map(|value| (REGISTRY_AUTH, value.clone())).collect();
-    let answer = api
-        .engine
-        .ask(Method::GET, &asked.target, headers, REGISTRY_DEADLINE)
-        .await;
-    let refusal = match answer {
-        Ok((status, value)) if status.is_success() => return reply::json(status, &value),
-        Ok((status, value)) => admit::engine_message(status, &value),
-        Err(error) => error.into(),
-    };
-    match held_by_nodes(api, name).await {
-        Some((id, bytes)) => reply::ok(&json!({
-            "Descriptor": {
-                "mediaType": "application/vnd.docker.container.image.v1+json",
-                "digest": id,
-                "size": bytes,
-            },
-            "Platforms": [],
-        })),
-        None => Err(refusal),
-    }
-}
-
-/// The id and size of the image that nodes have under a name: this node's, or else the only one.
-async fn held_by_nodes(api: &Api, name: &str) -> Option<(String, u64)> {
-    if !api.control.standing().is_manager() || name.contains('@') {
-        return None;
-    }
-    let name = image::familiar(name);
-    let here = api.here();
-    let mut found = BTreeSet::new();
-    for stock in stocks(api).await.ok()? {
-        let images = stock.images.unwrap_or_default();
-        let held = images.into_iter().find(|held| held.names.contains(&name));
-        let Some(held) = held else { continue };
-        if Some(stock.node) == here {
-            return Some((held.id, held.bytes));
-        }
-        found.insert((held.id, held.bytes));
-    }
-    let only = found.pop_first();
-    only.filter(|_| found.is_empty())
 }
 
 async fn stocks(api: &Api) -> Result<Vec<Stock>, ApiError> {

@@ -30,6 +30,7 @@ use super::error::ApiError;
 use super::events::EventHub;
 use super::front::{Came, Doorbell, Front};
 use super::headers::{add_headers, request_id};
+use super::images::PendingWarnings;
 use super::intent::Intent;
 use super::metrics::{self, Requests};
 use super::patience::{Answering, Patient};
@@ -87,6 +88,7 @@ pub async fn serve(
         front,
         doorbell,
         requests: Arc::default(),
+        image_warnings: Arc::default(),
         tracer: traces.map(|target| Tracer::new(target, tasks.clone())),
         shutdown: shutdown.clone(),
     });
@@ -146,6 +148,7 @@ pub(super) struct Api {
     pub(super) doorbell: Doorbell,
     /// Those that were answered, counted.
     pub(super) requests: Arc<Requests>,
+    pub(super) image_warnings: Arc<PendingWarnings>,
     /// Who is told how long changes take, if anybody is.
     tracer: Option<Tracer>,
     pub(super) shutdown: CancellationToken,

@@ -9,7 +9,7 @@ use hyper::{Method, StatusCode};
 
 use super::error::ApiError;
 use super::filters::Filters;
-use super::images::REGISTRY_AUTH;
+use super::images::{REGISTRY_AUTH, resolve_forced_update};
 use super::query::encode;
 use super::server::{Api, Asked};
 use super::wire::{self, Created, RunStarted, ServiceUpdated};
@@ -50,6 +50,10 @@ pub(super) async fn create(api: &Api, asked: &Asked) -> Answer {
     let login = login(&asked.headers, &spec.task_template.container_spec.image);
     let mut warnings = without_effect(&spec);
     warnings.extend(volumes::warnings(&api.control.local_state(), id, &spec));
+    warnings.extend(
+        api.image_warnings
+            .take(&spec.task_template.container_spec.image),
+    );
     let missing = mounts::missing(api, &spec);
     let created = api.propose(Op::CreateService { id, spec, login });
     // Only who may mount a path hears whether it is there.
@@ -85,6 +89,7 @@ pub(super) async fn explain(api: &Api, name: &str) -> Answer {
 /// What an update, or without a name a creation, would do. Nothing is done.
 pub(super) async fn plan(api: &Api, asked: &Asked, name: Option<&str>) -> Answer {
     let state = api.read().await?;
+    let mut image_warnings = Vec::new();
     let (id, name, missing, op) = match name {
         None => {
             let (id, spec) = new_service(api, asked).await?;
@@ -101,7 +106,9 @@ pub(super) async fn plan(api: &Api, asked: &Asked, name: Option<&str>) -> Answer
                     (mounts::missing(api, &service.spec), op)
                 }
                 None => {
-                    let change = change(api, asked, &service).await?;
+                    let mut change = change(api, asked, &service).await?;
+                    image_warnings =
+                        resolve_forced_update(api, asked, &service.spec, &mut change).await?;
                     let missing = mounts::missing(api, spec_after(&service, &change));
                     let op = Op::UpdateService {
                         id: service.id,
@@ -129,6 +136,7 @@ pub(super) async fn plan(api: &Api, asked: &Asked, name: Option<&str>) -> Answer
         rehearsal.warnings = missing.await;
     }
     rehearsal.warnings.extend(of_volumes);
+    rehearsal.warnings.extend(image_warnings);
     reply::ok(&rehearsal)
 }
 
@@ -172,19 +180,21 @@ pub(super) async fn update(api: &Api, asked: &Asked, name: &str) -> Answer {
         )));
     }
     let service = api.read().await?.find_service(name)?.clone();
-    let change = change(api, asked, &service).await?;
+    let mut change = change(api, asked, &service).await?;
+    let mut warnings = resolve_forced_update(api, asked, &service.spec, &mut change).await?;
     let image = &spec_after(&service, &change)
         .task_template
         .container_spec
         .image;
     let login = login(&asked.headers, image);
     let next = spec_after(&service, &change);
-    let mut warnings = without_effect(next);
     warnings.extend(volumes::warnings(
         &api.control.local_state(),
         service.id,
         next,
     ));
+    warnings.extend(api.image_warnings.take(image));
+    warnings.extend(without_effect(next));
     if matches!(change, ServiceChange::Spec(_)) {
         warnings.extend(admit::asked_for(&service, next, version));
     }
@@ -336,7 +346,7 @@ async fn nodes_network(api: &Api, id: &str) -> Option<String> {
 
 /// The login that a client sends along, which is for the registry of that image. `{}` means none, and
 /// what cannot be read is no reason to fail.
-fn login(headers: &HeaderMap, image: &str) -> Option<Login> {
+pub(super) fn login(headers: &HeaderMap, image: &str) -> Option<Login> {
     let text = headers.get(&REGISTRY_AUTH)?.to_str().ok()?;
     let text = text.trim_end_matches('=');
     let decoded = base64::engine::general_purpose::URL_SAFE_NO_PAD

@@ -24,7 +24,7 @@ use crate::manager::{Manager, peers};
 use crate::message::ARCHIVE;
 use crate::message::control::{Answer, Ask};
 use crate::message::examination::Examination;
-use crate::message::image::HeldImage;
+use crate::message::image::{HeldImage, ImageHolder};
 use crate::message::load::{HistoryWant, LoadHistory, Loads};
 use crate::message::volume::{ARCHIVE_CHUNK_BYTES, HeldVolume};
 use crate::plan;
@@ -296,6 +296,13 @@ impl Control for Daemon {
         match ask(&here, node, addr, &Ask::Images, IMAGES_WITHIN).await? {
             Answer::Images(images) => Ok(images),
             other => Err(unasked(&other)),
+        }
+    }
+
+    async fn image_holders(&self, reference: &str) -> Vec<ImageHolder> {
+        match self.here() {
+            Ok(here) => here.agent.image_holders(reference).await,
+            Err(_) => Vec::new(),
         }
     }
 

@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 pub(crate) use self::change::{Audience, Doing, Journal};
 pub(crate) use self::error::DeployError;
 pub(crate) use self::files::{Held, Kind, referred};
-pub(crate) use self::images::{When, pinned, unknown};
+pub(crate) use self::images::{RESOLVE_DEADLINE, When, pin, unpinned_warning};
 pub(crate) use self::remove::{remove_object, remove_services};
 pub(crate) use self::services::{Settled, place as place_service};
 use crate::api::client::{Client, ClientError, filters, target};

@@ -142,10 +142,10 @@ fn comparable(
         &old.task_template.container_spec.image,
         &mut new.task_template.container_spec.image,
     );
-    if old_image
-        .strip_prefix(image.as_str())
-        .is_some_and(|rest| rest.starts_with("@sha256:"))
-    {
+    let added = old_image.strip_prefix(image.as_str());
+    if added.is_some_and(|rest| {
+        rest.starts_with("@sha256:") || (rest.is_empty() && image.contains('@'))
+    }) {
         image.clone_from(old_image);
         let platforms = |spec: &ServiceSpec| spec.task_template.placement().platforms;
         if platforms(&new).is_empty() {

@@ -2,9 +2,17 @@
 //!
 //! Layers come in pieces, so that a node can pass on what it has while the rest is still on its way.
 
+mod holder;
+mod platform;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+pub use self::holder::{
+    AmbiguousImage, ImageDetails, ImageHolder, ImageOrigin, Provenance, select_holder,
+    without_superseded,
+};
+pub use self::platform::ImagePlatform;
 use crate::spec::{Digest, Timestamp};
 
 /// Bytes in one piece of a layer; the last one is shorter.
@@ -16,7 +24,13 @@ pub enum Ask {
     Find { reference: String },
     /// What is it made of? Where the engine has to be asked, the answer takes as long as that hands the
     /// image out; `with_layers` demands that they can be had from there afterwards.
-    Describe { image: Digest, with_layers: bool },
+    Describe {
+        image: Digest,
+        with_layers: bool,
+        /// The platform of the caller, which selects one build of a multi-platform image.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        platform: Option<ImagePlatform>,
+    },
     /// How much of this layer could you send me?
     Offer { layer: Digest },
     /// The piece of the layer that begins there.
@@ -41,18 +55,26 @@ pub enum Answer {
 pub struct Found {
     pub image: Digest,
     pub hostname: String,
+    /// `None` from nodes of older releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub details: Option<ImageDetails>,
 }
 
-/// An image, taken apart. All of it follows from the image's id, which is the digest of `config`.
+/// An image, taken apart. All of it follows from the image's id, which is the digest of the first
+/// manifest, or of `config` if there is no manifest.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImageContents {
     /// JSON, as it was written when the image was built.
     pub config: Bytes,
     /// From the lowest to the uppermost.
     pub layers: Vec<ImageLayer>,
+    /// From the containerd image store: the indexes that lead to the manifest of one platform, and
+    /// then that manifest.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub manifests: Vec<Bytes>,
 }
 
-/// A tar file.
+/// A tar file, which may be compressed if a manifest lists it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImageLayer {
     pub digest: Digest,

@@ -72,6 +72,19 @@ pub fn familiar(reference: &str) -> String {
     }
 }
 
+/// The repository of a reference as engines list it: without tag and digest.
+pub fn repository(reference: &str) -> String {
+    let mut name = familiar(reference);
+    name.truncate(name.rfind(':').unwrap_or(name.len()));
+    name
+}
+
+/// Whether a reference states a tag, with or without a digest.
+pub fn has_tag(reference: &str) -> bool {
+    let name = reference.split('@').next().unwrap_or(reference);
+    name.rsplit('/').next().unwrap_or(name).contains(':')
+}
+
 /// The digest that a reference ends with: a registry's of a manifest, or an image's own id.
 pub fn digest(reference: &str) -> Option<Digest> {
     reference.split_once('@')?.1.parse().ok()
@@ -80,8 +93,7 @@ pub fn digest(reference: &str) -> Option<Digest> {
 /// The reference that means this digest and nothing else.
 pub fn pinned(reference: &str, digest: &str) -> String {
     let name = reference.split('@').next().unwrap_or(reference);
-    let last = name.rsplit('/').next().unwrap_or(name);
-    let tag = if last.contains(':') { "" } else { ":latest" };
+    let tag = if has_tag(name) { "" } else { ":latest" };
     format!("{name}{tag}@{digest}")
 }
 
@@ -226,6 +238,10 @@ mod tests {
             );
             assert_eq!(digest(&pinned), id.parse().ok());
             assert_eq!(check_reference(&pinned), Ok(()));
+            assert!(has_tag(&pinned));
+            let repository = repository(&pinned);
+            assert_eq!(name.rsplit_once(':').unwrap().0, repository);
+            assert!(!has_tag(&format!("{repository}@{id}")));
         }
     }
 

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use swarmr::api::control::{Consensus, Standing};
 use swarmr::api::{Control as _, EngineProxy};
-use swarmr::message::image::HeldImage;
+use swarmr::message::image::{HeldImage, ImageHolder};
 use swarmr::message::load::NodeLoad;
 use swarmr::message::volume::HeldVolume;
 use swarmr::spec::service::Labels;
@@ -50,6 +50,8 @@ pub(crate) struct FakeControl {
     pub(crate) images: Mutex<BTreeMap<NodeId, Vec<HeldImage>>>,
     /// The volumes of the nodes that answer.
     pub(crate) volumes: Mutex<BTreeMap<NodeId, Vec<HeldVolume>>>,
+    /// Images with the tags that they have on their nodes.
+    pub(crate) holders: Mutex<Vec<(String, ImageHolder)>>,
     /// What each machine has; one without an entry does not answer.
     pub(crate) paths: Mutex<BTreeMap<NodeId, Vec<String>>>,
     /// What each node measures; one without an entry does not answer.
@@ -76,6 +78,7 @@ impl FakeControl {
             ids: AtomicU64::new(1),
             images: Mutex::default(),
             volumes: Mutex::default(),
+            holders: Mutex::default(),
             paths: Mutex::default(),
             loads: Mutex::default(),
             written_trail: Mutex::default(),

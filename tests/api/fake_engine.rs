@@ -3,6 +3,8 @@
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
 
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE;
 use bytes::Bytes;
 use futures::StreamExt as _;
 use http_body_util::{BodyExt, Full, StreamBody, combinators::UnsyncBoxBody};
@@ -12,6 +14,7 @@ use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
 use swarmr::api::EngineAddress;
+use swarmr::spec::Digest;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixListener;
@@ -176,6 +179,47 @@ fn nanos(at: &str) -> i64 {
     seconds.parse::<i64>().unwrap() * 1_000_000_000 + nanos.parse::<i64>().unwrap()
 }
 
+/// The digest of every tag in the registry `reg.example`, which also has [`OLD_DIGEST`].
+pub(crate) const CURRENT_DIGEST: Digest = Digest::from_bytes([0xcc; 32]);
+pub(crate) const OLD_DIGEST: Digest = Digest::from_bytes([0xdd; 32]);
+
+/// The repository's name selects the behaviour: `down`, `slow`, or `private` with password `secret`.
+async fn registry(path: &str, request: &Request<Incoming>) -> Response<Body> {
+    let refusal = |status: StatusCode, message: &str| {
+        let mut response = json_body(&json!({"message": message}));
+        *response.status_mut() = status;
+        response
+    };
+    let login = request.headers().get("x-registry-auth");
+    let login = login.and_then(|login| URL_SAFE.decode(login.as_bytes()).ok());
+    let login = String::from_utf8(login.unwrap_or_default()).unwrap();
+    if path.contains("/down") {
+        return refusal(StatusCode::INTERNAL_SERVER_ERROR, "connection refused");
+    }
+    if path.contains("/private") && !login.contains("\"secret\"") {
+        return refusal(
+            StatusCode::INTERNAL_SERVER_ERROR,
+            "no basic auth credentials",
+        );
+    }
+    if path.contains("/slow") {
+        tokio::time::sleep(std::time::Duration::from_secs(3)).await;
+    }
+    let digest = match path.contains('@') {
+        true => [CURRENT_DIGEST, OLD_DIGEST]
+            .into_iter()
+            .find(|it| path.contains(&it.hex())),
+        false => Some(CURRENT_DIGEST),
+    };
+    match digest {
+        Some(digest) => json_body(&json!({"Descriptor": {"digest": digest}, "Platforms": [
+            {"architecture": "amd64", "os": "linux"},
+            {"architecture": "arm", "os": "linux", "variant": "v7"},
+        ]})),
+        None => refusal(StatusCode::NOT_FOUND, "manifest unknown"),
+    }
+}
+
 async fn answer(mut request: Request<Incoming>) -> Response<Body> {
     let path = request.uri().path().to_owned();
     let path = path.strip_prefix("/v1.41").unwrap_or(&path).to_owned();
@@ -220,6 +264,9 @@ async fn answer(mut request: Request<Incoming>) -> Response<Body> {
         ("GET", "/distribution/slow/json") => std::future::pending().await,
         ("GET", "/distribution/host:1/a/b:c/json") => {
             json_body(&json!({"Descriptor": {"digest": "sha256:0"}, "Platforms": []}))
+        }
+        ("GET", path) if path.starts_with("/distribution/reg.example/") => {
+            registry(path, &request).await
         }
         ("POST", "/build") => echo_length(request).await,
         ("POST", "/exec/e/start") => {

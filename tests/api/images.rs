@@ -1,4 +1,4 @@
-//! The images of all nodes, and the digest of one that no registry knows.
+//! The images of all nodes as one list.
 
 use serde_json::json;
 use swarmr::message::image::HeldImage;
@@ -77,27 +77,4 @@ async fn images_are_listed_with_their_nodes_and_removed_from_all() {
         "{}",
         refused.message()
     );
-}
-
-#[tokio::test]
-async fn an_image_that_only_nodes_have_is_pinned_by_its_id() {
-    let engine = FakeEngine::start().await;
-    let (one, two) = (
-        image("1", &["web:1"]),
-        image("2", &["web:1", "app:2", "db:latest"]),
-    );
-    let here = image("3", &["app:2"]);
-    let server = server(
-        &engine,
-        [vec![here.clone()], vec![one.clone()], vec![two.clone()]],
-    );
-    let digest = async |name: &str| {
-        let path = format!("/distribution/{name}/json");
-        server.get(&path).await.expect(200).json()["Descriptor"]["digest"].clone()
-    };
-    assert_eq!(digest("app:2").await, here.id, "this node's own is meant");
-    assert_eq!(digest("docker.io/library/db").await, two.id);
-    // What a registry says comes first, and what means two images means none.
-    assert_eq!(digest("host:1/a/b:c").await, "sha256:0");
-    server.get("/distribution/web:1/json").await.expect(404);
 }

@@ -16,6 +16,7 @@ pub(crate) mod fake_control;
 pub(crate) mod fake_engine;
 mod filters;
 pub(crate) mod harness;
+mod image_resolution;
 mod images;
 mod jobs;
 mod loads;

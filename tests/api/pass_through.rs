@@ -176,7 +176,7 @@ async fn the_engines_answers_are_merged_with_ours() {
 }
 
 #[tokio::test]
-async fn a_registry_that_does_not_answer_holds_nobody_up() {
+async fn a_registry_that_does_not_answer_is_given_up() {
     let engine = FakeEngine::start().await;
     let server = server(&engine);
     let digest = server
@@ -185,9 +185,17 @@ async fn a_registry_that_does_not_answer_holds_nobody_up() {
         .expect(200)
         .json();
     assert_eq!(digest["Descriptor"]["digest"], "sha256:0");
-    let answer = server.get("/distribution/slow/json").await.expect(503);
+    let skip_the_wait = async {
+        let is_asked = || engine.asked().iter().any(|line| line.contains("/slow/"));
+        super::harness::eventually(|| is_asked().then_some(())).await;
+        tokio::time::pause();
+        tokio::time::advance(std::time::Duration::from_secs(45)).await;
+        tokio::time::resume();
+    };
+    let (answer, ()) = tokio::join!(server.get("/distribution/slow/json"), skip_the_wait);
+    let answer = answer.expect(503);
     assert!(
-        answer.message().contains("did not answer within 2 s"),
+        answer.message().contains("did not answer within 45 s"),
         "{}",
         answer.message()
     );

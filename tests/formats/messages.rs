@@ -7,7 +7,10 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use swarmr::message::control::{self, Answer, Ask};
 use swarmr::message::examination::{Drift, Examination, Mended};
-use swarmr::message::image::{self, Found, HeldImage, ImageContents, ImageLayer, LayerOffer};
+use swarmr::message::image::{
+    self, Found, HeldImage, ImageContents, ImageDetails, ImageLayer, ImagePlatform, LayerOffer,
+    Provenance,
+};
 use swarmr::message::join::{
     AdmitReply, AdmitRequest, Grant, JoinReply, JoinRequest, ReturnReply, ReturnRequest,
 };
@@ -356,6 +359,11 @@ fn hold_json<T: Serialize + DeserializeOwned>(group: &mut Group, name: &str, val
 fn images_are_handed_on_as_their_releases_understand_it() {
     let mut group = Group::open("images", Form::Named);
     let digest: Digest = format!("sha256:{}", "ab".repeat(32)).parse().unwrap();
+    let platform = ImagePlatform {
+        architecture: text("arm"),
+        os: text("linux"),
+        variant: text("v7"),
+    };
     let asks = [
         image::Ask::Find {
             reference: text("a:1"),
@@ -363,21 +371,29 @@ fn images_are_handed_on_as_their_releases_understand_it() {
         image::Ask::Describe {
             image: digest,
             with_layers: true,
+            platform: None,
         },
         image::Ask::Offer { layer: digest },
         image::Ask::Piece {
             layer: digest,
             offset: image::PIECE_BYTES,
         },
+        image::Ask::Describe {
+            image: digest,
+            with_layers: false,
+            platform: Some(platform.clone()),
+        },
     ];
     let answers = [
         image::Answer::Found(Box::new(Found {
             image: digest,
             hostname: text("n1"),
+            details: None,
         })),
         image::Answer::Described(Box::new(ImageContents {
             config: (&b"{}"[..]).into(),
             layers: vec![ImageLayer { digest, bytes: 7 }],
+            manifests: Vec::new(),
         })),
         image::Answer::Offered(LayerOffer {
             bytes: 7,
@@ -389,6 +405,28 @@ fn images_are_handed_on_as_their_releases_understand_it() {
         image::Answer::Later,
         image::Answer::Nothing,
         image::Answer::Refused(text("no")),
+        image::Answer::Found(Box::new(Found {
+            image: digest,
+            hostname: text("n1"),
+            details: Some(ImageDetails {
+                platforms: vec![platform],
+                is_manifest: true,
+                bytes: 7,
+                created_at: Timestamp(8),
+                provenance: Provenance {
+                    aliases: vec![digest],
+                    repositories: vec![text("a")],
+                    copied_from: Some(node(1)),
+                    unverified_manifest: Some(digest),
+                    is_untracked: true,
+                },
+            }),
+        })),
+        image::Answer::Described(Box::new(ImageContents {
+            config: (&b"{}"[..]).into(),
+            layers: Vec::new(),
+            manifests: vec![(&b"{}"[..]).into()],
+        })),
     ];
     hold_all(&mut group, ("message/image.rs", "Ask"), &asks);
     hold_all(&mut group, ("message/image.rs", "Answer"), &answers);

@@ -130,7 +130,9 @@ fn received(host: &Host) -> Result<Vec<Received>> {
 
 fn logged_in(hosts: &Hosts) -> Result<()> {
     let (manager, other) = (&hosts[0], &hosts[1]);
-    let port = registry::serve(other, &image_archive()?, IMAGE_TOOLS)?;
+    let private = registry::Registry::start(other, std::net::Ipv4Addr::LOCALHOST)?;
+    private.publish(&image_archive()?, IMAGE_TOOLS, 1)?;
+    let port = private.port;
     let image = format!("127.0.0.1:{port}/private:1");
     let create = "service create --detach --no-resolve-image --name private --restart-condition none \
                   --constraint node.hostname==h2";

@@ -8,6 +8,7 @@ mod dataplane;
 mod doctor;
 mod draining;
 mod encryption;
+mod image_sources;
 mod images;
 mod import;
 mod leaks;

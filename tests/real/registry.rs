@@ -1,11 +1,11 @@
-//! A registry of one image on a host's loopback, which wants to know who asks.
+//! A registry of one repository on a test host, which requires a login.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Write as _};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::path::Path;
 use std::process::Command;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::thread;
 
 use anyhow::{Context as _, Result, ensure};
@@ -16,29 +16,51 @@ use testhosts::Host;
 pub(super) const LOGIN: &str = "YW5uOmNvcnJlY3QtaG9yc2U=";
 const MANIFEST: &str = "application/vnd.docker.distribution.manifest.v2+json";
 const LAYER: &str = "application/vnd.docker.image.rootfs.diff.tar.gzip";
+const INDEX: &str = "application/vnd.docker.distribution.manifest.list.v2+json";
+const CONFIG: &str = "application/vnd.docker.container.image.v1+json";
 
 /// What is served by path: the kind of content, and the content.
 type Pages = BTreeMap<String, (&'static str, Vec<u8>)>;
 
-/// Serves an image of a tar file of `docker save` as `private:1` on a port of the host's loopback, for as
-/// long as the test runs.
-pub(super) fn serve(host: &Host, archive: &Path, image: &str) -> Result<u16> {
-    let pages = Arc::new(pages(archive, image)?);
-    let listener = host.inside(|| Ok(TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?))?;
-    let port = listener
-        .local_addr()
-        .map(|address: SocketAddr| address.port())?;
-    thread::spawn(move || {
-        for client in listener.incoming().flatten() {
-            let pages = pages.clone();
-            // A client that goes away is its own affair.
-            thread::spawn(move || drop(answer(&client, &pages)));
-        }
-    });
-    Ok(port)
+/// The repository `private`, served for as long as the test runs.
+pub(super) struct Registry {
+    pub(super) port: u16,
+    pages: Arc<Mutex<Pages>>,
 }
 
-fn pages(archive: &Path, image: &str) -> Result<Pages> {
+impl Registry {
+    pub(super) fn start(host: &Host, address: Ipv4Addr) -> Result<Self> {
+        let listener = host.inside(|| Ok(TcpListener::bind((address, 0))?))?;
+        let registry = Self {
+            port: listener.local_addr()?.port(),
+            pages: Arc::default(),
+        };
+        let pages = registry.pages.clone();
+        thread::spawn(move || {
+            for client in listener.incoming().flatten() {
+                let pages = pages.clone();
+                // A client that goes away is its own affair.
+                thread::spawn(move || drop(answer(&client, &pages)));
+            }
+        });
+        Ok(registry)
+    }
+
+    /// Publishes an image of a tar file of `docker save` as `private:1`, for amd64 and arm64. Its label
+    /// `build` is `ARCHITECTURE-VERSION`. Returns the digest.
+    pub(super) fn publish(&self, archive: &Path, image: &str, version: u32) -> Result<String> {
+        let (pages, digest) = pages(archive, image, version)?;
+        self.pages.lock().unwrap().extend(pages);
+        Ok(digest)
+    }
+
+    /// Answers every request with an error, until the next `publish`.
+    pub(super) fn fail(&self) {
+        self.pages.lock().unwrap().clear();
+    }
+}
+
+fn pages(archive: &Path, image: &str, version: u32) -> Result<(Pages, String)> {
     let file = |path: &str| -> Result<Vec<u8>> {
         let path = format!("./{path}");
         let mut tar = Command::new("tar");
@@ -54,32 +76,36 @@ fn pages(archive: &Path, image: &str) -> Result<Pages> {
     let image = images.iter().find(|it| it["RepoTags"][0] == image);
     let image = image.context("the archive lacks the image")?;
     let mut pages = Pages::new();
-    let mut blob = |kind: &'static str, path: &Value| -> Result<Value> {
-        let content = file(path.as_str().context("a path")?)?;
+    let mut add = |folder: &str, kind: &'static str, content: Vec<u8>| -> Result<Value> {
         let digest = digest(&content)?;
         let described = json!({"mediaType": kind, "size": content.len(), "digest": digest});
-        pages.insert(format!("/v2/private/blobs/{digest}"), (kind, content));
+        pages.insert(format!("/v2/private/{folder}/{digest}"), (kind, content));
         Ok(described)
     };
-    let config = blob(
-        "application/vnd.docker.container.image.v1+json",
-        &image["Config"],
-    )?;
+    let content = |path: &Value| file(path.as_str().context("a path")?);
     let layers = image["Layers"].as_array().context("layers")?.iter();
     let layers: Vec<Value> = layers
-        .map(|path| blob(LAYER, path))
+        .map(|path| add("blobs", LAYER, content(path)?))
         .collect::<Result<_>>()?;
-    let manifest =
-        json!({"schemaVersion": 2, "mediaType": MANIFEST, "config": config, "layers": layers});
-    let manifest = manifest.to_string().into_bytes();
-    for name in ["1".to_owned(), digest(&manifest)?] {
-        pages.insert(
-            format!("/v2/private/manifests/{name}"),
-            (MANIFEST, manifest.clone()),
-        );
+    let mut config: Value = serde_json::from_slice(&content(&image["Config"])?)?;
+    let mut manifests = Vec::new();
+    for architecture in ["amd64", "arm64"] {
+        config["architecture"] = json!(architecture);
+        config["config"]["Labels"] = json!({"build": format!("{architecture}-{version}")});
+        let config = add("blobs", CONFIG, config.to_string().into_bytes())?;
+        let manifest =
+            json!({"schemaVersion": 2, "mediaType": MANIFEST, "config": config, "layers": layers});
+        let mut listed = add("manifests", MANIFEST, manifest.to_string().into_bytes())?;
+        listed["platform"] = json!({"architecture": architecture, "os": "linux"});
+        manifests.push(listed);
     }
+    let index = json!({"schemaVersion": 2, "mediaType": INDEX, "manifests": manifests});
+    let index = index.to_string().into_bytes();
+    let id = digest(&index)?;
+    add("manifests", INDEX, index.clone())?;
+    pages.insert("/v2/private/manifests/1".to_owned(), (INDEX, index));
     pages.insert("/v2/".to_owned(), ("application/json", b"{}".to_vec()));
-    Ok(pages)
+    Ok((pages, id))
 }
 
 fn digest(content: &[u8]) -> Result<String> {
@@ -93,8 +119,14 @@ fn digest(content: &[u8]) -> Result<String> {
     ))
 }
 
-fn answer(client: &TcpStream, pages: &Pages) -> Result<()> {
-    let mut lines = BufReader::new(client).lines();
+fn answer(client: &TcpStream, pages: &Mutex<Pages>) -> Result<()> {
+    let mut reader = BufReader::new(client);
+    // Engines try TLS first, and fall back to HTTP when the answer is not TLS.
+    if reader.fill_buf()?.first() == Some(&0x16) {
+        let mut client = client;
+        return Ok(client.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n")?);
+    }
+    let mut lines = reader.lines();
     let request = lines.next().context("no request")??;
     let mut login = None;
     for line in lines {
@@ -109,8 +141,11 @@ fn answer(client: &TcpStream, pages: &Pages) -> Result<()> {
     }
     let mut words = request.split(' ');
     let (method, path) = (words.next(), words.next().unwrap_or_default());
-    let page = pages.get(path);
-    let (status, kind, content) = match page {
+    let pages = pages.lock().unwrap();
+    let (page, is_failing) = (pages.get(path).cloned(), pages.is_empty());
+    drop(pages);
+    let (status, kind, content) = match &page {
+        _ if is_failing => ("500 Internal Server Error", "text/plain", &b""[..]),
         _ if login.as_deref() != Some(LOGIN) => ("401 Unauthorized", "text/plain", &b""[..]),
         Some((kind, content)) => ("200 OK", *kind, content.as_slice()),
         None => ("404 Not Found", "text/plain", &b""[..]),

@@ -315,7 +315,7 @@ fn of_cluster(cluster: ClusterId) -> HashMap<&'static str, Vec<String>> {
     HashMap::from([("label", vec![format!("{LABEL_CLUSTER}={cluster}")])])
 }
 
-fn credentials(login: &SecretPayload) -> Result<DockerCredentials, RuntimeError> {
+pub(super) fn credentials(login: &SecretPayload) -> Result<DockerCredentials, RuntimeError> {
     // The error must not show what could not be read.
     serde_json::from_slice(login.expose()).map_err(|_| {
         RuntimeError::Refused(

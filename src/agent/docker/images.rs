@@ -1,18 +1,26 @@
 //! The engine's images.
 
+use std::collections::HashMap;
+use std::path::Path;
+
 use async_trait::async_trait;
+use bollard::errors::Error;
 use bollard::models::{ImageInspect, ImageSummary};
 use bollard::query_parameters::{
     ImportImageOptionsBuilder, ListImagesOptionsBuilder, RemoveImageOptions, TagImageOptionsBuilder,
 };
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use serde_json::{Map, Value};
 
 use super::Docker;
+use super::calls::credentials;
 use super::error::{Call, runtime_error};
 use crate::agent::images::engine::{Archive, ImageEngine, ImageView};
 use crate::agent::runtime::RuntimeError;
-use crate::message::image::HeldImage;
-use crate::spec::image::check_reference;
+use crate::api::client::Client;
+use crate::message::image::{HeldImage, ImagePlatform};
+use crate::spec::image::{self, check_reference};
+use crate::spec::secret::SecretPayload;
 use crate::spec::{Digest, Timestamp};
 
 /// What an engine lists instead of a name where an image has none.
@@ -26,7 +34,12 @@ impl ImageEngine for Docker {
             return Ok(None);
         }
         let client = self.client().await?;
-        let found = client.bollard.inspect_image(reference).await;
+        let found = match client.bollard.inspect_image(reference).await {
+            Err(Error::JsonDataError { .. }) => {
+                return self.find_incomplete(reference).await.map(Some);
+            }
+            found => found,
+        };
         match found.map_err(|error| runtime_error(Call::Image, error)) {
             Ok(found) => view(found).map(Some),
             Err(RuntimeError::NoSuchImage(_)) => Ok(None),
@@ -86,6 +99,86 @@ impl ImageEngine for Docker {
             .map(drop)
             .map_err(|error| runtime_error(Call::Image, error))
     }
+
+    async fn platform(&self) -> Result<ImagePlatform, RuntimeError> {
+        let client = self.client().await?;
+        let (version, info) = tokio::try_join!(client.bollard.version(), client.bollard.info())
+            .map_err(|error| runtime_error(Call::Other, error))?;
+        // The engine's own architecture counts: a 64-bit kernel may run a 32-bit system.
+        let kernel = info.architecture.unwrap_or_default();
+        let variant = kernel.strip_prefix("arm").and_then(|rest| rest.get(..2));
+        Ok(ImagePlatform {
+            architecture: version.arch.unwrap_or_default(),
+            os: version.os.unwrap_or_default(),
+            variant: variant.unwrap_or_default().to_owned(),
+        })
+    }
+
+    async fn platforms_of(&self, image: &ImageView) -> Result<Vec<ImagePlatform>, RuntimeError> {
+        let mut platforms = Vec::new();
+        // Only the list shows all manifests, and it can be filtered only by name.
+        if let Some(tag) = image.tags.first().filter(|_| image.is_manifest) {
+            let filters = HashMap::from([("reference", vec![tag.as_str()])]);
+            let options = ListImagesOptionsBuilder::default()
+                .filters(&filters)
+                .manifests(true);
+            let client = self.client().await?;
+            let listed = client.bollard.list_images(Some(options.build())).await;
+            let listed = listed.map_err(|error| runtime_error(Call::Image, error))?;
+            let id = image.id.to_string();
+            platforms.extend(
+                listed
+                    .into_iter()
+                    .find(|summary| summary.id == id)
+                    .and_then(|summary| summary.manifests)
+                    .into_iter()
+                    .flatten()
+                    // Not `available`, which is false for an image that runs but is incomplete.
+                    .filter(|manifest| manifest.size.content > 0)
+                    .filter_map(|manifest| manifest.image_data)
+                    .map(|data| ImagePlatform {
+                        architecture: data.platform.architecture.unwrap_or_default(),
+                        os: data.platform.os.unwrap_or_default(),
+                        variant: data.platform.variant.unwrap_or_default(),
+                    }),
+            );
+        }
+        if platforms.is_empty() {
+            platforms.push(image.platform.clone());
+        }
+        Ok(platforms)
+    }
+
+    async fn find_in_registry(
+        &self,
+        reference: &str,
+        login: Option<&SecretPayload>,
+    ) -> Result<(), RuntimeError> {
+        let client = self.client().await?;
+        let login = login.map(credentials).transpose()?;
+        let found = client.bollard.inspect_registry_image(reference, login);
+        let found = found.await.map(drop);
+        found.map_err(|error| runtime_error(Call::Pull, error))
+    }
+}
+
+impl Docker {
+    /// A pull into the containerd store skips layers that are unpacked already. Such an image runs, but
+    /// the engine describes it without a platform and with an empty `RootFS`, which bollard rejects.
+    async fn find_incomplete(&self, reference: &str) -> Result<ImageView, RuntimeError> {
+        let client = Client::new(Path::new(&self.socket), "agent");
+        let inspected = client.get(&format!("/images/{reference}/json")).await;
+        incomplete_view(inspected.map_err(|error| RuntimeError::Refused(error.to_string()))?)
+    }
+}
+
+fn incomplete_view(mut inspected: Map<String, Value>) -> Result<ImageView, RuntimeError> {
+    inspected.remove("RootFS");
+    view(serde_json::from_value(inspected.into()).map_err(|error| {
+        RuntimeError::Refused(format!(
+            "cannot read the engine's description of an image: {error}"
+        ))
+    })?)
 }
 
 fn view(image: ImageInspect) -> Result<ImageView, RuntimeError> {
@@ -94,9 +187,40 @@ fn view(image: ImageInspect) -> Result<ImageView, RuntimeError> {
     let layers = image.root_fs.and_then(|files| files.layers);
     let layers = layers.unwrap_or_default();
     let layers: Option<Vec<Digest>> = layers.iter().map(|layer| layer.parse().ok()).collect();
+    let id: Digest = id.ok_or_else(|| unclear("image's id"))?;
+    let mut tags = image.repo_tags.unwrap_or_default();
+    tags.retain(|tag| !tag.contains('@'));
+    let mut references = image.repo_digests.unwrap_or_default();
+    // Engines before 28 return no descriptor.
+    let is_manifest =
+        image.descriptor.is_some() || references.iter().any(|it| image::digest(it) == Some(id));
+    if is_manifest {
+        // This store makes up `REPOSITORY@DIGEST` for every tag, also of a local build.
+        let made_up: Vec<String> = tags
+            .iter()
+            .map(|tag| format!("{}@{id}", image::repository(tag)))
+            .collect();
+        references.retain(|reference| !made_up.contains(reference));
+    }
+    // The engine writes "never" as the year 1.
+    let time = |text: Option<String>| {
+        let time: Timestamp = text?.parse().ok()?;
+        Some(time).filter(|time| time.0 > 0)
+    };
     Ok(ImageView {
-        id: id.ok_or_else(|| unclear("image's id"))?,
+        id,
         layers: layers.ok_or_else(|| unclear("image's layers"))?,
+        platform: ImagePlatform {
+            architecture: image.architecture.unwrap_or_default(),
+            os: image.os.unwrap_or_default(),
+            variant: image.variant.unwrap_or_default(),
+        },
+        is_manifest,
+        tags,
+        registry_references: references,
+        bytes: u64::try_from(image.size.unwrap_or_default()).unwrap_or_default(),
+        created_at: time(image.created).unwrap_or_default(),
+        tagged_at: time(image.metadata.and_then(|metadata| metadata.last_tag_time)),
     })
 }
 
@@ -108,5 +232,47 @@ fn held(image: ImageSummary) -> HeldImage {
         names,
         bytes: u64::try_from(image.size).unwrap_or_default(),
         created_at: Timestamp(image.created.saturating_mul(1_000_000_000)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn an_incomplete_image_of_the_containerd_store_is_found() {
+        let id = Digest::from_bytes([1; 32]);
+        let inspected = json!({"Id": id, "RepoTags": ["app:1"], "Architecture": "", "Os": "",
+            "RootFS": {}, "Descriptor": {"digest": id}});
+        let view = incomplete_view(serde_json::from_value(inspected).unwrap()).unwrap();
+        assert_eq!((view.id, view.is_manifest), (id, true));
+        assert_eq!(view.platform, ImagePlatform::default());
+    }
+
+    #[test]
+    fn only_real_pulls_count_as_registry_references() {
+        let [id, other] = [1, 2].map(|byte| Digest::from_bytes([byte; 32]));
+        let references = |tags: &[&str], digests: &[&str]| {
+            let inspected = json!({"Id": id, "RepoTags": tags, "RepoDigests": digests,
+                "Metadata": {"LastTagTime": "0001-01-01T00:00:00Z"}});
+            let view = view(serde_json::from_value(inspected).unwrap()).unwrap();
+            assert_eq!(view.tagged_at, None);
+            (view.is_manifest, view.registry_references)
+        };
+        let pulled = format!("app@{other}");
+        assert_eq!(references(&["app:1"], &[]), (false, vec![]));
+        assert_eq!(
+            references(&["app:1"], &[&pulled]),
+            (false, vec![pulled.clone()])
+        );
+        // The containerd image store.
+        let (made_up, by_digest) = (format!("app@{id}"), format!("app:1@{id}"));
+        assert_eq!(references(&["app:1"], &[&made_up]), (true, vec![]));
+        assert_eq!(
+            references(&["app:1", &by_digest], &[&made_up, &by_digest]),
+            (true, vec![by_digest.clone()])
+        );
     }
 }

@@ -240,7 +240,8 @@ impl Parts {
         let images = config.images.clone().map(|sharing| {
             Arc::new(Images::new(
                 config.hostname.clone(),
-                config.state_dir.join("agent/images"),
+                &config.state_dir,
+                config.clock.now(),
                 sharing,
                 assignment.subscribe(),
             ))

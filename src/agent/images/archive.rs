@@ -3,14 +3,15 @@
 //! Engines differ in how they name the files: 20.10 has a folder for each layer, with links between
 //! those that are the same, 25 and later `blobs/sha256/…`. All have a `manifest.json` that leads to the
 //! image's config and layers. The config says what the layers' digests are, and its own is the image's
-//! id: so what the files are called is all that has to be believed.
+//! id: so what the files are called is all that has to be believed. The containerd image store adds
+//! the documents that `manifest` reads.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::message::image::{ImageContents, ImageLayer};
+use crate::message::image::{ImageContents, ImageLayer, ImagePlatform};
 use crate::spec::Digest;
 
 /// The file that leads to all others.
@@ -38,11 +39,10 @@ pub(crate) enum ArchiveError {
     Unreadable { what: &'static str, why: String },
     #[error("the image has {got} layers, its config says {want}")]
     Layers { got: usize, want: usize },
-    #[error(
-        "its engine keeps the image packed (containerd's image store), which other nodes cannot take: push the \
-         image to a registry, or switch the engine to its own image store"
-    )]
-    Packed,
+    #[error("layer {0} of the engine's archive does not match its digest")]
+    Damaged(Digest),
+    #[error("its engine cannot export all layers of the image for {0}")]
+    Platform(ImagePlatform),
 }
 
 /// An entry of `manifest.json`.
@@ -135,12 +135,13 @@ pub(super) fn contents(
         let layer = file(files, path)?;
         match layer.digest == digest {
             true => Ok(layer),
-            false => Err(ArchiveError::Packed),
+            false => Err(ArchiveError::Damaged(digest)),
         }
     });
     Ok(ImageContents {
         layers: layers.collect::<Result<_, _>>()?,
         config,
+        manifests: Vec::new(),
     })
 }
 
@@ -150,9 +151,9 @@ pub(super) fn place(digest: Digest) -> String {
 }
 
 /// The `manifest.json` of an image.
-pub(super) fn manifest(image: Digest, layers: &[Digest]) -> Vec<u8> {
+pub(super) fn manifest(config: Digest, layers: &[Digest]) -> Vec<u8> {
     let listed = Listed {
-        config: place(image),
+        config: place(config),
         repo_tags: None,
         layers: layers.iter().copied().map(place).collect(),
     };
@@ -160,7 +161,7 @@ pub(super) fn manifest(image: Digest, layers: &[Digest]) -> Vec<u8> {
     serde_json::to_vec(&[listed]).unwrap_or_default()
 }
 
-fn unreadable(what: &'static str, error: &serde_json::Error) -> ArchiveError {
+pub(super) fn unreadable(what: &'static str, error: &serde_json::Error) -> ArchiveError {
     ArchiveError::Unreadable {
         what,
         why: error.to_string(),
@@ -209,6 +210,7 @@ mod tests {
         let want = ImageContents {
             config: config(&[1, 1]),
             layers: vec![layer(1), layer(1)],
+            manifests: Vec::new(),
         };
         for (files, list) in [(old, old_list), (new, new_list)] {
             assert_eq!(
@@ -236,7 +238,10 @@ mod tests {
             let missing = ArchiveError::Missing(path.to_owned());
             assert_eq!(refused(&[path], config(&[1])), missing);
         }
-        assert_eq!(refused(&["a"], config(&[2])), ArchiveError::Packed);
+        assert_eq!(
+            refused(&["a"], config(&[2])),
+            ArchiveError::Damaged(layer(2).digest)
+        );
         assert_eq!(
             refused(&["a"], config(&[1, 1])),
             ArchiveError::Layers { got: 1, want: 2 }

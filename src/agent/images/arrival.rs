@@ -69,7 +69,7 @@ impl Images {
     /// `None` while this node's engine does not answer.
     async fn copies(&self, reference: &str, poll: &Poll) -> Option<Copies> {
         let mut latest = poll.lock().await;
-        let (others, _) = self.peers.others();
+        let others = self.peers.others();
         let period = PER_NODE.saturating_mul(u32::try_from(others.len()).unwrap_or(u32::MAX));
         if let Some((at, copies)) = &*latest
             && at.elapsed() < period.max(POLL_PERIOD)

@@ -1,6 +1,6 @@
 //! Takes apart the archive in which the engine hands an image out: its layers go on the shelf.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
 use std::io;
 use std::sync::Arc;
@@ -13,15 +13,19 @@ use tokio::time::timeout;
 use super::Images;
 use super::archive::{self, ArchiveError, Filed, Files, MANIFEST};
 use super::draft::{Draft, read_at};
+use super::manifest::{self, Manifest};
 use super::tar::{EntryKind, Part, TarError, TarReader};
 use crate::agent::runtime::RuntimeError;
-use crate::message::image::ImageContents;
+use crate::message::image::{ImageContents, ImagePlatform};
 use crate::spec::Digest;
 
 /// An engine may write the whole archive to its disk before its first byte comes.
 const SILENCE_MAX: Duration = Duration::from_secs(10 * 60);
 /// Of a config or a manifest.
 const TEXT_BYTES_MAX: u64 = 4 << 20;
+
+/// Manifests and indexes of one image that are examined.
+const MANIFESTS_MAX: usize = 256;
 
 /// Why an image cannot be handed on.
 #[derive(Debug, thiserror::Error)]
@@ -46,16 +50,21 @@ struct Unpacked {
 }
 
 impl Images {
-    /// Has the engine hand an image out.
-    pub(super) async fn export(&self, image: Digest) -> Result<ImageContents, ExportError> {
+    /// Has the engine export an image. Of a multi-platform image, the build for `platform` is kept.
+    pub(super) async fn export(
+        &self,
+        image: Digest,
+        platform: &ImagePlatform,
+    ) -> Result<ImageContents, ExportError> {
         let unpacked = self.unpack(image).await?;
-        let listed = archive::listed(&unpacked.text(MANIFEST).await?)?;
-        let config = archive::file(&unpacked.files, &listed.config)?;
-        if config.digest != image {
-            return Err(ArchiveError::Packed.into());
-        }
-        let config = unpacked.text(&listed.config).await?;
-        let contents = archive::contents(&unpacked.files, &listed, config)?;
+        let root = unpacked.blob(image).await?;
+        let contents = match archive::layers_of(&root) {
+            Ok(_) => {
+                let listed = archive::listed(&unpacked.text(MANIFEST).await?)?;
+                archive::contents(&unpacked.files, &listed, root)?
+            }
+            Err(_) => unpacked.build_for(root, platform).await?,
+        };
         for layer in &contents.layers {
             if let Some(file) = unpacked.kept.get(&layer.digest) {
                 self.shelf.add(*layer, file.clone());
@@ -110,16 +119,60 @@ impl Images {
 }
 
 impl Unpacked {
-    /// A small file, whole.
+    /// The first complete build for `platform` below a manifest or an index. An engine has only the
+    /// platforms that it pulled or built.
+    async fn build_for(
+        &self,
+        root: Bytes,
+        platform: &ImagePlatform,
+    ) -> Result<ImageContents, ExportError> {
+        let has = |digest: Digest| self.kept.contains_key(&digest);
+        let mut pending = VecDeque::from([(Vec::new(), root)]);
+        let mut examined = 0;
+        while let Some((mut manifests, text)) = pending.pop_front() {
+            let manifest = Manifest::parse(&text)?;
+            manifests.push(text);
+            let layers = manifest.layers();
+            if let Some(config) = manifest.config
+                && has(config.digest)
+                && layers.iter().all(|layer| has(layer.digest))
+            {
+                let config = self.blob(config.digest).await?;
+                // Attestations are listed like builds, and their configs may be anything.
+                let is_image = archive::layers_of(&config).is_ok();
+                if is_image && manifest::platform_of(&config)?.runs_on(platform) {
+                    return Ok(ImageContents {
+                        config,
+                        layers,
+                        manifests,
+                    });
+                }
+            }
+            for child in manifest.manifests {
+                if has(child.digest) && examined < MANIFESTS_MAX {
+                    examined += 1;
+                    pending.push_back((manifests.clone(), self.blob(child.digest).await?));
+                }
+            }
+        }
+        Err(ArchiveError::Platform(platform.clone()).into())
+    }
+
+    /// A small file, by its path.
     async fn text(&self, path: &str) -> Result<Bytes, ExportError> {
-        let is = archive::file(&self.files, path)?;
-        let missing = || ArchiveError::Missing(path.to_owned());
-        let file = self.kept.get(&is.digest).ok_or_else(missing)?;
-        if is.bytes > TEXT_BYTES_MAX {
-            let why = format!("{} bytes, at most {TEXT_BYTES_MAX} are read", is.bytes);
+        self.blob(archive::file(&self.files, path)?.digest).await
+    }
+
+    /// A small file, by its digest.
+    async fn blob(&self, digest: Digest) -> Result<Bytes, ExportError> {
+        let missing = || ArchiveError::Missing(digest.to_string());
+        let file = self.kept.get(&digest).ok_or_else(missing)?;
+        let bytes = file.metadata()?.len();
+        if bytes > TEXT_BYTES_MAX {
+            let why = format!("{bytes} bytes, at most {TEXT_BYTES_MAX} are read");
             let what = "a text of the archive";
             return Err(ArchiveError::Unreadable { what, why }.into());
         }
-        Ok(read_at(file, 0, is.bytes).await?)
+        Ok(read_at(file, 0, bytes).await?)
     }
 }

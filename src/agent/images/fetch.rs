@@ -13,13 +13,16 @@ use tokio::time::{Instant, sleep};
 
 use super::Images;
 use super::archive::{self, MANIFEST};
-use super::choose::{Holder, choose_source};
+use super::choose::choose_source;
 use super::draft::{Draft, digest_of, read_at};
-use super::engine::Archive;
+use super::engine::{Archive, ImageView};
+use super::manifest;
 use super::shelf::Layer;
 use super::tar::{END, file_header, padding};
 use crate::agent::runtime::RuntimeError;
-use crate::message::image::{Answer, Ask, ImageContents, ImageLayer, PIECE_BYTES};
+use crate::message::image::{
+    Answer, Ask, ImageContents, ImageHolder, ImageLayer, ImagePlatform, PIECE_BYTES,
+};
 use crate::spec::{Digest, NodeId};
 
 /// For a node to have its engine hand out an image and to take it apart.
@@ -37,6 +40,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 const STALL_MAX: Duration = Duration::from_secs(60);
 /// What engines are asked at a time.
 const LOOKS_AT_ONCE: usize = 8;
+const OCI_LAYOUT: &str = r#"{"imageLayoutVersion":"1.0.0"}"#;
 
 /// Why an image did not come.
 #[derive(Debug, thiserror::Error)]
@@ -51,30 +55,49 @@ pub(super) enum FetchError {
     Disk(#[from] io::Error),
     #[error(transparent)]
     Engine(#[from] RuntimeError),
-    #[error(
-        "the engine took it and does not have it: it keeps images in another way than the engine it came from"
-    )]
+    #[error("the engine loaded it but does not list it")]
     NotTaken,
 }
 
 impl Images {
-    /// Makes sure that this node's engine has the image.
-    pub(super) async fn fetch(&self, image: Digest, holders: &[Holder]) -> Result<(), FetchError> {
+    /// Makes sure that this node's engine has the image that other nodes know by this id. Its id here
+    /// differs if this engine uses the other image store.
+    pub(super) async fn fetch(
+        &self,
+        image: Digest,
+        holders: &[ImageHolder],
+    ) -> Result<ImageView, FetchError> {
         let _others_wait = self.works.enter(image).await;
-        if self.engine.find(&image.to_string()).await?.is_some() {
-            return Ok(());
+        if let Some(view) = self.find_native(&[image]).await? {
+            return Ok(view);
         }
-        let contents = self.contents(image, holders).await?;
+        let platform = self.platform().await?;
+        let contents = self.contents(image, platform, holders).await?;
+        if let Some(view) = self.find_native(&possible_ids(&contents)).await? {
+            return Ok(view);
+        }
         let here = self.layers_here(&contents).await;
-        if let Err(error) = self.fetch_above(image, &contents, here, holders).await {
+        let view = match self.fetch_above(image, &contents, here, holders).await {
             // What was here may have been removed since.
-            if here == 0 || !matches!(error, FetchError::Engine(_)) {
-                return Err(error);
+            Err(FetchError::Engine(_)) if here > 0 => {
+                self.fetch_above(image, &contents, 0, holders).await?
             }
-            self.fetch_above(image, &contents, 0, holders).await?;
+            result => result?,
+        };
+        self.remember(image, platform.clone(), Arc::new(contents));
+        Ok(view)
+    }
+
+    /// The first of these images that is here for this node's platform.
+    async fn find_native(&self, ids: &[Digest]) -> Result<Option<ImageView>, RuntimeError> {
+        for id in ids {
+            if let Some(view) = self.engine.find(&id.to_string()).await?
+                && self.is_native(&view).await?
+            {
+                return Ok(Some(view));
+            }
         }
-        self.remember(image, Arc::new(contents));
-        Ok(())
+        Ok(None)
     }
 
     /// Fetches the layers above those that are here, and has the engine load all.
@@ -83,8 +106,8 @@ impl Images {
         image: Digest,
         contents: &ImageContents,
         here: usize,
-        holders: &[Holder],
-    ) -> Result<(), FetchError> {
+        holders: &[ImageHolder],
+    ) -> Result<ImageView, FetchError> {
         let missing: BTreeMap<Digest, ImageLayer> = contents.layers[here..]
             .iter()
             .map(|layer| (layer.digest, *layer))
@@ -97,29 +120,35 @@ impl Images {
             .buffer_unordered(LAYERS_AT_ONCE)
             .try_collect()
             .await?;
-        self.engine
-            .load(archive_of(image, contents, layers))
-            .await?;
-        match self.engine.find(&image.to_string()).await? {
-            Some(_) => Ok(()),
-            None => Err(FetchError::NotTaken),
-        }
+        self.engine.load(archive_of(contents, layers)).await?;
+        let view = self.find_native(&possible_ids(contents)).await?;
+        view.ok_or(FetchError::NotTaken)
     }
 
     /// What the image is made of. All nodes ask the same one first, so that one engine works for it.
     async fn contents(
         &self,
         image: Digest,
-        holders: &[Holder],
+        platform: &ImagePlatform,
+        holders: &[ImageHolder],
     ) -> Result<ImageContents, FetchError> {
         let mut refusals = Vec::new();
         let ask = Ask::Describe {
             image,
             with_layers: false,
+            platform: Some(platform.clone()),
         };
-        for holder in holders.iter().filter(|holder| holder.image == image) {
+        let is_source = |holder: &&ImageHolder| holder.image == image && holder.runs_on(platform);
+        for holder in holders.iter().filter(is_source) {
             let why = match self.peers.ask(holder.node, &ask, DESCRIBE_DEADLINE).await {
-                Ok(Answer::Described(contents)) if is_of(image, &contents) => return Ok(*contents),
+                Ok(Answer::Described(contents)) if manifest::verify(image, &contents) => {
+                    // Nodes of older releases do not report the platform beforehand.
+                    match manifest::platform_of(&contents.config) {
+                        Ok(built) if built.runs_on(platform) => return Ok(*contents),
+                        Ok(built) => format!("its image is for {built}, this node is {platform}"),
+                        Err(error) => error.to_string(),
+                    }
+                }
                 Ok(Answer::Refused(why)) | Err(why) => why,
                 Ok(_) => "what it says of the image is not true".to_owned(),
             };
@@ -129,18 +158,19 @@ impl Images {
     }
 
     /// How many of its layers the engine has already, from the lowest: those of images with the same
-    /// base. They need not come again.
+    /// base. They need not come again. The containerd image store needs every layer in the form that the
+    /// manifest lists, and does not report which forms it has.
     async fn layers_here(&self, contents: &ImageContents) -> usize {
+        let unpacked = archive::layers_of(&contents.config).unwrap_or_default();
         let images = self.engine.images().await.unwrap_or_default();
         let common = stream::iter(images)
             .map(|image| async move { self.engine.find(&image.id).await })
             .buffer_unordered(LOOKS_AT_ONCE)
             .filter_map(|found| std::future::ready(found.ok().flatten()))
+            .take_while(|found| std::future::ready(!found.is_manifest))
             .map(|found| {
-                let pairs = found.layers.iter().zip(&contents.layers);
-                pairs
-                    .take_while(|(one, other)| **one == other.digest)
-                    .count()
+                let pairs = found.layers.iter().zip(&unpacked);
+                pairs.take_while(|(one, other)| one == other).count()
             });
         common
             .fold(0, |most, common| std::future::ready(most.max(common)))
@@ -152,7 +182,7 @@ impl Images {
         &self,
         image: Digest,
         is: ImageLayer,
-        holders: &[Holder],
+        holders: &[ImageHolder],
     ) -> Result<Arc<Layer>, FetchError> {
         let _others_wait = self.works.enter(is.digest).await;
         if let Some(layer) = self.shelf.get_whole(is.digest) {
@@ -193,7 +223,7 @@ struct Download<'a> {
     images: &'a Images,
     image: Digest,
     layer: &'a Arc<Layer>,
-    holders: &'a [Holder],
+    holders: &'a [ImageHolder],
     /// They have sent something else before.
     distrusted: &'a BTreeSet<NodeId>,
     /// Bytes from each node.
@@ -238,7 +268,7 @@ impl Download<'_> {
         let ask = Ask::Offer {
             layer: self.layer.is.digest,
         };
-        let (others, _) = self.images.peers.others();
+        let others = self.images.peers.others();
         let holders: BTreeSet<NodeId> = self.holders.iter().map(|holder| holder.node).collect();
         let is_holder = |node: &&NodeId| holders.contains(node);
         let mut asked: Vec<NodeId> = others.iter().filter(is_holder).copied().collect();
@@ -265,8 +295,9 @@ impl Download<'_> {
         let ask = Ask::Describe {
             image: self.image,
             with_layers: true,
+            platform: self.images.platform.get().cloned(),
         };
-        let trusted = |holder: &&Holder| {
+        let trusted = |holder: &&ImageHolder| {
             holder.image == self.image && !self.distrusted.contains(&holder.node)
         };
         for holder in self.holders.iter().filter(trusted) {
@@ -304,23 +335,36 @@ impl Download<'_> {
     }
 }
 
-/// Whether that is what the image is made of: its id is its config's digest, and that names the layers.
-fn is_of(image: Digest, contents: &ImageContents) -> bool {
-    let layers: Vec<Digest> = contents.layers.iter().map(|layer| layer.digest).collect();
-    digest_of(&contents.config) == image && archive::layers_of(&contents.config) == Ok(layers)
+/// The ids of an image in the containerd image store and in the classic one.
+fn possible_ids(contents: &ImageContents) -> Vec<Digest> {
+    let manifests = manifest::manifests_for(contents);
+    let documents = manifests.first().into_iter().chain([&contents.config]);
+    documents.map(|text| digest_of(text)).collect()
 }
 
-/// The archive that an engine loads, with those of its layers that it does not have.
-fn archive_of(image: Digest, contents: &ImageContents, layers: Vec<Arc<Layer>>) -> Archive {
+/// The archive that an engine loads, with those of its layers that it does not have. The classic image
+/// store reads its `manifest.json`, and the containerd one its `index.json`.
+fn archive_of(contents: &ImageContents, layers: Vec<Arc<Layer>>) -> Archive {
     let all: Vec<Digest> = contents.layers.iter().map(|layer| layer.digest).collect();
     let text = |path: &str, text: Bytes| {
         let header = Bytes::copy_from_slice(&file_header(path, text.len() as u64));
         let padding = filling(text.len() as u64);
         stream::iter([Ok(header), Ok(text), Ok(padding)]).boxed()
     };
-    let mut parts: Vec<Archive> = vec![text(&archive::place(image), contents.config.clone())];
+    let blob = |content: &Bytes| text(&archive::place(digest_of(content)), content.clone());
+    let manifests = manifest::manifests_for(contents);
+    let mut parts: Vec<Archive> = manifests
+        .iter()
+        .chain([&contents.config])
+        .map(blob)
+        .collect();
     parts.extend(layers.into_iter().map(layer_of_archive));
-    parts.push(text(MANIFEST, archive::manifest(image, &all).into()));
+    let config = digest_of(&contents.config);
+    parts.push(text(MANIFEST, archive::manifest(config, &all).into()));
+    if let Some(root) = manifests.first() {
+        parts.push(text("index.json", manifest::archive_index(root)));
+        parts.push(text("oci-layout", OCI_LAYOUT.into()));
+    }
     parts.push(stream::iter([Ok(Bytes::from_static(END))]).boxed());
     stream::iter(parts).flatten().boxed()
 }

@@ -1,6 +1,7 @@
 //! Images as an engine or another node describes them.
 
 use super::archive::{layers_of, listed, normal};
+use super::manifest::{Manifest, archive_index, platform_of};
 use super::tar::{Part, TarReader};
 
 /// A tar file that comes in pieces.
@@ -26,8 +27,11 @@ pub fn image_archive(bytes: &[u8]) -> Option<()> {
     reader.finish().ok()
 }
 
-/// `manifest.json`, or the config that it names.
+/// `manifest.json`, an OCI manifest or index, or a config.
 pub fn image_description(bytes: &[u8]) -> Option<()> {
     let (listed, layers) = (listed(bytes), layers_of(bytes));
-    listed.map(drop).or(layers.map(drop)).ok()
+    let (manifest, platform) = (Manifest::parse(bytes), platform_of(bytes));
+    assert!(Manifest::parse(&archive_index(bytes)).is_ok());
+    let parsed = listed.map(drop).or(layers.map(drop));
+    parsed.or(manifest.map(drop)).or(platform.map(drop)).ok()
 }

@@ -1,10 +1,10 @@
 //! Images without a registry: what one node's engine has, every node can run.
 //!
-//! A task whose image is missing here is given to [`Images::obtain`]: other nodes are asked who has
-//! it, `choose` (pure) says from whom it comes, `fetch` gets its layers piece by piece and has the
-//! engine load them. `serve` answers the same questions of others: `export` takes apart what the engine
-//! hands out, by `archive` and `tar` (pure), and the `shelf` keeps the layers for a while, so that those
-//! who have got one serve the next.
+//! `obtain` decides where a task's image comes from, using `lookup` to find it on this node and on
+//! others, and `records` for the origin of each image. `fetch` downloads the layers from the nodes that
+//! `choose` (pure) picks, and has the engine load them. `serve` answers other nodes: `export` takes the
+//! engine's archive apart with `archive`, `manifest` and `tar` (pure), and the `shelf` caches the layers,
+//! so that a node that has received one can pass it on.
 //!
 //! Any node of the cluster may ask for any image: a worker cannot know what others are to run.
 
@@ -17,9 +17,12 @@ mod export;
 mod fetch;
 pub(super) mod fuzzing;
 mod lease;
+mod lookup;
+mod manifest;
 mod obtain;
 mod one_by_one;
 mod peers;
+mod records;
 mod serve;
 mod shelf;
 mod tar;
@@ -27,25 +30,26 @@ mod tar;
 mod tests;
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use swarmr_net::quic::Pool;
-use tokio::sync::watch;
+use tokio::sync::{OnceCell, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use self::engine::{Bounded, ImageEngine};
 use self::one_by_one::OneByOne;
 use self::peers::Peers;
+use self::records::Records;
 use self::shelf::Shelf;
 use super::runtime::RuntimeError;
-use crate::message::image::{HeldImage, ImageContents};
-use crate::spec::Digest;
+use crate::message::image::{HeldImage, ImageContents, ImagePlatform};
+use crate::spec::{Digest, ServiceId, Timestamp};
 use crate::state::assignment::Assignment;
 
-pub(super) use obtain::ImageWant;
+pub(super) use obtain::{ImageWant, ObtainedImage};
 
 /// How often the shelf is looked through.
 const TIDY_EVERY: Duration = Duration::from_secs(60);
@@ -66,23 +70,36 @@ pub(crate) struct Images {
     engine: Arc<dyn ImageEngine>,
     peers: Peers,
     shelf: Shelf,
-    known: Mutex<BTreeMap<Digest, Arc<ImageContents>>>,
-    works: OneByOne,
     polls: arrival::Polls,
+    records: Records,
+    platform: OnceCell<ImagePlatform>,
+    known: Mutex<ContentsCache>,
+    works: OneByOne<Digest>,
+    /// Tasks of a service that start together share one attempt to get their image.
+    attempts: OneByOne<(ServiceId, String), Option<Result<ObtainedImage, RuntimeError>>>,
 }
+
+/// By image id and by the platform that the contents were selected for.
+type ContentsCache = BTreeMap<(Digest, ImagePlatform), Arc<ImageContents>>;
 
 impl Images {
     pub(super) fn new(
         hostname: String,
-        folder: PathBuf,
+        state_dir: &Path,
+        now: Timestamp,
         sharing: ImageSharing,
         assignment: watch::Receiver<Option<Arc<Assignment>>>,
     ) -> Self {
+        // An assignment from the disk means that this node has run tasks before.
+        let has_history = assignment.borrow().is_some();
         Self {
             hostname,
             engine: Arc::new(Bounded(sharing.engine)),
             peers: Peers::new(sharing.pool, assignment),
-            shelf: Shelf::new(folder),
+            shelf: Shelf::new(state_dir.join("agent/images")),
+            records: Records::open(state_dir, has_history.then_some(now)),
+            platform: OnceCell::new(),
+            attempts: OneByOne::default(),
             known: Mutex::default(),
             works: OneByOne::default(),
             polls: arrival::Polls::default(),
@@ -96,6 +113,10 @@ impl Images {
                 () = stop.cancelled() => return,
                 () = tokio::time::sleep(TIDY_EVERY) => self.shelf.tidy(Instant::now()),
             }
+            tokio::select! {
+                () = stop.cancelled() => return,
+                () = self.records.prune(&*self.engine) => {}
+            }
         }
     }
 
@@ -108,15 +129,22 @@ impl Images {
         self.engine.remove(reference).await
     }
 
-    fn known(&self) -> MutexGuard<'_, BTreeMap<Digest, Arc<ImageContents>>> {
+    /// The platform of this node's engine.
+    async fn platform(&self) -> Result<&ImagePlatform, RuntimeError> {
+        self.platform
+            .get_or_try_init(|| self.engine.platform())
+            .await
+    }
+
+    fn known(&self) -> MutexGuard<'_, ContentsCache> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn remember(&self, image: Digest, contents: Arc<ImageContents>) {
+    fn remember(&self, image: Digest, platform: ImagePlatform, contents: Arc<ImageContents>) {
         let mut known = self.known();
         if known.len() >= KNOWN_MAX {
             known.pop_first();
         }
-        known.insert(image, contents);
+        known.insert((image, platform), contents);
     }
 }

@@ -1,148 +1,454 @@
-//! Where a task's missing image comes from: another node of the cluster, or its registry.
+//! The choice of where a task's image comes from: this node, another node, or its registry.
+
+use std::collections::BTreeSet;
 
 use tokio::sync::watch;
 
 use super::Images;
-use super::choose::{Choice, Holder, choose_image};
+use super::engine::ImageView;
 use super::fetch::FetchError;
+use super::lookup::LocalImage;
 use crate::agent::registry::{self, Login};
-use crate::agent::runtime::{Runtime, RuntimeError};
-use crate::message::image::{Answer, Ask};
-use crate::spec::{Digest, image};
+use crate::agent::runtime::{PullPolicy, Runtime, RuntimeError};
+use crate::message::image::{
+    ImageHolder, ImageOrigin, ImagePlatform, select_holder, without_superseded,
+};
+use crate::spec::secret::SecretPayload;
+use crate::spec::{Digest, NodeId, ServiceId, image};
 
-/// An image that is not here.
+/// Different ids of one image that are tried before the next source.
+const CANDIDATES_MAX: usize = 3;
+
+/// The image that a task needs.
 #[derive(Debug, Clone)]
 pub(in crate::agent) struct ImageWant {
+    pub(in crate::agent) service: ServiceId,
     /// As the service names it.
     pub(in crate::agent) reference: String,
     /// For its registry.
     pub(in crate::agent) login: Option<Login>,
 }
 
+/// An image in this node's engine that a container can be created from.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(in crate::agent) struct ObtainedImage {
+    /// Its name or id in the engine, if the engine does not know it by the service's reference.
+    pub(in crate::agent) name: Option<String>,
+    /// Why it may not be the image that was asked for.
+    pub(in crate::agent) warning: Option<String>,
+}
+
 impl Images {
-    /// Makes the image available, and returns what the engine knows it by when that is not its
-    /// reference. Says through `say` what is waited for.
+    /// The image, if this node has it and no other source could have a better one: it is pinned by
+    /// a digest, or a user built or loaded it here.
+    pub(in crate::agent) async fn final_local_image(
+        &self,
+        reference: &str,
+    ) -> Result<Option<ObtainedImage>, RuntimeError> {
+        let Some(local) = self.find_local(reference).await? else {
+            return Ok(None);
+        };
+        let provenance = self.records.provenance(&local.view);
+        let is_final = match provenance.origin(&image::repository(reference)) {
+            _ if reference.contains('@') => local.is_native,
+            ImageOrigin::Local | ImageOrigin::Untracked => provenance.copied_from.is_none(),
+            ImageOrigin::Registry | ImageOrigin::Unverified(_) => false,
+        };
+        match is_final {
+            true => self.obtained(&local, reference).await.map(Some),
+            false => Ok(None),
+        }
+    }
+
+    /// Makes the image available. Reports through `progress` what it waits for.
     pub(in crate::agent) async fn obtain(
         &self,
         runtime: &dyn Runtime,
         wanted: &ImageWant,
-        say: &watch::Sender<String>,
-    ) -> Result<Option<String>, RuntimeError> {
+        progress: &watch::Sender<String>,
+    ) -> Result<ObtainedImage, RuntimeError> {
         let reference = wanted.reference.as_str();
-        let id = image::digest(reference);
-        if let Some(id) = id
-            && self.engine.find(&id.to_string()).await?.is_some()
-        {
-            return self.called(id, reference).await.map(Some);
+        progress.send_replace(format!("pulling image {reference}"));
+        let key = (wanted.service, reference.to_owned());
+        let mut shared = self.attempts.enter(key).await;
+        if let Some(result) = &*shared {
+            return result.clone();
         }
-        say.send_replace(format!("asking other nodes for image {reference}"));
-        let holders = self.holders(reference, id).await;
-        let choice = choose_image(id, &holders);
-        let mut refusals = Vec::new();
-        if let Choice::Now(image) = choice {
-            match self.fetch_as(image, reference, &holders, say).await {
-                Ok(()) => return self.called(image, reference).await.map(Some),
-                Err(error) => refusals.push(error.to_string()),
-            }
-        }
-        say.send_replace(format!("pulling image {reference} from its registry"));
-        let pulled = registry::pull(runtime, reference, wanted.login.as_ref());
-        let error = match pulled.await {
-            Ok(()) => return Ok(None),
-            Err(error @ RuntimeError::Unavailable(_)) => return Err(error),
-            Err(error) => error,
-        };
-        match choice {
-            Choice::Now(_) => {}
-            Choice::AfterRegistry(image) => {
-                match self.fetch_as(image, reference, &holders, say).await {
-                    Ok(()) => return self.called(image, reference).await.map(Some),
-                    Err(error) => refusals.push(error.to_string()),
+        let result = match self.final_local_image(reference).await? {
+            Some(obtained) => Ok(obtained),
+            None => {
+                let attempt = Attempt {
+                    images: self,
+                    runtime,
+                    reference,
+                    repository: image::repository(reference),
+                    login: wanted.login.as_ref(),
+                    progress,
+                    platform: self.platform().await?,
+                    local: self.find_local(reference).await?,
+                    problems: Vec::new(),
+                };
+                match reference.contains('@') {
+                    true => attempt.by_digest().await,
+                    false => attempt.by_tag().await,
                 }
             }
-            Choice::Unclear(differences) => refusals.push(format!(
-                "other nodes have different images of that name ({differences}): say which by \
-                 --image {}@sha256:…",
-                image::familiar(reference)
-            )),
-            Choice::Nobody => {
-                let load = "load it on any node with \"swarmr image load FILE\"";
-                refusals.push(match self.peers.silent() {
-                    0 => format!("no other node has it either: {load}"),
-                    silent => {
-                        format!("no node that answers has it, and {silent} do not answer: {load}")
-                    }
-                });
-            }
-        }
-        Err(RuntimeError::NoSuchImage(format!(
-            "{error}; {}",
-            refusals.join("; ")
-        )))
+        };
+        *shared = Some(result.clone());
+        result
     }
 
-    /// What a container of an image that is here is to be made of: its name where that means it, for
-    /// engines list containers with what they were made of, and people know names.
-    async fn called(&self, image: Digest, reference: &str) -> Result<String, RuntimeError> {
+    async fn obtained(
+        &self,
+        local: &LocalImage,
+        reference: &str,
+    ) -> Result<ObtainedImage, RuntimeError> {
+        match local.is_direct {
+            true => Ok(ObtainedImage::default()),
+            false => self.obtained_by_id(local.view.id, reference).await,
+        }
+    }
+
+    /// Prefers the name to the id, because engines list a container with what it was created from.
+    async fn obtained_by_id(
+        &self,
+        id: Digest,
+        reference: &str,
+    ) -> Result<ObtainedImage, RuntimeError> {
         let name = image::familiar(reference);
         let named = self.engine.find(&name).await?;
-        Ok(match named {
-            Some(view) if view.id == image => name,
-            _ => image.to_string(),
+        Ok(ObtainedImage {
+            name: Some(match named {
+                Some(view) if view.id == id => name,
+                _ => id.to_string(),
+            }),
+            warning: None,
         })
     }
 
-    /// Who has it: by its id, if that is what the digest is, or by its reference.
-    async fn holders(&self, reference: &str, id: Option<Digest>) -> Vec<Holder> {
-        let (others, managers) = self.peers.others();
-        let mut holders = Vec::new();
-        for reference in id
-            .map(|id| id.to_string())
-            .iter()
-            .map(String::as_str)
-            .chain([reference])
-        {
-            let ask = Ask::Find {
-                reference: reference.to_owned(),
-            };
-            for (node, answer) in self.peers.ask_all(others.clone(), &ask).await {
-                if let Answer::Found(found) = answer {
-                    holders.push(Holder {
-                        node,
-                        hostname: found.hostname,
-                        image: found.image,
-                        is_manager: managers.contains(&node),
-                    });
-                }
-            }
-            if !holders.is_empty() {
-                break;
-            }
-        }
-        // All nodes ask in the same order.
-        holders.sort_by_key(|holder| (!holder.is_manager, holder.node));
-        holders
-    }
-
-    async fn fetch_as(
+    /// Records where a transferred image came from, and tags it.
+    async fn register_copy(
         &self,
-        image: Digest,
+        view: &ImageView,
         reference: &str,
-        holders: &[Holder],
-        say: &watch::Sender<String>,
-    ) -> Result<(), FetchError> {
-        if let Some(holder) = holders.iter().find(|holder| holder.image == image) {
-            let host = &holder.hostname;
-            say.send_replace(format!("fetching image {reference} from node {host}"));
-        }
-        self.fetch(image, holders).await?;
-        // For people, and so that no prune takes it; the name of another image stays where it is.
+        source: &ImageHolder,
+    ) -> Result<(), RuntimeError> {
+        // Otherwise the engine had the image already, under another name.
+        let is_new = view.tags.is_empty()
+            && view.registry_references.is_empty()
+            && !self.records.contains(view.id);
+        let membership = self.peers.membership();
+        let is_manager = membership.is_some_and(|(_, managers)| managers.contains(&source.node));
+        let first_holder = source.copied_from().filter(|_| is_manager);
+        let repository = image::repository(reference);
+        let origin = source.origin(&repository);
+        // The source may have pulled the same digest from another repository.
+        let unverified_manifest = source.provenance().and_then(|known| {
+            let requested = image::digest(reference).filter(|_| !known.repositories.is_empty());
+            known.unverified_manifest.or(requested)
+        });
+        let recorded = self.records.update(view, |record| {
+            // A worker could claim any digest for its image, so only the one that was asked for counts.
+            if let Some(known) = source.provenance().filter(|_| source.is_trusted) {
+                record.aliases.extend(&known.aliases);
+            }
+            record.aliases.push(source.image);
+            record.aliases.extend(image::digest(reference));
+            if origin == ImageOrigin::Registry {
+                record.repositories.push(repository);
+            }
+            if is_new {
+                record.copied_from = Some(first_holder.unwrap_or(source.node));
+                record.unverified_manifest = unverified_manifest;
+                record.is_untracked = origin == ImageOrigin::Untracked;
+            }
+        });
+        recorded.await;
+        // The tag protects the image from a prune. It is taken from an earlier copy, but never from
+        // an image that a user put here.
         let name = image::familiar(reference);
-        if self.engine.find(&name).await?.is_none()
-            && let Err(error) = self.engine.tag(image, &name).await
-        {
-            tracing::warn!(%image, name, %error, "an image has no name here");
+        let is_free = self.engine.find(&name).await?.is_none_or(|named| {
+            named.id != view.id && self.records.provenance(&named).copied_from.is_some()
+        });
+        if is_free && let Err(error) = self.engine.tag(view.id, &name).await {
+            tracing::warn!(image = %view.id, name, %error, "cannot tag a transferred image");
         }
         Ok(())
+    }
+}
+
+/// One attempt to get an image.
+struct Attempt<'a> {
+    images: &'a Images,
+    runtime: &'a dyn Runtime,
+    reference: &'a str,
+    repository: String,
+    login: Option<&'a Login>,
+    progress: &'a watch::Sender<String>,
+    platform: &'a ImagePlatform,
+    /// What this node had under the reference at the start.
+    local: Option<LocalImage>,
+    /// Why each source has failed.
+    problems: Vec<String>,
+}
+
+impl Attempt<'_> {
+    /// A digest always means the same image, so the nearest reliable source is the best.
+    async fn by_digest(mut self) -> Result<ObtainedImage, RuntimeError> {
+        let holders = self.holders(self.images.peers.others()).await;
+        let digest = image::digest(self.reference);
+        // An id verifies itself; an alias is a claim.
+        let (mut reliable, claimed): (Vec<&ImageHolder>, Vec<&ImageHolder>) = self
+            .for_this_platform(holders.iter())
+            .into_iter()
+            .partition(|holder| holder.is_trusted || Some(holder.image) == digest);
+        reliable.sort_by_key(|holder| Some(holder.image) != digest);
+        let mut tried = BTreeSet::new();
+        reliable.retain(|holder| tried.insert(holder.image));
+        reliable.truncate(CANDIDATES_MAX);
+        for holder in reliable {
+            if let Some(obtained) = self.copy(holder, &holders).await? {
+                return Ok(obtained);
+            }
+        }
+        self.release_digest().await;
+        if let Some(obtained) = self.pull().await? {
+            return Ok(obtained);
+        }
+        match self.copy_selected(&claimed, &holders).await? {
+            Some((obtained, _)) => Ok(obtained),
+            None => self.fall_back(holders.is_empty()).await,
+        }
+    }
+
+    /// A tag means a user's own build if there is one, and otherwise what the registry has now.
+    async fn by_tag(mut self) -> Result<ObtainedImage, RuntimeError> {
+        let mut others = self.images.peers.others();
+        let mut is_pulled = false;
+        if let Some(local) = &self.local {
+            let provenance = self.images.records.provenance(&local.view);
+            is_pulled = !self.is_build(provenance.origin(&self.repository)).await;
+            if !is_pulled && provenance.copied_from.is_none() {
+                return Ok(ObtainedImage::default());
+            }
+            // Only these can supersede an image that is here.
+            let (_, managers) = self.images.peers.membership().unzip();
+            let managers = managers.unwrap_or_default();
+            others.retain(|node| managers.contains(node) || provenance.copied_from == Some(*node));
+        }
+        let holders = self.holders(others).await;
+        let current = without_superseded(&holders);
+        let builds = self.trusted_builds(&current).await;
+        if !builds.is_empty() {
+            // The registry is not asked: its image of that name may be a stranger's.
+            let builds = self.for_this_platform(builds.into_iter());
+            return match self.copy_selected(&builds, &holders).await? {
+                Some((obtained, _)) => Ok(obtained),
+                None => self.fall_back(false).await,
+            };
+        }
+        if let Some(obtained) = self.pull().await? {
+            return Ok(obtained);
+        }
+        if is_pulled && self.local.as_ref().is_some_and(|local| local.is_native) {
+            return self.fall_back(false).await;
+        }
+        let usable = self.for_this_platform(current.into_iter());
+        let Some((mut obtained, source)) = self.copy_selected(&usable, &holders).await? else {
+            return self.fall_back(holders.is_empty()).await;
+        };
+        // A manager's build would have been chosen above.
+        if source.is_trusted || source.origin(&self.repository) == ImageOrigin::Registry {
+            let used = format!("image {} of node {}", source.image, source.hostname);
+            obtained.warning = Some(self.warning(&used));
+        }
+        Ok(obtained)
+    }
+
+    async fn holders(&self, others: Vec<NodeId>) -> Vec<ImageHolder> {
+        self.report(format!("asking other nodes for image {}", self.reference));
+        self.images.holders_among(self.reference, others).await
+    }
+
+    /// The trusted holders whose image did not come from the registry.
+    async fn trusted_builds<'h>(&self, holders: &[&'h ImageHolder]) -> Vec<&'h ImageHolder> {
+        let mut builds = Vec::new();
+        // Managers usually have the same image, and the registry is asked about it once.
+        let mut checked: Vec<(ImageOrigin, bool)> = Vec::new();
+        for &holder in holders {
+            if !holder.is_trusted {
+                continue;
+            }
+            let origin = holder.origin(&self.repository);
+            let known = checked.iter().find(|(known, _)| *known == origin).copied();
+            let is_build = match known {
+                Some((_, is_build)) => is_build,
+                None => self.is_build(origin).await,
+            };
+            checked.push((origin, is_build));
+            if is_build {
+                builds.push(holder);
+            }
+        }
+        builds
+    }
+
+    /// Whether an image of this origin must be treated as a user's own build.
+    async fn is_build(&self, origin: ImageOrigin) -> bool {
+        let manifest = match origin {
+            ImageOrigin::Local | ImageOrigin::Untracked => return true,
+            ImageOrigin::Registry => return false,
+            ImageOrigin::Unverified(manifest) => manifest,
+        };
+        self.report(format!(
+            "asking the registry about image {}",
+            self.reference
+        ));
+        let reference = format!("{}@{manifest}", self.repository);
+        let (engine, reference) = (&self.images.engine, reference.as_str());
+        let lookup = |auth: Option<SecretPayload>| async move {
+            engine.find_in_registry(reference, auth.as_ref()).await
+        };
+        let found = registry::with_login(reference, self.login, lookup).await;
+        found
+            .inspect_err(|error| tracing::debug!(reference, %error, "treated as a local build"))
+            .is_err()
+    }
+
+    fn for_this_platform<'h>(
+        &mut self,
+        holders: impl Iterator<Item = &'h ImageHolder>,
+    ) -> Vec<&'h ImageHolder> {
+        let (native, foreign): (Vec<_>, Vec<_>) =
+            holders.partition(|holder| holder.runs_on(self.platform));
+        if let Some(holder) = foreign.first().filter(|_| native.is_empty()) {
+            let platforms = holder.platforms().iter().map(ToString::to_string);
+            self.problems.push(format!(
+                "node {} has it only for {}, and this node is {}: build it for this platform, or \
+                 add a constraint on node.platform.arch",
+                holder.hostname,
+                platforms.collect::<Vec<_>>().join(", "),
+                self.platform
+            ));
+        }
+        native
+    }
+
+    /// Copies the image that the candidates agree on, and returns its source too.
+    async fn copy_selected<'h>(
+        &mut self,
+        candidates: &[&'h ImageHolder],
+        holders: &[ImageHolder],
+    ) -> Result<Option<(ObtainedImage, &'h ImageHolder)>, RuntimeError> {
+        match select_holder(candidates, None) {
+            Ok(Some(source)) => Ok(self.copy(source, holders).await?.map(|it| (it, source))),
+            Ok(None) => Ok(None),
+            Err(ambiguous) => {
+                self.problems.push(ambiguous.to_string());
+                Ok(None)
+            }
+        }
+    }
+
+    /// Gets the image of `source`. `None` if that fails.
+    async fn copy(
+        &mut self,
+        source: &ImageHolder,
+        holders: &[ImageHolder],
+    ) -> Result<Option<ObtainedImage>, RuntimeError> {
+        let (images, reference) = (self.images, self.reference);
+        if let Some(local) = self.local.as_ref().filter(|local| local.is_native) {
+            let aliases = images.records.provenance(&local.view).aliases;
+            if local.view.id == source.image || aliases.contains(&source.image) {
+                return images.obtained(local, reference).await.map(Some);
+            }
+        }
+        let host = &source.hostname;
+        self.report(format!("fetching image {reference} from node {host}"));
+        let here = images.peers.membership().map(|(here, _)| here);
+        let mut others = holders.to_vec();
+        others.retain(|holder| Some(holder.node) != here);
+        match images.fetch(source.image, &others).await {
+            Ok(view) => {
+                images.register_copy(&view, reference, source).await?;
+                images.obtained_by_id(view.id, reference).await.map(Some)
+            }
+            Err(FetchError::Engine(error @ RuntimeError::Unavailable(_))) => Err(error),
+            Err(error) => {
+                self.problems.push(error.to_string());
+                Ok(None)
+            }
+        }
+    }
+
+    /// The classic image store refuses to pull a digest that it has for another platform. Its
+    /// reference to the digest can go if a tag keeps that image.
+    async fn release_digest(&self) {
+        let is_blocking = |local: &LocalImage| {
+            local.is_direct && !local.view.is_manifest && !local.view.tags.is_empty()
+        };
+        let Some(local) = self.local.as_ref().filter(|local| is_blocking(local)) else {
+            return;
+        };
+        let Some(digest) = image::digest(self.reference) else {
+            return;
+        };
+        // The record takes over what the engine forgets.
+        self.images.records.update(&local.view, |_| {}).await;
+        let reference = format!("{}@{digest}", self.repository);
+        if let Err(error) = self.images.engine.remove(&reference).await {
+            tracing::debug!(reference, %error, "cannot release the digest");
+        }
+    }
+
+    /// `None` if the registry does not deliver.
+    async fn pull(&mut self) -> Result<Option<ObtainedImage>, RuntimeError> {
+        let reference = self.reference;
+        self.report(format!("pulling image {reference} from its registry"));
+        match registry::pull(self.runtime, reference, PullPolicy::Always, self.login).await {
+            Ok(()) => {}
+            Err(error @ RuntimeError::Unavailable(_)) => return Err(error),
+            Err(error) => {
+                self.problems.insert(0, error.to_string());
+                return Ok(None);
+            }
+        }
+        let pulled = self.images.engine.find(reference).await?;
+        if let Some(view) = pulled.filter(|view| view.is_manifest) {
+            let repository = self.repository.clone();
+            let records = &self.images.records;
+            let recorded = records.update(&view, |record| record.repositories.push(repository));
+            recorded.await;
+        }
+        Ok(Some(ObtainedImage::default()))
+    }
+
+    /// Every source has failed. An image for another platform may still run, by emulation.
+    async fn fall_back(&mut self, is_nowhere: bool) -> Result<ObtainedImage, RuntimeError> {
+        if let Some(local) = &self.local {
+            let mut obtained = self.images.obtained(local, self.reference).await?;
+            let (id, platform) = (local.view.id, &local.view.platform);
+            obtained.warning = Some(self.warning(&format!("the local image {id} ({platform})")));
+            return Ok(obtained);
+        }
+        if is_nowhere {
+            let load = "load it on any node with \"swarmr image load FILE\"";
+            self.problems.push(match self.images.peers.silent() {
+                0 => format!("no other node has it either: {load}"),
+                silent => {
+                    format!("no node that answers has it, and {silent} do not answer: {load}")
+                }
+            });
+        }
+        Err(RuntimeError::NoSuchImage(self.problems.join("; ")))
+    }
+
+    fn warning(&self, used: &str) -> String {
+        let (reference, problems) = (self.reference, self.problems.join("; "));
+        format!("cannot pull {reference}, using {used}: {problems}")
+    }
+
+    fn report(&self, activity: String) {
+        self.progress.send_replace(activity);
     }
 }

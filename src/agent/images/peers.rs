@@ -9,7 +9,7 @@ use futures::stream;
 use swarmr_net::in_words;
 use swarmr_net::quic::Pool;
 use tokio::sync::watch;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use crate::message::IMAGE;
 use crate::message::image::{Answer, Ask};
@@ -45,17 +45,29 @@ impl Peers {
         }
     }
 
-    /// All other nodes that are not known to be silent, and which of them are managers.
-    pub(super) fn others(&self) -> (Vec<NodeId>, BTreeSet<NodeId>) {
+    /// All other nodes that are not known to be silent.
+    pub(super) fn others(&self) -> Vec<NodeId> {
         let Some(assignment) = self.assignment.borrow().clone() else {
-            return (Vec::new(), BTreeSet::new());
+            return Vec::new();
         };
         let mut silent = self.silent.lock().unwrap_or_else(PoisonError::into_inner);
         silent.retain(|_, since| since.elapsed() < SHUNNED_FOR);
         let members = assignment.members.0.iter().map(|member| member.node);
         let others = members.filter(|node| *node != assignment.node && !silent.contains_key(node));
+        others.collect()
+    }
+
+    /// Waits briefly for the first assignment, which may lag behind `init` or `join`.
+    pub(super) async fn await_membership(&self) {
+        let mut assignment = self.assignment.clone();
+        drop(timeout(LOOK_DEADLINE, assignment.wait_for(Option::is_some)).await);
+    }
+
+    /// This node's id and the managers, once it has an assignment.
+    pub(super) fn membership(&self) -> Option<(NodeId, BTreeSet<NodeId>)> {
+        let assignment = self.assignment.borrow().clone()?;
         let managers = assignment.managers.iter().map(|manager| manager.node);
-        (others.collect(), managers.collect())
+        Some((assignment.node, managers.collect()))
     }
 
     /// How many nodes have not answered lately: nobody knows what they have.

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 
 use super::Images;
 use super::draft::read_at;
-use crate::message::image::{Answer, Ask, Found, PIECE_BYTES};
+use crate::message::image::{Answer, Ask, ImagePlatform, PIECE_BYTES};
 use crate::spec::{Digest, NodeId};
 use crate::state::codec;
 
@@ -53,15 +53,19 @@ impl Images {
 
     async fn answer(&self, from: NodeId, ask: Ask) -> Answer {
         match ask {
-            Ask::Find { reference } => match self.engine.find(&reference).await {
-                Ok(Some(found)) => Answer::Found(Box::new(Found {
-                    image: found.id,
-                    hostname: self.hostname.clone(),
-                })),
+            Ask::Find { reference } => match self.answer_find(&reference).await {
+                Ok(Some(found)) => Answer::Found(Box::new(found)),
                 Ok(None) => Answer::Nothing,
                 Err(error) => Answer::Refused(error.to_string()),
             },
-            Ask::Describe { image, with_layers } => self.describe(image, with_layers).await,
+            Ask::Describe {
+                image,
+                with_layers,
+                platform,
+            } => {
+                self.describe(image, with_layers, platform.unwrap_or_default())
+                    .await
+            }
             Ask::Offer { layer } => match self.shelf.get(layer) {
                 Some(layer) => Answer::Offered(layer.offer(from)),
                 None => Answer::Nothing,
@@ -70,18 +74,18 @@ impl Images {
         }
     }
 
-    async fn describe(&self, image: Digest, with_layers: bool) -> Answer {
+    async fn describe(&self, image: Digest, with_layers: bool, platform: ImagePlatform) -> Answer {
         let _others_wait = self.works.enter(image).await;
-        let known = self.known().get(&image).cloned();
+        let known = self.known().get(&(image, platform.clone())).cloned();
         if let Some(known) = known {
             let mut layers = known.layers.iter();
             if !with_layers || layers.all(|layer| self.shelf.get_whole(layer.digest).is_some()) {
                 return Answer::Described(Box::new((*known).clone()));
             }
         }
-        match self.export(image).await {
+        match self.export(image, &platform).await {
             Ok(contents) => {
-                self.remember(image, Arc::new(contents.clone()));
+                self.remember(image, platform, Arc::new(contents.clone()));
                 Answer::Described(Box::new(contents))
             }
             Err(error) => {

@@ -1,6 +1,7 @@
 //! Nodes on the loopback with engines that only hold images.
 
 mod engine;
+mod sources;
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::atomic::Ordering;
@@ -30,13 +31,19 @@ struct Node {
     engine: Arc<Engine>,
     images: Arc<Images>,
     door: Door,
-    _folder: tempfile::TempDir,
+    folder: tempfile::TempDir,
 }
 
 impl Node {
     async fn obtain(&self) -> Result<Option<String>, RuntimeError> {
+        self.obtain_image(NAME).await.map(|obtained| obtained.name)
+    }
+
+    /// The registry has every image whose name does not contain `missing`.
+    async fn obtain_image(&self, reference: &str) -> Result<ObtainedImage, RuntimeError> {
         let wanted = ImageWant {
-            reference: NAME.to_owned(),
+            service: ServiceId::from_bits(1),
+            reference: reference.to_owned(),
             login: None,
         };
         let say = watch::Sender::new(String::new());
@@ -128,7 +135,8 @@ fn node(cluster: ClusterId, id: NodeId, door: Door, members: &[ClusterMember]) -
     let told = watch::Sender::new(Some(Arc::new(assignment)));
     let images = Images::new(
         format!("h{id}"),
-        folder.path().to_owned(),
+        folder.path(),
+        Timestamp(0),
         sharing,
         told.subscribe(),
     );
@@ -142,7 +150,7 @@ fn node(cluster: ClusterId, id: NodeId, door: Door, members: &[ClusterMember]) -
         engine,
         images,
         door,
-        _folder: folder,
+        folder,
     }
 }
 
@@ -222,6 +230,7 @@ async fn lie(ask: Ask, image: &Built) -> Answer {
         Ask::Find { .. } => Answer::Found(Box::new(Found {
             image: image.id(),
             hostname: "liar".to_owned(),
+            details: None,
         })),
         Ask::Describe { .. } => Answer::Described(Box::new(ImageContents {
             config: Bytes::from_static(b"{\"rootfs\":{\"diff_ids\":[]}}"),
@@ -229,6 +238,7 @@ async fn lie(ask: Ask, image: &Built) -> Answer {
                 digest: image.digests()[0],
                 bytes: 7,
             }],
+            manifests: Vec::new(),
         })),
         Ask::Offer { .. } => Answer::Offered(LayerOffer {
             bytes: 0,

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use tokio::sync::watch;
 
 use super::Worker;
-use crate::agent::images::ImageWant;
+use crate::agent::images::{ImageWant, ObtainedImage};
 use crate::agent::order::{Order, Wanted};
 use crate::agent::registry::{self, Login};
-use crate::agent::runtime::RuntimeError;
+use crate::agent::runtime::{PullPolicy, RuntimeError};
 use crate::state::assignment::{AssignedLogin, Want};
+use crate::state::task::TaskState;
 
 /// What is known of the image of the container whose turn it is.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,8 +22,34 @@ pub(super) enum Image {
 }
 
 impl Worker {
+    /// Whether the image has to be obtained before the container is created. That the engine has one
+    /// of that name is not enough: it may be out of date, or for another platform.
+    pub(super) fn needs_image(&self) -> bool {
+        match self.image {
+            Image::Unknown => self.shared.images.is_some(),
+            Image::Missing => true,
+            Image::Obtained(_) => false,
+        }
+    }
+
+    /// The error text of the task's status: `err`, or for a running task the warning about its image.
+    pub(super) fn or_image_warning(&self, err: String) -> String {
+        match &self.image_warning {
+            Some(warning) if err.is_empty() && self.facts.state == TaskState::Running => {
+                format!("warning: {warning}")
+            }
+            _ => err,
+        }
+    }
+
     pub(super) async fn pull(&mut self, order: &Arc<Order>) {
         let reference = order.container_at(self.facts.stage).image;
+        // This needs no login, so it does not wait for a manager.
+        if let Some(images) = self.shared.images.clone()
+            && let Some(result) = images.final_local_image(&reference).await.transpose()
+        {
+            return self.finish_pull(result).await;
+        }
         let login = match order.login_for(&reference) {
             None => None,
             Some(AssignedLogin {
@@ -42,16 +69,20 @@ impl Worker {
                 return self.changed(None).await;
             }
         };
-        let wanted = ImageWant { reference, login };
+        let wanted = ImageWant {
+            service: order.service,
+            reference,
+            login,
+        };
         let (runtime, images) = (self.shared.runtime.clone(), self.shared.images.clone());
         let (say, mut said) = watch::channel(String::new());
         let obtaining = async {
             match images {
                 Some(images) => images.obtain(&*runtime, &wanted, &say).await,
                 None => {
-                    let pulling =
-                        registry::pull(&*runtime, &wanted.reference, wanted.login.as_ref());
-                    pulling.await.map(|()| None)
+                    let (reference, login) = (&wanted.reference, wanted.login.as_ref());
+                    let pulling = registry::pull(&*runtime, reference, PullPolicy::Missing, login);
+                    pulling.await.map(|()| ObtainedImage::default())
                 }
             }
         };
@@ -67,9 +98,22 @@ impl Worker {
                 () = unwanted(&mut self.wanted) => return,
             }
         };
+        self.finish_pull(result).await;
+    }
+
+    async fn finish_pull(&mut self, result: Result<ObtainedImage, RuntimeError>) {
         match result {
-            Ok(name) => self.image = Image::Obtained(name),
+            Ok(ObtainedImage { name, warning }) => {
+                if let Some(warning) = warning {
+                    tracing::warn!(task = %self.task, "{warning}");
+                    self.image_warning = Some(warning);
+                }
+                self.image = Image::Obtained(name);
+            }
             Err(error @ RuntimeError::Unavailable(_)) => self.retry_later(&error).await,
+            Err(error @ RuntimeError::Deadline { .. }) if self.may_retry() => {
+                self.retry_later(&error).await;
+            }
             Err(error) => self.fail(error.to_string()),
         }
     }

@@ -39,6 +39,7 @@ const LOGS: &[&str] = &[
 const VOLUME_SIZES: &str = "Queries the nodes for sizes, mount points and labels.";
 const BACKUP_KEY: &str = "The key of the backup: SWMBAK-1-….";
 const REGISTRY_AUTH: &str = "X-Registry-Auth";
+const KEEP_IMAGE: &str = "Do not resolve the tag again in a forced update.";
 const LOGIN: &str = "A login for the image's registry: base 64 of an AuthConfig in JSON.";
 
 pub(super) fn describe(route: &Route) -> Operation {
@@ -67,7 +68,8 @@ pub(super) fn describe(route: &Route) -> Operation {
             )
             .filters(&events::filter_keys())
             .answers::<Event>(),
-        Route::Distribution(_) => new("What an image's registry, or else a node, says of it.")
+        Route::Distribution(_) => new("The digest and the platforms of the image that a name means.")
+            .flag("warnings", "Return warnings here, not with the next write of a service.")
             .header(REGISTRY_AUTH, LOGIN)
             .answers::<Value>(),
         Route::Status => new("How the cluster does, and what is to be done about it.")
@@ -309,6 +311,7 @@ pub(super) fn describe(route: &Route) -> Operation {
                     &["spec", "previous-spec"],
                     "Docker's; both logins are kept.",
                 )
+                .flag("keepImage", KEEP_IMAGE)
                 .header(REGISTRY_AUTH, LOGIN)
                 .takes::<ServiceSpec>()
                 .answers::<ServiceUpdated>()
@@ -339,6 +342,7 @@ pub(super) fn describe(route: &Route) -> Operation {
             )
             .number("revision", "With steer=rollback: its number.")
             .flag("full", "With steer=promote: to the update's end.")
+            .flag("keepImage", KEEP_IMAGE)
             .word(
                 "rollback",
                 &["previous"],

@@ -3,7 +3,50 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::spec::Timestamp;
+use crate::message::image::ImagePlatform;
+use crate::spec::service::Platform;
+use crate::spec::{ServiceSpec, Timestamp, image};
+
+/// `GET /distribution/{name}/json`, as far as a service needs it.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct ResolvedImage {
+    pub descriptor: ImageDescriptor,
+    pub platforms: Option<Vec<ImagePlatform>>,
+    /// Not Docker's. Present with `?warnings=true`.
+    #[serde(default)]
+    pub warnings: Vec<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+pub struct ImageDescriptor {
+    pub digest: String,
+}
+
+impl ResolvedImage {
+    /// Pins the tag in `spec` to this digest, and limits its tasks to the image's platforms.
+    pub fn pin(&self, spec: &mut ServiceSpec) {
+        let reference = &mut spec.task_template.container_spec.image;
+        if !reference.ends_with(&format!("@{}", self.descriptor.digest)) {
+            *reference = image::pinned(reference, &self.descriptor.digest);
+        }
+        let platforms = self.platforms.iter().flatten().map(|platform| Platform {
+            // As in Docker's client: nodes report 32-bit ARM under many names, such as armv7l.
+            architecture: match platform.architecture.as_str() {
+                "arm" => String::new(),
+                other => other.to_owned(),
+            },
+            os: platform.os.clone(),
+        });
+        let platforms: Vec<Platform> = platforms.collect();
+        if !platforms.is_empty() {
+            spec.task_template
+                .placement
+                .get_or_insert_default()
+                .platforms = platforms;
+        }
+    }
+}
 
 /// `GET /swarmr/v1/images`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -194,6 +194,14 @@ impl Follower<'_> {
         }
         let view = self.tracker.look(&snapshot, self.started.elapsed());
         self.painter.paint(&view.lines);
+        if matches!(view.verdict, Verdict::Converged) {
+            // Tasks that run an image which they could not refresh; shown even with --quiet.
+            let errors = snapshot.tasks.iter().filter(|task| task.state == "running");
+            let errors: BTreeSet<&str> = errors.map(|task| task.error.as_str()).collect();
+            for warning in errors.iter().filter(|error| error.starts_with("warning: ")) {
+                self.context.say(warning);
+            }
+        }
         Ok(match view.verdict {
             Verdict::Waiting => None,
             Verdict::Converged => Some(Ok(())),

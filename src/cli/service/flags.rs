@@ -50,7 +50,7 @@ pub(super) struct CommonFlags {
     /// none of their own
     #[arg(long)]
     pub(super) with_registry_auth: bool,
-    /// Do not ask which image the name means now: each node looks for itself
+    /// Do not pin the image to a digest: each node pulls the tag for every new task
     #[arg(long)]
     pub(super) no_resolve_image: bool,
 }

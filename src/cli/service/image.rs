@@ -1,18 +1,13 @@
-//! Which image a service's name for it means now, so that all nodes run the same.
+//! Resolution of a service's image, so that all nodes run the same one.
 
 use crate::cli::context::Context;
-use crate::deploy::{pinned, unknown};
+use crate::deploy;
 use crate::spec::ServiceSpec;
 
-/// Adds the digest to the image of a spec, as its registry says or the nodes that have it. Where nobody
-/// does, the name stays as it is.
+/// Adds the digest and the platforms of its image to a spec. If the tag cannot be resolved, it stays as
+/// it is, with a warning.
 pub(super) async fn pin(context: &Context, spec: &mut ServiceSpec) {
-    let image = &mut spec.task_template.container_spec.image;
-    if image.contains('@') {
-        return;
-    }
-    match pinned(&context.client, image).await {
-        Some(pinned) => *image = pinned,
-        None => context.say(&unknown(image)),
+    if let Err(why) = deploy::pin(&context.client, spec, |text| context.say(text)).await {
+        context.say(&deploy::unpinned_warning(&why));
     }
 }

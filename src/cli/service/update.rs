@@ -13,8 +13,9 @@ use crate::api::wire::{Service, ServiceUpdated};
 use crate::cli::context::Context;
 use crate::cli::failure::Failure;
 use crate::cli::progress::{self, Operation, ProgressFlags};
+use crate::deploy::RESOLVE_DEADLINE;
 use crate::spec::ServiceSpec;
-use crate::spec::service::NetworkAttachmentConfig;
+use crate::spec::service::{NetworkAttachmentConfig, Platform};
 use lists::Lists;
 
 /// A change is made anew when somebody else's comes between.
@@ -27,10 +28,13 @@ pub(crate) struct UpdateArgs {
     /// Image
     #[arg(long)]
     image: Option<String>,
+    /// The platforms of `image`, once it is resolved.
+    #[arg(skip)]
+    platforms: Vec<Platform>,
     /// Arguments of the command
     #[arg(long, value_name = "COMMAND", value_parser = words, allow_hyphen_values = true)]
     args: Option<Words>,
-    /// Replace all tasks although nothing else changes
+    /// Replace all tasks although nothing else changes; picks up a rebuilt local image
     #[arg(long)]
     force: bool,
     /// Return to what it was before the last update
@@ -76,7 +80,7 @@ pub(super) async fn run(context: &Context, args: UpdateArgs) -> Result<(), Failu
     }
     let resolved = resolve(context, &args).await?;
     let (context, args) = &settled(context, args).await?;
-    let before = write(context, &args.service, &[], |spec| {
+    let before = write(context, &args.service, args.query(), |spec| {
         args.apply(spec, &resolved, &|name| std::env::var(name).ok())
     })
     .await?;
@@ -100,10 +104,15 @@ async fn settled(
         }
         None => {}
     }
-    let context = args.common.logged_in(context, &spec).await?;
+    let mut context = args.common.logged_in(context, &spec).await?;
     if args.image.is_some() && !args.common.no_resolve_image {
         image::pin(&context, &mut spec).await;
+        args.platforms = spec.task_template.placement().platforms;
         args.image = Some(spec.task_template.container_spec.image);
+    }
+    if args.force && args.query().is_empty() {
+        // The daemon may resolve the tag again, and so wait for a registry.
+        context.client = context.client.with_deadline(RESOLVE_DEADLINE);
     }
     Ok((context, args))
 }
@@ -111,13 +120,14 @@ async fn settled(
 /// `service plan`: what the same flags of `service update` would do.
 pub(super) async fn plan(context: &Context, args: UpdateArgs) -> Result<(), Failure> {
     let resolved = resolve(context, &args).await?;
+    let (context, args) = &settled(context, args).await?;
     let service: Service = context.get(&["services", &args.service], &[]).await?;
     let mut spec = ServiceSpec::clone(&service.spec);
     args.apply(&mut spec, &resolved, &|name| std::env::var(name).ok())?;
     let query: &[_] = if args.rollback {
         &[("rollback", "previous")]
     } else {
-        &[]
+        args.query()
     };
     planning::rehearse_update(context, &service.id.to_string(), &spec, query).await
 }
@@ -203,6 +213,14 @@ pub(super) async fn write(
 }
 
 impl UpdateArgs {
+    /// Stops a forced update from resolving the tag, if the flags have settled the image already.
+    fn query(&self) -> &'static [(&'static str, &'static str)] {
+        match self.force && (self.image.is_some() || self.common.no_resolve_image) {
+            true => &[("keepImage", "true")],
+            false => &[],
+        }
+    }
+
     fn apply(
         &self,
         spec: &mut ServiceSpec,
@@ -212,6 +230,10 @@ impl UpdateArgs {
         self.common.apply(spec)?;
         if let Some(image) = &self.image {
             image.clone_into(&mut spec.task_template.container_spec.image);
+        }
+        if !self.platforms.is_empty() {
+            let placement = spec.task_template.placement.get_or_insert_default();
+            placement.platforms.clone_from(&self.platforms);
         }
         if let Some(Words(args)) = &self.args {
             args.clone_into(&mut spec.task_template.container_spec.args);

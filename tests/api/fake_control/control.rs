@@ -16,7 +16,7 @@ use swarmr::api::wire::doctor::Examination;
 use swarmr::api::wire::planning::{Explanation, Rehearsal};
 use swarmr::api::wire::service::Settled;
 use swarmr::daemon::planning;
-use swarmr::message::image::HeldImage;
+use swarmr::message::image::{HeldImage, ImageHolder};
 use swarmr::message::load::{HistoryWant, LoadHistory, Loads, Subject};
 use swarmr::message::volume::HeldVolume;
 use swarmr::spec::{ClusterId, NetworkId, NodeId, Role, ServiceId, TaskId, Timestamp, UnlockKey};
@@ -48,6 +48,14 @@ impl Control for FakeControl {
     async fn images(&self, node: NodeId, _addr: &str) -> Result<Vec<HeldImage>, String> {
         let images = lock(&self.images).get(&node).cloned();
         images.ok_or_else(|| "no answer".to_owned())
+    }
+
+    async fn image_holders(&self, reference: &str) -> Vec<ImageHolder> {
+        let digest = swarmr::spec::image::digest(reference);
+        let mut holders = lock(&self.holders).clone();
+        holders
+            .retain(|(tag, holder)| digest.map_or(tag == reference, |it| holder.is_known_as(it)));
+        holders.into_iter().map(|(_, holder)| holder).collect()
     }
 
     async fn missing_paths(

@@ -130,6 +130,7 @@ pub(crate) const TARGETS: &[Target] = &[
         texts(&[
             r#"[{"Config":"blobs/sha256/ab","RepoTags":["a:1"],"Layers":["blobs/sha256/cd"]}]"#,
             &format!(r#"{{"rootfs":{{"type":"layers","diff_ids":["sha256:{digest}"]}}}}"#),
+            &format!(r#"{{"manifests":[{{"digest":"sha256:{digest}","size":7}}]}}"#),
         ])
     }),
 ];

@@ -63,7 +63,10 @@ impl Host {
             "--pidfile=/run/docker.pid",
             "--host=unix:///run/docker.sock",
             "--log-level=warn",
-            "--storage-driver=overlay2",
+            match config["features"]["containerd-snapshotter"] == true {
+                true => "--storage-driver=overlayfs",
+                false => "--storage-driver=overlay2",
+            },
             // A systemd of the machine underneath is none of a host's.
             "--exec-opt=native.cgroupdriver=cgroupfs",
         ]

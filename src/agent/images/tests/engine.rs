@@ -1,15 +1,22 @@
-//! An engine that only holds images.
+//! An engine that only holds images, in the classic image store or in the containerd one.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::*;
 use crate::agent::images::engine::{Archive, ImageView};
+use crate::agent::images::manifest::{Manifest, platform_of};
 use crate::agent::images::tar::{END, file_header, padding};
+
+/// A layer counts as compressed if it starts with this.
+const COMPRESSED: &[u8] = b"compressed:";
+
+/// The files of an archive, by path.
+type Files = BTreeMap<String, Bytes>;
 
 /// An image and the content of its layers.
 #[derive(Debug, Clone)]
@@ -20,14 +27,20 @@ pub(super) struct Built {
 
 impl Built {
     pub(super) fn new(layers: &[Bytes]) -> Self {
+        Self::for_architecture("amd64", layers)
+    }
+
+    pub(super) fn for_architecture(architecture: &str, layers: &[Bytes]) -> Self {
         let digests: Vec<Digest> = layers.iter().map(|layer| digest_of(layer)).collect();
-        let config = json!({"os": "linux", "rootfs": {"type": "layers", "diff_ids": digests}});
+        let config = json!({"os": "linux", "architecture": architecture,
+            "rootfs": {"type": "layers", "diff_ids": digests}});
         Self {
             config: config.to_string().into(),
             layers: layers.to_vec(),
         }
     }
 
+    /// In the classic store.
     pub(super) fn id(&self) -> Digest {
         digest_of(&self.config)
     }
@@ -37,52 +50,109 @@ impl Built {
     }
 
     /// As engine 20.10 hands it out, the same layer being there once.
-    fn archive(&self) -> Vec<u8> {
-        let mut files: Vec<(String, &[u8])> = vec![("c.json".to_owned(), &self.config)];
+    fn classic_files(&self) -> Files {
+        let mut files = Files::from([("c.json".to_owned(), self.config.clone())]);
         let paths: Vec<String> = self
             .digests()
             .iter()
             .map(|it| format!("{}/layer.tar", it.hex()))
             .collect();
-        for (path, layer) in paths.iter().zip(&self.layers) {
-            if !files.iter().any(|(known, _)| known == path) {
-                files.push((path.clone(), layer));
-            }
-        }
-        let manifest =
-            json!([{"Config": "c.json", "RepoTags": ["evil:1"], "Layers": paths}]).to_string();
-        files.push(("manifest.json".to_owned(), manifest.as_bytes()));
-        let mut tar = Vec::new();
-        for (path, content) in files {
-            tar.extend(file_header(&path, content.len() as u64));
-            tar.extend(content);
-            tar.extend(vec![
-                0;
-                usize::try_from(padding(content.len() as u64)).unwrap()
-            ]);
-        }
-        tar.extend(END);
-        tar
+        files.extend(paths.iter().cloned().zip(self.layers.clone()));
+        let manifest = json!([{"Config": "c.json", "RepoTags": ["evil:1"], "Layers": paths}]);
+        files.insert("manifest.json".to_owned(), manifest.to_string().into());
+        files
+    }
+
+    /// Adds its blobs, and returns the descriptor of its manifest.
+    fn add_manifest(&self, files: &mut Files) -> Value {
+        let layers = self.layers.iter();
+        let layers = layers.map(|layer| add_blob(files, [COMPRESSED, &layer[..]].concat().into()));
+        let layers: Vec<Value> = layers.collect();
+        let config = add_blob(files, self.config.clone());
+        let manifest = json!({"config": config, "layers": layers});
+        add_blob(files, manifest.to_string().into())
     }
 }
 
-/// An engine that checks what it takes as a real one does.
+fn add_blob(files: &mut Files, blob: Bytes) -> Value {
+    let descriptor = json!({"digest": digest_of(&blob), "size": blob.len()});
+    files.insert(archive::place(digest_of(&blob)), blob);
+    descriptor
+}
+
+#[derive(Debug)]
+struct Stored {
+    built: Built,
+    /// What `save` returns.
+    files: Files,
+    tags: Vec<String>,
+    registry_references: Vec<String>,
+}
+
+/// An engine for linux/amd64 that checks what it takes as a real one does.
 #[derive(Debug, Default)]
 pub(super) struct Engine {
-    images: Mutex<BTreeMap<Digest, (Built, Vec<String>)>>,
+    images: Mutex<BTreeMap<Digest, Stored>>,
     pub(super) saved: AtomicUsize,
+    pub(super) uses_containerd: AtomicBool,
+    /// The references that its registries have.
+    pub(super) published: Mutex<Vec<String>>,
 }
 
 impl Engine {
-    pub(super) fn add(&self, built: Built, name: &str) {
+    /// Returns the image's id. In the containerd store, its index lists an arm64 build first.
+    pub(super) fn add(&self, built: Built, name: &str) -> Digest {
+        let (mut id, mut files) = (built.id(), built.classic_files());
+        if self.uses_containerd.load(Ordering::SeqCst) {
+            files.clear();
+            let absent = json!({"digest": digest_of(b"another platform"), "size": 1});
+            let arm = Built::for_architecture("arm64", &[Bytes::from_static(b"arm")]);
+            let manifests = [
+                absent,
+                arm.add_manifest(&mut files),
+                built.add_manifest(&mut files),
+            ];
+            let index = Bytes::from(json!({"manifests": manifests}).to_string());
+            id = digest_of(&index);
+            add_blob(&mut files, index);
+        }
+        self.store(id, built, files);
+        self.move_tag(id, name);
+        id
+    }
+
+    /// Marks an image as pulled by this digest.
+    pub(super) fn mark_pulled(&self, id: Digest, reference: &str) {
         let mut images = self.images.lock().unwrap();
-        images.insert(built.id(), (built, vec![name.to_owned()]));
+        let stored = images.get_mut(&id).unwrap();
+        stored.registry_references.push(reference.to_owned());
+    }
+
+    pub(super) fn clear(&self) {
+        self.images.lock().unwrap().clear();
+    }
+
+    fn store(&self, id: Digest, built: Built, files: Files) {
+        let stored = Stored {
+            built,
+            files,
+            tags: Vec::new(),
+            registry_references: Vec::new(),
+        };
+        self.images.lock().unwrap().insert(id, stored);
+    }
+
+    fn move_tag(&self, image: Digest, name: &str) {
+        for (id, stored) in self.images.lock().unwrap().iter_mut() {
+            stored.tags.retain(|tag| tag != name);
+            stored.tags.extend((*id == image).then(|| name.to_owned()));
+        }
     }
 
     /// The content of a layer that some image here has.
     fn layer(&self, digest: Digest) -> Option<Bytes> {
         let images = self.images.lock().unwrap();
-        let mut layers = images.values().flat_map(|(image, _)| &image.layers);
+        let mut layers = images.values().flat_map(|stored| &stored.built.layers);
         layers.find(|layer| digest_of(layer) == digest).cloned()
     }
 }
@@ -91,20 +161,28 @@ impl Engine {
 impl ImageEngine for Engine {
     async fn find(&self, reference: &str) -> Result<Option<ImageView>, RuntimeError> {
         let images = self.images.lock().unwrap();
-        let found = images.iter().find(|(id, (_, names))| {
-            id.to_string() == reference || names.iter().any(|name| name == reference)
+        let found = images.iter().find(|(id, stored)| {
+            let mut names = stored.tags.iter().chain(&stored.registry_references);
+            id.to_string() == reference || names.any(|name| name == reference)
         });
-        Ok(found.map(|(id, (built, _))| ImageView {
+        Ok(found.map(|(id, stored)| ImageView {
             id: *id,
-            layers: built.digests(),
+            layers: stored.built.digests(),
+            platform: platform_of(&stored.built.config).unwrap(),
+            is_manifest: *id != stored.built.id(),
+            tags: stored.tags.clone(),
+            registry_references: stored.registry_references.clone(),
+            bytes: 0,
+            created_at: Timestamp(0),
+            tagged_at: None,
         }))
     }
 
     async fn images(&self) -> Result<Vec<HeldImage>, RuntimeError> {
         let images = self.images.lock().unwrap();
-        let held = images.iter().map(|(id, (_, names))| HeldImage {
+        let held = images.iter().map(|(id, stored)| HeldImage {
             id: id.to_string(),
-            names: names.clone(),
+            names: stored.tags.clone(),
             ..HeldImage::default()
         });
         Ok(held.collect())
@@ -112,8 +190,15 @@ impl ImageEngine for Engine {
 
     fn save(&self, image: Digest) -> Archive {
         self.saved.fetch_add(1, Ordering::SeqCst);
-        let archive = self.images.lock().unwrap()[&image].0.archive();
-        let pieces: Vec<_> = archive
+        let mut tar = Vec::new();
+        for (path, content) in &self.images.lock().unwrap()[&image].files {
+            let bytes = content.len() as u64;
+            tar.extend(file_header(path, bytes));
+            tar.extend_from_slice(content);
+            tar.extend(vec![0; usize::try_from(padding(bytes)).unwrap()]);
+        }
+        tar.extend(END);
+        let pieces: Vec<_> = tar
             .chunks(40_000)
             .map(|it| Ok(Bytes::copy_from_slice(it)))
             .collect();
@@ -135,41 +220,67 @@ impl ImageEngine for Engine {
             }
         }
         reader.finish().unwrap();
+        let files: Files = files
+            .into_iter()
+            .map(|(path, it)| (path, it.into()))
+            .collect();
+        let uses_containerd = self.uses_containerd.load(Ordering::SeqCst);
         let listed = archive::listed(&files[archive::MANIFEST]).unwrap();
-        let config = Bytes::from(files[&listed.config].clone());
+        let config = files[&listed.config].clone();
         let mut layers = Vec::new();
         for (path, digest) in listed
             .layers
             .iter()
             .zip(archive::layers_of(&config).unwrap())
         {
-            let layer = files.get(path).map(|layer| Bytes::from(layer.clone()));
-            let layer = layer.or_else(|| self.layer(digest));
+            let layer = files.get(path).map(|layer| {
+                Bytes::copy_from_slice(layer.strip_prefix(COMPRESSED).unwrap_or(layer))
+            });
+            let layer = layer.or_else(|| self.layer(digest).filter(|_| !uses_containerd));
             let layer =
                 layer.ok_or_else(|| RuntimeError::Refused(format!("{path} is not there")))?;
             assert_eq!(digest_of(&layer), digest);
             layers.push(layer);
         }
         let built = Built { config, layers };
-        self.images
-            .lock()
-            .unwrap()
-            .insert(built.id(), (built, Vec::new()));
+        let (id, files) = match uses_containerd {
+            true => (
+                Manifest::parse(&files["index.json"]).unwrap().manifests[0].digest,
+                files,
+            ),
+            false => (built.id(), built.classic_files()),
+        };
+        self.store(id, built, files);
         Ok(())
     }
 
     async fn tag(&self, image: Digest, name: &str) -> Result<(), RuntimeError> {
-        self.images
-            .lock()
-            .unwrap()
-            .get_mut(&image)
-            .unwrap()
-            .1
-            .push(name.to_owned());
+        self.move_tag(image, name);
         Ok(())
     }
 
     async fn remove(&self, _reference: &str) -> Result<(), RuntimeError> {
         Err(RuntimeError::Refused("not asked for here".to_owned()))
+    }
+
+    async fn platform(&self) -> Result<ImagePlatform, RuntimeError> {
+        Ok(platform_of(&Built::new(&[]).config).unwrap())
+    }
+
+    async fn find_in_registry(
+        &self,
+        reference: &str,
+        _login: Option<&crate::spec::secret::SecretPayload>,
+    ) -> Result<(), RuntimeError> {
+        match self
+            .published
+            .lock()
+            .unwrap()
+            .iter()
+            .any(|it| it == reference)
+        {
+            true => Ok(()),
+            false => Err(RuntimeError::NoSuchImage("manifest unknown".to_owned())),
+        }
     }
 }

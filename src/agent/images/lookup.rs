@@ -1,0 +1,139 @@
+//! Lookup of an image by reference, on this node and on the others.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures::future::join_all;
+
+use super::Images;
+use super::engine::ImageView;
+use crate::agent::runtime::RuntimeError;
+use crate::message::image::{Answer, Ask, Found, ImageDetails, ImageHolder};
+use crate::spec::{NodeId, image};
+
+/// An image in this node's engine.
+#[derive(Debug)]
+pub(super) struct LocalImage {
+    pub(super) view: ImageView,
+    /// The engine knows it by the reference itself, not just by its id.
+    pub(super) is_direct: bool,
+    /// It is built for this node's platform.
+    pub(super) is_native: bool,
+}
+
+impl Images {
+    /// The image that a reference means on this node, preferably one for this node's platform.
+    pub(super) async fn find_local(
+        &self,
+        reference: &str,
+    ) -> Result<Option<LocalImage>, RuntimeError> {
+        let mut candidates = vec![reference.to_owned()];
+        if let Some(digest) = image::digest(reference) {
+            candidates.push(digest.to_string());
+            candidates.extend(
+                self.records
+                    .known_as(digest)
+                    .iter()
+                    .map(ToString::to_string),
+            );
+        }
+        let mut foreign = None;
+        for candidate in candidates {
+            let Some(view) = self.engine.find(&candidate).await? else {
+                continue;
+            };
+            let local = LocalImage {
+                is_direct: candidate == reference,
+                is_native: self.is_native(&view).await?,
+                view,
+            };
+            if local.is_native {
+                return Ok(Some(local));
+            }
+            foreign.get_or_insert(local);
+        }
+        Ok(foreign)
+    }
+
+    /// Whether the engine has this image for its own platform.
+    pub(super) async fn is_native(&self, view: &ImageView) -> Result<bool, RuntimeError> {
+        let platform = self.platform().await?;
+        if !view.platform.architecture.is_empty() && view.platform.runs_on(platform) {
+            return Ok(true);
+        }
+        let platforms = self.engine.platforms_of(view).await?;
+        Ok(platforms.iter().any(|built| built.runs_on(platform)))
+    }
+
+    /// This node's answer to [`Ask::Find`].
+    pub(super) async fn answer_find(&self, reference: &str) -> Result<Option<Found>, RuntimeError> {
+        let Some(LocalImage { view, .. }) = self.find_local(reference).await? else {
+            return Ok(None);
+        };
+        Ok(Some(Found {
+            image: view.id,
+            hostname: self.hostname.clone(),
+            details: Some(ImageDetails {
+                platforms: self.engine.platforms_of(&view).await?,
+                is_manifest: view.is_manifest,
+                bytes: view.bytes,
+                created_at: view.created_at,
+                provenance: self.records.provenance(&view),
+            }),
+        }))
+    }
+
+    /// All nodes that have an image under this reference, including this one.
+    pub(in crate::agent) async fn holders(&self, reference: &str) -> Vec<ImageHolder> {
+        self.peers.await_membership().await;
+        self.holders_among(reference, self.peers.others()).await
+    }
+
+    /// The same for this node and `others`. All nodes get the same order, so they download from the
+    /// same node first and only one engine has to export the image.
+    pub(super) async fn holders_among(
+        &self,
+        reference: &str,
+        others: Vec<NodeId>,
+    ) -> Vec<ImageHolder> {
+        let Some((here, managers)) = self.peers.membership() else {
+            return Vec::new();
+        };
+        // Nodes of older releases find an id only if it stands alone.
+        let id = image::digest(reference).map(|id| id.to_string());
+        let references = [Some(reference.to_owned()), id].into_iter().flatten();
+        let asks: Vec<Ask> = references
+            .map(|reference| Ask::Find { reference })
+            .collect();
+        let rounds = asks
+            .iter()
+            .map(|ask| self.peers.ask_all(others.clone(), ask));
+        let (own, answers) = tokio::join!(self.answer_find(reference), join_all(rounds));
+        let mut found = BTreeMap::new();
+        found.extend(own.ok().flatten().map(|own| (here, own)));
+        for (node, answer) in answers.into_iter().flatten() {
+            if let Answer::Found(answer) = answer {
+                found.entry(node).or_insert(*answer);
+            }
+        }
+        let mut holders: Vec<ImageHolder> = found
+            .into_iter()
+            .map(|(node, found)| holder(node, found, here, &managers))
+            .collect();
+        holders.sort_by_key(|it| (!it.is_trusted, it.copied_from().is_some(), it.node));
+        holders
+    }
+}
+
+fn holder(node: NodeId, found: Found, here: NodeId, managers: &BTreeSet<NodeId>) -> ImageHolder {
+    let mut holder = ImageHolder {
+        node,
+        hostname: found.hostname,
+        image: found.image,
+        details: found.details,
+        is_trusted: false,
+    };
+    let is_reliable = node == here || managers.contains(&node);
+    // A worker's image does not become a manager's by being copied there.
+    holder.is_trusted = is_reliable && managers.contains(&holder.copied_from().unwrap_or(node));
+    holder
+}

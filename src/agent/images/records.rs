@@ -1,0 +1,214 @@
+//! The provenance of this node's images, where the engine does not keep it.
+//!
+//! An engine cannot be told the registry digest of an image that it loads, and the containerd image
+//! store does not report which images it pulled. The file lies outside `agent/` because images stay in
+//! the engine when the node leaves its cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::{fs, io};
+
+use serde::{Deserialize, Serialize};
+use tokio::sync::Mutex as AsyncMutex;
+use tokio::task::spawn_blocking;
+
+use super::engine::{ImageEngine, ImageView};
+use crate::agent::store::write_whole;
+use crate::message::image::Provenance;
+use crate::spec::{Digest, Timestamp, image};
+use crate::state::codec;
+
+const FILE: &str = "image-records";
+/// Above this many records, those of removed images are dropped.
+const PRUNE_ABOVE: usize = 256;
+/// Aliases, and repositories, per image. Other nodes supply them.
+const NAMES_MAX: usize = 32;
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+struct RecordFile {
+    /// Until this time the node ran without records.
+    untracked_until: Option<Timestamp>,
+    /// By id in this node's engine.
+    images: BTreeMap<Digest, Provenance>,
+}
+
+#[derive(Debug)]
+pub(super) struct Records {
+    path: PathBuf,
+    content: Mutex<RecordFile>,
+    writing: AsyncMutex<()>,
+}
+
+impl Records {
+    /// Reads the file or creates it. `untracked_until` applies to a new file.
+    pub(super) fn open(state_dir: &Path, untracked_until: Option<Timestamp>) -> Self {
+        let path = state_dir.join(FILE);
+        let read = fs::read(&path);
+        let read = read.and_then(|bytes| codec::decode(&bytes).map_err(io::Error::other));
+        let content = read.unwrap_or_else(|error| {
+            if error.kind() != io::ErrorKind::NotFound {
+                tracing::warn!(path = %path.display(), %error, "cannot read the image records");
+            }
+            let empty = RecordFile {
+                untracked_until,
+                images: BTreeMap::new(),
+            };
+            write(&path, &empty);
+            empty
+        });
+        Self {
+            path,
+            content: Mutex::new(content),
+            writing: AsyncMutex::new(()),
+        }
+    }
+
+    /// The engine's knowledge of an image, combined with its record.
+    pub(super) fn provenance(&self, view: &ImageView) -> Provenance {
+        let content = self.lock();
+        let is_old = |until| view.tagged_at.is_some_and(|tagged| tagged < until);
+        let recorded = content.images.get(&view.id).cloned();
+        let mut provenance = recorded.unwrap_or_else(|| Provenance {
+            unverified_manifest: view.is_manifest.then_some(view.id),
+            is_untracked: content.untracked_until.is_some_and(is_old),
+            ..Provenance::default()
+        });
+        for reference in &view.registry_references {
+            provenance.repositories.push(image::repository(reference));
+            provenance.aliases.extend(image::digest(reference));
+        }
+        normalize(&mut provenance);
+        provenance
+    }
+
+    pub(super) fn contains(&self, id: Digest) -> bool {
+        self.lock().images.contains_key(&id)
+    }
+
+    /// The ids of the images that are also known by this digest. They may have been removed since.
+    pub(super) fn known_as(&self, alias: Digest) -> Vec<Digest> {
+        let content = self.lock();
+        let images = content.images.iter();
+        let images = images.filter(|(_, provenance)| provenance.aliases.contains(&alias));
+        images.map(|(id, _)| *id).collect()
+    }
+
+    /// Changes the record of an image, and returns when it is on disk.
+    pub(super) async fn update(&self, view: &ImageView, change: impl FnOnce(&mut Provenance)) {
+        let _writing = self.writing.lock().await;
+        let mut provenance = self.provenance(view);
+        change(&mut provenance);
+        normalize(&mut provenance);
+        let previous = self.lock().images.insert(view.id, provenance.clone());
+        if previous != Some(provenance) {
+            self.save().await;
+        }
+    }
+
+    /// Drops the records of removed images, which bounds the file by the size of the engine's list.
+    pub(super) async fn prune(&self, engine: &dyn ImageEngine) {
+        // Taken before the list, so that a record that is added meanwhile stays.
+        let mut removed: BTreeSet<Digest> = self.lock().images.keys().copied().collect();
+        if removed.len() <= PRUNE_ABOVE {
+            return;
+        }
+        let Ok(images) = engine.images().await else {
+            return;
+        };
+        for id in images.iter().filter_map(|it| it.id.parse::<Digest>().ok()) {
+            removed.remove(&id);
+        }
+        if !removed.is_empty() {
+            let _writing = self.writing.lock().await;
+            self.lock().images.retain(|id, _| !removed.contains(id));
+            self.save().await;
+        }
+    }
+
+    async fn save(&self) {
+        let (path, content) = (self.path.clone(), self.lock().clone());
+        // `write` logs its own failures.
+        let _ = spawn_blocking(move || write(&path, &content)).await;
+    }
+
+    fn lock(&self) -> MutexGuard<'_, RecordFile> {
+        self.content.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Removes duplicates and keeps the latest entries.
+fn normalize(provenance: &mut Provenance) {
+    fn latest<T: Ord + Clone>(list: &mut Vec<T>) {
+        let mut seen = BTreeSet::new();
+        list.retain(|entry| seen.insert(entry.clone()));
+        list.drain(..list.len().saturating_sub(NAMES_MAX));
+    }
+    latest(&mut provenance.aliases);
+    latest(&mut provenance.repositories);
+}
+
+fn write(path: &Path, content: &RecordFile) {
+    let bytes = codec::encode(content).map_err(io::Error::other);
+    if let Err(error) = bytes.and_then(|bytes| write_whole(path, &bytes)) {
+        tracing::error!(path = %path.display(), %error, "cannot write the image records");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::message::image::{ImageOrigin, ImagePlatform};
+    use crate::spec::NodeId;
+
+    #[test]
+    fn only_images_tagged_before_an_upgrade_are_untracked() {
+        let origin = |records: &Records, tagged_at: Option<i64>| {
+            let view = ImageView {
+                id: Digest::from_bytes([1; 32]),
+                layers: Vec::new(),
+                platform: ImagePlatform::default(),
+                is_manifest: false,
+                tags: vec!["app:1".to_owned()],
+                registry_references: Vec::new(),
+                bytes: 0,
+                created_at: Timestamp(0),
+                tagged_at: tagged_at.map(Timestamp),
+            };
+            records.provenance(&view).origin("app")
+        };
+        let (upgraded, new) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        Records::open(upgraded.path(), Some(Timestamp(10)));
+        Records::open(new.path(), None);
+        // A restart is no upgrade.
+        let upgraded = Records::open(upgraded.path(), Some(Timestamp(99)));
+        let new = Records::open(new.path(), Some(Timestamp(99)));
+        assert_eq!(origin(&upgraded, Some(5)), ImageOrigin::Untracked);
+        assert_eq!(origin(&upgraded, Some(15)), ImageOrigin::Local);
+        assert_eq!(origin(&upgraded, None), ImageOrigin::Local);
+        assert_eq!(origin(&new, Some(5)), ImageOrigin::Local);
+    }
+
+    #[test]
+    fn image_records_are_read_by_every_release() {
+        let digest = Digest::from_bytes([0xab; 32]);
+        let provenance = Provenance {
+            aliases: vec![digest],
+            repositories: vec!["app".to_owned()],
+            copied_from: Some(NodeId::from_bits(1)),
+            unverified_manifest: Some(digest),
+            is_untracked: true,
+        };
+        let file = RecordFile {
+            untracked_until: Some(Timestamp(7)),
+            images: BTreeMap::from([(digest, provenance)]),
+        };
+        let mut group = golden::Group::open("image-records", golden::Form::Named);
+        group.hold("file", codec::encode(&file).unwrap(), |bytes| {
+            let file: RecordFile = codec::decode(bytes)?;
+            anyhow::Ok(codec::encode(&file)?)
+        });
+        group.finish();
+    }
+}

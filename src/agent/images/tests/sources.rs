@@ -1,0 +1,161 @@
+//! The source that a task's image comes from, with both image stores.
+
+use super::*;
+use crate::agent::images::records::Records;
+
+/// A name that the registry has too.
+const PUBLIC: &str = "public:1";
+
+impl Node {
+    fn use_containerd(&self, uses: bool) {
+        self.engine.uses_containerd.store(uses, Ordering::SeqCst);
+    }
+
+    /// The layers of the image that a task would run, if that needs neither a pull nor a warning.
+    async fn layers_for(&self, reference: &str) -> Vec<Digest> {
+        let obtained = self.obtain_image(reference).await.unwrap();
+        assert_eq!(obtained.warning, None);
+        let name = obtained.name.as_deref().unwrap_or(reference);
+        let view = self.engine.find(name).await.unwrap();
+        view.expect("it was not pulled").layers
+    }
+}
+
+fn build(seed: u8) -> Built {
+    Built::new(&[layer(1, 3_000), layer(seed, 2_000)])
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_image_is_relayed_by_its_id_between_any_image_stores() {
+    for stores in 0..8 {
+        let nodes = nodes(3);
+        for (bit, node) in nodes.iter().enumerate() {
+            node.use_containerd((stores >> bit) & 1 == 1);
+            node.engine.add(Built::new(&[layer(1, 3_000)]), "base:1");
+        }
+        let id = nodes[0].engine.add(build(2), NAME);
+        let pinned = format!("{NAME}@{id}");
+        assert_eq!(
+            nodes[1].layers_for(&pinned).await,
+            build(2).digests(),
+            "{stores:03b}"
+        );
+        nodes[0].engine.clear();
+        assert_eq!(
+            nodes[2].layers_for(&pinned).await,
+            build(2).digests(),
+            "{stores:03b}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_transferred_image_keeps_its_registry_digest() {
+    let nodes = nodes(3);
+    let digest = digest_of(b"the registry's manifest");
+    let pinned = format!("missing@{digest}");
+    let id = nodes[0].engine.add(build(2), "other:1");
+    nodes[0].engine.mark_pulled(id, &pinned);
+    assert_eq!(nodes[1].layers_for(&pinned).await, build(2).digests());
+    nodes[0].engine.clear();
+    assert!(
+        nodes[1]
+            .images
+            .final_local_image(&pinned)
+            .await
+            .unwrap()
+            .is_some()
+    );
+    assert_eq!(nodes[2].layers_for(&pinned).await, build(2).digests());
+    let reopened = Records::open(nodes[1].folder.path(), None);
+    assert_eq!(reopened.known_as(digest), [id]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_image_of_another_platform_is_not_transferred() {
+    let nodes = nodes(2);
+    let arm = Built::for_architecture("arm64", &[layer(2, 100)]);
+    let id = nodes[0].engine.add(arm, PUBLIC);
+    // The registry's image does not stand in for a build either.
+    let refused = nodes[1].obtain_image(PUBLIC).await.unwrap_err().to_string();
+    assert!(
+        refused.contains("only for linux/arm64, and this node is linux/amd64"),
+        "{refused}"
+    );
+    let pinned = format!("public@{}", digest_of(b"an index"));
+    nodes[0].engine.mark_pulled(id, &pinned);
+    assert_eq!(
+        nodes[1].obtain_image(&pinned).await,
+        Ok(ObtainedImage::default())
+    );
+    assert_eq!(nodes[1].engine.images().await.unwrap(), []);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_build_wins_over_the_registry_and_a_rebuild_reaches_the_copies() {
+    for stores in 0..4 {
+        let nodes = nodes(2);
+        nodes[0].use_containerd(stores & 1 == 1);
+        nodes[1].use_containerd(stores & 2 == 2);
+        for seed in [2, 3] {
+            nodes[0].engine.add(build(seed), PUBLIC);
+            for node in [&nodes[0], &nodes[1], &nodes[1]] {
+                assert_eq!(
+                    node.layers_for(PUBLIC).await,
+                    build(seed).digests(),
+                    "{stores:02b}"
+                );
+            }
+        }
+        assert_eq!(nodes[0].engine.saved.load(Ordering::SeqCst), 2);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_workers_build_does_not_override_the_registry_on_other_nodes() {
+    let nodes = nodes(2);
+    nodes[1].engine.add(build(2), PUBLIC);
+    assert_eq!(
+        nodes[0].obtain_image(PUBLIC).await,
+        Ok(ObtainedImage::default())
+    );
+    assert_eq!(nodes[0].engine.images().await.unwrap(), []);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_failed_pull_of_a_registrys_image_falls_back_with_a_warning() {
+    for uses_containerd in [false, true] {
+        let nodes = nodes(2);
+        nodes[0].use_containerd(uses_containerd);
+        let id = nodes[0].engine.add(build(2), NAME);
+        assert_eq!(
+            nodes[0].obtain_image(NAME).await.unwrap().warning,
+            None,
+            "a build"
+        );
+        if uses_containerd {
+            for node in &nodes {
+                node.engine
+                    .published
+                    .lock()
+                    .unwrap()
+                    .push(format!("missing@{id}"));
+            }
+        } else {
+            nodes[0]
+                .engine
+                .mark_pulled(id, &format!("missing@{}", digest_of(b"manifest")));
+        }
+        for node in &nodes {
+            let warning = node.obtain_image(NAME).await.unwrap().warning.unwrap();
+            assert!(
+                warning.starts_with("cannot pull missing:1, using "),
+                "{warning}"
+            );
+            assert!(
+                warning.contains(&id.to_string()) && warning.contains("not found"),
+                "{warning}"
+            );
+        }
+    }
+}

@@ -1,0 +1,237 @@
+//! The image that runs is the one that was asked for, with real engines and both clients.
+//!
+//! From engine 28 on, the first two hosts use the containerd image store and the third the classic one.
+
+use std::fs;
+
+use anyhow::{Context as _, Result, ensure};
+use serde_json::json;
+use testhosts::{Host, Hosts, IMAGE_TOOLS, Output, Setup, eventually, image_archive};
+
+use super::registry::Registry;
+use super::{PATIENCE, form};
+
+const CREATE: &str = "service create -q --mode global --stop-grace-period 1s --update-monitor 100ms \
+                      --update-parallelism 0 --network host";
+
+struct Scene {
+    hosts: Hosts,
+    registry: Registry,
+    /// `private:1` in the registry.
+    image: String,
+}
+
+impl Scene {
+    fn new() -> Result<Self> {
+        let hosts = Hosts::new(&Setup::swarmr(3, env!("CARGO_BIN_EXE_swarmr")))?;
+        let registry = Registry::start(&hosts[0], hosts[0].address())?;
+        let address = format!("{}:{}", hosts[0].address(), registry.port);
+        let version = hosts[0].run(&["dockerd", "--version"])?.ok()?;
+        let major = version.split([' ', '.']).nth(2).context("a version")?;
+        let has_containerd_store = major.parse::<u32>()? >= 28;
+        hosts.each(|host| {
+            let mut config = json!({"insecure-registries": [address]});
+            if has_containerd_store && host.name() != hosts[2].name() {
+                config["features"] = json!({"containerd-snapshotter": true});
+            }
+            host.start_engine_with(&config)?;
+            host.start_daemon(&[])
+        })?;
+        form(&hosts)?;
+        let login = json!({"Name": address, "Username": "ann", "Password": "correct-horse"});
+        hosts[0]
+            .swarmr_api()?
+            .post("/swarmr/v1/registries", &login)?;
+        let image = format!("{address}/private:1");
+        Ok(Self {
+            hosts,
+            registry,
+            image,
+        })
+    }
+
+    fn publish(&self, version: u32) -> Result<String> {
+        self.registry
+            .publish(&image_archive()?, IMAGE_TOOLS, version)
+    }
+
+    /// Runs swarmr's client on the first host, and returns all that it prints.
+    fn swarmr(&self, line: &str) -> Result<String> {
+        printed(self.hosts[0].swarmr(&words(line))?)
+    }
+
+    fn docker(&self, line: &str) -> Result<String> {
+        printed(self.hosts[0].docker_on_swarmr(&words(line))?)
+    }
+
+    fn template(&self, service: &str) -> Result<String> {
+        let service = self.hosts[0]
+            .swarmr_api()?
+            .get(&format!("/services/{service}"))?;
+        Ok(service["Spec"]["TaskTemplate"].to_string())
+    }
+
+    /// Waits until every host runs one container of the service, with this `build` label.
+    fn runs(&self, service: &str, build: &str) -> Result<()> {
+        let filter = format!("label=com.docker.swarm.service.name={service}");
+        let list = [
+            "ps",
+            "--filter",
+            &filter,
+            "--format",
+            "{{.Label \"build\"}}",
+        ];
+        eventually(&format!("{service} runs {build}"), PATIENCE, || {
+            let builds = self.hosts.each(|host| host.docker(&list)?.ok())?;
+            ensure!(builds == [build; 3], "{builds:?}");
+            Ok(())
+        })
+    }
+
+    /// Builds `name` on a host that has the tools image.
+    fn build(host: &Host, name: &str, label: &str) -> Result<()> {
+        let id = host.docker(&["create", IMAGE_TOOLS])?.ok()?;
+        let change = format!("LABEL build={label}");
+        host.docker(&["commit", "--change", &change, &id, name])?
+            .ok()?;
+        host.docker(&["rm", &id])?.ok().map(drop)
+    }
+}
+
+fn words(line: &str) -> Vec<&str> {
+    line.split_whitespace().collect()
+}
+
+fn printed(output: Output) -> Result<String> {
+    let errors = output.stderr.clone();
+    Ok(output.ok()? + &errors)
+}
+
+fn scenario(steps: fn(&Scene) -> Result<()>) {
+    let scene = Scene::new().unwrap();
+    scene.hosts.explain(steps(&scene)).unwrap();
+}
+
+#[test]
+fn local_builds_reach_all_hosts_and_are_not_replaced_by_the_registry() {
+    scenario(|scene| {
+        let (image, first, third) = (&scene.image, &scene.hosts[0], &scene.hosts[2]);
+        scene.publish(1)?;
+        first.load_images(&image_archive()?)?;
+        Scene::build(first, image, "one")?;
+        let output = scene.docker(&format!("{CREATE} --name pinned {image}"))?;
+        ensure!(output.contains("built or loaded on node h1"), "{output}");
+        scene.swarmr(&format!(
+            "{CREATE} --name unpinned --no-resolve-image {image}"
+        ))?;
+        scene.runs("pinned", "one")?;
+        scene.runs("unpinned", "one")?;
+
+        Scene::build(first, image, "two")?;
+        scene.swarmr("service restart -q pinned")?;
+        scene.runs("pinned", "one")?;
+        for service in ["pinned", "unpinned"] {
+            scene.docker(&format!("service update -q --force {service}"))?;
+            scene.runs(service, "two")?;
+        }
+        scene.swarmr("service rollback -q pinned")?;
+        scene.runs("pinned", "one")?;
+
+        // The other direction, from the classic store.
+        third.load_images(&image_archive()?)?;
+        Scene::build(third, image, "three")?;
+        printed(third.swarmr(&words("service update -q --force pinned"))?)?;
+        scene.runs("pinned", "three")
+    });
+}
+
+#[test]
+fn tags_follow_the_registry_and_an_outage_is_reported() {
+    scenario(|scene| {
+        let image = &scene.image;
+        let file = scene.hosts[0].folder().join("stack.yml");
+        let stack = json!({"version": "3.8", "services": {"app": {"image": image,
+            "stop_grace_period": "1s", "deploy": {"mode": "global",
+            "update_config": {"parallelism": 0, "monitor": "100ms", "order": "stop-first"}}}}});
+        fs::write(&file, stack.to_string())?;
+        let deploy = format!("stack deploy -c {} s", file.display());
+        scene.publish(1)?;
+        scene.swarmr(&format!("{CREATE} --name pinned {image}"))?;
+        scene.docker(&format!(
+            "{CREATE} --name unpinned --no-resolve-image {image}"
+        ))?;
+        scene.swarmr(&deploy)?;
+        for service in ["pinned", "s_app"] {
+            let template = scene.template(service)?;
+            ensure!(template.contains(r#""Architecture":"arm64""#), "{template}");
+        }
+
+        let digest = scene.publish(2)?;
+        scene.swarmr("service update -q --force pinned")?;
+        scene.runs("pinned", "amd64-1")?;
+        scene.swarmr("service update -q --force unpinned")?;
+        scene.docker(&format!("service update -q --image {image} pinned"))?;
+        scene.docker(&deploy)?;
+        for service in ["pinned", "unpinned", "s_app"] {
+            scene.runs(service, "amd64-2")?;
+        }
+
+        scene.registry.fail();
+        let update = format!("service update -q --image {image} pinned");
+        for output in [
+            scene.swarmr(&update)?,
+            scene.docker(&update)?,
+            scene.swarmr(&deploy)?,
+            scene.docker(&deploy)?,
+        ] {
+            ensure!(
+                output.contains(&format!("using {image}@{digest}")),
+                "{output}"
+            );
+        }
+        let output = scene.swarmr("service update -q --force unpinned")?;
+        ensure!(
+            output.contains(&format!("warning: cannot pull {image}, using")),
+            "{output}"
+        );
+        scene.runs("unpinned", "amd64-2")
+    });
+}
+
+#[test]
+fn transfers_keep_the_registry_digest_and_respect_the_platform() {
+    scenario(|scene| {
+        let (image, first) = (&scene.image, &scene.hosts[0]);
+        let pull = |host: &Host, platform: &str| {
+            let address = image.split('/').next().context("a registry")?;
+            host.docker(&["login", "-u", "ann", "-p", "correct-horse", address])?
+                .ok()?;
+            host.docker(&["pull", "--platform", platform, image])?.ok()
+        };
+        scene.publish(1)?;
+        pull(first, "linux/arm64")?;
+        scene.swarmr(&format!("{CREATE} --name web {image}"))?;
+        scene.runs("web", "amd64-1")?;
+
+        let digest = scene.publish(2)?;
+        pull(first, "linux/amd64")?;
+        scene.registry.fail();
+        scene.swarmr(&format!("service update -q --image {image}@{digest} web"))?;
+        scene.runs("web", "amd64-2")?;
+
+        // Only the third host's copy is left, and its daemon has to remember the digest.
+        scene.swarmr("service rm web")?;
+        for host in scene.hosts.iter().take(2) {
+            eventually("the images are removed", PATIENCE, || {
+                host.docker(&["image", "prune", "--all", "--force"])?.ok()?;
+                let left = host.docker(&["images", "--all", "--quiet"])?.ok()?;
+                ensure!(left.is_empty(), "{left}");
+                Ok(())
+            })?;
+        }
+        scene.hosts[2].stop_daemon()?;
+        scene.hosts[2].start_daemon(&[])?;
+        scene.swarmr(&format!("{CREATE} --name again {image}@{digest}"))?;
+        scene.runs("again", "amd64-2")
+    });
+}
