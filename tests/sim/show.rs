@@ -185,7 +185,7 @@ impl World {
                 Wait::Monitor(until) => {
                     let _ = writeln!(text, "  watched until {}", clock(until));
                 }
-                Wait::InFlight(_) | Wait::Dependency(_) => {
+                Wait::InFlight(_) | Wait::Volume(_) | Wait::Dependency(_) => {
                     let _ = writeln!(text, "  {wait}");
                 }
                 Wait::NextRun(at) => {
