@@ -28,7 +28,7 @@ fn a_paused_backup_keeps_the_task_and_a_restore_brings_its_data_back() -> Result
         in_task(host, "head -c 30000000 /dev/zero > /data/large")?;
         host.sh("swarmr volume backup data --pause | (sleep 2; cat > /var/lib/data.tar)")?
             .ok()?;
-        ensure!(host.sh("tar -xOf /var/lib/data.tar ./row")?.ok()? == "first\n");
+        ensure!(host.sh("tar -xOf /var/lib/data.tar ./row")?.ok()? == "first");
         in_task(host, "sleep 1; echo later > /data/row")?;
         ensure!(
             host.service_containers("db")? == before,
@@ -38,13 +38,13 @@ fn a_paused_backup_keeps_the_task_and_a_restore_brings_its_data_back() -> Result
         host.sh("swarmr volume restore data --stop --force < /var/lib/data.tar")?
             .ok()?;
         running(&hosts, "db", 1)?;
-        ensure!(in_task(host, "cat /data/row")? == "first\n");
+        ensure!(in_task(host, "cat /data/row")? == "first");
 
         host.sh("swarmr volume restore copy -i /var/lib/data.tar")?
             .ok()?;
         let read = format!("docker run --rm --network none -v copy:/v {IMAGE_TOOLS} cat /v/row");
-        ensure!(host.sh(&read)?.ok()? == "first\n");
-        ensure!(host.docker(&["volume", "ls", "-q"])?.ok()? == "copy\ndata\n");
+        ensure!(host.sh(&read)?.ok()? == "first");
+        ensure!(host.docker(&["volume", "ls", "-q"])?.ok()? == "copy\ndata");
         Ok(())
     };
     hosts.explain(steps())

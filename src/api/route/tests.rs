@@ -173,6 +173,9 @@ const OTHERS: &[&str] = &[
     "/swarmr/v1/page",
     "/swarmr/v1/images/a",
     "/swarmr/v1/services/a/plan",
+    // They record what they do, but a stream cannot be replayed under a key.
+    "/swarmr/v1/volumes/a/backup",
+    "/swarmr/v1/volumes/a/restore",
     "/swarmr/v1/webhooks/a/test",
 ];
 
