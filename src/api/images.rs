@@ -21,7 +21,6 @@ use super::wire::image::{Image, ImageList, ImageRemoved, NodeError};
 use super::{Answer, reply};
 use crate::message::image::HeldImage;
 use crate::spec::{NodeId, image};
-use crate::state::node::NodeState;
 
 /// Nodes that are asked at once.
 const AT_ONCE: usize = 32;
@@ -105,9 +104,12 @@ fn is_meant(held: &HeldImage, name: &str) -> bool {
 async fn stocks(api: &Api) -> Result<Vec<Stock>, ApiError> {
     let state = api.read().await?;
     let stocks = futures::stream::iter(state.nodes().cloned()).map(|node| async move {
-        let images = match node.status.state {
-            NodeState::Down => Err("the node is down".to_owned()),
-            _ => api.control.images(node.id, &node.addr).await,
+        let images = if node.responds() {
+            api.control.images(node.id, &node.addr).await
+        } else if node.is_down() {
+            Err("the node is down".to_owned())
+        } else {
+            Err("the node's daemon does not respond".to_owned())
         };
         Stock {
             node: node.id,

@@ -145,7 +145,10 @@ pub(super) fn replace(desk: &mut Desk<'_>, old: &Task, order: UpdateOrder, in_fl
     let (old_desired, after) = if start_first {
         (old.desired, None)
     } else {
-        (DesiredState::Shutdown, desk.still_stopping(old))
+        // A down node that returns before the new task is placed stops the old one first.
+        let unconfirmed = old.occupies_node().then_some(old.id);
+        let after = desk.still_stopping(old).or(unconfirmed);
+        (DesiredState::Shutdown, after)
     };
     let successor = Successor {
         spec_version: desk.service.spec_version,

@@ -107,7 +107,7 @@ impl Cluster {
         }
         for (number, name) in [(2, "db"), (1, "other")] {
             cluster.apply(Op::CreateService {
-                id: ServiceId::from_bits((number + 10) << 64 | number),
+                id: ServiceId::from_bits((number + 10) << 64 | (number + 10)),
                 spec: Box::new(spec(json!({
                     "Name": name,
                     "TaskTemplate": {

@@ -279,7 +279,7 @@ fn judge(world: &World) {
 /// Managers would refuse it, again and again.
 #[test]
 fn a_node_with_an_older_swarmr_is_not_chosen() {
-    let mut world = World::new(1);
+    let mut world = World::at_level(1, Level::FIRST);
     let raised = world.propose(Op::RaiseLevel(Box::new(RaiseLevel {
         level: Level::SECOND,
         seen: world.state.index(),

@@ -6,6 +6,7 @@ use swarmr::spec::device::Device;
 use swarmr::spec::generic::GenericResource;
 use swarmr::spec::{Availability, Nanos, NodeId, NodeSpec, Role};
 use swarmr::state::command::{AddNode, NodeObservation};
+use swarmr::state::level::Release;
 use swarmr::state::node::{NodeDescription, NodeState, NodeStatus};
 use swarmr::state::{Op, Reply};
 
@@ -65,6 +66,10 @@ impl World {
                 generic_resources: machine.has.clone(),
                 devices: machine.devices.clone(),
                 plugins: machine.plugins.clone(),
+                release: Some(Release {
+                    level: self.node_level,
+                    version: String::new(),
+                }),
                 ..NodeDescription::default()
             },
         }

@@ -13,6 +13,7 @@ use proptest::prelude::*;
 use proptest::test_runner::TestRunner;
 use swarmr::plan::{Wait, waits};
 use swarmr::spec::{Nanos, ServiceId};
+use swarmr::state::level::Level;
 use swarmr::state::{Service, State, Task};
 
 use super::apart::keeps_apart;
@@ -32,7 +33,13 @@ pub(super) fn live(state: &State, service: ServiceId) -> impl Iterator<Item = &T
 
 /// Lets these things happen one after the other, and asks after each of them.
 fn any_history(seed: u64, nodes: usize, first: Shape, events: Vec<Event>) {
-    let mut world = World::new(seed);
+    // The planner must also be correct in a cluster that is held at the previous level.
+    let level = if seed.is_multiple_of(4) {
+        Level::SECOND
+    } else {
+        Level::NEWEST
+    };
+    let mut world = World::at_level(seed, level);
     world.agents.jitter(seed);
     for n in 0..nodes {
         world.add_node(&equipped(&format!("n{}", n + 2)));

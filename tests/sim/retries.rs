@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 use swarmr::spec::{Nanos, TaskId, Timestamp};
-use swarmr::state::command::{RaiseLevel, TaskReport};
-use swarmr::state::level::{Level, Release};
+use swarmr::state::command::TaskReport;
+use swarmr::state::level::Level;
 use swarmr::state::task::{DesiredState, Slot, TaskState};
 use swarmr::state::{Op, Task};
 
@@ -22,24 +22,10 @@ const ENTRIES_PER_ATTEMPT: usize = 10;
 const IMAGE: &str = "failing:1";
 
 fn world(seed: u64, level: Level) -> World {
-    let mut world = World::new(seed);
+    let mut world = World::at_level(seed, level);
     for name in ["n2", "n3"] {
         world.add_node(&equipped(name));
     }
-    let nodes = world.state.nodes().map(|node| {
-        let mut description = node.description.clone();
-        description.release = Some(Release {
-            level,
-            version: String::new(),
-        });
-        (node.id, description)
-    });
-    let raise = RaiseLevel {
-        level,
-        seen: world.state.index(),
-        nodes: nodes.collect(),
-    };
-    world.propose(Op::RaiseLevel(Box::new(raise)));
     assert_eq!(world.state.level(), level);
     world
 }

@@ -13,6 +13,7 @@ use swarmr::state::check::{check, check_slots};
 use swarmr::state::cluster::{Authority, JoinTokens};
 use swarmr::state::command::{InitCluster, ServiceChange};
 use swarmr::state::fence::FENCED_AFTER;
+use swarmr::state::level::Level;
 use swarmr::state::node::NodeState;
 use swarmr::state::{Change, Command, Node, Op, Reply, State, Task};
 
@@ -42,6 +43,8 @@ pub(super) struct World {
     pub(super) agents: Agents,
     pub(super) disks: Disks,
     pub(super) now: Timestamp,
+    /// The level that new nodes support.
+    pub(super) node_level: Level,
     agenda: Agenda,
     /// What the leader's last passes said of rollouts.
     pub(super) last: Vec<Plan>,
@@ -60,7 +63,13 @@ pub(super) struct World {
 impl World {
     /// A cluster of one node, `n1`, that is a manager.
     pub(super) fn new(seed: u64) -> Self {
+        Self::at_level(seed, Level::NEWEST)
+    }
+
+    /// The same, with nodes that run a release of that level.
+    pub(super) fn at_level(seed: u64, level: Level) -> Self {
         let mut world = Self {
+            node_level: level,
             state: State::default(),
             agents: Agents::new(),
             disks: Disks::default(),
