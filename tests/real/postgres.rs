@@ -116,19 +116,8 @@ impl Scene<'_> {
         let built = Command::new(script).output()?;
         ensure!(built.status.success(), "{built:?}");
         let archive = String::from_utf8(built.stdout)?;
-        let settings = [
-            "ENV PATH=/bin PGHOST=db PGUSER=postgres PGCONNECT_TIMEOUT=2",
-            "STOPSIGNAL SIGINT",
-        ];
-        let import = [
-            "import",
-            "-c",
-            settings[0],
-            "-c",
-            settings[1],
-            archive.trim(),
-            IMAGE,
-        ];
+        let environment = "ENV PATH=/bin PGHOST=db PGUSER=postgres PGCONNECT_TIMEOUT=2";
+        let import = ["import", "-c", environment, archive.trim(), IMAGE];
         self.hosts.each(|host| host.docker(&import)?.ok())?;
 
         // The database has no constraint: only its volume keeps it on its first node.
@@ -137,7 +126,7 @@ impl Scene<'_> {
         self.swarmr(&format!("node pause {others}"))?;
         self.swarmr(&format!(
             "service create --name db --no-resolve-image --network backend --user postgres --restart-delay 1s \
-             --update-monitor 1s --rollback-monitor 1s --mount src=rows,dst=/data {IMAGE} serve"
+             --stop-signal SIGINT --update-monitor 1s --rollback-monitor 1s --mount src=rows,dst=/data {IMAGE} serve"
         ))?;
         self.swarmr(&format!("node activate {others}"))?;
         ensure!(

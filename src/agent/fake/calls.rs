@@ -139,6 +139,7 @@ impl Runtime for FakeRuntime {
         if found.image.contains("hang-stop") {
             std::future::pending::<()>().await;
         }
+        self.tell(&found.id, found.task(), EventKind::Signalled);
         let stubborn = found.image.contains("stubborn");
         if stubborn {
             tokio::time::sleep(grace).await;

@@ -164,10 +164,15 @@ async fn events_tell_of_starts_ends_and_removals(subject: &Subject) {
         assert_eq!((event.task, &event.container), (Some(task), &id));
         kinds.push(event.kind);
     }
-    assert_eq!(
-        kinds,
-        [EventKind::Started, EventKind::Exited, EventKind::Removed]
-    );
+    // A container that is slow to exit gets a second signal.
+    kinds.dedup_by(|one, other| one == other && *one == EventKind::Signalled);
+    let expected = [
+        EventKind::Started,
+        EventKind::Signalled,
+        EventKind::Exited,
+        EventKind::Removed,
+    ];
+    assert_eq!(kinds, expected);
 }
 
 /// With a made-up device node, which has the numbers of /dev/null.
