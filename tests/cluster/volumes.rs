@@ -41,6 +41,22 @@ fn database_on(local: &Local, home: usize) -> Value {
     task
 }
 
+/// A manager and a worker that messages can tell apart.
+fn two_named_nodes() -> Local {
+    let local = cluster(1, 2).unwrap();
+    for node in [&local[0], &local[1]] {
+        node.restart_with_own_hostname().unwrap();
+    }
+    eventually("both nodes have their names", SOON, || {
+        let format = "{{.Hostname}} {{.Status}}";
+        let nodes = local[0].swarmr(&["node", "ls", "--format", format])?.ok()?;
+        ensure!(nodes.trim() == "n1 Ready\nn2 Ready", "{nodes}");
+        Ok(())
+    })
+    .unwrap();
+    local
+}
+
 fn hostname(node: &LocalNode) -> String {
     let info = node.swarmr(&["info", "--format", "{{.Name}}"]);
     info.unwrap().ok().unwrap().trim().to_owned()
@@ -72,7 +88,7 @@ fn listed(by: &LocalNode, expected: &str) {
 
 #[test]
 fn a_drain_names_the_bound_task_and_can_move_it() {
-    let local = cluster(1, 2).unwrap();
+    let local = two_named_nodes();
     let (manager, worker) = (&local[0], &local[1]);
     let (manager_name, worker_name) = (hostname(manager), hostname(worker));
     let task = database_on(&local, 1);
@@ -83,7 +99,8 @@ fn a_drain_names_the_bound_task_and_can_move_it() {
         4,
     );
     assert!(refusal.contains("swarmr volume move rows"), "{refusal}");
-    assert!(stderr(manager, "volume rm rows", 4).contains("in use by service db"));
+    let refusal = stderr(manager, "volume rm rows", 4);
+    assert!(refusal.contains("in use by service db"), "{refusal}");
     assert!(stderr(manager, "service scale -d db=1", 0).is_empty());
     let plan = stderr(
         manager,
@@ -134,7 +151,7 @@ fn a_drain_names_the_bound_task_and_can_move_it() {
 
 #[test]
 fn removing_a_node_strands_its_volume_until_it_is_released() {
-    let local = cluster(1, 2).unwrap();
+    let local = two_named_nodes();
     let (manager, name) = (&local[0], hostname(&local[1]));
     database_on(&local, 1);
     local[1].kill().unwrap();
@@ -155,7 +172,7 @@ fn removing_a_node_strands_its_volume_until_it_is_released() {
 
 #[test]
 fn changing_the_pin_restarts_nothing() {
-    let local = cluster(1, 2).unwrap();
+    let local = two_named_nodes();
     let (manager, task) = (&local[0], database_on(&local, 1));
     run(manager, "service update --volume-pin rows=false db");
     listed(manager, &format!("{} unbound", hostname(&local[1])));

@@ -122,7 +122,7 @@ impl Scene<'_> {
 
         // The database has no constraint: only its volume keeps it on its first node.
         let others = format!("{} {}", self.hosts[0].name(), self.hosts[2].name());
-        self.swarmr("network create backend")?;
+        self.swarmr("network create -d overlay backend")?;
         self.swarmr(&format!("node pause {others}"))?;
         self.swarmr(&format!(
             "service create --name db --no-resolve-image --network backend --user postgres --restart-delay 1s \

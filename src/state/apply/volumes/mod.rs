@@ -45,6 +45,7 @@ impl State {
 
     fn check_removal(&self, name: &str, only: Option<NodeId>) -> Result<(), Rejected> {
         self.check_not_moving(name)?;
+        self.check_unused(name, only)?;
         let is_meant = |node: NodeId| only.is_none_or(|only| only == node);
         let bound = self.volume_node(name);
         if !self.volume_copies(name).any(is_meant) {
@@ -58,6 +59,10 @@ impl State {
                 None => not_found(Kind::Volume, &name),
             });
         }
+        Ok(())
+    }
+
+    fn check_unused(&self, name: &str, only: Option<NodeId>) -> Result<(), Rejected> {
         let user = self.volume_users(name).into_iter().find(|(service, used)| {
             let mut live = self.tasks_of(service.id).filter(|task| task.is_wanted());
             match (only, used.bound_node()) {

@@ -17,6 +17,8 @@ use crate::wait::eventually;
 const START_LIMIT: Duration = Duration::from_secs(30);
 const COMMAND_LIMIT: Duration = Duration::from_secs(120);
 
+const HOSTNAME_FILE: &str = "hostname";
+
 /// One daemon: its folder, port and socket stay the same over restarts.
 #[derive(Debug)]
 pub struct LocalNode {
@@ -77,7 +79,8 @@ impl LocalNode {
             .append(true)
             .open(self.folder.join("log"))?;
         let running = self
-            .command(&["daemon", "--engine", "fake"])
+            .daemon_command()
+            .args(["daemon", "--engine", "fake"])
             .arg("--state-dir")
             .arg(self.state_dir())
             .arg("--socket")
@@ -220,9 +223,21 @@ impl LocalNode {
         all[all.len().saturating_sub(lines)..].join("\n")
     }
 
-    fn command(&self, words: &[&str]) -> Command {
+    /// Restarts the daemon with [`Self::name`] as its host name. By default, all share this machine's.
+    pub fn restart_with_own_hostname(&self) -> Result<()> {
+        fs::write(self.folder.join(HOSTNAME_FILE), &self.name)?;
+        self.kill()?;
+        self.start()
+    }
+
+    fn daemon_command(&self) -> Command {
+        let hostname = self.folder.join(HOSTNAME_FILE);
         let mut command = Command::new(self.program());
-        command.args(words);
+        if hostname.exists() {
+            command = Command::new("unshare");
+            command.args(["--uts", "sh", "-c", r#"hostname -F "$0" && exec "$@""#]);
+            command.arg(hostname).arg(self.program());
+        }
         self.environment(&mut command);
         command
     }
