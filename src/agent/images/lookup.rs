@@ -98,7 +98,7 @@ impl Images {
         let Some((here, managers)) = self.peers.membership() else {
             return Vec::new();
         };
-        // Nodes of older releases find an id only if it stands alone.
+        // Nodes of older releases find an id only if it has no name before it.
         let id = image::digest(reference).map(|id| id.to_string());
         let references = [Some(reference.to_owned()), id].into_iter().flatten();
         let asks: Vec<Ask> = references

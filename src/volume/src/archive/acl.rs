@@ -22,9 +22,9 @@ pub(super) fn to_xattr(text: &[u8]) -> Option<Vec<u8>> {
 
 /// The tag, ID and permissions of `user:1000:rw-`, or of `user:NAME:rw-:1000` as star and bsdtar write it.
 fn entry(line: &str) -> Option<(u16, u32, u16)> {
-    let (kind, id, permissions) = match line.split(':').collect::<Vec<_>>()[..] {
-        [kind, id, permissions] | [kind, _, permissions, id] => (kind, id, permissions),
-        _ => return None,
+    let fields: Vec<&str> = line.split(':').collect();
+    let ([kind, id, permissions] | [kind, _, permissions, id]) = fields[..] else {
+        return None;
     };
     let (tag, id) = match (kind, id) {
         ("user", "") => (0x01, NO_ID),

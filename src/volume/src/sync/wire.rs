@@ -62,7 +62,7 @@ pub(crate) enum Message {
     },
     /// The digest that the target's index must have now.
     End(Hash),
-    /// From the source: it stands by what it sent. Then from the target: the copy is verified.
+    /// From the source: what it sent is final. Then from the target: the copy is verified.
     Confirm,
     /// From either side at any time. The source counts the bytes that it has compared.
     Progress(u64),
