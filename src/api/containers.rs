@@ -22,7 +22,7 @@ use super::server::Api;
 use super::status::name;
 use super::upload::Upload;
 use super::whereabouts::{self, Found, Whereabouts};
-use super::{Answer, Body, connect, guard, reply};
+use super::{Answer, Body, connect, guard, reply, volumes};
 use crate::access::Look;
 use crate::message::engine::Errand;
 use crate::spec::NodeId;
@@ -50,6 +50,9 @@ pub(super) async fn hand_on(
     let cleared = guard::clear(api, &api.engine, request, version, path.to_owned(), look).await?;
     if (&method, parts.as_slice()) == (&Method::POST, &["containers", "create"][..]) {
         return networks::create_container(api, cleared.into_buffered(version).await?).await;
+    }
+    if (&method, parts.as_slice()) == (&Method::POST, &["volumes", "prune"][..]) {
+        return volumes::prune(api, &cleared.into_buffered(version).await?).await;
     }
     let response = cleared.send(&api.engine, version).await?;
     match (method.as_str(), parts.as_slice()) {

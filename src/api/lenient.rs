@@ -12,6 +12,16 @@ use keys::{USERS_KEYS, canonical};
 
 pub(super) use crate::spec::nullable::is_trivial;
 
+/// Enumerations for which Go clients send the empty string when they are not set.
+const ENUM_KEYS: [&str; 6] = [
+    "Condition",
+    "FailureAction",
+    "Mode",
+    "Order",
+    "Protocol",
+    "PublishMode",
+];
+
 /// A body as plain JSON: keys as this server spells them, no `null` in any object.
 pub(super) fn parse(bytes: &[u8]) -> Result<Value, ApiError> {
     match as_sent(bytes)? {
@@ -80,6 +90,9 @@ fn normalise(map: Map<String, Value>) -> Result<Map<String, Value>, ApiError> {
     let mut normal = Map::new();
     for (key, value) in map.into_iter().filter(|(_, value)| !value.is_null()) {
         let key = canonical(key);
+        if value == "" && ENUM_KEYS.contains(&key.as_str()) {
+            continue;
+        }
         let value = if USERS_KEYS.contains(&key.as_str()) && holds_texts(&value) {
             without_nulls(value)
         } else {
@@ -149,6 +162,31 @@ mod tests {
         let container = &spec.task_template.container_spec;
         assert_eq!(container.image, "nginx");
         assert_eq!(container.healthcheck.as_ref().unwrap().test, ["NONE"]);
+    }
+
+    #[test]
+    fn an_empty_enumeration_has_its_default() {
+        let body = |empty: &str| {
+            let with = |key: &str| empty.replace("KEY", key);
+            let update = format!(
+                r#"{{{}{}"Parallelism":2}}"#,
+                with("Order"),
+                with("FailureAction")
+            );
+            let port = format!(
+                r#"{{{}{}"TargetPort":80}}"#,
+                with("Protocol"),
+                with("PublishMode")
+            );
+            let (condition, mode) = (with("Condition"), with("Mode"));
+            let body = format!(
+                r#"{{"UpdateConfig":{update},"RollbackConfig":{update},"EndpointSpec":{{{mode}"Ports":[{port}]}},
+                "TaskTemplate":{{"RestartPolicy":{{{condition}"Delay":1}}}},"Labels":{{"Order":""}}}}"#
+            );
+            read::<ServiceSpec>(body.as_bytes()).unwrap()
+        };
+        assert_eq!(body(r#""KEY":"","#), body(""));
+        assert_eq!(body("").labels["Order"], "");
     }
 
     #[test]

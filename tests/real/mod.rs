@@ -30,6 +30,7 @@ mod strict;
 mod updates;
 mod upgrade;
 mod volume_archives;
+mod volume_prune;
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -1,6 +1,7 @@
 //! The volumes of all nodes: `/swarmr/v1/volumes`. Docker's `/volumes` remains the local engine's.
 
 pub(super) mod archive;
+mod prune;
 mod warnings;
 
 use std::collections::BTreeSet;
@@ -21,6 +22,7 @@ use crate::state::rejected::Kind;
 use crate::state::volume::VolumeAction;
 use crate::state::{Op, Rejected, State};
 
+pub(super) use prune::prune;
 pub(super) use warnings::warnings;
 
 pub(super) const FILTERS: [&str; 4] = ["driver", "name", "node", "service"];

@@ -18,7 +18,7 @@ use crate::spec::container::{ContainerSpec, Healthcheck};
 use crate::spec::image;
 use crate::spec::policy::{RestartPolicy, UpdateConfig};
 use crate::spec::service::{EndpointMode, Placement, PublishMode, ResourceRequirements, Resources};
-use crate::spec::{FailureAction, Mode, Nanos, ServiceSpec};
+use crate::spec::{Mode, Nanos, ServiceSpec};
 
 /// Everything that is wrong with a service; empty when nothing is.
 pub fn validate(spec: &ServiceSpec) -> Vec<Problem> {
@@ -287,14 +287,6 @@ fn check_update_config(name: &str, config: &UpdateConfig, found: &mut Findings) 
             config.max_failure_ratio.to_string(),
             "a ratio is between 0 and 1",
             "0.25 accepts that a quarter of the tasks fail",
-        );
-    }
-    if name == "RollbackConfig" && config.failure_action == Some(FailureAction::Rollback) {
-        found.add(
-            format!("{name}.FailureAction"),
-            "rollback".to_owned(),
-            "a rollback that fails can pause or continue",
-            "",
         );
     }
 }

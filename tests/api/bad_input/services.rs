@@ -167,7 +167,7 @@ async fn bad_services_are_refused_with_what_is_allowed() {
             "UpdateConfig.Delay",
         ),
         (
-            web_with("/RollbackConfig/FailureAction", json!("rollback")),
+            web_with("/RollbackConfig/FailureAction", json!("retry")),
             400,
             "RollbackConfig.FailureAction",
         ),

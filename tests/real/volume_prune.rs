@@ -1,0 +1,46 @@
+//! `volume prune` means the same on every engine, although engines before API 1.42 prune named volumes too.
+
+use anyhow::{Result, ensure};
+use serde_json::{Value, json};
+use testhosts::IMAGE_TOOLS;
+
+use super::cluster;
+
+#[test]
+fn named_volumes_are_pruned_only_on_request() -> Result<()> {
+    let hosts = cluster(1)?;
+    let host = &hosts[0];
+    let prune = |filters: &str| -> Result<Value> {
+        let reply = host.api("/run/swarmr/docker.sock")?.send(
+            "POST",
+            &format!("/v1.44/volumes/prune?filters={filters}"),
+            "",
+            b"",
+        )?;
+        ensure!(reply.status == 200, "{reply:?}");
+        Ok(reply.json()?["VolumesDeleted"].take())
+    };
+    let steps = || {
+        let anonymous = host.docker(&["volume", "create"])?.ok()?;
+        host.docker(&["volume", "create", "named"])?.ok()?;
+        host.docker(&["volume", "create", "--label", "keep", "labelled"])?
+            .ok()?;
+        host.docker(&[
+            "create",
+            "--network",
+            "none",
+            "-v",
+            "used:/v",
+            IMAGE_TOOLS,
+            "true",
+        ])?
+        .ok()?;
+        ensure!(prune("")? == json!([anonymous]));
+        // {"all":{"true":true},"label!":{"keep":true}}
+        let all = "%7B%22all%22:%7B%22true%22:true%7D,%22label!%22:%7B%22keep%22:true%7D%7D";
+        ensure!(prune(all)? == json!(["named"]));
+        ensure!(host.docker(&["volume", "ls", "-q"])?.ok()? == "labelled\nused");
+        Ok(())
+    };
+    hosts.explain(steps())
+}
