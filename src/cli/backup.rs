@@ -14,6 +14,7 @@ use super::check::Expected;
 use super::cluster::init::AddressFlags;
 use super::context::Context;
 use super::failure::Failure;
+use super::input;
 use super::launch;
 use super::options::MachineFlags;
 use crate::api::client::target;
@@ -235,8 +236,8 @@ fn fresh_key() -> BackupKey {
 
 fn key_in(file: &Path) -> Result<BackupKey, Failure> {
     let told = |error: &dyn Display| format!("key file {}: {error}", file.display());
-    let text = fs::read_to_string(file).map_err(|error| Failure::error(told(&error)))?;
-    let key = text.parse::<BackupKey>();
+    let text = input::file_text(file).map_err(|error| Failure::error(told(&error)))?;
+    let key = text.trim().parse::<BackupKey>();
     key.map_err(|error| Failure::usage(told(&error)))
 }
 

@@ -11,6 +11,7 @@ use serde::Deserialize;
 
 use super::endpoint::docker_folder;
 use super::failure::Failure;
+use super::input;
 use crate::credential::{AuthConfig, ask_helper, server};
 use crate::spec::image::registry;
 
@@ -23,10 +24,26 @@ struct Config {
     cred_helpers: BTreeMap<String, String>,
 }
 
+impl Config {
+    /// Older clients and CI templates use a URL as the key.
+    fn entry(&self, server: &str) -> Option<&Entry> {
+        let mut entries = self.auths.iter();
+        let mut same_host = || entries.find(|(key, _)| host_of(key) == host_of(server));
+        self.auths.get(server).or_else(|| Some(same_host()?.1))
+    }
+}
+
+fn host_of(key: &str) -> &str {
+    let rest = key.split_once("://").map_or(key, |(_, rest)| rest);
+    rest.split_once('/').map_or(rest, |(host, _)| host)
+}
+
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Entry {
     auth: String,
+    username: String,
+    password: String,
     identitytoken: String,
 }
 
@@ -62,8 +79,7 @@ pub(crate) async fn known_for_image(image: &str) -> Result<Option<String>, Failu
         .unwrap_or(&config.creds_store);
     let auth = if helper.is_empty() {
         config
-            .auths
-            .get(server)
+            .entry(server)
             .and_then(|entry| written(entry, server))
     } else {
         ask_helper(helper, server).await.map_err(|error| {
@@ -84,8 +100,9 @@ pub(crate) async fn known_for_image(image: &str) -> Result<Option<String>, Failu
 fn read(path: &Path) -> Result<Config, Failure> {
     let failed =
         |error: &dyn std::fmt::Display| Failure::error(format!("{}: {error}", path.display()));
-    match std::fs::read(path) {
-        Ok(text) => serde_json::from_slice(&text).map_err(|error| failed(&error)),
+    match input::file_text(path) {
+        Ok(text) if text.trim().is_empty() => Ok(Config::default()),
+        Ok(text) => serde_json::from_str(&text).map_err(|error| failed(&error)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Config::default()),
         Err(error) => Err(failed(&error)),
     }
@@ -95,6 +112,13 @@ fn read(path: &Path) -> Result<Config, Failure> {
 fn written(entry: &Entry, server: &str) -> Option<AuthConfig> {
     if !entry.identitytoken.is_empty() {
         return Some(AuthConfig::of_token(entry.identitytoken.clone(), server));
+    }
+    if entry.auth.is_empty() && !entry.username.is_empty() {
+        return Some(AuthConfig::new(
+            entry.username.clone(),
+            entry.password.clone(),
+            server,
+        ));
     }
     let text = String::from_utf8(STANDARD.decode(&entry.auth).ok()?).ok()?;
     let (username, password) = text.split_once(':')?;
@@ -106,6 +130,21 @@ fn written(entry: &Entry, server: &str) -> Option<AuthConfig> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn url_keys_plain_passwords_and_empty_files_are_read() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        assert!(read(file.path()).unwrap().auths.is_empty());
+        let text = r#"{"auths": {"https://host:5000/v2/": {"username": "a", "password": "b"}}}"#;
+        std::fs::write(&file, format!("\u{feff}{text}")).unwrap();
+        let config = read(file.path()).unwrap();
+        assert!(config.entry("host").is_none());
+        let login = written(config.entry("host:5000").unwrap(), "host:5000");
+        assert_eq!(
+            serde_json::to_string(&login).unwrap(),
+            r#"{"username":"a","password":"b","serveraddress":"host:5000"}"#
+        );
+    }
 
     #[test]
     fn logins_are_read_from_dockers_file() {

@@ -18,6 +18,7 @@ mod file;
 pub(crate) mod fuzzing;
 mod image;
 mod import;
+mod input;
 mod launch;
 mod load;
 mod login;

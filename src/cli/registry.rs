@@ -1,11 +1,10 @@
 //! `swarmr registry …`: who the cluster is at registries.
 
-use std::io::Read as _;
-
 use clap::{Args, Subcommand};
 
 use super::context::{Context, ListArgs};
 use super::failure::Failure;
+use super::input;
 use super::output::age;
 use super::output::data::Data;
 use super::output::format::{self, Columns};
@@ -75,8 +74,8 @@ pub(crate) async fn run(context: &Context, command: RegistryCommand) -> Result<(
 async fn login(context: &Context, args: LoginArgs) -> Result<(), Failure> {
     let mut password = String::new();
     if args.password_stdin {
-        let read = std::io::stdin().read_to_string(&mut password);
-        read.map_err(|error| Failure::error(format!("cannot read the password: {error}")))?;
+        password = input::stdin_text()
+            .map_err(|error| Failure::error(format!("cannot read the password: {error}")))?;
         password.truncate(password.trim_end_matches(['\r', '\n']).len());
         if password.is_empty() {
             return Err(Failure::usage("standard input has no password"));

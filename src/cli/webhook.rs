@@ -1,13 +1,12 @@
 //! `swarmr webhook …`: who is told of what happens.
 
-use std::io::Read as _;
-
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::{Args, Subcommand};
 
 use super::context::{Context, ListArgs};
 use super::failure::Failure;
+use super::input;
 use super::output::age;
 use super::output::data::Data;
 use super::output::format::{self, Columns};
@@ -91,9 +90,8 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
     let secret = match args.secret.as_deref() {
         Some("new") => format!("whsec_{}", STANDARD.encode(rand::random::<[u8; 32]>())),
         Some("-") => {
-            let mut text = String::new();
-            let read = std::io::stdin().read_to_string(&mut text);
-            read.map_err(|error| Failure::error(format!("cannot read the key: {error}")))?;
+            let text = input::stdin_text()
+                .map_err(|error| Failure::error(format!("cannot read the key: {error}")))?;
             text.trim().to_owned()
         }
         secret => secret.unwrap_or_default().to_owned(),

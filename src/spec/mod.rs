@@ -36,6 +36,7 @@ pub mod secret;
 pub mod service;
 pub mod subnet6;
 pub mod template;
+pub(crate) mod text_file;
 pub mod time;
 pub mod topology;
 pub mod unlock_key;

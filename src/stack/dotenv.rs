@@ -1,123 +1,185 @@
 //! Files of environment variables: `.env` and `env_file`.
 
+use std::collections::BTreeMap;
+
 use super::finding::Findings;
 use super::node::Place;
-use super::variables::Variables;
+use super::variables::{Expanded, Variables};
+use crate::spec::text_file;
 
 /// Most bytes that the values of one file come to: each may be made of those above it.
 const MOST_BYTES: usize = 16 << 20;
 
-/// A line each: `NAME=VALUE`, perhaps after `export`. Values in single quotes are taken as they are;
-/// in others variables are put in, those of the lines above included. A name alone has the value
-/// that it has in `known`, or none.
+/// Adds the variables of a file to `found`, with the syntax of Docker Compose: `NAME=VALUE` or
+/// `NAME: VALUE`, optionally after `export`. Values are interpolated unless they are in single quotes,
+/// from `outer` first and then from `found`. A name alone takes its value from `outer`.
 pub(super) fn read(
     file: &str,
     bytes: &[u8],
-    known: &Variables,
+    outer: &Variables,
+    found: &mut BTreeMap<String, String>,
     findings: &Findings,
-) -> Vec<(String, String)> {
-    let mut place = Place {
-        file: file.into(),
-        line: 0,
-    };
-    let text = String::from_utf8_lossy(bytes);
-    let mut lines = text.trim_start_matches('\u{feff}').lines();
-    let mut known = known.clone();
-    let mut found: Vec<(String, String)> = Vec::new();
-    let mut found_bytes = 0;
-    while let Some(line) = lines.next() {
-        place.line += 1;
-        let began = place.clone();
+) {
+    let text = decode(file, bytes, findings);
+    let mut lines = (1..).zip(text.lines());
+    let mut known = outer.clone();
+    known.fill_in(found);
+    let mut total_bytes = 0;
+    // What follows a closing quote on its line.
+    let mut pending = None;
+    while let Some((number, line)) = pending.take().or_else(|| lines.next()) {
         let line = line.trim_start();
         if line.is_empty() || line.starts_with('#') {
             continue;
         }
-        let line = line.strip_prefix("export ").map_or(line, str::trim_start);
-        let Some((name, value)) = line.split_once('=') else {
-            let name = line.split_whitespace().next().unwrap_or_default();
-            if let Some(value) = known.get(name) {
-                found.push((name.to_owned(), value.to_owned()));
+        let place = place(file, number);
+        let exported = line
+            .strip_prefix("export")
+            .filter(|rest| rest.starts_with([' ', '\t']));
+        let line = exported.map_or(line, str::trim_start);
+        let Some((name, value)) = line.split_once(['=', ':']) else {
+            let name = without_comment(line);
+            if !name
+                .chars()
+                .all(|it| it.is_alphanumeric() || "_.-[]".contains(it))
+            {
+                findings.error(&place, "", invalid_name(name));
             }
+            found.extend(
+                outer
+                    .get(name)
+                    .map(|value| (name.to_owned(), value.to_owned())),
+            );
             continue;
         };
         let name = name.trim_end();
         if name.is_empty() || name.contains(char::is_whitespace) {
-            findings.error(
-                &began,
-                "",
-                format!("{name:?} is no name of a variable: want NAME=VALUE"),
-            );
+            findings.error(&place, "", invalid_name(name));
             continue;
         }
-        let mut value = value.trim_start().to_owned();
-        // What stands in quotes may go on over lines.
-        let quote = value
-            .chars()
-            .next()
-            .filter(|first| ['"', '\''].contains(first));
-        let mut closing = quote.map(Closing::of);
-        while let Some(closing) = &mut closing
-            && closing.find(&value).is_none()
-        {
-            let Some(next) = lines.next() else { break };
-            place.line += 1;
-            value.push('\n');
-            value.push_str(next);
+        let value = value.trim_start();
+        if value.trim_end().contains('\r') {
+            let message = "the value has a carriage return, which does not end the line; save the file with LF or CRLF";
+            findings.warn(&place, name, message);
         }
-        match understood(&value, quote, &known) {
-            Ok(value) => {
-                found_bytes += value.len();
-                if found_bytes > MOST_BYTES {
+        let expanded = match value.chars().next().filter(|it| ['"', '\''].contains(it)) {
+            None => known.expand(without_comment(value)),
+            Some(quote) => {
+                let Some((inside, (number, rest))) = quoted(quote, (number, value), &mut lines)
+                else {
+                    findings.error(&place, name, format!("the quote {quote} is not closed"));
+                    break;
+                };
+                if rest.contains('=') {
+                    pending = Some((number, rest));
+                } else if !rest.is_empty() && !rest.starts_with('#') {
+                    findings.warn(&place, name, "the text after the closing quote is ignored");
+                }
+                unescape(&inside, quote, &known)
+            }
+        };
+        match expanded {
+            Ok(expanded) => {
+                expanded.warn_of_unset(&place, name, findings);
+                total_bytes += expanded.text.len();
+                if total_bytes > MOST_BYTES {
                     let message =
                         format!("the values up to here have more than {MOST_BYTES} bytes");
-                    findings.error(&began, name, message);
+                    findings.error(&place, name, message);
                     break;
                 }
-                known.0.insert(name.to_owned(), value.clone());
-                found.push((name.to_owned(), value));
+                if outer.get(name).is_none() {
+                    known.0.insert(name.to_owned(), expanded.text.clone());
+                }
+                found.insert(name.to_owned(), expanded.text);
             }
-            Err(message) => findings.error(&began, name, message),
+            Err(message) => findings.error(&place, name, message),
         }
     }
-    found
 }
 
-/// As Docker's own client reads such files: a line each, and nothing in it means anything.
-pub(super) fn read_raw(bytes: &[u8], known: &Variables) -> Vec<(String, String)> {
-    let text = String::from_utf8_lossy(bytes);
-    let mut found = Vec::new();
-    for line in text.trim_start_matches('\u{feff}').lines() {
+/// The same for `format: raw`, in which quotes and dollar signs are plain text, as in Docker's client.
+pub(super) fn read_raw(
+    file: &str,
+    bytes: &[u8],
+    outer: &Variables,
+    found: &mut BTreeMap<String, String>,
+    findings: &Findings,
+) {
+    for (number, line) in (1..).zip(decode(file, bytes, findings).lines()) {
         let line = line.trim_start();
         if line.is_empty() || line.starts_with('#') {
             continue;
         }
-        match line.split_once('=') {
-            Some((name, value)) => found.push((name.to_owned(), value.to_owned())),
-            None => found.extend(
-                known
-                    .get(line)
-                    .map(|value| (line.to_owned(), value.to_owned())),
-            ),
+        let (name, value) = match line.split_once('=') {
+            Some((name, value)) => (name, Some(value)),
+            None => (line.trim_end(), outer.get(line.trim_end())),
+        };
+        if name.is_empty() || name.contains(char::is_whitespace) {
+            findings.error(&place(file, number), "", invalid_name(name));
         }
+        found.extend(value.map(|value| (name.to_owned(), value.to_owned())));
     }
-    found
 }
 
-fn understood(value: &str, quote: Option<char>, known: &Variables) -> Result<String, String> {
-    let Some(quote) = quote else {
-        let end = value
-            .find(" #")
-            .or_else(|| value.find("\t#"))
-            .unwrap_or(value.len());
-        return known.expand(value[..end].trim_end()).map(|it| it.text);
-    };
-    let end = Closing::of(quote).find(value);
-    let end = end.ok_or_else(|| format!("the quote {quote} is not closed"))?;
-    let inside = &value[1..end];
-    if quote == '\'' {
-        return Ok(inside.to_owned());
+fn place(file: &str, line: usize) -> Place {
+    Place {
+        file: file.into(),
+        line,
     }
-    // Escapes come after variables: what a variable stands for is nobody's escape.
+}
+
+fn decode(file: &str, bytes: &[u8], findings: &Findings) -> String {
+    text_file::decode(bytes).unwrap_or_else(|error| {
+        findings.error(&place(file, error.line), "", error.to_string());
+        String::new()
+    })
+}
+
+fn invalid_name(name: &str) -> String {
+    format!("{name:?} is not a variable name: want NAME=VALUE")
+}
+
+fn without_comment(text: &str) -> &str {
+    text.split_once(" #")
+        .map_or(text, |(value, _)| value)
+        .trim_end()
+}
+
+/// A line's number and its remaining text.
+type Line<'a> = (usize, &'a str);
+
+/// Reads a quoted value, which may span lines. Returns it with the rest of its last line.
+fn quoted<'a>(
+    quote: char,
+    first: Line<'a>,
+    lines: &mut impl Iterator<Item = Line<'a>>,
+) -> Option<(String, Line<'a>)> {
+    let (mut number, mut line) = (first.0, &first.1[quote.len_utf8()..]);
+    let mut inside = String::new();
+    loop {
+        let mut is_escaped = false;
+        for (index, char) in line.char_indices() {
+            if char == quote && !is_escaped {
+                inside.push_str(&line[..index]);
+                return Some((inside, (number, line[index + quote.len_utf8()..].trim())));
+            }
+            is_escaped = char == '\\' && !is_escaped;
+        }
+        inside.push_str(line);
+        inside.push('\n');
+        (number, line) = lines.next()?;
+    }
+}
+
+fn unescape(inside: &str, quote: char, known: &Variables) -> Result<Expanded, String> {
+    if quote == '\'' {
+        return Ok(Expanded {
+            text: inside.replace("\\'", "'"),
+            unset: Vec::new(),
+        });
+    }
+    // Escapes are resolved first, so that backslashes in a variable's value stay.
     let mut text = String::new();
     let mut chars = inside.chars();
     while let Some(char) = chars.next() {
@@ -126,51 +188,77 @@ fn understood(value: &str, quote: Option<char>, known: &Variables) -> Result<Str
             continue;
         }
         match chars.next() {
+            Some('a') => text.push('\x07'),
+            Some('b') => text.push('\x08'),
+            Some('f') => text.push('\x0c'),
             Some('n') => text.push('\n'),
             Some('r') => text.push('\r'),
             Some('t') => text.push('\t'),
+            Some('v') => text.push('\x0b'),
             Some('$') => text.push_str("$$"),
             Some(other @ ('"' | '\\' | '\'')) => text.push(other),
             Some(other) => text.extend(['\\', other]),
             None => text.push('\\'),
         }
     }
-    known.expand(&text).map(|it| it.text)
-}
-
-/// Looks for the quote that closes a value, of which more lines may come.
-struct Closing {
-    quote: char,
-    /// Bytes that were looked at.
-    seen: usize,
-    escaped: bool,
-}
-
-impl Closing {
-    /// For a value that begins with the quote.
-    const fn of(quote: char) -> Self {
-        Self {
-            quote,
-            seen: quote.len_utf8(),
-            escaped: false,
-        }
-    }
-
-    fn find(&mut self, value: &str) -> Option<usize> {
-        for (place, char) in value[self.seen..].char_indices() {
-            if char == self.quote && !self.escaped {
-                return Some(self.seen + place);
-            }
-            self.escaped = char == '\\' && !self.escaped && self.quote == '"';
-        }
-        self.seen = value.len();
-        None
-    }
+    known.expand(&text)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn read(
+        file: &str,
+        bytes: &[u8],
+        outer: &Variables,
+        findings: &Findings,
+    ) -> BTreeMap<String, String> {
+        let mut found = BTreeMap::new();
+        super::read(file, bytes, outer, &mut found, findings);
+        found
+    }
+
+    /// The expected values are those of Docker Compose 5.
+    #[test]
+    fn unusual_lines_have_the_values_of_compose() {
+        let shell = Variables([("S".to_owned(), "shell".to_owned())].into());
+        for (text, value, warns) in [
+            ("P: one", "one", false),
+            ("P : a=b", "a=b", false),
+            ("P=a: b", "a: b", false),
+            ("export\tP=1", "1", false),
+            ("P=\"one\"  # c=d", "one", false),
+            ("Q=\"one\" P=2", "2", false),
+            ("P=\"one\"x", "one", true),
+            (r"P='a\'b'", "a'b", false),
+            (r"P='a\\'", r"a\\", false),
+            ("P= #x", "#x", false),
+            ("P=a\t#x", "a\t#x", false),
+            ("P=5$ $1 $(x)", "5$ $1 $(x)", false),
+            (r#"P="\a\v\q\\$S""#, "\x07\x0b\\q\\shell", false),
+            ("S=file\nP=$S", "shell", false),
+            ("Q=1\nQ=2\nP=$Q", "2", false),
+            ("P=pa$sword", "pa", true),
+            ("P=a\rQ=b", "a\rQ=b", true),
+        ] {
+            let findings = Findings::default();
+            assert_eq!(
+                read("f", text.as_bytes(), &shell, &findings)["P"],
+                value,
+                "{text}"
+            );
+            assert!(!findings.any_error(), "{text}");
+            assert_eq!(!findings.into_sorted().is_empty(), warns, "{text}");
+        }
+        for text in ["P Q", "YWJj/+", "=1"] {
+            let findings = Findings::default();
+            assert!(
+                read("f", text.as_bytes(), &shell, &findings).is_empty() && findings.any_error(),
+                "{text}"
+            );
+        }
+    }
 
     #[test]
     fn values_are_read_as_compose_reads_them() {
@@ -185,10 +273,10 @@ mod tests {
             ("C", "$A # ${"),
             ("D", "1\n\"x\" $A"),
             ("E", "first\nsecond"),
-            ("HOME", "/root"),
             ("F", ""),
             ("G", "1two words"),
             ("H", "a#b"),
+            ("HOME", "/root"),
         ];
         let found: Vec<_> = found
             .iter()
@@ -214,7 +302,7 @@ mod tests {
         assert_eq!(
             told,
             [
-                "f:2: \"a b\" is no name of a variable: want NAME=VALUE",
+                "f:2: \"a b\" is not a variable name: want NAME=VALUE",
                 "f:3: C: the quote \" is not closed"
             ]
         );
@@ -240,7 +328,7 @@ mod tests {
         }
         let findings = Findings::default();
         let found = read("f", text.as_bytes(), &Variables::default(), &findings);
-        let bytes: usize = found.iter().map(|(_, value)| value.len()).sum();
+        let bytes: usize = found.values().map(String::len).sum();
         assert!(bytes <= MOST_BYTES && findings.any_error(), "{bytes}");
     }
 }

@@ -45,6 +45,10 @@ impl<'a> Fields<'a> {
         self.findings.error(self.place(), &self.at, message);
     }
 
+    pub(super) fn warn(&self, message: impl Into<String>) {
+        self.findings.warn(self.place(), &self.at, message);
+    }
+
     fn wrong(&self, key: &str, node: &Node, allowed: impl Display) {
         let message = format!("want {allowed}: got {}", node.kind());
         self.findings

@@ -82,7 +82,9 @@ impl Findings {
     fn add(&self, finding: Finding) {
         let mut all = self.0.borrow_mut();
         // What several services take from one anchor is told once.
-        if all.len() < MOST && !all.contains(&finding) {
+        // The first error is always kept, or many warnings would hide it.
+        let has_room = all.len() < MOST || finding.is_error && !all.iter().any(|it| it.is_error);
+        if has_room && !all.contains(&finding) {
             all.push(finding);
         }
     }

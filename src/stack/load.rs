@@ -66,29 +66,30 @@ struct Setting {
 
 /// Loads everything; what is wrong is in `findings`, what is missing on `shelf`.
 pub(super) fn load(request: &Request, shelf: &Shelf<'_>, findings: &Findings) -> Project {
-    let loader = Loader {
-        request,
-        shelf,
-        findings,
-        room: Cell::new(MOST_BYTES),
-    };
-    let mut variables = request.environment.clone();
-    let name = [("COMPOSE_PROJECT_NAME".to_owned(), request.name.clone())];
-    variables.fill_in(&name.into());
+    let loader = Loader::new(request, shelf, findings);
     let nowhere = start_of("command line");
     let setting = Setting {
         folder: request.folder.clone(),
-        variables: loader.with_env_files(&request.folder, variables, &request.env_files, &nowhere),
+        variables: loader.variables(),
         within: Vec::new(),
     };
     let mut tree = loader.files(&request.files, &setting, &nowhere);
     clean(&mut tree);
-    let left_out = leave_out(&mut tree, &request.profiles);
+    let mut profiles = request.profiles.clone();
+    if profiles.is_empty() {
+        profiles.extend(setting.variables.list("COMPOSE_PROFILES", ","));
+    }
+    let left_out = leave_out(&mut tree, &profiles);
     Project {
         tree,
         variables: setting.variables,
         left_out,
     }
+}
+
+/// The variables that the request's Compose files are interpolated with.
+pub(super) fn variables(request: &Request, shelf: &Shelf<'_>, findings: &Findings) -> Variables {
+    Loader::new(request, shelf, findings).variables()
 }
 
 fn start_of(file: &str) -> Place {
@@ -98,7 +99,29 @@ fn start_of(file: &str) -> Place {
     }
 }
 
-impl Loader<'_> {
+impl<'a> Loader<'a> {
+    const fn new(request: &'a Request, shelf: &'a Shelf<'a>, findings: &'a Findings) -> Self {
+        Self {
+            request,
+            shelf,
+            findings,
+            room: Cell::new(MOST_BYTES),
+        }
+    }
+
+    fn variables(&self) -> Variables {
+        let request = self.request;
+        let mut variables = request.environment.clone();
+        let name = [("COMPOSE_PROJECT_NAME".to_owned(), request.name.clone())];
+        variables.fill_in(&name.into());
+        self.with_env_files(
+            &request.folder,
+            variables,
+            &request.env_files,
+            &start_of("command line"),
+        )
+    }
+
     /// Whether so many more bytes may be read.
     fn has_room(&self, bytes: usize, place: &Place) -> bool {
         let left = self.room.get().saturating_sub(bytes.max(LEAST_BYTES));
@@ -121,12 +144,15 @@ impl Loader<'_> {
         place: &Place,
     ) -> Variables {
         let mut found = std::collections::BTreeMap::new();
-        if files.is_empty() {
+        let is_disabled = variables
+            .get("COMPOSE_DISABLE_ENV_FILE")
+            .is_some_and(|it| it == "1" || it.eq_ignore_ascii_case("true"));
+        if files.is_empty() && !is_disabled {
             let file = folder.absolute(".env");
             if let Some(bytes) = self.shelf.file_if_there(&file, place, "", self.findings)
                 && self.has_room(bytes.len(), place)
             {
-                found.extend(dotenv::read(&file, bytes, &variables, self.findings));
+                dotenv::read(&file, bytes, &variables, &mut found, self.findings);
             }
         }
         for file in files {
@@ -134,7 +160,7 @@ impl Loader<'_> {
             if let Some(bytes) = self.shelf.file(&file, place, "", self.findings)
                 && self.has_room(bytes.len(), place)
             {
-                found.extend(dotenv::read(&file, bytes, &variables, self.findings));
+                dotenv::read(&file, bytes, &variables, &mut found, self.findings);
             }
         }
         variables.fill_in(&found);
@@ -162,16 +188,20 @@ impl Loader<'_> {
         let Some(bytes) = bytes.filter(|bytes| self.has_room(bytes.len(), place)) else {
             return nothing();
         };
-        let mut tree = match yaml::read(file, bytes) {
-            Ok(tree) => tree,
-            Err(error) => {
-                self.findings.error(&error.place, "", error.message);
-                return nothing();
-            }
-        };
-        if !self.is_compose(&tree) {
-            return nothing();
-        }
+        let documents = yaml::documents(file, bytes).unwrap_or_else(|error| {
+            self.findings.error(&error.place, "", error.message);
+            Vec::new()
+        });
+        let documents = documents.into_iter().filter(|tree| self.is_compose(tree));
+        let trees = documents.map(|tree| self.document(tree, file, setting));
+        let merged = trees.reduce(|mut whole, tree| {
+            merge(&mut whole, tree);
+            whole
+        });
+        merged.unwrap_or_else(nothing)
+    }
+
+    fn document(&self, mut tree: Node, file: &str, setting: &Setting) -> Node {
         if self.request.expands {
             let mut room = self.room.get();
             for entry in tree.as_map_mut().into_iter().flatten() {

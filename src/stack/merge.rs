@@ -1,6 +1,8 @@
 //! One file over another, by the rules of the Compose Specification: maps grow, lists grow but hold
 //! each thing once, commands and tests are replaced whole.
 
+use std::collections::BTreeMap;
+
 use super::node::{Merging, Node, Value, path};
 
 /// Lists whose later version takes the place of the former one.
@@ -41,9 +43,15 @@ fn at(under: &mut Node, over: Node, place: &str) {
                     return;
                 }
             }
+            let index: BTreeMap<String, usize> =
+                entries.iter().map(|it| it.key.clone()).zip(0..).collect();
             for other in others {
-                match entries.iter_mut().find(|entry| entry.key == other.key) {
-                    Some(entry) => at(&mut entry.node, other.node, &path(place, &other.key)),
+                match index.get(&other.key) {
+                    Some(found) => at(
+                        &mut entries[*found].node,
+                        other.node,
+                        &path(place, &other.key),
+                    ),
                     None => entries.push(other),
                 }
             }
@@ -54,10 +62,12 @@ fn at(under: &mut Node, over: Node, place: &str) {
                 *items = others;
                 return;
             }
+            let mut index: BTreeMap<String, usize> =
+                items.iter().map(|it| identity(it, key)).zip(0..).collect();
             for other in others {
-                let same = |item: &Node| identity(item, key) == identity(&other, key);
-                match items.iter().position(same) {
-                    Some(found) => items[found] = other,
+                let position = *index.entry(identity(&other, key)).or_insert(items.len());
+                match items.get_mut(position) {
+                    Some(item) => *item = other,
                     None => items.push(other),
                 }
             }

@@ -64,6 +64,13 @@ pub fn convert(request: &Request, files: &Files) -> Outcome<Stack> {
     })
 }
 
+/// The variables of the environment and the env files, before any Compose file is read.
+pub(crate) fn variables(request: &Request, files: &Files) -> Outcome<Variables> {
+    finish(files, |shelf, findings| {
+        load::variables(request, shelf, findings)
+    })
+}
+
 /// A stack's name, which begins those of its services.
 pub fn stack_name(text: &str) -> Result<String, String> {
     let is_allowed = |char: char| char.is_ascii_alphanumeric() || matches!(char, '-' | '_');

@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 
 use super::finding::Findings;
-use super::node::{Node, Value, path};
+use super::node::{Node, Place, Value, path};
 
 /// Defaults inside of defaults, at most.
 const MOST_LEVELS: usize = 16;
+/// Keeps the search for matching braces linear in the input.
+const BRACE_LOOKAHEAD: usize = 256;
 /// Most bytes of a text with its variables.
 const MOST_TEXT_BYTES: usize = 1 << 20;
 
@@ -22,9 +24,33 @@ pub struct Expanded {
     pub unset: Vec<String>,
 }
 
+impl Expanded {
+    pub(super) fn warn_of_unset(&self, place: &Place, key: &str, findings: &Findings) {
+        for name in &self.unset {
+            let message = format!(
+                "the variable {name} is not set and expands to nothing; write $$ for a dollar sign"
+            );
+            findings.warn(place, key, message);
+        }
+    }
+}
+
 impl Variables {
     pub fn get(&self, name: &str) -> Option<&str> {
         self.0.get(name).map(String::as_str)
+    }
+
+    /// The non-empty items of a variable that holds a list.
+    pub(crate) fn list<'a>(
+        &'a self,
+        name: &str,
+        separator: &'a str,
+    ) -> impl Iterator<Item = String> + use<'a> {
+        let items = self.get(name).unwrap_or_default().split(separator);
+        items
+            .map(str::trim)
+            .filter(|item| !item.is_empty())
+            .map(str::to_owned)
     }
 
     /// Adds those that are not there yet.
@@ -48,11 +74,7 @@ impl Variables {
             _ if *room == 0 => {}
             Value::Text { text, .. } => match self.expand(text) {
                 Ok(expanded) => {
-                    for name in expanded.unset {
-                        let message =
-                            format!("the variable {name} is not set: it stands for nothing");
-                        findings.warn(&node.place, at, message);
-                    }
+                    expanded.warn_of_unset(&node.place, at, findings);
                     let grown = expanded.text.len().saturating_sub(text.len());
                     *room = room.saturating_sub(grown);
                     if *room == 0 {
@@ -101,11 +123,10 @@ impl Variables {
             } else {
                 let name = name_of(rest);
                 if name.is_empty() {
-                    return Err(format!(
-                        "{text:?}: a variable's name follows \"$\"; a dollar sign that is meant is written $$"
-                    ));
+                    made.push('$');
+                } else {
+                    made.push_str(&self.value(name, unset));
                 }
-                made.push_str(&self.value(name, unset));
                 rest = &rest[name.len()..];
             }
         }
@@ -211,11 +232,18 @@ fn name_of(text: &str) -> &str {
 
 /// Where the brace closes that was opened before `text`.
 fn closing(text: &str) -> Option<usize> {
+    let first = matching_brace(text, false)?;
+    // A default may hold a template such as `{{.Node.ID}}`. An unmatched brace is plain text.
+    let near = text.floor_char_boundary(first + BRACE_LOOKAHEAD);
+    Some(matching_brace(&text[..near], true).unwrap_or(first))
+}
+
+fn matching_brace(text: &str, counts_plain: bool) -> Option<usize> {
     let mut open = 1_usize;
     let mut before = ' ';
     for (place, char) in text.char_indices() {
         match char {
-            '{' if before == '$' => open += 1,
+            '{' if counts_plain || before == '$' => open += 1,
             '}' => open -= 1,
             _ => {}
         }
@@ -255,6 +283,11 @@ mod tests {
             ("${X:?e} ${X?e} [${EMPTY?e}]", "x x []"),
             ("${NO:-${ALSO:-$X}-{}", "x-{"),
             ("${NO:-http://a:1/?q=1}", "http://a:1/?q=1"),
+            ("5$ $1 $(date) $- ^a$", "5$ $1 $(date) $- ^a$"),
+            (
+                "${X:-{{.Node.ID}}} ${NO:-{{.Node.ID}}} ${X:-a}b}",
+                "x {{.Node.ID}} xb}",
+            ),
             ("{{.Node.Hostname}}", "{{.Node.Hostname}}"),
         ] {
             let expanded = variables().expand(text);
@@ -275,8 +308,6 @@ mod tests {
     fn what_is_wrong_is_said_with_what_is_allowed() {
         for (text, expected) in [
             ("${X", "is not closed"),
-            ("cost: 5$", "written $$"),
-            ("$1", "written $$"),
             ("${}", "is not understood"),
             ("${X!y}", "is not understood"),
             ("${X:}", "is not understood"),

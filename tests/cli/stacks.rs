@@ -29,7 +29,7 @@ fn files_are_checked_and_printed_without_a_daemon() {
         file("services:\n  web:\n    image: web:1\n    expose: [80]\n    imagge: a\n");
     let ran = run_with(&nobody, &["stack", "deploy", "-c", &path, "s"]);
     assert_eq!(ran.code, 2, "{}", ran.stderr);
-    let warning = format!("warning: {path}:4: services.web.expose: without effect");
+    let warning = format!("warning: {path}:4: without effect in a cluster: expose");
     let error = format!(
         "swarmr: {path}:5: services.web.imagge: there is no such key; did you mean image?\n"
     );
@@ -109,6 +109,43 @@ fn files_made_to_break_their_readers_are_refused_with_the_place() {
         &["stack", "config", "-c", &path],
     );
     assert_eq!(ran.code, 0, "{}", ran.stderr);
-    let said = "services.web.container_name: without effect: a service's containers are named";
+    let said = "without effect in a cluster: container_name";
     assert!(ran.stderr.contains(said), "{}", ran.stderr);
+}
+
+#[test]
+fn compose_variables_select_the_files() {
+    let folder = tempfile::tempdir().unwrap();
+    let write = |name: &str, text: &str| std::fs::write(folder.path().join(name), text).unwrap();
+    let config = |variables: &[(&str, &str)]| {
+        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_swarmr"));
+        command
+            .args(["stack", "config"])
+            .current_dir(&folder)
+            .env_clear();
+        let output = command.envs(variables.iter().copied()).output().unwrap();
+        String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+    };
+    write("compose.yml", "services: {a: {image: a, user: 'u${U:-0}'}}");
+    write("compose.override.yml", "services: {a: {tty: true}}");
+    write("other.env", "U=1");
+    let shown = config(&[("COMPOSE_ENV_FILES", "other.env")]);
+    assert!(shown.contains("u1") && !shown.contains("tty"), "{shown}");
+    assert!(
+        shown.contains("compose.override.yml is not loaded"),
+        "{shown}"
+    );
+
+    write(".env", "COMPOSE_FILE=compose.yml;compose.override.yml");
+    let shown = config(&[("COMPOSE_PATH_SEPARATOR", ";")]);
+    assert!(
+        shown.contains("tty: true") && !shown.contains("warning"),
+        "{shown}"
+    );
+
+    write(
+        ".env",
+        &format!("{}U=last\n", "# padding\n".repeat(2 << 20)),
+    );
+    assert!(config(&[]).contains(".env cannot be read: it has more than 16 MiB"));
 }

@@ -51,11 +51,6 @@ fn every_mistake_is_told_with_its_line_and_what_is_allowed() {
             "services: {web: nginx}\n",
             "services.web: want a map: got \"nginx\"",
         ),
-        (
-            "two documents",
-            "services: {}\n---\nservices: {}\n",
-            "c.yml:2: a second document begins here",
-        ),
         ("no services", "networks: {}\n", "there is no service in it"),
         ("an empty file", "", "there is no service in it"),
         (

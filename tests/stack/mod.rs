@@ -1,5 +1,6 @@
 //! Stacks: Compose files of all kinds, what they come to, and what is said of wrong ones.
 
+mod compatibility;
 mod corpus;
 mod malformed;
 mod properties;

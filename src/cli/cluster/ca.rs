@@ -15,6 +15,7 @@ use crate::api::wire::node::Certificate;
 use crate::api::wire::{Node, Swarm};
 use crate::cli::context::Context;
 use crate::cli::failure::{Exit, Failure};
+use crate::cli::input;
 use crate::cli::output::word;
 use crate::cli::progress::{Line, Painter};
 use crate::spec::{Nanos, parse};
@@ -134,8 +135,7 @@ async fn begin(context: &Context, swarm: &Swarm, args: &CaArgs) -> Result<(), Fa
 }
 
 fn read(path: &Path) -> Result<String, Failure> {
-    std::fs::read_to_string(path)
-        .map_err(|error| Failure::usage(format!("{}: {error}", path.display())))
+    input::file_text(path).map_err(|error| Failure::usage(format!("{}: {error}", path.display())))
 }
 
 async fn abort(context: &Context, swarm: &Swarm) -> Result<(), Failure> {

@@ -1,6 +1,5 @@
 //! `swarmr join`.
 
-use std::io::Read as _;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -13,6 +12,7 @@ use crate::cli::args::Global;
 use crate::cli::check::Expected;
 use crate::cli::context::Context;
 use crate::cli::failure::Failure;
+use crate::cli::input;
 use crate::cli::launch;
 use crate::cli::options::MachineFlags;
 
@@ -75,15 +75,10 @@ pub(crate) async fn run(context: &Context, global: &Global, args: JoinArgs) -> R
 fn token(args: &JoinArgs) -> Result<String, Failure> {
     let text = match (&args.token, &args.token_file) {
         (Some(token), _) if token != "-" => token.clone(),
-        (None, Some(file)) => std::fs::read_to_string(file)
+        (None, Some(file)) => input::file_text(file)
             .map_err(|error| Failure::error(format!("token file {}: {error}", file.display())))?,
-        _ => {
-            let mut text = String::new();
-            std::io::stdin()
-                .read_to_string(&mut text)
-                .map_err(|error| Failure::error(format!("standard input: {error}")))?;
-            text
-        }
+        _ => input::stdin_text()
+            .map_err(|error| Failure::error(format!("standard input: {error}")))?,
     };
     let token = text.trim();
     if token.is_empty() {

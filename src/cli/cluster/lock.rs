@@ -1,7 +1,5 @@
 //! `swarmr unlock` and `swarmr unlock-key`: managers that need a key when they start.
 
-use std::io::Read as _;
-
 use clap::Args;
 
 use super::{LIFECYCLE_DEADLINE, get_swarm};
@@ -9,6 +7,7 @@ use crate::api::client::target;
 use crate::api::wire::UnlockKey;
 use crate::cli::context::Context;
 use crate::cli::failure::{Exit, Failure};
+use crate::cli::input;
 use crate::cli::terminal;
 
 #[derive(Debug, Args)]
@@ -48,9 +47,7 @@ async fn read_key() -> Result<String, Failure> {
         let interrupted = || Failure::new(Exit::Interrupted, "interrupted");
         typed.map_err(failed)?.ok_or_else(interrupted)?
     } else {
-        let mut text = String::new();
-        std::io::stdin().read_to_string(&mut text).map_err(failed)?;
-        text
+        input::stdin_text().map_err(failed)?
     };
     match text.trim() {
         "" => Err(Failure::usage("the unlock key is empty")

@@ -10,6 +10,7 @@ use crate::api::client::target;
 use crate::api::wire::Created;
 use crate::cli::context::Context;
 use crate::cli::failure::Failure;
+use crate::cli::input;
 use crate::cli::progress::{self, Operation, ProgressFlags};
 use crate::spec::container::{DnsConfig, Mount, Ulimit};
 use crate::spec::generic::GenericResource;
@@ -229,7 +230,7 @@ impl Lists {
             });
         }
         for file in &self.env_file {
-            let text = std::fs::read_to_string(file).map_err(|error| {
+            let text = input::file_text(file).map_err(|error| {
                 Failure::error(format!("environment file {}: {error}", file.display()))
             })?;
             container.env.extend(env_file(&text, environment)?);

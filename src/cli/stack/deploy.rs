@@ -64,7 +64,11 @@ pub(crate) struct DiffArgs {
 }
 
 pub(super) async fn run(context: &Context, args: DeployArgs) -> Result<(), Failure> {
-    let stack = settle(context, &args.source.request(&args.stack)?, stack::convert)?;
+    let stack = settle(
+        context,
+        &args.source.request(context, &args.stack)?,
+        stack::convert,
+    )?;
     let doing = if args.dry_run {
         Doing::Tell
     } else {
@@ -94,7 +98,11 @@ pub(super) async fn run(context: &Context, args: DeployArgs) -> Result<(), Failu
 }
 
 pub(super) async fn diff(context: &Context, args: DiffArgs) -> Result<(), Failure> {
-    let stack = settle(context, &args.source.request(&args.stack)?, stack::convert)?;
+    let stack = settle(
+        context,
+        &args.source.request(context, &args.stack)?,
+        stack::convert,
+    )?;
     let mut journal = Journal::new(context, Doing::Tell, false);
     place(context, stack, &args.images, args.prune, &mut journal).await?;
     if journal.changes == 0 {

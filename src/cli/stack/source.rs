@@ -1,12 +1,13 @@
 //! Reads the files that a stack is made of, and says what is wrong with them.
 
 use std::collections::BTreeSet;
-use std::io::Read;
+use std::path::Path;
 
 use clap::Args;
 
 use crate::cli::context::Context;
 use crate::cli::failure::Failure;
+use crate::cli::input;
 use crate::stack::{self, Content, Files, Finding, Folder, Outcome, Request, Variables};
 
 /// Looked for, in this order, where no file is named.
@@ -16,13 +17,18 @@ const USUAL_FILES: [&str; 4] = [
     "docker-compose.yml",
     "docker-compose.yaml",
 ];
-/// Larger than anything that is taken: what is above is refused by whoever reads the content.
-const MOST_BYTES: u64 = 16 << 20;
+/// Docker Compose loads these by itself. They usually hold settings for development.
+const OVERRIDE_FILES: [&str; 4] = [
+    "compose.override.yaml",
+    "compose.override.yml",
+    "docker-compose.override.yml",
+    "docker-compose.override.yaml",
+];
 const STANDARD_INPUT: &str = "-";
 
 #[derive(Debug, Clone, Args)]
 pub(super) struct SourceFlags {
-    /// Compose file; later ones go over earlier ones, "-" reads standard input [default: compose.yaml]
+    /// Compose file; later ones go over earlier ones, "-" reads standard input [default: $COMPOSE_FILE, or compose.yaml]
     #[arg(short, long, value_name = "FILE")]
     compose_file: Vec<String>,
     /// File of variables for the Compose files [default: .env beside the first one]
@@ -47,7 +53,7 @@ pub(crate) struct ConfigArgs {
 
 /// `stack config`.
 pub(super) fn print(context: &Context, args: &ConfigArgs) -> Result<(), Failure> {
-    let mut request = args.source.request("stack")?;
+    let mut request = args.source.request(context, "stack")?;
     if args.skip_interpolation {
         request.expands = false;
     } else {
@@ -63,18 +69,9 @@ pub(super) fn print(context: &Context, args: &ConfigArgs) -> Result<(), Failure>
 
 impl SourceFlags {
     /// What is asked of the files; their relative paths begin where the first one lies.
-    pub(super) fn request(&self, name: &str) -> Result<Request, Failure> {
+    pub(super) fn request(&self, context: &Context, name: &str) -> Result<Request, Failure> {
         let here = std::env::current_dir()
             .map_err(|error| Failure::error(format!("the working directory: {error}")))?;
-        let mut files = self.compose_file.clone();
-        if files.is_empty() {
-            let usual = USUAL_FILES.iter().find(|name| here.join(name).is_file());
-            let usual = usual.ok_or_else(|| {
-                Failure::usage(format!("there is no {} here", USUAL_FILES.join(", ")))
-                    .next("Name the file with --compose-file.")
-            })?;
-            files.push((*usual).to_owned());
-        }
         let environment = std::env::vars_os().filter_map(|(name, value)| {
             Some((name.into_string().ok()?, value.into_string().ok()?))
         });
@@ -83,32 +80,54 @@ impl SourceFlags {
             path: here.display().to_string(),
             home: environment.get("HOME").map(str::to_owned),
         };
-        let folder = match files.first().filter(|file| *file != STANDARD_INPUT) {
-            Some(file) => here.of_file(file),
-            None => here.clone(),
-        };
-        let profiles = environment
-            .get("COMPOSE_PROFILES")
-            .unwrap_or_default()
-            .split(',');
-        Ok(Request {
+        let mut env_files = self.env_file.clone();
+        if env_files.is_empty() {
+            env_files.extend(environment.list("COMPOSE_ENV_FILES", ","));
+        }
+        let profiles = environment.list("COMPOSE_PROFILES", ",");
+        let mut request = Request {
             name: name.to_owned(),
-            profiles: profiles
-                .filter(|profile| !profile.is_empty())
-                .map(str::to_owned)
-                .chain(self.profile.iter().cloned())
-                .collect(),
-            env_files: self
-                .env_file
-                .iter()
-                .map(|file| here.absolute(file))
-                .collect(),
-            files,
-            folder,
+            profiles: profiles.chain(self.profile.iter().cloned()).collect(),
+            env_files: env_files.iter().map(|file| here.absolute(file)).collect(),
+            files: self.compose_file.clone(),
+            folder: here.clone(),
             environment,
             expands: true,
-        })
+        };
+        if request.files.is_empty() {
+            // An env file can set COMPOSE_FILE too.
+            let variables = settle(&Silent, &request, stack::variables)?;
+            let separator = variables
+                .get("COMPOSE_PATH_SEPARATOR")
+                .filter(|it| !it.is_empty());
+            request.files = variables
+                .list("COMPOSE_FILE", separator.unwrap_or(":"))
+                .collect();
+            if request.files.is_empty() {
+                request.files.push(default_file(context)?);
+            } else {
+                request.environment = variables;
+            }
+        }
+        if let Some(file) = request.files.first().filter(|file| *file != STANDARD_INPUT) {
+            request.folder = here.of_file(file);
+        }
+        Ok(request)
     }
+}
+
+fn default_file(context: &Context) -> Result<String, Failure> {
+    let exists = |name: &&str| Path::new(name).is_file();
+    let file = USUAL_FILES.into_iter().find(exists).ok_or_else(|| {
+        Failure::usage(format!("there is no {} here", USUAL_FILES.join(", ")))
+            .next("Name the file with --compose-file.")
+    })?;
+    if let Some(other) = OVERRIDE_FILES.into_iter().find(exists) {
+        context.say(&format!(
+            "warning: {other} is not loaded; use \"-c {file} -c {other}\" to load it, or \"-c {file}\" to hide this warning"
+        ));
+    }
+    Ok(file.to_owned())
 }
 
 /// Who hears of warnings.
@@ -163,17 +182,13 @@ fn read_all(wanted: BTreeSet<String>, files: &mut Files) {
 }
 
 fn read(path: &str) -> Content {
-    let mut bytes = Vec::new();
     let read = if path == STANDARD_INPUT {
-        std::io::stdin()
-            .lock()
-            .take(MOST_BYTES)
-            .read_to_end(&mut bytes)
+        input::bytes(std::io::stdin().lock())
     } else {
-        std::fs::File::open(path).and_then(|file| file.take(MOST_BYTES).read_to_end(&mut bytes))
+        std::fs::File::open(path).and_then(input::bytes)
     };
     match read {
-        Ok(_) => Content::Bytes(bytes),
+        Ok(bytes) => Content::Bytes(bytes),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Content::Missing,
         Err(error) => Content::Unreadable(error.to_string()),
     }

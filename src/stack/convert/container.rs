@@ -1,5 +1,6 @@
 //! What runs in a service's containers.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::files::{Kind, references};
@@ -9,6 +10,7 @@ use crate::spec::service::Labels;
 use crate::spec::{ContainerSpec, parse};
 use crate::stack::dotenv;
 use crate::stack::fields::Fields;
+use crate::stack::node::Value;
 
 pub(super) fn container(scope: &Scope<'_>, fields: &mut Fields<'_>) -> ContainerSpec {
     let image = fields.text("image").unwrap_or_default();
@@ -31,7 +33,7 @@ pub(super) fn container(scope: &Scope<'_>, fields: &mut Fields<'_>) -> Container
     ContainerSpec {
         image: tagged(image),
         labels: scope.labelled(labels(scope, fields)),
-        command: fields.texts("entrypoint"),
+        command: entrypoint(fields),
         args: fields.texts("command"),
         hostname: fields.text("hostname").unwrap_or_default(),
         env: environment(scope, fields),
@@ -62,6 +64,16 @@ pub(super) fn container(scope: &Scope<'_>, fields: &mut Fields<'_>) -> Container
     }
 }
 
+/// An empty list clears the image's entrypoint. The engine needs one empty word for that.
+fn entrypoint(fields: &mut Fields<'_>) -> Vec<String> {
+    let is_cleared = fields
+        .peek("entrypoint")
+        .is_some_and(|node| node.value == Value::List(Vec::new()));
+    let mut words = fields.texts("entrypoint");
+    words.extend(is_cleared.then(String::new));
+    words
+}
+
 /// An image without a tag or a digest is the latest; Docker's client writes that down, too.
 fn tagged(image: String) -> String {
     let last = image.rsplit('/').next().unwrap_or_default();
@@ -75,6 +87,14 @@ fn tagged(image: String) -> String {
 /// Those of files first, then those that stand in the service itself.
 fn environment(scope: &Scope<'_>, fields: &mut Fields<'_>) -> Vec<String> {
     let mut all: BTreeMap<String, String> = BTreeMap::new();
+    let own = fields.pairs_or_names("environment");
+    let mut outer = Cow::Borrowed(scope.variables);
+    if fields.peek("env_file").is_some() {
+        let values = own
+            .iter()
+            .filter_map(|(name, value)| Some((name.clone(), value.clone()?)));
+        outer.to_mut().fill_in(&values.collect());
+    }
     for mut file in fields.maps("env_file") {
         let path = file.text("path").unwrap_or_default();
         let required = file.truth("required").unwrap_or(true);
@@ -88,19 +108,21 @@ fn environment(scope: &Scope<'_>, fields: &mut Fields<'_>) -> Vec<String> {
                 .file_if_there(&path, &place, &at, scope.findings)
         };
         let bytes = bytes.unwrap_or_default();
-        if is_raw {
-            all.extend(dotenv::read_raw(bytes, scope.variables));
+        let read = if is_raw {
+            dotenv::read_raw
         } else {
-            all.extend(dotenv::read(&path, bytes, scope.variables, scope.findings));
-        }
+            dotenv::read
+        };
+        read(&path, bytes, &outer, &mut all, scope.findings);
         file.end();
     }
-    for (name, value) in fields.pairs_or_names("environment") {
+    for (name, value) in own {
         // A name alone takes the caller's value, and is left out where there is none.
         let value = value.or_else(|| scope.variables.get(&name).map(str::to_owned));
-        if let Some(value) = value {
-            all.insert(name, value);
-        }
+        match value {
+            Some(value) => all.insert(name, value),
+            None => all.remove(&name),
+        };
     }
     all.iter()
         .map(|(name, value)| format!("{name}={value}"))
@@ -112,12 +134,13 @@ fn labels(scope: &Scope<'_>, fields: &mut Fields<'_>) -> Labels {
     let (place, at) = (fields.place().clone(), fields.at().to_owned());
     for file in fields.texts("label_file") {
         let bytes = scope.shelf.file(&file, &place, &at, scope.findings);
-        labels.extend(dotenv::read(
+        dotenv::read(
             &file,
             bytes.unwrap_or_default(),
             scope.variables,
+            &mut labels,
             scope.findings,
-        ));
+        );
     }
     labels.extend(fields.pairs("labels"));
     labels

@@ -6,7 +6,7 @@ use crate::spec::service::{
     GlobalMode, Placement, PlacementPreference, Platform, Replicated, ReplicatedJob,
     ResourceRequirements, Resources, SpreadOver,
 };
-use crate::spec::{FailureAction, Mode, RestartPolicy, UpdateOrder, parse};
+use crate::spec::{FailureAction, Mode, RestartPolicy, ServiceSpec, UpdateOrder, parse};
 use crate::stack::fields::Fields;
 
 const REPLICAS: &str = "a number of tasks, 0 or more";
@@ -66,6 +66,9 @@ pub(super) fn update_config(deploy: &mut Fields<'_>, key: &'static str) -> Optio
             .unwrap_or(0.0),
         order: fields.word("order", &orders),
     };
+    if key == "rollback_config" && config.failure_action == Some(FailureAction::Rollback) {
+        fields.warn("failure_action: a rollback cannot be rolled back, and pauses if it fails");
+    }
     fields.end();
     Some(config)
 }
@@ -82,6 +85,9 @@ pub(super) fn restart_policy(
         ("none", RestartCondition::None),
         ("on-failure", RestartCondition::OnFailure),
         ("any", RestartCondition::Any),
+        ("no", RestartCondition::None),
+        ("always", RestartCondition::Any),
+        ("unless-stopped", RestartCondition::Any),
     ];
     let policy = RestartPolicy {
         condition: fields.word("condition", &conditions),
@@ -91,6 +97,17 @@ pub(super) fn restart_policy(
     };
     fields.end();
     Some(policy)
+}
+
+/// Gives a service whose completion others await the default of Compose, which restarts nothing.
+pub(super) fn run_once(spec: &mut ServiceSpec, service: &Fields<'_>) {
+    if matches!(spec.mode, Mode::ReplicatedJob(_) | Mode::GlobalJob(_)) {
+        return;
+    }
+    let policy = spec.task_template.restart_policy.get_or_insert_default();
+    if *policy.condition.get_or_insert(RestartCondition::None) == RestartCondition::Any {
+        service.warn("other services wait for it to complete, but its restart policy runs it again after every exit");
+    }
 }
 
 /// `no`, `always`, `unless-stopped`, `on-failure[:ATTEMPTS]`.

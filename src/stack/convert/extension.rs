@@ -32,6 +32,9 @@ pub(super) fn extension(
             .unwrap_or_else(|| "rwm".to_owned());
         match parse::device(&format!("{source}:{target}:{permissions}")) {
             Ok(device) => extension.devices.push(device),
+            Err(_) if !source.starts_with('/') && source.contains('=') => device.error(format!(
+                "{source} is a CDI name, which cannot be scheduled; request GPUs with \"gpus\", or give a path under /dev"
+            )),
             Err(error) => device.error(error.to_string()),
         }
         device.end();
@@ -105,6 +108,22 @@ fn request(mut fields: Fields<'_>, is_gpu: bool) -> DeviceRequest {
     request
 }
 
+/// The services that this one awaits with `service_completed_successfully`.
+pub(super) fn awaited_completions(service: &Fields<'_>) -> Vec<String> {
+    let dependencies = service
+        .peek("depends_on")
+        .and_then(Node::as_map)
+        .into_iter()
+        .flatten();
+    dependencies
+        .filter(|it| {
+            it.node.get("condition").and_then(Node::as_text)
+                == Some("service_completed_successfully")
+        })
+        .map(|it| it.key.clone())
+        .collect()
+}
+
 fn dependencies(scope: &Scope<'_>, service: &mut Fields<'_>) -> Vec<Dependency> {
     let conditions = [
         ("service_started", Condition::Started),
@@ -128,6 +147,8 @@ fn dependencies(scope: &Scope<'_>, service: &mut Fields<'_>) -> Vec<Dependency> 
             });
         } else if scope.left_out.contains(&name) && required {
             fields.error("this service is left out by its profiles: add --profile, or say \"required: false\"");
+        } else if required && scope.is_version_3 {
+            fields.warn("without effect: this stack has no such service");
         } else if required {
             fields.error("there is no such service");
         }

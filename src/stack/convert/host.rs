@@ -2,7 +2,7 @@
 
 use super::Scope;
 use crate::spec::extension::{DeviceRate, DeviceWeight, HostConfig};
-use crate::spec::parse;
+use crate::spec::{parse, text_file};
 use crate::stack::fields::Fields;
 
 /// Takes the keys of a service; `None` where it has none of them.
@@ -11,8 +11,8 @@ pub(super) fn host_config(scope: &Scope<'_>, service: &mut Fields<'_>) -> Option
     let mut host = HostConfig {
         privileged: service.truth("privileged").unwrap_or(false),
         shm_size: service.parsed("shm_size", parse::bytes).unwrap_or(0),
-        ipc_mode: service.text("ipc").unwrap_or_default(),
-        pid_mode: service.text("pid").unwrap_or_default(),
+        ipc_mode: namespace(service, "ipc"),
+        pid_mode: namespace(service, "pid"),
         userns_mode: service.text("userns_mode").unwrap_or_default(),
         uts_mode: service.text("uts").unwrap_or_default(),
         cgroupns_mode: service.text("cgroup").unwrap_or_default(),
@@ -45,6 +45,17 @@ pub(super) fn host_config(scope: &Scope<'_>, service: &mut Fields<'_>) -> Option
     (host != HostConfig::default()).then_some(host)
 }
 
+fn namespace(service: &mut Fields<'_>, key: &'static str) -> String {
+    let mode = service.text(key).unwrap_or_default();
+    if mode.starts_with("service:") || mode.starts_with("container:") {
+        service.warn(format!(
+            "{key}: {mode} is without effect, because that container may be on another node"
+        ));
+        return String::new();
+    }
+    mode
+}
+
 /// A profile of seccomp is named by its file, and the engine is given what stands there.
 fn security_options(scope: &Scope<'_>, service: &mut Fields<'_>) -> Vec<String> {
     let (place, at) = (service.place().clone(), service.at().to_owned());
@@ -54,7 +65,12 @@ fn security_options(scope: &Scope<'_>, service: &mut Fields<'_>) -> Vec<String> 
             return Some(option);
         };
         let profile = scope.shelf.file(path, &place, &at, scope.findings)?;
-        Some(format!("seccomp={}", String::from_utf8_lossy(profile)))
+        let profile = text_file::decode(profile).map_err(|error| {
+            scope
+                .findings
+                .error(&place, &at, format!("{path}:{}: {error}", error.line));
+        });
+        Some(format!("seccomp={}", profile.ok()?))
     });
     given.collect()
 }

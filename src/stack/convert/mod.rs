@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::fields::Fields;
 use super::finding::Findings;
 use super::load::Project;
+use super::node::Node;
 use super::shelf::Shelf;
 use super::variables::Variables;
 use crate::spec::config::Payload;
@@ -74,6 +75,10 @@ struct Scope<'a> {
     secrets: BTreeMap<String, StackFile>,
     configs: BTreeMap<String, StackFile>,
     services: BTreeSet<String>,
+    /// Services whose completion others wait for.
+    run_once: BTreeSet<String>,
+    /// Such a file is written for `docker stack deploy`, which ignores `depends_on`.
+    is_version_3: bool,
 }
 
 impl Scope<'_> {
@@ -101,8 +106,9 @@ pub(super) fn convert(
         left_out,
     } = project;
     let mut top = Fields::new(tree, "", findings);
-    // Of the version nothing depends; the name is the one that was asked for.
-    drop((top.take("version"), top.take("name")));
+    let version = top.take("version");
+    // The name on the command line takes precedence.
+    drop(top.take("name"));
     top.without_effect(&[("models", "swarmr runs no language models")]);
     let mut scope = Scope {
         stack,
@@ -115,6 +121,11 @@ pub(super) fn convert(
         secrets: BTreeMap::new(),
         configs: BTreeMap::new(),
         services: BTreeSet::new(),
+        run_once: BTreeSet::new(),
+        is_version_3: version
+            .as_ref()
+            .and_then(Node::as_text)
+            .is_some_and(|it| it.starts_with('3')),
     };
     for (name, fields) in top.named("volumes") {
         let volume = mounts::definition(&scope, &name, fields);
@@ -132,11 +143,16 @@ pub(super) fn convert(
         let config = files::definition(&scope, &name, fields);
         scope.configs.insert(name, config);
     }
-    let services = top.named("services");
+    let mut services = top.named("services");
     if services.is_empty() && !findings.any_error() {
         top.error("there is no service in it: want \"services\" with at least one");
     }
     scope.services = services.iter().map(|(name, _)| name.clone()).collect();
+    scope.run_once = services
+        .iter()
+        .flat_map(|(_, fields)| extension::awaited_completions(fields))
+        .collect();
+    service::summarize_harmless_keys(&mut services, findings);
     let mut used = BTreeSet::new();
     let place = top.place().clone();
     let services: Vec<ServiceSpec> = services

@@ -1,5 +1,7 @@
 //! Volumes, binds and memory that containers mount.
 
+use std::collections::BTreeMap;
+
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
@@ -57,10 +59,29 @@ fn pin(fields: &mut Fields<'_>) -> Option<bool> {
 /// What a service mounts: its `volumes`, then its `tmpfs`.
 pub(super) fn mounts(scope: &Scope<'_>, service: &mut Fields<'_>) -> Vec<Mount> {
     let mut mounts: Vec<Mount> = Vec::new();
+    let mut positions = BTreeMap::new();
     for fields in service.maps("volumes") {
-        mounts.push(mount(scope, fields));
+        let (place, at) = (fields.place().clone(), fields.at().to_owned());
+        let mount = mount(scope, fields);
+        let target = mount.target.trim_end_matches('/').to_owned();
+        let position = *positions.entry(target).or_insert(mounts.len());
+        let Some(earlier) = mounts.get_mut(position) else {
+            mounts.push(mount);
+            continue;
+        };
+        if *earlier != mount {
+            let message = format!("it replaces the earlier mount at {}", mount.target);
+            scope.findings.warn(&place, &at, message);
+        }
+        *earlier = mount;
     }
-    mounts.extend(service.parsed_each("tmpfs", tmpfs));
+    for (mount, ignored) in service.parsed_each("tmpfs", tmpfs) {
+        if !ignored.is_empty() {
+            let (target, ignored) = (&mount.target, ignored.join(", "));
+            service.warn(format!("tmpfs {target}: without effect, because service mounts take only size, mode and ro: {ignored}"));
+        }
+        mounts.push(mount);
+    }
     mounts
 }
 
@@ -232,8 +253,37 @@ fn named(
     }
 }
 
-/// `/run`, or `/run:size=64m,mode=1777`.
-fn tmpfs(text: &str) -> Result<Mount, String> {
+/// Options that `docker run --tmpfs` accepts and a service's mount cannot express.
+const IGNORED_TMPFS_OPTIONS: [&str; 24] = [
+    "async",
+    "atime",
+    "defaults",
+    "dev",
+    "diratime",
+    "dirsync",
+    "exec",
+    "gid",
+    "mand",
+    "mpol",
+    "noatime",
+    "nodiratime",
+    "nomand",
+    "norelatime",
+    "nostrictatime",
+    "noswap",
+    "nr_blocks",
+    "nr_inodes",
+    "private",
+    "relatime",
+    "strictatime",
+    "suid",
+    "sync",
+    "uid",
+];
+
+/// `/run`, or `/run:size=64m,mode=1777`. Also returns the options that have no effect.
+fn tmpfs(text: &str) -> Result<(Mount, Vec<String>), String> {
+    let mut ignored = Vec::new();
     let (target, said) = text.split_once(':').unwrap_or((text, ""));
     let mut options = Map::new();
     let mut read_only = false;
@@ -251,6 +301,9 @@ fn tmpfs(text: &str) -> Result<Mount, String> {
             None if option == "ro" => read_only = true,
             // What every such mount is.
             None if ["rw", "noexec", "nosuid", "nodev"].contains(&option) => {}
+            pair if IGNORED_TMPFS_OPTIONS.contains(&pair.map_or(option, |(name, _)| name)) => {
+                ignored.push(option.to_owned());
+            }
             _ => {
                 return Err(format!(
                     "the option {option:?} is not known: want size=, mode= or ro"
@@ -269,5 +322,5 @@ fn tmpfs(text: &str) -> Result<Mount, String> {
             .options
             .insert("TmpfsOptions".to_owned(), Value::Object(options));
     }
-    Ok(mount)
+    Ok((mount, ignored))
 }

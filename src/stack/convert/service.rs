@@ -12,22 +12,15 @@ use crate::spec::service::{
 };
 use crate::spec::validate::validate;
 use crate::stack::fields::Fields;
+use crate::stack::finding::Findings;
 use crate::stack::node::{Node, Value};
 
 /// Keys that the Compose Specification has and a cluster cannot follow.
 const WITHOUT_EFFECT: &[(&str, &str)] = &[
-    ("attach", "a stack's output is read with \"service logs\""),
-    ("build", "a stack runs images that are made already"),
-    (
-        "container_name",
-        "a service's containers are named after their tasks",
-    ),
     ("cpu_count", "use deploy.resources.limits.cpus"),
     ("cpu_percent", "use deploy.resources.limits.cpus"),
     ("credential_spec", "it is for Windows"),
-    ("develop", "it is for development on one machine"),
     ("domainname", "containers have the names of their services"),
-    ("expose", "services on one network reach each other's ports"),
     (
         "external_links",
         "services on one network find each other by name",
@@ -43,6 +36,7 @@ const WITHOUT_EFFECT: &[(&str, &str)] = &[
         "pre_stop",
         "containers are not told what to run beside their command",
     ),
+    ("pre_start", "use x-swarmr.init_containers"),
     ("provider", "services are containers"),
     ("pull_policy", "images are pulled where they are missing"),
     ("use_api_socket", "mount the socket instead"),
@@ -52,6 +46,31 @@ const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ),
     ("volumes_from", "name the volumes themselves"),
 ];
+
+/// Keys that a cluster has no use for, and whose absence changes nothing in the container.
+const HARMLESS: [&str; 5] = ["attach", "build", "container_name", "develop", "expose"];
+
+/// Takes the harmless keys of all services, and reports them in one line.
+pub(super) fn summarize_harmless_keys(services: &mut [(String, Fields<'_>)], findings: &Findings) {
+    let (mut keys, mut first) = (BTreeSet::new(), None);
+    for (_, fields) in services {
+        // A service that has only `build` gets an error of its own.
+        let has_image = fields.peek("image").is_some();
+        for key in HARMLESS
+            .into_iter()
+            .filter(|key| has_image || *key != "build")
+        {
+            if let Some(node) = fields.take(key) {
+                keys.insert(key);
+                first.get_or_insert(node.place);
+            }
+        }
+    }
+    if let Some(place) = first {
+        let keys = Vec::from_iter(keys).join(", ");
+        findings.warn(&place, "", format!("without effect in a cluster: {keys}"));
+    }
+}
 
 /// Converts one service; the networks it is on go to `used`.
 pub(super) fn service(
@@ -94,8 +113,26 @@ pub(super) fn service(
     ports.sort_by_key(|PortAsked { port, .. }| {
         (port.published_port, port.target_port, port.protocol)
     });
+    ports.dedup();
+    let networks = &spec.task_template.networks;
+    if let Some(network) = networks
+        .iter()
+        .find(|it| ["host", "none"].contains(&it.target.as_str()))
+        && ports
+            .iter()
+            .any(|it| it.port.publish_mode == PublishMode::Ingress)
+    {
+        fields.warn(format!(
+            "ports: without effect on the network {}",
+            network.target
+        ));
+        ports.retain(|it| it.port.publish_mode == PublishMode::Host);
+    }
     for port in &ports {
         spec.publish(port);
+    }
+    if scope.run_once.contains(name) {
+        deploy::run_once(&mut spec, &fields);
     }
     heed_labels(&mut spec, &deploy);
     fields.without_effect(WITHOUT_EFFECT);

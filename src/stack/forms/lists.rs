@@ -1,5 +1,7 @@
 //! Lists that are written as maps or as one text, and the other way round.
 
+use std::collections::BTreeSet;
+
 use crate::spec::parse;
 use crate::stack::finding::Findings;
 use crate::stack::node::{Entry, Node, Place, Value};
@@ -26,10 +28,13 @@ pub(super) fn pairs_to_map(node: &mut Node, at: &str, findings: &Findings) {
                     Some((key, value)) => (key, Node::text(&item.place, value)),
                     None => (text, Node::new(&item.place, Value::Null)),
                 };
-                // The last one counts, as it does in an environment.
-                entries.retain(|entry| entry.key != key);
                 entries.push(Entry::new(key, value));
             }
+            // The last one counts, as it does in an environment.
+            let mut seen = BTreeSet::new();
+            entries.reverse();
+            entries.retain(|entry| seen.insert(entry.key.clone()));
+            entries.reverse();
             node.value = Value::Map(entries);
         }
         Value::Null => {}
@@ -53,9 +58,10 @@ pub(super) fn list_to_map(
         Value::Map(_) | Value::Null => {}
         Value::List(items) => {
             let mut entries: Vec<Entry> = Vec::new();
+            let mut seen = BTreeSet::new();
             for item in items {
                 match item.as_text() {
-                    Some(name) if entries.iter().any(|entry| entry.key == name) => {}
+                    Some(name) if !seen.insert(name) => {}
                     Some(name) => entries.push(Entry::new(name, value(&item.place))),
                     None => {
                         let message = format!("want a name: got {}", item.kind());

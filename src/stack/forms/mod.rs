@@ -48,8 +48,10 @@ fn service(service: &mut Node, at: &str, folder: &Folder, findings: &Findings) {
                 pairs_to_map(node, &at, findings)
             }
             "extra_hosts" => hosts_to_list(node),
-            "dns" | "dns_search" | "dns_opt" | "tmpfs" | "label_file" | "profiles" => {
-                one_to_list(node)
+            "dns" | "dns_search" | "dns_opt" | "tmpfs" | "profiles" => one_to_list(node),
+            "label_file" => {
+                one_to_list(node);
+                each(node, |item| folder.resolve(Some(item)));
             }
             "command" | "entrypoint" => words_to_list(node, &at, findings),
             "networks" => names_to_map(node, &at, findings),

@@ -14,10 +14,38 @@ pub(super) fn write_out(node: &mut Node, at: &str, findings: &Findings) {
     for item in std::mem::take(items) {
         match item.as_text() {
             Some(text) => ports.extend(short(text, &item, at, findings)),
-            None => ports.push(item),
+            None => ports.extend(long(item, at, findings)),
         }
     }
     *items = ports;
+}
+
+/// The protocol may be in capitals, and `published` may be a range.
+fn long(mut node: Node, at: &str, findings: &Findings) -> Vec<Node> {
+    if let Some(Value::Text { text, .. }) = node.get_mut("protocol").map(|it| &mut it.value) {
+        text.make_ascii_lowercase();
+    }
+    let published = node.get("published").and_then(Node::as_text);
+    let (Some(range), Some(target)) = (
+        published.filter(|it| it.contains('-')),
+        node.get("target").and_then(Node::as_text),
+    ) else {
+        if published == Some("") {
+            node.take("published");
+        }
+        return vec![node];
+    };
+    let ports = short(&format!("{range}:{target}"), &node, at, findings);
+    let copies = ports.into_iter().map(|mut port| {
+        let mut copy = node.clone();
+        for key in ["published", "target"] {
+            if let (Some(old), Some(new)) = (copy.get_mut(key), port.take(key)) {
+                *old = new;
+            }
+        }
+        copy
+    });
+    copies.collect()
 }
 
 fn short(text: &str, node: &Node, at: &str, findings: &Findings) -> Vec<Node> {

@@ -1,5 +1,8 @@
 //! `extends`: services on top of others.
 
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
 use super::{Loader, Setting};
 use crate::stack::merge::merge;
 use crate::stack::node::Node;
@@ -12,23 +15,24 @@ impl Loader<'_> {
         setting: &Setting,
         former: Option<&Node>,
     ) {
-        let Some(services) = tree.get("services").and_then(Node::as_map) else {
-            return;
+        let mut services = former.map(services_of).unwrap_or_default();
+        services.extend(services_of(tree));
+        let source = Source {
+            file,
+            services: &services,
         };
-        let names: Vec<String> = services.iter().map(|entry| entry.key.clone()).collect();
-        let original = tree.clone();
-        for name in names {
-            let mut trail = vec![(file.to_owned(), name.clone())];
-            let source = Source {
-                file,
-                tree: &original,
-                former,
-            };
-            if let Some(service) = source.service(&name).cloned()
-                && service.get("extends").is_some()
-                && let Some(place) = tree.get_mut("services").and_then(|all| all.get_mut(&name))
-            {
-                *place = self.extended(service, &source, setting, &mut trail);
+        let mut loaded = Loaded::new();
+        let entries = tree.get_mut("services").and_then(Node::as_map_mut);
+        for entry in entries.into_iter().flatten() {
+            if entry.node.get("extends").is_some() {
+                let mut trail = vec![(file.to_owned(), entry.key.clone())];
+                entry.node = self.extended(
+                    entry.node.clone(),
+                    &source,
+                    setting,
+                    &mut trail,
+                    &mut loaded,
+                );
             }
         }
     }
@@ -40,6 +44,7 @@ impl Loader<'_> {
         source: &Source<'_>,
         setting: &Setting,
         trail: &mut Vec<(String, String)>,
+        loaded: &mut Loaded,
     ) -> Node {
         let Some(extends) = service.take("extends") else {
             return service;
@@ -72,8 +77,8 @@ impl Loader<'_> {
         }
         trail.push(step);
         let mut base = match &other {
-            None => match source.service(&name) {
-                Some(base) => self.extended(base.clone(), source, setting, trail),
+            None => match source.services.get(&name) {
+                Some(base) => self.extended(base.clone(), source, setting, trail, loaded),
                 None => return self.no_base(service, &extends, &at, &name, file),
             },
             Some(other) => {
@@ -85,14 +90,14 @@ impl Loader<'_> {
                     variables: setting.variables.clone(),
                     within,
                 };
-                let tree = self.file(other, &setting, &extends.place);
+                let load = || Rc::new(services_of(&self.file(other, &setting, &extends.place)));
+                let services = Rc::clone(loaded.entry(other.clone()).or_insert_with(load));
                 let source = Source {
                     file: other,
-                    tree: &tree,
-                    former: None,
+                    services: &services,
                 };
-                match source.service(&name) {
-                    Some(base) => self.extended(base.clone(), &source, &setting, trail),
+                match source.services.get(&name) {
+                    Some(base) => self.extended(base.clone(), &source, &setting, trail, loaded),
                     None => return self.no_base(service, &extends, &at, &name, file),
                 }
             }
@@ -117,14 +122,21 @@ impl Loader<'_> {
 /// Where extended services are looked for.
 struct Source<'a> {
     file: &'a str,
-    tree: &'a Node,
-    /// The files that this one goes over.
-    former: Option<&'a Node>,
+    /// Its own, and those of the files that it overrides.
+    services: &'a Services,
 }
 
-impl Source<'_> {
-    fn service(&self, name: &str) -> Option<&Node> {
-        let own = self.tree.get("services").and_then(|all| all.get(name));
-        own.or_else(|| self.former?.get("services")?.get(name))
-    }
+type Services = BTreeMap<String, Node>;
+/// The services of other files, so that each is parsed once.
+type Loaded = BTreeMap<String, Rc<Services>>;
+
+fn services_of(tree: &Node) -> Services {
+    let entries = tree
+        .get("services")
+        .and_then(Node::as_map)
+        .into_iter()
+        .flatten();
+    entries
+        .map(|entry| (entry.key.clone(), entry.node.clone()))
+        .collect()
 }

@@ -1,6 +1,9 @@
 //! `include`: what other files have comes along.
 
+use std::collections::BTreeMap;
+
 use super::{Loader, SECTIONS, Setting};
+use crate::stack::merge::merge;
 use crate::stack::node::{Entry, Node, Value, path};
 use crate::stack::yaml;
 
@@ -57,41 +60,43 @@ impl Loader<'_> {
                 variables,
                 within,
             };
-            self.unite(tree, self.files(&paths, &inner, &item.place));
+            self.unite(tree, self.files(&paths, &inner, &item.place), file);
         }
     }
 
-    /// Adds what another file has; nothing may be in both.
-    fn unite(&self, tree: &mut Node, mut other: Node) {
+    /// Adds what an included file defines. Earlier definitions override it key by key, as in Compose.
+    fn unite(&self, tree: &mut Node, mut included: Node, file: &str) {
         for section in SECTIONS {
-            let Some(found) = other.take(section) else {
+            let Some(mut whole) = included.take(section) else {
                 continue;
             };
-            let Some(entries) = tree.as_map_mut() else {
-                return;
-            };
-            let Some(own) = entries.iter_mut().find(|entry| entry.key == section) else {
-                entries.push(Entry::new(section, found));
-                continue;
-            };
-            let (Some(own), Value::Map(others)) = (own.node.as_map_mut(), found.value) else {
-                continue;
-            };
-            for other in others {
-                let same = own.iter().find(|entry| entry.key == other.key);
-                match same {
-                    None => own.push(other),
-                    Some(same) if yaml::write(&same.node) == yaml::write(&other.node) => {}
-                    Some(same) => {
-                        let message = format!(
-                            "an included file has it too, at {}: give one of them another name, or change \
-                             the included one by a further file (-c)",
-                            other.place
-                        );
-                        self.findings
-                            .error(&same.place, &path(section, &other.key), message);
-                    }
-                }
+            if let Some(own) = tree.take(section) {
+                self.warn_of_conflicts(section, &own, &whole, file);
+                merge(&mut whole, own);
+            }
+            if let Some(entries) = tree.as_map_mut() {
+                entries.push(Entry::new(section, whole));
+            }
+        }
+    }
+
+    /// The including file overrides on purpose. Two included files probably use one name by accident.
+    fn warn_of_conflicts(&self, section: &str, earlier: &Node, later: &Node, file: &str) {
+        let earlier = earlier.as_map().into_iter().flatten();
+        let included: BTreeMap<&str, &Entry> = earlier
+            .filter(|entry| *entry.place.file != *file)
+            .map(|entry| (entry.key.as_str(), entry))
+            .collect();
+        for entry in later.as_map().into_iter().flatten() {
+            if let Some(first) = included.get(entry.key.as_str())
+                && yaml::write(&first.node) != yaml::write(&entry.node)
+            {
+                let message = format!(
+                    "it is merged with the definition at {}, which takes precedence",
+                    first.place
+                );
+                self.findings
+                    .warn(&entry.place, &path(section, &entry.key), message);
             }
         }
     }

@@ -3,5 +3,7 @@
 mod read;
 mod write;
 
+pub(super) use read::documents;
+#[cfg(test)]
 pub(super) use read::read;
 pub(super) use write::write;

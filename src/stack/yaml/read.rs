@@ -7,6 +7,7 @@ use std::sync::Arc;
 use granit_parser::Parser;
 
 use self::builder::Builder;
+use crate::spec::text_file;
 use crate::stack::node::{Node, Place, Value};
 
 /// Most bytes of a file.
@@ -19,8 +20,14 @@ pub(crate) struct ReadError {
     pub message: String,
 }
 
-/// Reads the one document of a file. An empty file is an empty map.
+/// Reads a file of one document.
+#[cfg(test)]
 pub(crate) fn read(file: &str, bytes: &[u8]) -> Result<Node, ReadError> {
+    documents(file, bytes).map(|mut documents| documents.remove(0))
+}
+
+/// Reads the documents of a file, without the empty ones.
+pub(crate) fn documents(file: &str, bytes: &[u8]) -> Result<Vec<Node>, ReadError> {
     let file: Arc<str> = file.into();
     let top = Place {
         file: file.clone(),
@@ -34,14 +41,12 @@ pub(crate) fn read(file: &str, bytes: &[u8]) -> Result<Node, ReadError> {
         let message = format!("the file has more than {MOST_BYTES} bytes");
         return Err(wrong(&top, message));
     }
-    let text = std::str::from_utf8(bytes).map_err(|error| {
-        let before = &bytes[..error.valid_up_to()];
-        let line = 1 + before.iter().filter(|byte| **byte == b'\n').count();
+    let text = &text_file::decode(bytes).map_err(|error| {
         let place = Place {
-            line,
+            line: error.line,
             ..top.clone()
         };
-        wrong(&place, "the file is not UTF-8 text".to_owned())
+        wrong(&place, error.to_string())
     })?;
     let mut builder = Builder::new(file);
     let options = granit_parser::options! { emit_comments: false };
@@ -51,9 +56,10 @@ pub(crate) fn read(file: &str, bytes: &[u8]) -> Result<Node, ReadError> {
             Err(error) => return Err(builder.refused(&error, text)),
         }
     }
-    Ok(builder
-        .document
-        .unwrap_or_else(|| Node::new(&top, Value::Map(Vec::new()))))
+    builder
+        .documents
+        .retain(|document| document.value != Value::Null);
+    Ok(builder.documents)
 }
 
 #[cfg(test)]
@@ -104,7 +110,6 @@ mod tests {
             ("a:\n\t- b\n", "f:2: "),
             ("a: [1, 2\nb: 3\n", "f:"),
             ("a: *nothing\n", "f:1: "),
-            ("a: 1\n---\nb: 2\n", "f:2: a second document begins here"),
             ("? [a]\n: b\n", "f:1: a key is a text: got a list"),
             ("a: &a [*a]\n", "f:1: the alias stands inside"),
             ("a: {<<: 3}\n", "f:1: \"<<\" takes a map"),
@@ -113,10 +118,8 @@ mod tests {
             assert!(error.starts_with(expected), "{text:?}: {error}");
         }
         let error = read("f", b"a: 1\nb: \xff\n").unwrap_err();
-        assert_eq!(
-            (error.place.line, error.message.as_str()),
-            (2, "the file is not UTF-8 text")
-        );
+        assert_eq!(error.place.line, 2);
+        assert!(error.message.contains("the byte 0xff"), "{error:?}");
         assert!(read("f", &vec![b' '; MOST_BYTES + 1]).is_err());
         assert_eq!(
             tree("\u{feff}a: 1\n").unwrap().get("a").unwrap().as_text(),

@@ -2,6 +2,7 @@
 
 use clap::Args;
 
+use crate::cli::input;
 use crate::spec::ServiceSpec;
 use crate::spec::extension::{DeviceRate, DeviceWeight, HostConfig};
 use crate::spec::parse::{self, ParseError};
@@ -103,7 +104,7 @@ fn security_option(text: &str) -> Result<String, String> {
     let Some(file) = parse::seccomp_file(text) else {
         return Ok(text.to_owned());
     };
-    match std::fs::read_to_string(file) {
+    match input::file_text(file) {
         Ok(profile) => Ok(format!("seccomp={profile}")),
         Err(error) => Err(format!("cannot read the profile {file}: {error}")),
     }

@@ -21,6 +21,8 @@ struct Open {
     anchor: usize,
     /// Of a map: the key that waits for its value.
     key: Option<(String, Place)>,
+    /// Of a map: the line of each key so far.
+    lines: BTreeMap<String, usize>,
     /// Of a map: what `<<` brings.
     merged: Vec<Node>,
     /// Levels below it.
@@ -45,8 +47,7 @@ pub(super) struct Builder {
     open: Vec<Open>,
     anchors: BTreeMap<usize, Anchored>,
     size: Size,
-    documents: usize,
-    pub(super) document: Option<Node>,
+    pub(super) documents: Vec<Node>,
 }
 
 impl Builder {
@@ -56,8 +57,7 @@ impl Builder {
             open: Vec::new(),
             anchors: BTreeMap::new(),
             size: Size::default(),
-            documents: 0,
-            document: None,
+            documents: Vec::new(),
         }
     }
 
@@ -71,18 +71,6 @@ impl Builder {
     pub(super) fn take(&mut self, event: Event<'_>, span: &Span) -> Result<(), ReadError> {
         let place = self.place(span);
         match event {
-            Event::DocumentStart { .. } => {
-                self.documents += 1;
-                if self.documents > 1 {
-                    return Err(ReadError {
-                        place,
-                        message:
-                            "a second document begins here: a file has one; put the other into a \
-                                  file of its own and name both"
-                                .to_owned(),
-                    });
-                }
-            }
             Event::Scalar {
                 value,
                 style,
@@ -150,6 +138,7 @@ impl Builder {
             node,
             anchor,
             key: None,
+            lines: BTreeMap::new(),
             merged: Vec::new(),
             height: 0,
         });
@@ -173,7 +162,7 @@ impl Builder {
         };
         if let Value::Map(entries) = &mut open.node.value {
             for merged in open.merged {
-                bring(entries, merged)?;
+                bring(entries, &mut open.lines, merged)?;
             }
         }
         self.put(open.node, open.anchor, open.height + 1)
@@ -207,7 +196,7 @@ impl Builder {
             self.anchors.insert(anchor, anchored);
         }
         let Some(parent) = self.open.last_mut() else {
-            self.document = Some(node);
+            self.documents.push(node);
             return Ok(());
         };
         parent.height = parent.height.max(height);
@@ -222,12 +211,11 @@ impl Builder {
                         // A list or a map is where its key is, and not where its first value is.
                         node.place = place.clone();
                     }
-                    if let Some(first) = entries.iter().find(|entry| entry.key == key) {
+                    if let Some(first) = parent.lines.insert(key.clone(), place.line) {
                         return Err(ReadError {
                             place,
                             message: format!(
-                                "the key {key:?} is here again: it was given on line {}",
-                                first.place.line
+                                "the key {key:?} is here again: it was given on line {first}"
                             ),
                         });
                     }
@@ -304,11 +292,15 @@ fn key(node: Node) -> Result<(String, Place), ReadError> {
 }
 
 /// `<<`: the keys of another map, or of several, that are not there yet.
-fn bring(entries: &mut Vec<Entry>, merged: Node) -> Result<(), ReadError> {
+fn bring(
+    entries: &mut Vec<Entry>,
+    lines: &mut BTreeMap<String, usize>,
+    merged: Node,
+) -> Result<(), ReadError> {
     match merged.value {
         Value::Map(others) => {
             for other in others {
-                if !entries.iter().any(|entry| entry.key == other.key) {
+                if lines.insert(other.key.clone(), other.place.line).is_none() {
                     entries.push(other);
                 }
             }
@@ -317,9 +309,9 @@ fn bring(entries: &mut Vec<Entry>, merged: Node) -> Result<(), ReadError> {
         Value::List(maps) => {
             for map in maps {
                 if matches!(map.value, Value::List(_)) {
-                    return bring(entries, Node::new(&map.place, Value::Null));
+                    return bring(entries, lines, Node::new(&map.place, Value::Null));
                 }
-                bring(entries, map)?;
+                bring(entries, lines, map)?;
             }
             Ok(())
         }

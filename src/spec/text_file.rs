@@ -1,0 +1,99 @@
+//! Decodes text files as editors and shells save them: UTF-8 or UTF-16, with or without a byte order mark.
+
+/// A file that is not text in a supported encoding.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("the file is not UTF-8 text or UTF-16 text: it has {found}; save it as UTF-8")]
+pub(crate) struct EncodingError {
+    /// From 1.
+    pub line: usize,
+    found: String,
+}
+
+impl EncodingError {
+    fn after(valid: &str, found: impl Into<String>) -> Self {
+        Self {
+            line: 1 + valid.matches('\n').count(),
+            found: found.into(),
+        }
+    }
+}
+
+/// Returns the text without a byte order mark. No byte is replaced or dropped.
+pub(crate) fn decode(bytes: &[u8]) -> Result<String, EncodingError> {
+    let text = match bytes {
+        // Without a mark, the first character is assumed to be ASCII, as in YAML.
+        [0xff, 0xfe, ..] | [1..=0xff, 0, ..] => utf16(bytes, u16::from_le_bytes)?,
+        [0xfe, 0xff, ..] | [0, 1..=0xff, ..] => utf16(bytes, u16::from_be_bytes)?,
+        _ => utf8(bytes)?,
+    };
+    match text.split_once('\0') {
+        Some((valid, _)) => Err(EncodingError::after(valid, "a NUL character")),
+        None => Ok(text.trim_start_matches('\u{feff}').to_owned()),
+    }
+}
+
+fn utf8(bytes: &[u8]) -> Result<String, EncodingError> {
+    let Some(chunk) = bytes.utf8_chunks().next() else {
+        return Ok(String::new());
+    };
+    match chunk.invalid().first() {
+        Some(byte) => Err(EncodingError::after(
+            chunk.valid(),
+            format!("the byte {byte:#04x}"),
+        )),
+        None => Ok(chunk.valid().to_owned()),
+    }
+}
+
+fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, EncodingError> {
+    let (pairs, rest) = bytes.as_chunks::<2>();
+    let mut text = String::new();
+    for decoded in char::decode_utf16(pairs.iter().map(|pair| unit(*pair))) {
+        match decoded {
+            Ok(char) => text.push(char),
+            Err(_) => return Err(EncodingError::after(&text, "an unpaired surrogate")),
+        }
+    }
+    match rest {
+        [] => Ok(text),
+        _ => Err(EncodingError::after(&text, "an incomplete last character")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn an_error_names_the_line_and_the_cause() {
+        for (bytes, line, cause) in [
+            (&b"A=1\nB=caf\xe9\n"[..], 2, "the byte 0xe9"),
+            (b"A=1\n\nB=\0", 3, "a NUL character"),
+            (b"\xff\xfeA\0\n\0\0\xd8", 2, "an unpaired surrogate"),
+            (b"\xff\xfeA\0=", 1, "an incomplete last character"),
+            (b"\xff\xfe\0\0A\0\0\0", 1, "a NUL character"),
+        ] {
+            let error = decode(bytes).unwrap_err();
+            assert_eq!((error.line, error.found.as_str()), (line, cause));
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn every_encoding_gives_the_same_text(text in "[A-Z][\\PC\n]{0,20}", mark in "\u{feff}?") {
+            let saved = format!("{mark}{text}");
+            let little: Vec<u8> = saved.encode_utf16().flat_map(u16::to_le_bytes).collect();
+            let big: Vec<u8> = saved.encode_utf16().flat_map(u16::to_be_bytes).collect();
+            for bytes in [saved.as_bytes(), &little, &big] {
+                prop_assert_eq!(decode(bytes), Ok(text.clone()));
+            }
+        }
+
+        #[test]
+        fn decoded_text_has_no_nul(bytes: Vec<u8>) {
+            prop_assert!(!decode(&bytes).unwrap_or_default().contains('\0'));
+        }
+    }
+}
