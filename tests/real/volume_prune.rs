@@ -11,7 +11,7 @@ fn named_volumes_are_pruned_only_on_request() -> Result<()> {
     let hosts = cluster(1)?;
     let host = &hosts[0];
     let prune = |filters: &str| -> Result<Value> {
-        let reply = host.api("/run/swarmr/docker.sock")?.send(
+        let reply = host.swarmr_api()?.connect()?.send(
             "POST",
             &format!("/v1.44/volumes/prune?filters={filters}"),
             "",
