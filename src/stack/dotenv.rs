@@ -196,12 +196,26 @@ fn unescape(inside: &str, quote: char, known: &Variables) -> Result<Expanded, St
             Some('t') => text.push('\t'),
             Some('v') => text.push('\x0b'),
             Some('$') => text.push_str("$$"),
-            Some(other @ ('"' | '\\' | '\'')) => text.push(other),
+            Some(other @ ('"' | '\\')) => text.push(other),
+            Some('0') => match octal(chars.as_str()) {
+                Some(char) => {
+                    text.push(char);
+                    chars.nth(2);
+                }
+                None => text.push_str("\\0"),
+            },
             Some(other) => text.extend(['\\', other]),
             None => text.push('\\'),
         }
     }
     known.expand(&text)
+}
+
+/// The character of three leading octal digits. NUL cannot be part of an environment.
+fn octal(text: &str) -> Option<char> {
+    let digits = text.get(..3).filter(|it| !it.starts_with('+'))?;
+    let code = u8::from_str_radix(digits, 8).ok()?;
+    (code != 0).then_some(char::from(code))
 }
 
 #[cfg(test)]
@@ -233,6 +247,8 @@ mod tests {
             ("P=\"one\"x", "one", true),
             (r"P='a\'b'", "a'b", false),
             (r"P='a\\'", r"a\\", false),
+            (r#"P="a\'b""#, r"a\'b", false),
+            (r#"P="\0101\101""#, r"A\101", false),
             ("P= #x", "#x", false),
             ("P=a\t#x", "a\t#x", false),
             ("P=5$ $1 $(x)", "5$ $1 $(x)", false),
