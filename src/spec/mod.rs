@@ -15,6 +15,7 @@ pub mod device;
 pub mod difference;
 pub mod digest;
 pub mod engine_network;
+pub mod engine_socket;
 pub mod extension;
 pub mod file;
 pub mod generic;

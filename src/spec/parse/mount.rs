@@ -21,6 +21,7 @@ pub fn mount(text: &str) -> Result<Mount, ParseError> {
         ..Mount::default()
     };
     let mut options = Options::default();
+    let mut is_bare_engine = false;
     for field in fields(text)? {
         let (key, value) = match field.split_once('=') {
             Some((key, value)) => (key.to_ascii_lowercase(), Some(value)),
@@ -35,6 +36,7 @@ pub fn mount(text: &str) -> Result<Mount, ParseError> {
             ("bind-create-src", _) => {
                 options.set("BindOptions", "CreateMountpoint", flag("bind-create-src")?);
             }
+            ("bare-engine", _) => is_bare_engine = flag("bare-engine")?,
             ("volume-nocopy", _) => {
                 options.set("VolumeOptions", "NoCopy", flag("volume-nocopy")?);
             }
@@ -61,6 +63,12 @@ pub fn mount(text: &str) -> Result<Mount, ParseError> {
     }
     check(text, &mount, &options)?;
     mount.options = options.0;
+    if is_bare_engine {
+        if !mount.is_bind() {
+            return Err(wrong("type=bind with bare-engine"));
+        }
+        mount.set_bare_engine();
+    }
     Ok(mount)
 }
 
@@ -149,8 +157,8 @@ impl Options {
             }
             _ => {
                 return Err(wrong(format!(
-                    "one of the keys type, source, target, readonly, pin, consistency, bind-*, \
-                     volume-*, tmpfs-*, image-subpath; {key} is none of them"
+                    "one of the keys type, source, target, readonly, pin, bare-engine, consistency, \
+                     bind-*, volume-*, tmpfs-*, image-subpath; {key} is none of them"
                 )));
             }
         }

@@ -48,12 +48,22 @@ pub(super) fn definition(
     volume
 }
 
-/// `x-swarmr.pin` of a mount or of a volume's definition.
+/// `x-swarmr.pin` of a volume's definition.
 fn pin(fields: &mut Fields<'_>) -> Option<bool> {
     let mut own = fields.inner("x-swarmr")?;
     let pin = own.truth("pin");
     own.end();
     pin
+}
+
+/// `x-swarmr` of a mount: `pin` and `bare_engine`.
+fn extension(fields: &mut Fields<'_>) -> (Option<bool>, Option<bool>) {
+    let Some(mut own) = fields.inner("x-swarmr") else {
+        return (None, None);
+    };
+    let options = (own.truth("pin"), own.truth("bare_engine"));
+    own.end();
+    options
 }
 
 /// What a service mounts: its `volumes`, then its `tmpfs`.
@@ -177,7 +187,15 @@ fn mount(scope: &Scope<'_>, mut fields: Fields<'_>) -> Mount {
         .volumes
         .get(&mount.source)
         .filter(|_| kind == "volume");
-    let pin = pin(&mut fields).or_else(|| defined?.pin);
+    let (pin, bare_engine) = extension(&mut fields);
+    match bare_engine {
+        Some(_) if kind != "bind" => fields.error(format!(
+            "x-swarmr.bare_engine is for mounts of the type bind, and this is a {kind}"
+        )),
+        Some(true) => mount.set_bare_engine(),
+        _ => {}
+    }
+    let pin = pin.or_else(|| defined?.pin);
     if pin.is_some() && kind != "volume" {
         fields.error(format!(
             "x-swarmr.pin is for mounts of the type volume, and this is a {kind}"

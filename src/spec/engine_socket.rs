@@ -1,0 +1,78 @@
+//! Bind mounts of the engine's socket, and the `bare-engine` option that exempts one from redirection.
+
+use std::path::Path;
+
+use serde_json::json;
+
+use super::container::Mount;
+
+/// Where stack files expect the engine's socket.
+pub const ENGINE_SOCKETS: [&str; 2] = ["/var/run/docker.sock", "/run/docker.sock"];
+
+/// The option is stored as this value of `Consistency`. Docker's clients drop unknown fields of a
+/// mount when they update a service, and this is the only free text of a bind mount that they keep.
+/// Engines on Linux ignore it.
+const BARE_ENGINE: &str = "bare-engine";
+const FIELD: &str = "Consistency";
+
+impl Mount {
+    pub fn is_bind(&self) -> bool {
+        self.kind.as_deref() == Some("bind")
+    }
+
+    /// Whether it binds one of [`ENGINE_SOCKETS`].
+    pub fn binds_engine_socket(&self) -> bool {
+        let source = Path::new(&self.source);
+        self.is_bind() && ENGINE_SOCKETS.iter().any(|it| source == Path::new(it))
+    }
+
+    /// Whether it binds the directory that holds one of [`ENGINE_SOCKETS`].
+    pub fn binds_engine_socket_directory(&self) -> bool {
+        let source = Some(Path::new(&self.source));
+        let mut directories = ENGINE_SOCKETS.iter().map(|it| Path::new(it).parent());
+        self.is_bind() && directories.any(|directory| directory == source)
+    }
+
+    pub fn is_bare_engine(&self) -> bool {
+        self.options.get(FIELD).is_some_and(|it| it == BARE_ENGINE)
+    }
+
+    pub fn set_bare_engine(&mut self) {
+        self.options.insert(FIELD.to_owned(), json!(BARE_ENGINE));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::spec::parse::mount;
+
+    #[test]
+    fn the_socket_and_its_directory_are_recognised_however_they_are_spelled() {
+        for (source, socket, directory) in [
+            ("/var/run/docker.sock", true, false),
+            ("//run/./docker.sock", true, false),
+            ("/var/run/", false, true),
+            ("/run", false, true),
+            ("/run/swarmr/docker.sock", false, false),
+            ("/", false, false),
+        ] {
+            let bind = mount(&format!("type=bind,src={source},dst=/x")).unwrap();
+            let found = (
+                bind.binds_engine_socket(),
+                bind.binds_engine_socket_directory(),
+            );
+            assert_eq!(found, (socket, directory), "{source}");
+        }
+    }
+
+    #[test]
+    fn the_option_has_a_form_that_dockers_client_can_send() {
+        let with = |option| mount(&format!("type=bind,src=/run/docker.sock,dst=/x,{option}"));
+        assert!(with("bare-engine").unwrap().is_bare_engine());
+        assert_eq!(with("bare-engine"), with("consistency=bare-engine"));
+        assert_eq!(with("bare-engine"), with("bare-engine,consistency=cached"));
+        assert!(!with("bare-engine=false").unwrap().is_bare_engine());
+        assert!(!with("consistency=cached").unwrap().is_bare_engine());
+        assert!(mount("type=volume,src=data,dst=/x,bare-engine").is_err());
+    }
+}
