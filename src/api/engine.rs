@@ -3,15 +3,19 @@
 
 mod address;
 mod hop;
+mod translate;
+pub(super) mod versions;
 mod way;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
+use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper::header::{self, HeaderMap, HeaderValue};
+use hyper::upgrade::OnUpgrade;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use serde::de::DeserializeOwned;
@@ -23,7 +27,9 @@ use tokio_util::task::TaskTracker;
 pub use self::address::{EngineAddress, ParseEngineAddressError};
 use self::hop::{couple, end_to_end};
 pub(super) use self::hop::{empty, wants_upgrade};
+use self::versions::{Endpoint, Gap};
 use self::way::{CONNECT_DEADLINE, Way};
+use super::asked;
 use super::control::Control;
 use super::error::ApiError;
 use super::query::ApiVersion;
@@ -63,6 +69,20 @@ impl From<EngineError> for ApiError {
     }
 }
 
+/// A client's request on its way to an engine.
+struct Outgoing {
+    method: Method,
+    /// As the client used it.
+    version: ApiVersion,
+    /// Without the version.
+    path: String,
+    query: Option<String>,
+    headers: HeaderMap,
+    body: Body,
+    /// The client's connection, if it asks for an upgrade.
+    upgrade: Option<OnUpgrade>,
+}
+
 /// A client of one engine.
 #[derive(Debug)]
 pub(super) struct Engine {
@@ -79,26 +99,26 @@ impl Engine {
         tasks: TaskTracker,
         shutdown: CancellationToken,
     ) -> Self {
-        Self {
-            way: Way::Here(address),
-            versions: ArcSwapOption::empty(),
-            tasks,
-            shutdown,
-        }
+        Self::with_way(Way::Here(address), tasks, shutdown)
     }
 
     /// The engine of another node.
     pub(super) fn of_node(&self, node: &Node, control: Arc<dyn Control>) -> Self {
+        let way = Way::There {
+            node: node.id,
+            hostname: name(node).to_owned(),
+            addr: node.addr.clone(),
+            control,
+        };
+        Self::with_way(way, self.tasks.clone(), self.shutdown.clone())
+    }
+
+    fn with_way(way: Way, tasks: TaskTracker, shutdown: CancellationToken) -> Self {
         Self {
-            way: Way::There {
-                node: node.id,
-                hostname: name(node).to_owned(),
-                addr: node.addr.clone(),
-                control,
-            },
+            way,
             versions: ArcSwapOption::empty(),
-            tasks: self.tasks.clone(),
-            shutdown: self.shutdown.clone(),
+            tasks,
+            shutdown,
         }
     }
 
@@ -131,16 +151,86 @@ impl Engine {
         version: ApiVersion,
         path: &str,
     ) -> Result<Response<Body>, EngineError> {
-        let uri = self.versioned(version, path, request.uri().query()).await?;
-        let upgrades = wants_upgrade(request.headers());
-        let client = upgrades.then(|| hyper::upgrade::on(&mut request));
-        let (parts, body) = request.into_parts();
-        let outgoing = self.request(
-            parts.method,
-            &uri,
-            end_to_end(parts.headers, upgrades),
-            body.map_err(Into::into).boxed_unsync(),
-        )?;
+        let upgrade = wants_upgrade(request.headers()).then(|| hyper::upgrade::on(&mut request));
+        let (parts, upload) = request.into_parts();
+        let difference = self.difference(version, &parts.method, path).await?;
+        let (body, json) = match &difference {
+            Some((_, endpoint)) if endpoint.has_json_body() => {
+                match asked::read_within(asked::DEADLINE, upload, asked::MAX_BYTES).await {
+                    Ok(bytes) => (reply::whole(bytes.clone()), Some(bytes)),
+                    Err(error) => return Ok(error.into_response()),
+                }
+            }
+            _ => (upload.map_err(Into::into).boxed_unsync(), None),
+        };
+        let request = Outgoing {
+            method: parts.method,
+            version,
+            path: path.to_owned(),
+            query: parts.uri.query().map(str::to_owned),
+            headers: parts.headers,
+            body,
+            upgrade,
+        };
+        self.relay(difference, request, json).await
+    }
+
+    /// Hands over a request that was read already.
+    pub(super) async fn pass(&self, asked: &Asked) -> Result<Response<Body>, EngineError> {
+        let (path, query) = match asked.target.split_once('?') {
+            Some((path, query)) => (path, Some(query.to_owned())),
+            None => (asked.target.as_str(), None),
+        };
+        let difference = self.difference(asked.version, &asked.method, path).await?;
+        let request = Outgoing {
+            method: asked.method.clone(),
+            version: asked.version,
+            path: path.to_owned(),
+            query,
+            headers: asked.headers.clone(),
+            body: reply::whole(asked.body.clone()),
+            upgrade: None,
+        };
+        self.relay(difference, request, Some(asked.body.clone()))
+            .await
+    }
+
+    /// `None` if the request means the same to the client and the engine.
+    async fn difference(
+        &self,
+        version: ApiVersion,
+        method: &Method,
+        path: &str,
+    ) -> Result<Option<(Gap, Endpoint)>, EngineError> {
+        let spoken = self.spoken(version).await?;
+        let endpoint = Endpoint::of(method.as_str(), path).filter(|_| spoken != version);
+        Ok(endpoint.map(|endpoint| (Gap::new(version, spoken), endpoint)))
+    }
+
+    /// A request that cannot be translated gets a response, as if the engine had refused it.
+    async fn relay(
+        &self,
+        difference: Option<(Gap, Endpoint)>,
+        request: Outgoing,
+        json: Option<Bytes>,
+    ) -> Result<Response<Body>, EngineError> {
+        let Some((gap, endpoint)) = difference else {
+            return self.exchange(request).await;
+        };
+        let response = self
+            .exchange_translated(gap, &endpoint, request, json)
+            .await;
+        Ok(response.unwrap_or_else(ApiError::into_response))
+    }
+
+    async fn exchange(&self, request: Outgoing) -> Result<Response<Body>, EngineError> {
+        let query = request.query.as_deref();
+        let uri = self
+            .versioned(request.version, &request.path, query)
+            .await?;
+        let client = request.upgrade;
+        let headers = end_to_end(request.headers, client.is_some());
+        let outgoing = self.request(request.method, &uri, headers, request.body)?;
         let mut response = self.send(outgoing).await?;
         if response.status() == StatusCode::BAD_REQUEST {
             // Perhaps it speaks other versions than it did.
@@ -211,22 +301,6 @@ impl Engine {
             .unwrap_or_else(|_| Err(self.slow(limit)))
     }
 
-    /// Hands over a request that was read already.
-    pub(super) async fn pass(&self, asked: &Asked) -> Result<Response<Body>, EngineError> {
-        let uri = self.versioned(asked.version, &asked.target, None).await?;
-        let request = self.request(
-            asked.method.clone(),
-            &uri,
-            end_to_end(asked.headers.clone(), false),
-            reply::whole(asked.body.clone()),
-        )?;
-        let (parts, body) = self.send(request).await?.into_parts();
-        let mut answer = Response::new(body.map_err(Into::into).boxed_unsync());
-        *answer.status_mut() = parts.status;
-        *answer.headers_mut() = end_to_end(parts.headers, false);
-        Ok(answer)
-    }
-
     /// The newest API version that the local engine speaks.
     pub(super) async fn newest_version(&self) -> Result<ApiVersion, EngineError> {
         Ok(self.versions().await?.newest)
@@ -272,17 +346,20 @@ impl Engine {
         path: &str,
         query: Option<&str>,
     ) -> Result<String, EngineError> {
-        let version = match self.way {
-            Way::Here(_) => {
-                let speaks = self.versions().await?;
-                let spoken = asked.min(speaks.newest).max(speaks.oldest);
-                spoken.max(ApiVersion::ENGINE_FLOOR)
-            }
-            // Its node sees to that.
-            Way::There { .. } => asked,
-        };
+        let version = self.spoken(asked).await?;
         let query = query.map(|query| format!("?{query}")).unwrap_or_default();
         Ok(format!("/v{version}{path}{query}"))
+    }
+
+    /// The engine's version that is closest to the client's.
+    async fn spoken(&self, asked: ApiVersion) -> Result<ApiVersion, EngineError> {
+        // Another node translates for its own engine.
+        if matches!(self.way, Way::There { .. }) {
+            return Ok(asked);
+        }
+        let speaks = self.versions().await?;
+        let closest = asked.min(speaks.newest).max(speaks.oldest);
+        Ok(closest.max(ApiVersion::ENGINE_FLOOR))
     }
 
     async fn versions(&self) -> Result<EngineVersions, EngineError> {

@@ -198,7 +198,7 @@ fn memory_bytes() -> u64 {
 }
 
 /// As Docker's version output names machines.
-const fn docker_arch() -> &'static str {
+pub(super) const fn docker_arch() -> &'static str {
     if cfg!(target_arch = "x86_64") {
         "amd64"
     } else if cfg!(target_arch = "aarch64") {

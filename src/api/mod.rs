@@ -34,6 +34,7 @@ mod images;
 mod info;
 mod instant;
 mod intent;
+mod json_path;
 mod lenient;
 mod loads;
 mod logs;

@@ -92,6 +92,12 @@ impl Query {
             .map(|(_, value)| value.as_str())
     }
 
+    /// Every value of that name.
+    pub(super) fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
+        let pairs = self.0.iter().filter(move |(other, _)| other == name);
+        pairs.map(|(_, value)| value.as_str())
+    }
+
     /// The query as text, with that one value for `name`.
     pub(crate) fn with(&self, name: &str, value: &str) -> String {
         let others = self.0.iter().filter(|(other, _)| other != name);

@@ -85,6 +85,7 @@ impl Docker {
                 self.socket, version.major_version, version.minor_version
             )));
         }
+        let bollard = with_version_prefix(bollard);
         let info = bollard.info().await.map_err(failed)?;
         let driver = info.firewall_backend.and_then(|backend| backend.driver);
         let dns = tokio::task::spawn_blocking(dns_setting::find).await;
@@ -97,4 +98,23 @@ impl Docker {
         self.client.store(Some(client.clone()));
         Ok(client)
     }
+}
+
+/// bollard negotiates a version but leaves it out of the path. An engine then reads the request as
+/// one of its newest version, whose defaults and fields may have changed.
+fn with_version_prefix(bollard: bollard::Docker) -> bollard::Docker {
+    let prefix = format!("/v{}/", bollard.client_version());
+    bollard.with_request_modifier(move |mut request| {
+        let mut uri = request.uri().clone().into_parts();
+        let target = uri.path_and_query.as_ref().map_or("/", |it| it.as_str());
+        if !target.starts_with(&prefix) {
+            uri.path_and_query = format!("{prefix}{}", target.trim_start_matches('/'))
+                .parse()
+                .ok();
+        }
+        if let Ok(uri) = hyper::Uri::from_parts(uri) {
+            *request.uri_mut() = uri;
+        }
+        request
+    })
 }

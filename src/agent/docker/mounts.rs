@@ -8,21 +8,14 @@ use crate::agent::runtime::RuntimeError;
 use crate::spec::container::Mount;
 
 /// Options that came with a minor version of API 1: their group, their name, how users write them, that version,
-/// and the engine that has it.
-const NEWER: [(&str, &str, &str, usize, &str); 5] = [
+/// and the engine that has it. `ReadOnlyNonRecursive` is not among them: older engines always behave that way.
+const NEWER: [(&str, &str, &str, usize, &str); 4] = [
     (
         "BindOptions",
         "CreateMountpoint",
         "bind-create-src",
         42,
         "23",
-    ),
-    (
-        "BindOptions",
-        "ReadOnlyNonRecursive",
-        "bind-recursive=writable",
-        44,
-        "25",
     ),
     (
         "BindOptions",

@@ -11,10 +11,12 @@ use hyper::header::{self, HeaderMap, HeaderValue};
 use hyper::{Method, StatusCode};
 use serde_json::{Value, json};
 
-use self::body::{CreateBody, field, fill_endpoint, requested_addresses};
+use self::body::{CreateBody, fill_endpoint, requested_addresses};
 use super::Catalog;
 use super::engine::{ENGINE_DEADLINE, inspect, is_engine_network, pass_to_engine};
+use crate::api::engine::versions::Gap;
 use crate::api::error::ApiError;
+use crate::api::json_path::{field, text};
 use crate::api::query::{ApiVersion, Query, encode};
 use crate::api::server::{Api, Asked};
 use crate::api::{Answer, admit, lenient, reply};
@@ -37,6 +39,11 @@ pub(in crate::api) async fn create_container(api: &Api, mut asked: Asked) -> Ans
     let Ok(mut body) = lenient::as_sent(&asked.body).map(CreateBody::new) else {
         return Ok(api.engine.pass(&asked).await?);
     };
+    let engine_version = api.engine.newest_version().await?;
+    if let Some(network) = body.secondary_network_with_mac_address() {
+        let what = format!("MacAddress on the additional network {network}");
+        Gap::new(asked.version, engine_version).require(PER_NETWORK_SETTINGS.minor, &what)?;
+    }
     let mut reserved = Vec::new();
     for name in body.networks() {
         if let Some(attachment) = reserve(api, &name, body.endpoint(&name)).await? {
@@ -44,7 +51,6 @@ pub(in crate::api) async fn create_container(api: &Api, mut asked: Asked) -> Ans
             reserved.push(attachment);
         }
     }
-    let engine_version = api.engine.newest_version().await?;
     let deferred = match engine_version < PER_NETWORK_SETTINGS {
         true => body.split_off_secondary_endpoints(),
         false => Vec::new(),
@@ -52,7 +58,8 @@ pub(in crate::api) async fn create_container(api: &Api, mut asked: Asked) -> Ans
     if reserved.is_empty() && deferred.is_empty() {
         return Ok(api.engine.pass(&asked).await?);
     }
-    if asked.version.min(engine_version) < PER_NETWORK_SETTINGS {
+    // The body now has endpoint settings that older clients do not know.
+    if asked.version < PER_NETWORK_SETTINGS {
         body.copy_mac_address_to_container();
     }
     let overlays = reserved.iter().filter_map(|it| it.overlay.as_ref());
@@ -101,6 +108,10 @@ pub(in crate::api) async fn connect(api: &Api, asked: &Asked, name: &str) -> Ans
         }
         false => {
             let mut endpoint = field(&body, "EndpointConfig").cloned().unwrap_or_default();
+            if !text(&endpoint, &["MacAddress"]).is_empty() {
+                let gap = Gap::new(asked.version, api.engine.newest_version().await?);
+                gap.require(PER_NETWORK_SETTINGS.minor, "EndpointConfig.MacAddress")?;
+            }
             let Some(attachment) = reserve(api, name, Some(&endpoint)).await? else {
                 return pass_to_engine(api, asked, name).await;
             };

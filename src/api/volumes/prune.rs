@@ -14,7 +14,7 @@ use crate::api::{Answer, admit, reply};
 use crate::spec::service::Labels;
 
 const ANONYMOUS_ONLY_SINCE: ApiVersion = ApiVersion::new(1, 42);
-/// The engine walks every file to measure or delete a volume.
+/// The engine walks every file to delete a volume.
 const ENGINE_DEADLINE: Duration = Duration::from_secs(600);
 
 /// Prunes with the meaning that the request has in the client's API version.
@@ -32,10 +32,7 @@ pub(in crate::api) async fn prune(api: &Api, asked: &Asked) -> Answer {
             .await
     };
     // This lists the same volumes as the engine's prune considers: local ones without mount options.
-    let (status, usage) = request(Method::GET, "/system/df".to_owned()).await?;
-    if !status.is_success() {
-        return Err(admit::engine_message(status, &usage));
-    }
+    let usage = api.engine.disk_usage().await?;
     let (mut deleted, mut reclaimed) = (Vec::new(), 0_u64);
     for volume in usage["Volumes"].as_array().into_iter().flatten() {
         let name = volume["Name"].as_str().unwrap_or_default();

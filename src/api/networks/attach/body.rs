@@ -9,7 +9,9 @@ use std::str::FromStr;
 use serde_json::{Map, Value};
 use swarmr_net::overlay::mac_of;
 
+use crate::api::engine::versions::{copy_mac_address_to_container, is_primary};
 use crate::api::error::ApiError;
+use crate::api::json_path::{at, entry, object, text};
 use crate::message::attachment::ReservedAttachment;
 use crate::spec::engine_network::LABEL_REQUESTED_DNS;
 
@@ -62,24 +64,26 @@ impl CreateBody {
             return Vec::new();
         }
         let mode = self.mode().to_owned();
-        let is_primary = |name: &str| match mode.as_str() {
-            "" | "default" | "bridge" => matches!(name, "default" | "bridge"),
-            mode => name == mode,
-        };
         let endpoints = object(entry(&mut self.0, &ENDPOINTS));
         let all = std::mem::take(endpoints).into_iter();
-        let (primary, others): (Vec<_>, Vec<_>) = all.partition(|(name, _)| is_primary(name));
+        let (primary, others): (Vec<_>, Vec<_>) =
+            all.partition(|(name, _)| is_primary(&mode, name));
         endpoints.extend(primary);
         others
     }
 
-    /// Older API versions take the primary endpoint's MAC address from the container's settings.
     pub(super) fn copy_mac_address_to_container(&mut self) {
-        let endpoint = self.endpoint(self.mode());
-        let mac = endpoint.map(|it| text(it, &[MAC]).to_owned());
-        if let Some(mac) = mac.filter(|mac| !mac.is_empty()) {
-            *entry(&mut self.0, &[MAC]) = mac.into();
-        }
+        copy_mac_address_to_container(&mut self.0);
+    }
+
+    /// A network other than the primary one for which the user chose a MAC address.
+    pub(super) fn secondary_network_with_mac_address(&self) -> Option<&str> {
+        let endpoints = self.endpoints().filter(|endpoints| endpoints.len() > 1)?;
+        let mut chosen = endpoints
+            .iter()
+            .filter(|(_, it)| !text(it, &[MAC]).is_empty());
+        let (network, _) = chosen.find(|(name, _)| !is_primary(self.mode(), name))?;
+        Some(network)
     }
 
     /// The user's `--dns`.
@@ -148,45 +152,12 @@ pub(super) fn fill_endpoint(endpoint: &mut Value, attachment: &ReservedAttachmen
     }
 }
 
-pub(super) fn field<'a>(value: &'a Value, key: &str) -> Option<&'a Value> {
-    let mut fields = value.as_object()?.iter();
-    fields.find_map(|(name, value)| name.eq_ignore_ascii_case(key).then_some(value))
-}
-
-fn at<'a>(value: &'a Value, path: &[&str]) -> Option<&'a Value> {
-    path.iter().try_fold(value, |value, key| field(value, key))
-}
-
-fn text<'a>(value: &'a Value, path: &[&str]) -> &'a str {
-    at(value, path).and_then(Value::as_str).unwrap_or_default()
-}
-
-/// The value at `path`, which is created if it is missing.
-fn entry<'a>(value: &'a mut Value, path: &[&str]) -> &'a mut Value {
-    path.iter().fold(value, |value, key| {
-        let fields = object(value);
-        let known = fields.keys().find(|name| name.eq_ignore_ascii_case(key));
-        let key = known.cloned().unwrap_or_else(|| (*key).to_owned());
-        fields.entry(key).or_insert(Value::Null)
-    })
-}
-
-/// `value` as an object; `null` becomes an empty one.
-fn object(value: &mut Value) -> &mut Map<String, Value> {
-    match value {
-        Value::Object(fields) => fields,
-        other => {
-            *other = Value::Object(Map::new());
-            object(other)
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::api::json_path::field;
     use crate::message::attachment::OverlayAddress;
 
     fn overlay() -> ReservedAttachment {
