@@ -10,6 +10,7 @@ mod dependencies;
 mod formats;
 mod import;
 mod page;
+mod public_paths;
 mod real;
 mod sim;
 mod stack;
