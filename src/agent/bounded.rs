@@ -88,6 +88,10 @@ impl Runtime for Bounded {
         within("describe", self.deadlines.look, self.inner.describe()).await
     }
 
+    async fn confinement(&self) -> Result<super::Confinement, RuntimeError> {
+        within("describe", self.deadlines.look, self.inner.confinement()).await
+    }
+
     async fn list(&self, cluster: ClusterId) -> Result<Vec<ListedContainer>, RuntimeError> {
         within(
             "list containers",

@@ -13,7 +13,9 @@ use std::sync::{Mutex, PoisonError};
 use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::statfs::{FsType, TMPFS_MAGIC, statfs};
+use rustix::fs::{XattrFlags, fsetxattr};
 
+use super::confinement::{Confinement, SELINUX_LABEL};
 use super::files::ContainerFile;
 use crate::spec::TaskId;
 use crate::spec::container::Mount;
@@ -39,18 +41,23 @@ impl Memory {
     }
 
     /// Puts a task's files there in place of those it had, and says how its container mounts them.
-    pub(super) fn put(&self, task: TaskId, files: &[ContainerFile]) -> io::Result<Vec<Mount>> {
+    pub(super) fn put(
+        &self,
+        task: TaskId,
+        files: &[ContainerFile],
+        confinement: Confinement,
+    ) -> io::Result<Vec<Mount>> {
         let Some(root) = self.root.as_ref().filter(|_| !files.is_empty()) else {
             return Ok(Vec::new());
         };
         let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
-        ensure(root)?;
+        ensure(root, confinement)?;
         let folder = root.join(task.to_string());
         remove(&folder)?;
         DirBuilder::new().mode(0o700).create(&folder)?;
         let mounts = files.iter().enumerate().map(|(place, file)| {
             let source = folder.join(place.to_string());
-            write(&source, file)?;
+            write(&source, file, confinement)?;
             Ok(Mount {
                 kind: Some("bind".to_owned()),
                 source: source.to_string_lossy().into_owned(),
@@ -104,7 +111,7 @@ pub fn clear_memory(root: &Path) -> io::Result<()> {
 }
 
 /// Mounts it, unless it lies in memory already.
-fn ensure(root: &Path) -> io::Result<()> {
+fn ensure(root: &Path, confinement: Confinement) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(root)?;
     let kind = statfs(root)?.filesystem_type();
     if kind == RAMFS_MAGIC || kind == TMPFS_MAGIC {
@@ -116,7 +123,7 @@ fn ensure(root: &Path) -> io::Result<()> {
         root,
         Some("ramfs"),
         flags,
-        Some("mode=0700"),
+        Some(confinement.mount_options().as_str()),
     )?;
     Ok(())
 }
@@ -136,14 +143,29 @@ fn remove(folder: &Path) -> io::Result<()> {
     }
 }
 
-fn write(path: &Path, file: &ContainerFile) -> io::Result<()> {
+fn write(path: &Path, file: &ContainerFile, confinement: Confinement) -> io::Result<()> {
     let mut written = File::options()
         .write(true)
         .create_new(true)
         .mode(0o600)
         .open(path)?;
     written.write_all(file.data.expose())?;
-    fchown(&written, Some(file.uid), Some(file.gid))?;
+    let owner = confinement.owner(file);
+    let (uid, gid) = owner
+        .ok_or_else(|| io::Error::other("the file's owner is outside the engine's range of ids"))?;
+    fchown(&written, Some(uid), Some(gid))?;
+    // For a state directory that is on a `tmpfs`. A `ramfs` refuses this, and has the label from its mount.
+    if confinement.selinux {
+        match fsetxattr(
+            &written,
+            "security.selinux",
+            SELINUX_LABEL.as_bytes(),
+            XattrFlags::empty(),
+        ) {
+            Ok(()) | Err(rustix::io::Errno::NOTSUP) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
     // After the owner, for a change of that takes special bits away.
     written.set_permissions(Permissions::from_mode(file.mode))
 }
@@ -171,10 +193,13 @@ mod tests {
             mode: 0o440,
             data: SecretPayload::new(text),
         };
+        let plain = Confinement::default();
         let tasks = [1, 2].map(TaskId::from_bits);
-        memory.put(tasks[0], &[file("old"), file("older")]).unwrap();
-        let mounts = memory.put(tasks[0], &[file("new")]).unwrap();
-        memory.put(tasks[1], &[file("other")]).unwrap();
+        memory
+            .put(tasks[0], &[file("old"), file("older")], plain)
+            .unwrap();
+        let mounts = memory.put(tasks[0], &[file("new")], plain).unwrap();
+        memory.put(tasks[1], &[file("other")], plain).unwrap();
         assert_eq!(statfs(&root).unwrap().filesystem_type(), RAMFS_MAGIC);
         let [mount] = mounts.as_slice() else {
             panic!("{mounts:?}")
@@ -195,7 +220,13 @@ mod tests {
         assert_eq!(memory.tasks(), [tasks[1]]);
         memory.release(tasks[1]);
         assert!(!root.exists());
-        memory.put(tasks[0], &[file("new")]).unwrap();
+        let remapped = Confinement {
+            root: (1000, 2000),
+            ..plain
+        };
+        let mounts = memory.put(tasks[0], &[file("new")], remapped).unwrap();
+        let found = fs::metadata(&mounts[0].source).unwrap();
+        assert_eq!((found.uid(), found.gid()), (1007, 2008));
         clear_memory(&root).unwrap();
         clear_memory(&root).unwrap();
         assert!(!root.exists());

@@ -22,6 +22,7 @@ mod bounded;
 mod carriers;
 mod clock_check;
 mod closing;
+mod confinement;
 mod conflicts;
 pub mod container;
 mod core;
@@ -67,6 +68,7 @@ mod worker;
 
 pub use crate::spec::engine_network::{bridge_name, engine_name};
 pub use bounded::Deadlines;
+pub use confinement::Confinement;
 pub use docker::Docker;
 pub use engine::EngineState;
 pub use fake::FakeRuntime;

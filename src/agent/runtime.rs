@@ -41,6 +41,11 @@ pub trait Runtime: Send + Sync + fmt::Debug {
     /// What the engine says of itself and the machine. `hostname` is left empty.
     async fn describe(&self) -> Result<NodeDescription, RuntimeError>;
 
+    /// Whether the engine remaps users and uses SELinux.
+    async fn confinement(&self) -> Result<super::Confinement, RuntimeError> {
+        Ok(super::Confinement::default())
+    }
+
     /// Every container with the cluster's label, stopped ones included.
     async fn list(&self, cluster: ClusterId) -> Result<Vec<ListedContainer>, RuntimeError>;
 

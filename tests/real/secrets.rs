@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{Read as _, Seek as _, SeekFrom, Write as _};
+use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
@@ -19,6 +20,47 @@ fn a_secret_is_in_its_container_and_on_no_disk() {
     let setup = Setup::swarmr(3, env!("CARGO_BIN_EXE_swarmr"));
     let hosts = Hosts::with_engines(&setup).unwrap();
     search(&hosts).unwrap();
+}
+
+#[test]
+fn a_secret_has_its_owner_when_the_engine_remaps_users() -> Result<()> {
+    let hosts = Hosts::with_engines(&Setup::swarmr(1, env!("CARGO_BIN_EXE_swarmr")))?;
+    let host = &hosts[0];
+    let steps = || {
+        host.stop_engine()?;
+        host.sh("echo nobody:200000:65536 >/etc/subuid; printf 'nobody:300000:65536\\nnogroup:300000:65536\\n' >/etc/subgid")?.ok()?;
+        // The remapped root must reach the engine's data.
+        for folder in host.folder().ancestors().take(2) {
+            fs::set_permissions(folder, fs::Permissions::from_mode(0o711))?;
+        }
+        host.start_engine_with(&json!({"userns-remap": "nobody:nogroup"}))?;
+        host.load_images(&testhosts::image_archive()?)?;
+        host.start_daemon(&[])?;
+        init(host)?;
+        host.swarmr_api()?
+            .post("/secrets/create", &json!({"Name": "db", "Data": ENCODED}))?;
+        let create = "service create --detach --no-resolve-image --name app --user 1000 \
+                      --secret source=db,uid=1000,gid=7,mode=0400";
+        let words: Vec<&str> = create
+            .split_whitespace()
+            .chain([IMAGE_TOOLS, "sleep", "1000000"])
+            .collect();
+        host.docker_on_swarmr(&words)?.ok()?;
+        running(&hosts, "app", 1)?;
+        let script = "busybox stat -c %u:%g /run/secrets/db; cat /run/secrets/db";
+        let seen = host
+            .docker(&[
+                "exec",
+                &host.service_containers("app")?[0],
+                "sh",
+                "-c",
+                script,
+            ])?
+            .ok()?;
+        ensure!(seen == format!("1000:7\n{CANARY}"), "{seen}");
+        Ok(())
+    };
+    hosts.explain(steps())
 }
 
 fn search(hosts: &Hosts) -> Result<()> {

@@ -19,6 +19,7 @@ use swarmr_net::inside::Inside;
 use super::create_body::create_request;
 use super::error::{Call, runtime_error};
 use super::{Client, Docker, exit, observe, standalone, volumes};
+use crate::agent::Confinement;
 use crate::agent::container::ContainerWant;
 use crate::agent::listening::listened_ports;
 use crate::agent::measure::{Counters, Kernel};
@@ -50,6 +51,11 @@ impl Runtime for Docker {
             engine_dns: client.dns.clone(),
             ..observe::description(info)
         })
+    }
+
+    async fn confinement(&self) -> Result<Confinement, RuntimeError> {
+        let client = self.client().await?;
+        client.confinement.clone().map_err(RuntimeError::Refused)
     }
 
     async fn list(&self, cluster: ClusterId) -> Result<Vec<ListedContainer>, RuntimeError> {

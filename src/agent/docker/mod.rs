@@ -23,6 +23,7 @@ use std::sync::Arc;
 use arc_swap::ArcSwapOption;
 use bollard::API_DEFAULT_VERSION;
 
+use super::Confinement;
 use super::runtime::RuntimeError;
 use error::Call;
 
@@ -49,6 +50,7 @@ struct Client {
     is_fenced: bool,
     /// The engine's `dns` setting.
     dns: Vec<IpAddr>,
+    confinement: Result<Confinement, String>,
 }
 
 impl Docker {
@@ -94,6 +96,10 @@ impl Docker {
             minor: version.minor_version,
             is_fenced: driver.is_some_and(|driver| driver.starts_with("nftables")),
             dns: dns.unwrap_or_default(),
+            confinement: Confinement::of_engine(
+                &info.security_options.unwrap_or_default(),
+                &info.docker_root_dir.unwrap_or_default(),
+            ),
         });
         self.client.store(Some(client.clone()));
         Ok(client)

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::Worker;
 use super::image::Image;
+use crate::agent::Confinement;
 use crate::agent::container::{ContainerWant, container_want, fields};
 use crate::agent::files::{FileError, container_files};
 use crate::agent::order::Order;
@@ -19,7 +20,15 @@ impl Worker {
             Ok(want) => want,
             Err(error) => return self.fail(error.to_string()),
         };
-        match self.put_files(order, &machine, &mut want) {
+        let confinement = match want.spec.files().next().is_some() {
+            true => self.shared.runtime.confinement().await,
+            false => Ok(Confinement::default()),
+        };
+        let confinement = match confinement {
+            Ok(confinement) => confinement.in_mode(&want.host_config.userns_mode),
+            Err(error) => return self.create_failed(error).await,
+        };
+        match self.put_files(order, &machine, confinement, &mut want) {
             Ok(()) => {}
             Err(error @ FileError::Awaited { .. }) => {
                 self.explain(error.to_string());
@@ -55,10 +64,11 @@ impl Worker {
         &self,
         order: &Order,
         machine: &NodeDescription,
+        confinement: Confinement,
         want: &mut ContainerWant,
     ) -> Result<(), FileError> {
         let files = container_files(order, &want.spec, &fields(order, machine))?;
-        let mounts = self.shared.memory.put(self.task, &files);
+        let mounts = self.shared.memory.put(self.task, &files, confinement);
         want.spec.mounts.extend(mounts.map_err(FileError::memory)?);
         Ok(())
     }
