@@ -48,6 +48,7 @@ pub mod openapi;
 mod patience;
 mod proxy;
 mod query;
+mod recovery;
 mod refusals;
 mod registries;
 mod remote;

@@ -26,6 +26,9 @@ pub(super) async fn inspect(api: &Api) -> Answer {
 /// Answers the new node's id as a bare JSON string.
 pub(super) async fn init(api: &Api, asked: &Asked) -> Answer {
     let request = admit::init(&asked.body)?;
+    if request.force_new_cluster {
+        return super::recovery::force_new_cluster(api, request).await;
+    }
     reply::ok(&api.control.init(request).await?)
 }
 

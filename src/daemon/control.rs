@@ -203,7 +203,7 @@ impl Control for Daemon {
     async fn init(&self, request: InitRequest) -> Result<NodeId, LifecycleError> {
         let is_member = self.node.borrow().is_some();
         match request.force_new_cluster && is_member {
-            true => self.recover_cluster().await,
+            true => self.recover_cluster(&request).await,
             false => self.init_cluster(request).await,
         }
     }

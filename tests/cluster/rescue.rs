@@ -78,6 +78,45 @@ fn one_manager_goes_on_alone_and_the_others_join_it_when_they_come_back() {
 }
 
 #[test]
+fn a_forced_new_cluster_applies_its_options_or_refuses_them() {
+    let local = cluster(1, 1).unwrap();
+    let node = &local[0];
+    run(node, "update --cert-expiry 48h");
+    for (option, value) in [
+        ("--advertise-addr", "127.0.0.9"),
+        ("--listen-addr", "127.0.0.1:9"),
+        ("--data-path-addr", "127.0.0.9"),
+        ("--data-path-port", "4999"),
+        ("--default-addr-pool", "172.29.0.0/16"),
+    ] {
+        let words = format!("init --force-new-cluster {option} {value}");
+        command(&words, 1, &["cannot change", option, value])
+            .judge(node)
+            .unwrap();
+    }
+    let options = "--autolock --task-history-limit 0 --availability pause";
+    let said = run(
+        node,
+        &format!(
+            "init --force-new-cluster --advertise-addr {} {options}",
+            node.address()
+        ),
+    );
+    assert!(said.contains("SWMKEY-"), "{said}");
+    let spec = &node.api().get("/swarm").unwrap()["Spec"];
+    assert_eq!(spec["EncryptionConfig"]["AutoLockManagers"], true);
+    assert_eq!(spec["Orchestration"]["TaskHistoryRetentionLimit"], 0);
+    assert_eq!(
+        spec["CAConfig"]["NodeCertExpiry"],
+        48 * 3_600_000_000_000_i64
+    );
+    assert_eq!(
+        node.api().get("/nodes").unwrap()[0]["Spec"]["Availability"],
+        "pause"
+    );
+}
+
+#[test]
 fn a_backup_brings_a_cluster_back_whose_only_manager_lost_its_disk() {
     let local = cluster(1, 2).unwrap();
     let (manager, worker) = (&local[0], &local[1]);

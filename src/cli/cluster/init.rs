@@ -267,6 +267,14 @@ fn request(args: &InitArgs) -> Result<SwarmInit, Failure> {
             args.data_path_port
         )));
     }
+    // The request cannot tell these from options that were left out.
+    let turns_off = args.settings.managers == Some(0) || args.settings.api_port == Some(0);
+    if args.force_new_cluster && turns_off {
+        return Err(
+            Failure::usage("--force-new-cluster cannot turn --managers or --api-port off")
+                .next("Recover the cluster first, then use \"swarmr update\"."),
+        );
+    }
     let pools = args.machine.address_pools(&args.default_addr_pool);
     let mut spec = ClusterSpec::default();
     args.settings.apply(&mut spec)?;

@@ -6,16 +6,18 @@ use std::time::Duration;
 use swarmr_raft::ReadError;
 use tokio::time::timeout;
 
-use super::failed;
-use crate::api::control::LifecycleError;
+use super::{failed, invalid};
+use crate::api::control::{InitRequest, LifecycleError};
+use crate::daemon::disk::Settings;
 use crate::daemon::node::Node;
-use crate::daemon::{Daemon, group};
+use crate::daemon::{Daemon, address, group};
 use crate::manager::Manager;
 use crate::manager::anew::{self, Left};
+use crate::spec::network::Subnet;
 use crate::spec::{Availability, NodeId, Role};
-use crate::state::Level;
 use crate::state::assignment::ManagerAddr;
 use crate::state::command::AddNode;
+use crate::state::{Level, State};
 
 /// A majority that is there answers sooner, also while it elects a leader.
 const QUORUM_PATIENCE: Duration = Duration::from_secs(3);
@@ -23,7 +25,10 @@ const QUORUM_PATIENCE: Duration = Duration::from_secs(3);
 impl Daemon {
     /// Makes this manager the only one, with all that is on its disk. Its containers and those of all
     /// nodes go on.
-    pub(in crate::daemon) async fn recover_cluster(&self) -> Result<NodeId, LifecycleError> {
+    pub(in crate::daemon) async fn recover_cluster(
+        &self,
+        request: &InitRequest,
+    ) -> Result<NodeId, LifecycleError> {
         let _one_at_a_time = self.lifecycle.write().await;
         let Some(node) = self.node.borrow().clone() else {
             return Err(LifecycleError::NotMember);
@@ -35,6 +40,7 @@ impl Daemon {
                     .to_owned(),
             ));
         };
+        refuse_changes(request, &node.settings(), &self.states.borrow().clone())?;
         let others = manager.store().status().members.len() > 1;
         if others && has_quorum(&node, &manager).await {
             return Err(LifecycleError::Unsafe(
@@ -101,6 +107,80 @@ impl Daemon {
         };
         node.meet(vec![only]).map_err(tell)
     }
+}
+
+/// A recovery keeps the node's addresses and the cluster's network settings. Clients send defaults for what
+/// the user left out, so only other values count as a request to change them.
+fn refuse_changes(
+    request: &InitRequest,
+    settings: &Settings,
+    state: &State,
+) -> Result<(), LifecycleError> {
+    fn keep<T: PartialEq + ToString>(
+        option: &str,
+        current: T,
+        asked: Option<T>,
+    ) -> Result<(), LifecycleError> {
+        match asked.filter(|asked| *asked != current) {
+            None => Ok(()),
+            Some(asked) => Err(LifecycleError::Invalid(format!(
+                "--force-new-cluster cannot change {option} from {} to {}; leave the option out",
+                current.to_string(),
+                asked.to_string()
+            ))),
+        }
+    }
+    let interfaces = address::interfaces();
+    let listen = |text| address::listen(text, &interfaces).map_err(invalid);
+    let (asked, default) = (listen(&request.listen_addr)?, listen("")?);
+    keep(
+        "--listen-addr",
+        settings.listen,
+        (asked != default).then_some(asked),
+    )?;
+    if !request.advertise_addr.is_empty() {
+        let asked = address::advertise(&request.advertise_addr, settings.listen, &interfaces);
+        keep(
+            "--advertise-addr",
+            settings.advertise,
+            Some(asked.map_err(invalid)?),
+        )?;
+    }
+    if !request.data_path_addr.is_empty() {
+        let asked = address::data_path(&request.data_path_addr, settings.advertise, &interfaces);
+        keep(
+            "--data-path-addr",
+            settings.data_path_addr,
+            Some(asked.map_err(invalid)?),
+        )?;
+    }
+    let Some(cluster) = state.cluster() else {
+        return Ok(());
+    };
+    let port = Some(request.data_path_port).filter(|port| *port != 0);
+    keep("--data-path-port", cluster.data_path_port, port)?;
+    // Docker's client always sends a length, which counts only together with a pool.
+    if !request.address_pools.is_empty() {
+        let list = |pools: &[Subnet]| {
+            pools
+                .iter()
+                .map(Subnet::to_string)
+                .collect::<Vec<_>>()
+                .join(",")
+        };
+        keep(
+            "--default-addr-pool",
+            list(&cluster.address_pools),
+            Some(list(&request.address_pools)),
+        )?;
+        let length = Some(request.subnet_prefix).filter(|length| *length != 0);
+        keep(
+            "--default-addr-pool-mask-length",
+            cluster.subnet_prefix,
+            length,
+        )?;
+    }
+    Ok(())
 }
 
 /// A leader's lease outlives its quorum for a moment, so it asks the others. Where none of them has found this manager
