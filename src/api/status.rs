@@ -1,6 +1,7 @@
 //! `/swarmr/v1/status`: one screen about the cluster, from this node's memory, so that it answers
 //! when nothing else does.
 
+pub(super) mod engines;
 mod nodes;
 mod services;
 mod volumes;

@@ -31,6 +31,9 @@ pub(super) fn add(state: &State, consensus: &Consensus, report: &mut StatusRepor
     }
     warn_of_nodes(state, consensus, report);
     warn_of_versions(state, report);
+    report
+        .warnings
+        .extend(super::status::engines::warnings(state));
     warn_of_full_networks(state, report);
     warn_of_missing_managers(state, report);
     warn_of_old_backup(state, report);

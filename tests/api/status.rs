@@ -217,3 +217,23 @@ fn an_even_number_of_managers_is_warned_of() {
     assert!(warned(2).unwrap().contains("the loss of none"));
     assert!(warned(4).unwrap().contains("the loss of 1, as 3 do"));
 }
+
+#[tokio::test]
+async fn a_start_interval_on_an_old_engine_is_reported() {
+    let server = Server::manager();
+    let container = json!({"Image": "nginx", "Healthcheck": {"StartInterval": 1_000_000_000}});
+    let spec = json!({"Name": "web", "TaskTemplate": {"ContainerSpec": container}});
+    server.post("/services/create", &spec).await.expect(201);
+    let warnings = async || server.get("/swarmr/v1/status").await.json()["warnings"].to_string();
+    assert!(!warnings().await.contains("start interval"));
+    let web = server.control.state().find_service("web").unwrap().id;
+    let here = Recorded::load("api-1.41").node;
+    server
+        .control
+        .run_task(web, Slot::Replica(1), here, TaskState::Running);
+    let said = warnings().await;
+    assert!(
+        said.contains("service web has a health check start interval") && said.contains("eco1"),
+        "{said}"
+    );
+}

@@ -95,7 +95,10 @@ fn every_parameter_that_a_handler_reads_is_described() {
         .filter_map(|parameter| parameter["name"].as_str())
         .collect();
     let mut read = BTreeSet::new();
-    for file in files(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src/api")) {
+    let api = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/api");
+    // The parameters that are translated there belong to the engine's own endpoints.
+    let is_handler = |file: &PathBuf| !file.starts_with(api.join("engine"));
+    for file in files(&api).into_iter().filter(is_handler) {
         let text = fs::read_to_string(&file).unwrap();
         let code = text.split("#[cfg(test)]").next().unwrap();
         for call in ["query.get(\"", "strict_flag(\"", "loose_flag(\""] {

@@ -2,7 +2,7 @@
 //!
 //! An engine ignores fields and parameters that it does not know. So each change in the Engine API's
 //! history from 1.42 to 1.53 is either translated here or refused by name. This module is pure;
-//! `super::translate` sends the requests. `docs/design/api.md` lists the changes.
+//! `super::translate` sends the requests. `docs/design/engine-versions.md` lists the changes.
 
 mod container;
 pub(super) mod disk_usage;
