@@ -33,4 +33,5 @@ pub mod manager;
 pub mod metrics;
 pub mod page;
 pub mod post;
+mod template;
 mod words;

@@ -15,6 +15,7 @@ const RULES: &[(&str, &[&str])] = &[
     ("src/access", PURE),
     ("src/backup", PURE),
     ("src/words", PURE),
+    ("src/template", PURE),
     ("src/metrics", PURE),
     ("net/src/gossip", PURE),
     (

@@ -188,10 +188,20 @@ fn expanded(spec: &ContainerSpec, fields: &TemplateFields) -> Result<ContainerSp
         }
     };
     fill_in(&mut spec.hostname)?;
-    spec.env.iter_mut().try_for_each(&mut fill_in)?;
+    for entry in &mut spec.env {
+        if let Some(equals) = entry.find('=') {
+            let mut value = entry.split_off(equals + 1);
+            fill_in(&mut value)?;
+            entry.push_str(&value);
+        }
+    }
     for mount in &mut spec.mounts {
         fill_in(&mut mount.source)?;
         fill_in(&mut mount.target)?;
+        mount
+            .volume_templates()
+            .into_iter()
+            .try_for_each(&mut fill_in)?;
     }
     Ok(spec)
 }

@@ -117,10 +117,11 @@ impl Context {
     pub(crate) fn print_inspected(
         &self,
         objects: &[Data],
+        go_type: &str,
         failures: Vec<Failure>,
         format: Option<&str>,
     ) -> Result<(), Failure> {
-        self.print(&super::output::inspect::objects(objects, format)?)?;
+        self.print(&super::output::inspect::objects(objects, go_type, format)?)?;
         Failure::join(failures)
     }
 }

@@ -8,21 +8,11 @@ use clap::Args;
 use super::context::{Context, filter, filters};
 use super::failure::Failure;
 use super::output::data::Data;
-use super::output::template::{Missing, Template};
+use super::output::template::Template;
 use super::output::text;
 use crate::api::client::target;
 use crate::api::wire::Event;
 use crate::spec::Timestamp;
-
-/// Fields as Go calls them, which is how templates do, and as they are written in JSON.
-const GO_NAMES: [(&str, &str); 6] = [
-    ("status", "Status"),
-    ("id", "ID"),
-    ("from", "From"),
-    ("scope", "Scope"),
-    ("time", "Time"),
-    ("timeNano", "TimeNano"),
-];
 
 #[derive(Debug, Args)]
 #[command(
@@ -88,16 +78,8 @@ impl Style {
                 .map_err(unclear),
             Self::Json => Ok(String::from_utf8_lossy(line).into_owned()),
             Self::Template(template) => {
-                let mut event: Data = serde_json::from_slice(line).map_err(unclear)?;
-                if let Data::Map(fields) = &mut event {
-                    for (name, _) in fields {
-                        let go_name = GO_NAMES.iter().find(|(written, _)| written == name);
-                        if let Some((_, go_name)) = go_name {
-                            (*go_name).clone_into(name);
-                        }
-                    }
-                }
-                Ok(template.render(&event, Missing::NoValue)? + "\n")
+                let event: Data = serde_json::from_slice(line).map_err(unclear)?;
+                Ok(template.render_object(&event, "Event")? + "\n")
             }
         }
     }

@@ -13,6 +13,7 @@ use super::context::{Context, ListArgs};
 use super::failure::Failure;
 use super::output::data::Data;
 use super::output::format::{self, Columns};
+use super::output::template::LABEL;
 use super::output::{age, natural, text};
 use super::terminal;
 use crate::api::client::target;
@@ -56,6 +57,7 @@ impl Kind {
                 ("Driver", "DRIVER"),
                 ("CreatedAt", "CREATED"),
                 ("UpdatedAt", "UPDATED"),
+                (LABEL, ""),
                 ("Labels", "LABELS"),
             ],
         }
@@ -264,6 +266,7 @@ fn rows(mut files: Vec<File>, now: Timestamp) -> Vec<Data> {
                 ("Driver", String::new().into()),
                 ("CreatedAt", aged(file.meta.created_at, now).into()),
                 ("UpdatedAt", aged(file.meta.updated_at, now).into()),
+                (LABEL, (&file.spec.labels).into()),
                 ("Labels", labels.join(",").into()),
             ])
         })
@@ -285,7 +288,7 @@ async fn inspect(context: &Context, kind: Kind, args: InspectArgs) -> Result<(),
     let (files, failures) = context
         .get_each::<Data>(kind.path(), &args.names, &[])
         .await;
-    context.print_inspected(&files, failures, args.format.as_deref())
+    context.print_inspected(&files, "File", failures, args.format.as_deref())
 }
 
 fn pretty(kind: Kind, file: &File) -> String {

@@ -4,13 +4,13 @@ use bytes::BytesMut;
 
 use super::output::data::Data;
 use super::output::frames::next_frame;
-use super::output::template::{Missing, Template};
+use super::output::template::Template;
 
 pub fn output_template(bytes: &[u8]) -> Option<()> {
     let template = Template::parse(std::str::from_utf8(bytes).ok()?).ok()?;
     let data = r#"{"ID":"abc","Name":"web","N":3,"Up":true,"Labels":{"b":"2","a":"1"},"Ports":[{"P":80},{"P":443}]}"#;
     let data: Data = serde_json::from_str(data).expect("it is JSON");
-    template.render(&data, Missing::NoValue).ok().map(drop)
+    template.render_object(&data, "Node").ok().map(drop)
 }
 
 /// Both outputs of a container in one stream.

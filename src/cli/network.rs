@@ -9,6 +9,7 @@ use super::doctor::{self, DoctorArgs};
 use super::failure::{Exit, Failure};
 use super::output::data::Data;
 use super::output::format::{self, Columns};
+use super::output::template::LABEL;
 use super::output::{natural, short_id};
 use crate::api::client::{ClientError, target};
 use crate::api::wire::Network;
@@ -24,6 +25,7 @@ const COLUMNS: Columns = Columns {
         ("IPv4", "IPV4"),
         ("IPv6", "IPV6"),
         ("Internal", "INTERNAL"),
+        (LABEL, ""),
         ("Labels", "LABELS"),
         ("CreatedAt", "CREATED AT"),
     ],
@@ -128,6 +130,10 @@ fn rows(mut networks: Vec<Network>, whole: bool) -> Vec<Data> {
                 ("IPv4", network.enable_ipv4.into()),
                 ("IPv6", network.enable_ipv6.into()),
                 ("Internal", network.internal.into()),
+                (
+                    LABEL,
+                    network.labels.as_ref().map(Data::from).unwrap_or_default(),
+                ),
                 ("Labels", labels.join(",").into()),
                 ("CreatedAt", network.created.to_string().into()),
             ])
@@ -144,7 +150,7 @@ async fn inspect(context: &Context, args: InspectArgs) -> Result<(), Failure> {
     let (networks, failures) = context
         .get_each::<Data>("networks", &args.networks, query)
         .await;
-    context.print_inspected(&networks, failures, args.format.as_deref())
+    context.print_inspected(&networks, "Network", failures, args.format.as_deref())
 }
 
 async fn remove(context: &Context, args: RemoveArgs) -> Result<(), Failure> {

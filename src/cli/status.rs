@@ -8,7 +8,8 @@ use super::context::Context;
 use super::failure::Failure;
 use super::output::age;
 use super::output::data::Data;
-use super::output::template::{Missing, Template};
+use super::output::go_types;
+use super::output::template::Template;
 use super::output::{table, text};
 use crate::api::client::target;
 use crate::api::control::{StatusNode, StatusReport};
@@ -33,7 +34,7 @@ pub(crate) async fn run(context: &Context, args: StatusArgs) -> Result<(), Failu
         }
         Some(template) => {
             let report: Data = context.client.get(&target).await?;
-            let text = Template::parse(template)?.render(&report, Missing::NoValue)?;
+            let text = Template::parse(template)?.render_object(&report, go_types::ANY)?;
             context.print(&format!("{text}\n"))
         }
     }

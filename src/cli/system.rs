@@ -8,7 +8,8 @@ use super::args::Cli;
 use super::context::Context;
 use super::failure::Failure;
 use super::output::data::Data;
-use super::output::template::{Missing, Template};
+use super::output::go_types;
+use super::output::template::Template;
 use super::output::text;
 use crate::api::openapi;
 use crate::api::wire::{EngineVersion, SwarmInfo};
@@ -30,17 +31,17 @@ pub(crate) struct VersionArgs {
 pub(crate) async fn info(context: &Context, args: InfoArgs) -> Result<(), Failure> {
     let info: Data = context.get(&["info"], &[]).await?;
     match args.format.as_deref() {
-        Some(format) => context.print(&formatted(&info, format)?),
+        Some(format) => context.print(&formatted(&info, "Info", format)?),
         None => context.print(&info_screen(&info, &context.swarm_info().await?)),
     }
 }
 
-fn formatted(data: &Data, format: &str) -> Result<String, Failure> {
+fn formatted(data: &Data, go_type: &str, format: &str) -> Result<String, Failure> {
     let template = match format {
         "json" => "{{json .}}",
         template => template,
     };
-    let text = Template::parse(template)?.render(data, Missing::NoValue)?;
+    let text = Template::parse(template)?.render_object(data, go_type)?;
     Ok(format!("{text}\n"))
 }
 
@@ -70,7 +71,7 @@ fn write_info(text: &mut String, info: &Data, swarm: &SwarmInfo) -> std::fmt::Re
     ];
     for (heading, field) in fields {
         if let Some(value) = info.get(field) {
-            writeln!(text, "{heading}: {value}")?;
+            writeln!(text, "{heading}: {}", go_types::typed(value, go_types::ANY))?;
         }
     }
     write_swarm(text, swarm)
@@ -135,7 +136,7 @@ pub(crate) async fn version(context: &Context, args: VersionArgs) -> Result<(), 
                 server.as_ref().cloned().unwrap_or_default(),
             ),
         ]);
-        context.print(&formatted(&both, format)?)?;
+        context.print(&formatted(&both, "Versions", format)?)?;
         return server.map(drop);
     }
     context.print(&format!(

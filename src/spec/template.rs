@@ -1,13 +1,10 @@
-//! Docker's placeholders in a service's hostname, environment and mounts: `{{.Task.Slot}}`,
-//! `{{.Node.Hostname}}`, `{{index .Service.Labels "tier"}}`; and in secrets and configs that are
-//! templates, which also have `{{env "HOME"}}`, `{{secret "db"}}` and `{{config "/site"}}`.
-//!
-//! The fields Docker documents, not Go's whole template language: what is none of them is an
-//! error that names it, so that a task never starts with a placeholder unreplaced.
-
-use std::borrow::Cow;
+//! Templates in a service's host name, environment and mounts, such as `{{.Task.Slot}}`, and in secrets
+//! and configs, which also have `{{env "HOME"}}`, `{{secret "db"}}` and `{{config "/site"}}`.
 
 use super::service::Labels;
+use crate::template::{
+    Environment, Error, FaultKind, Field, Limits, MissingKey, Syntax, Template, Value,
+};
 
 /// What placeholders stand for.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -45,7 +42,9 @@ pub enum TemplateError {
          .Node.Platform.Architecture, .Task.ID, .Task.Name or .Task.Slot"
     )]
     Unknown { text: String, placeholder: String },
-    #[error("the placeholders of a container come to more than a process can be given")]
+    #[error("invalid placeholder {placeholder:?}: {reason}")]
+    Invalid { placeholder: String, reason: String },
+    #[error("the placeholders of a container produce too much text, or take too many steps")]
     TooLong,
 }
 
@@ -61,165 +60,171 @@ pub enum FileTemplateError {
     )]
     Unknown { line: usize },
     #[error(
-        "up to the template's line {line} placeholders have added more than {MOST_ADDED_BYTES} bytes"
+        "by its line {line} the template has added more than {MOST_ADDED_BYTES} bytes, or taken too many steps"
     )]
     TooLong { line: usize },
+    #[error("the template's line {line} {reason}")]
+    Invalid { line: usize, reason: &'static str },
 }
 
 /// What placeholders may add to a text: the largest config. A few that stand for much could else take all of a
 /// node's memory.
 const MOST_ADDED_BYTES: usize = 1_000 << 10;
 
-/// `text` with every placeholder replaced. A label that the service lacks is empty, as in Docker.
+/// Files are rendered once for each container, on its node.
+const FILE_STEPS: usize = 2_000_000;
+/// Managers render host names and volume names for every task, so these get steps by their length.
+const STEPS_PER_BYTE: usize = 100;
+
+/// `text` with every placeholder replaced. A label that the service lacks is empty.
 pub fn expand(text: &str, fields: &TemplateFields) -> Result<String, TemplateError> {
-    let value = |placeholder: &str| value_of(placeholder, fields).map(Cow::Borrowed);
-    replace(text, value).map_err(|fault| match fault.kind {
-        FaultKind::Unclosed => TemplateError::Unclosed {
-            text: text.to_owned(),
-        },
-        FaultKind::Unknown(placeholder) => TemplateError::Unknown {
-            text: text.to_owned(),
-            placeholder: placeholder.to_owned(),
-        },
-        FaultKind::TooLong => TemplateError::TooLong,
+    render(text, fields, None).map_err(|error| {
+        let placeholder = text[error.action].trim().to_owned();
+        let text = text.to_owned();
+        match error.fault.kind {
+            FaultKind::Unclosed => TemplateError::Unclosed { text },
+            FaultKind::Unknown => TemplateError::Unknown { text, placeholder },
+            FaultKind::Limit => TemplateError::TooLong,
+            _ => TemplateError::Invalid {
+                placeholder,
+                reason: error.fault.message,
+            },
+        }
     })
 }
 
-/// The same for what is in a file.
+/// The same for the content of a file.
 pub fn expand_file(
     text: &str,
     fields: &TemplateFields,
     answer: impl Fn(Ask<'_>) -> Option<String>,
 ) -> Result<String, FileTemplateError> {
-    let value = |placeholder: &str| match ask(placeholder) {
-        Some(ask) => answer(ask).map(Cow::Owned),
-        None => value_of(placeholder, fields).map(Cow::Borrowed),
+    render(text, fields, Some(&answer)).map_err(|error| file_error(text, &error))
+}
+
+/// The first placeholder in `text` that fails for every task, with its braces, and the reason.
+pub(crate) fn invalid_placeholder(text: &str) -> Option<(String, String)> {
+    let error = certain_error(text, None)?;
+    let placeholder = match error.fault.kind {
+        FaultKind::Unclosed => "{{".to_owned(),
+        _ => format!("{{{{{}}}}}", text[error.action].trim()),
     };
-    replace(text, value).map_err(|fault| {
-        let line = text[..fault.at].matches('\n').count() + 1;
-        match fault.kind {
-            FaultKind::Unclosed | FaultKind::Unknown(_) => FileTemplateError::Unknown { line },
-            FaultKind::TooLong => FileTemplateError::TooLong { line },
-        }
-    })
+    Some((placeholder, error.fault.message))
 }
 
-/// The first placeholder in `text` that [`expand`] fails on, with its braces.
-pub(crate) fn invalid_placeholder(text: &str) -> Option<String> {
-    match expand(text, &TemplateFields::default()) {
-        Err(TemplateError::Unknown { placeholder, .. }) => Some(format!("{{{{{placeholder}}}}}")),
-        Err(TemplateError::Unclosed { .. }) => Some("{{".to_owned()),
-        Ok(_) | Err(TemplateError::TooLong) => None,
-    }
-}
-
-/// Whether a file has only placeholders that there are.
+/// Reports what would fail for every task.
 pub fn check_file(text: &str) -> Result<(), FileTemplateError> {
-    expand_file(text, &TemplateFields::default(), |_| Some(String::new())).map(drop)
+    match certain_error(text, Some(&|_| Some(String::new()))) {
+        Some(error) => Err(file_error(text, &error)),
+        None => Ok(()),
+    }
 }
 
-struct Fault<'t> {
-    /// Bytes before it.
-    at: usize,
-    kind: FaultKind<'t>,
+type Answer<'a> = &'a dyn Fn(Ask<'_>) -> Option<String>;
+
+/// Renders with empty fields. An index that is out of range for them may be right for a real task.
+fn certain_error(text: &str, answer: Option<Answer<'_>>) -> Option<Error> {
+    let error = render(text, &TemplateFields::default(), answer).err();
+    error.filter(|error| error.fault.kind != FaultKind::OutOfRange)
 }
 
-enum FaultKind<'t> {
-    Unclosed,
-    Unknown(&'t str),
-    TooLong,
+fn file_error(text: &str, error: &Error) -> FileTemplateError {
+    let line = text[..error.action.start].matches('\n').count() + 1;
+    let reason = match error.fault.kind {
+        FaultKind::Unclosed | FaultKind::Unknown => return FileTemplateError::Unknown { line },
+        FaultKind::Limit => return FileTemplateError::TooLong { line },
+        FaultKind::Syntax => "is not valid in Go's template language, or calls an unknown function",
+        FaultKind::Arguments => "has the wrong number or type of arguments",
+        FaultKind::OutOfRange => "has an index that is out of range",
+    };
+    FileTemplateError::Invalid { line, reason }
 }
 
-fn replace<'t, 'v>(
-    text: &'t str,
-    value_of: impl Fn(&'t str) -> Option<Cow<'v, str>>,
-) -> Result<String, Fault<'t>> {
-    let mut expanded = String::with_capacity(text.len());
-    let mut rest = text;
-    while let Some((before, after)) = rest.split_once("{{") {
-        let at = text.len() - after.len();
-        let Some((inside, after)) = after.split_once("}}") else {
-            let kind = FaultKind::Unclosed;
-            return Err(Fault { at, kind });
+/// `answer` is given for files.
+fn render(
+    text: &str,
+    fields: &TemplateFields,
+    answer: Option<Answer<'_>>,
+) -> Result<String, Error> {
+    if !text.contains("{{") {
+        return Ok(text.to_owned());
+    }
+    let (functions, steps) = match answer {
+        Some(_) => (&["config", "env", "secret"][..], FILE_STEPS),
+        None => (
+            &[][..],
+            STEPS_PER_BYTE * (text.len() + fields.service_labels.len()),
+        ),
+    };
+    let syntax = Syntax {
+        functions,
+        has_text_escapes: false,
+        // Stored services rely on `.Service.Labels.com.example.tier`, which Go would split at the dots.
+        free_keys_after: Some(".Service.Labels."),
+    };
+    let output_bytes = text.len() + MOST_ADDED_BYTES;
+    let limits = Limits {
+        steps,
+        output_bytes,
+        work_bytes: 8 * output_bytes,
+    };
+    let call = |function: &str, arguments: &[Value]| {
+        let answer = answer.filter(|_| functions.contains(&function))?;
+        let [name] = arguments else {
+            return Some(Err(FaultKind::Arguments.with("it takes one name")));
         };
-        // `{{-` and `-}}` swallow the white space around them.
-        let trims_left = inside.starts_with("- ");
-        let trims_right = inside.ends_with(" -");
-        expanded.push_str(if trims_left {
-            before.trim_end()
-        } else {
-            before
-        });
-        let placeholder = inside
-            .trim_start_matches("- ")
-            .trim_end_matches(" -")
-            .trim();
-        let kind = FaultKind::Unknown(placeholder);
-        let value = value_of(placeholder).ok_or(Fault { at, kind })?;
-        if expanded.len() + value.len() > text.len() + MOST_ADDED_BYTES {
-            let kind = FaultKind::TooLong;
-            return Err(Fault { at, kind });
-        }
-        expanded.push_str(&value);
-        rest = if trims_right {
-            after.trim_start()
-        } else {
-            after
-        };
-    }
-    expanded.push_str(rest);
-    Ok(expanded)
+        Some(name.as_text().and_then(|name| {
+            let found = answer(match function {
+                "config" => Ask::Config(name),
+                "secret" => Ask::Secret(name),
+                _ => Ask::Env(name),
+            });
+            found
+                .map(Value::from)
+                .ok_or_else(|| FaultKind::Unknown.with("the service has no such file"))
+        }))
+    };
+    Template::parse(text, syntax)?.render(
+        &data(fields),
+        Environment {
+            limits,
+            call: &call,
+        },
+    )
 }
 
-fn value_of<'a>(placeholder: &str, fields: &'a TemplateFields) -> Option<&'a str> {
-    Some(match placeholder {
-        ".Service.ID" => &fields.service_id,
-        ".Service.Name" => &fields.service_name,
-        ".Node.ID" => &fields.node_id,
-        ".Node.Hostname" => &fields.node_hostname,
-        ".Node.Platform.OS" => &fields.node_os,
-        ".Node.Platform.Architecture" => &fields.node_architecture,
-        ".Task.ID" => &fields.task_id,
-        ".Task.Name" => &fields.task_name,
-        ".Task.Slot" => &fields.task_slot,
-        other => {
-            let label = label_name(other)?;
-            fields.service_labels.get(label).map_or("", String::as_str)
-        }
-    })
-}
-
-/// The label in `.Service.Labels.NAME` or `index .Service.Labels "NAME"`.
-fn label_name(placeholder: &str) -> Option<&str> {
-    if let Some(name) = placeholder.strip_prefix(".Service.Labels.") {
-        return (!name.contains(char::is_whitespace)).then_some(name);
-    }
-    let argument = placeholder
-        .strip_prefix("index ")?
-        .trim_start()
-        .strip_prefix(".Service.Labels ")?;
-    quoted(argument)
-}
-
-fn ask(placeholder: &str) -> Option<Ask<'_>> {
-    let (function, argument) = placeholder.split_once(char::is_whitespace)?;
-    let name = quoted(argument)?;
-    match function {
-        "env" => Some(Ask::Env(name)),
-        "secret" => Some(Ask::Secret(name)),
-        "config" => Some(Ask::Config(name)),
-        _ => None,
-    }
-}
-
-fn quoted(argument: &str) -> Option<&str> {
-    let argument = argument.trim();
-    ['"', '`'].into_iter().find_map(|quote| {
-        argument
-            .strip_prefix(quote)?
-            .strip_suffix(quote)
-            .filter(|name| !name.contains(quote))
-    })
+fn data(fields: &TemplateFields) -> Value {
+    let text = |name, value: &str| Field::new(name, value);
+    let labels = fields.service_labels.iter();
+    let labels = labels.map(|(name, value)| (name.clone(), value.as_str().into()));
+    let service = [
+        text("ID", &fields.service_id),
+        text("Name", &fields.service_name),
+        Field::new(
+            "Labels",
+            Value::map(labels.collect(), "".into(), MissingKey::Zero),
+        ),
+    ];
+    let platform = [
+        text("Architecture", &fields.node_architecture),
+        text("OS", &fields.node_os),
+    ];
+    let node = [
+        text("ID", &fields.node_id),
+        text("Hostname", &fields.node_hostname),
+        Field::new("Platform", platform),
+    ];
+    let task = [
+        text("ID", &fields.task_id),
+        text("Name", &fields.task_name),
+        text("Slot", &fields.task_slot),
+    ];
+    [
+        Field::new("Service", service),
+        Field::new("Node", node),
+        Field::new("Task", task),
+    ]
+    .into()
 }
 
 #[cfg(test)]
@@ -249,6 +254,24 @@ mod tests {
             ("{{index .Service.Labels `tier` }}", "front"),
             ("{{.Service.Labels.none}}", ""),
             ("}} {", "}} {"),
+            (
+                "{{.Service.Labels.com.example.a-b}}|{{.Service.Labels.tier | upper}}",
+                "|FRONT",
+            ),
+            (
+                r#"{{if eq .Task.Slot "3"}}last{{else}}other{{end}}"#,
+                "last",
+            ),
+            (r#"{{join "-" .Service.Name .Task.Slot}}"#, "web-3"),
+            (
+                r#"{{printf "%02s" .Task.Slot}}{{slice .Node.Hostname 1}}"#,
+                "031",
+            ),
+            (
+                "{{range $k, $v := .Service.Labels}}{{$k}}={{$v}}{{end}}",
+                "tier=front",
+            ),
+            (r#"{{"{{"}}.Name}}"#, "{{.Name}}"),
         ] {
             let got = expand(text, &fields());
             assert_eq!(got.as_deref(), Ok(want), "{text}");
@@ -270,14 +293,25 @@ mod tests {
         );
         for (text, line) in [
             ("a\n{{secret \"none\"}}", 2),
-            ("{{range .Tasks}}", 1),
+            ("{{range .Tasks}}{{end}}", 1),
             ("a\nb\n{{.Task.Slot", 3),
-            ("{{secret}}", 1),
         ] {
             let error = expand_file(text, &fields(), answer).unwrap_err();
             assert_eq!(error, FileTemplateError::Unknown { line }, "{text}");
         }
-        assert!(check_file("{{secret \"none\"}}").is_ok());
+        for text in [
+            "\n{{secret}}",
+            "\n{{hunter2}}",
+            "\n{{slice (secret `db`) 99}}",
+        ] {
+            let error = expand_file(text, &fields(), answer).unwrap_err();
+            assert!(
+                matches!(error, FileTemplateError::Invalid { line: 2, .. }),
+                "{text}"
+            );
+            assert!(!error.to_string().contains("hunter2"), "{error}");
+        }
+        assert!(check_file("{{secret \"none\"}}{{slice .Task.ID 0 8}}").is_ok());
         assert!(check_file("{{if .Task.Slot}}").is_err());
     }
 

@@ -54,15 +54,50 @@ impl Mount {
 
     pub fn name_scope(&self) -> NameScope {
         let has = |placeholder| self.source.contains("{{") && self.source.contains(placeholder);
-        if has(".Task.ID") || has(".Task.Name") {
+        let count = |path| self.source.matches(path).count();
+        // As in `{{with .Task}}{{.ID}}{{end}}`.
+        let takes_task = has(".Task") && count(".Task") > count(".Task.");
+        let has_own_id = || {
+            count(".ID") + count(".Name")
+                > count(".Service.ID") + count(".Service.Name") + count(".Node.ID")
+        };
+        if has(".Task.ID") || has(".Task.Name") || (takes_task && has_own_id()) {
             NameScope::Task
-        } else if has(".Node.") {
+        } else if has(".Node") {
             NameScope::Node
-        } else if has(".Task.Slot") {
+        } else if has(".Task.Slot") || takes_task {
             NameScope::Slot
         } else {
             NameScope::Service
         }
+    }
+
+    /// Whether the name differs by slot and always contains the slot's number.
+    pub(crate) fn name_contains_slot(&self) -> bool {
+        let mut actions = self.source.split("{{").skip(1);
+        self.name_scope() == NameScope::Slot
+            && actions.all(|action| action.trim_start().starts_with('.') && !action.contains('|'))
+    }
+
+    /// The values of the volume's labels and driver options, in which placeholders are expanded.
+    pub(crate) fn volume_templates(&mut self) -> Vec<&mut String> {
+        let groups = self
+            .options
+            .get_mut("VolumeOptions")
+            .and_then(Value::as_object_mut);
+        let maps = groups
+            .into_iter()
+            .flatten()
+            .filter_map(|(name, group)| match name.as_str() {
+                "Labels" => group.as_object_mut(),
+                "DriverConfig" => group.get_mut("Options")?.as_object_mut(),
+                _ => None,
+            });
+        let texts = maps.flatten().filter_map(|(_, value)| match value {
+            Value::String(text) => Some(text),
+            _ => None,
+        });
+        texts.collect()
     }
 
     /// The `pin` option as it was written.
@@ -186,5 +221,34 @@ mod tests {
         assert_eq!(pinned, labelled);
         pinned.clear_pin();
         assert_eq!(pinned, mount("src=data,dst=/data"));
+    }
+
+    #[test]
+    fn the_scope_of_a_name_follows_any_template() {
+        for (source, scope, contains_slot) in [
+            ("a{{.Task.Slot}}-{{ .Service.Name }}", NameScope::Slot, true),
+            (
+                r#"{{if eq .Task.Slot "1"}}primary{{else}}replica{{end}}"#,
+                NameScope::Slot,
+                false,
+            ),
+            (
+                "{{.Service.Name}}{{with .Task}}{{.Slot}}{{end}}",
+                NameScope::Slot,
+                false,
+            ),
+            ("{{$task := .Task}}{{$task.ID}}", NameScope::Task, false),
+            ("{{with .Node}}{{.Hostname}}{{end}}", NameScope::Node, false),
+        ] {
+            let mount = Mount {
+                source: source.to_owned(),
+                ..Mount::default()
+            };
+            assert_eq!(
+                (mount.name_scope(), mount.name_contains_slot()),
+                (scope, contains_slot),
+                "{source}"
+            );
+        }
     }
 }

@@ -39,6 +39,7 @@ mod shutdown;
 mod snapshots;
 mod stacks;
 mod tasks;
+mod templates;
 mod tokens;
 mod twins;
 pub(crate) mod upgrade;

@@ -17,7 +17,7 @@ fn create(host: &Host, name: &str, mounts: &[&str]) -> Result<()> {
 
 pub(super) fn are_made_or_explained(host: &Host) -> Result<()> {
     let volume = "type=volume,source=data,target=/data,volume-driver=local,volume-opt=type=tmpfs,\
-                  volume-opt=device=tmpfs,\"volume-opt=o=size=1m,mode=0750\",volume-label=kind=test,volume-nocopy";
+                  volume-opt=device=tmpfs,\"volume-opt=o=size={{.Task.Slot}}m,mode=0750\",volume-label=kind={{.Service.Name}},volume-nocopy";
     let scratch = "type=tmpfs,target=/scratch,tmpfs-size=2097152,tmpfs-mode=1700";
     let bind = "type=bind,source=/etc,target=/host,readonly,bind-propagation=private";
     create(host, "mounted", &[volume, scratch, bind])?;
@@ -38,7 +38,7 @@ pub(super) fn are_made_or_explained(host: &Host) -> Result<()> {
         ensure!(seen.lines().any(|seen| seen == line), "no {line}: {seen}");
     }
     let label = ["volume", "inspect", "--format", "{{.Labels.kind}}", "data"];
-    ensure!(host.docker(&label)?.ok()?.trim() == "test", "no label");
+    ensure!(host.docker(&label)?.ok()?.trim() == "mounted", "no label");
 
     create(host, "lost", &["type=bind,source=/srv/nowhere,target=/x"])?;
     let errors = [

@@ -121,7 +121,7 @@ async fn inspect(context: &Context, args: InspectArgs) -> Result<(), Failure> {
         return Failure::join(failures);
     }
     let (nodes, failures) = context.get_each::<Data>("nodes", &names, &[]).await;
-    context.print_inspected(&nodes, failures, args.format.as_deref())
+    context.print_inspected(&nodes, "Node", failures, args.format.as_deref())
 }
 
 async fn ps(context: &Context, args: PsArgs) -> Result<(), Failure> {

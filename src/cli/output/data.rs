@@ -7,6 +7,8 @@ use serde::ser::{SerializeMap as _, SerializeSeq as _};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Number;
 
+use crate::spec::service::Labels;
+
 /// One JSON value.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(crate) enum Data {
@@ -30,23 +32,6 @@ impl Data {
                 .map(|(_, value)| value),
             _ => None,
         }
-    }
-
-    /// Go's truth: false for `null`, `false`, zero and everything empty.
-    pub(crate) fn is_true(&self) -> bool {
-        match self {
-            Self::Null => false,
-            Self::Bool(truth) => *truth,
-            Self::Number(number) => number.as_f64().is_some_and(|number| number != 0.0),
-            Self::Text(text) => !text.is_empty(),
-            Self::List(items) => !items.is_empty(),
-            Self::Map(entries) => !entries.is_empty(),
-        }
-    }
-
-    /// On one line.
-    pub(crate) fn to_json(&self) -> String {
-        serde_json::to_string(self).unwrap_or_default()
     }
 
     /// Over several lines, indented by four spaces, as Docker's `inspect` prints it.
@@ -91,33 +76,14 @@ impl From<i64> for Data {
     }
 }
 
-impl fmt::Display for Data {
-    /// As Go's templates print a value.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Null => f.write_str("<no value>"),
-            Self::Bool(truth) => write!(f, "{truth}"),
-            Self::Number(number) => write!(f, "{number}"),
-            Self::Text(text) => f.write_str(text),
-            Self::List(items) => {
-                f.write_str("[")?;
-                for (place, item) in items.iter().enumerate() {
-                    let space = if place == 0 { "" } else { " " };
-                    write!(f, "{space}{item}")?;
-                }
-                f.write_str("]")
-            }
-            Self::Map(entries) => {
-                let mut sorted: Vec<_> = entries.iter().collect();
-                sorted.sort_by(|(left, _), (right, _)| left.cmp(right));
-                f.write_str("map[")?;
-                for (place, (key, value)) in sorted.into_iter().enumerate() {
-                    let space = if place == 0 { "" } else { " " };
-                    write!(f, "{space}{key}:{value}")?;
-                }
-                f.write_str("]")
-            }
-        }
+impl From<&Labels> for Data {
+    fn from(labels: &Labels) -> Self {
+        Self::Map(
+            labels
+                .iter()
+                .map(|(name, value)| (name.clone(), value.as_str().into()))
+                .collect(),
+        )
     }
 }
 
@@ -210,15 +176,11 @@ mod tests {
     fn the_order_of_keys_survives() {
         let text = r#"{"b":1,"a":[{},[],"x",null,true,0.5,-3]}"#;
         let data: Data = serde_json::from_str(text).unwrap();
-        assert_eq!(data.to_json(), text);
+        assert_eq!(serde_json::to_string(&data).unwrap(), text);
         assert_eq!(
             data.to_pretty_json(),
             "{\n    \"b\": 1,\n    \"a\": [\n        {},\n        [],\n        \"x\",\n        \
              null,\n        true,\n        0.5,\n        -3\n    ]\n}"
-        );
-        assert_eq!(
-            data.to_string(),
-            "map[a:[map[] [] x <no value> true 0.5 -3] b:1]"
         );
     }
 }

@@ -2,7 +2,7 @@
 
 use super::data::Data;
 use super::table;
-use super::template::{Missing, Template, TemplateError};
+use super::template::{Template, TemplateError};
 
 /// A kind of list: which columns it has and which of them it shows by itself.
 #[derive(Debug, Clone, Copy)]
@@ -50,7 +50,7 @@ fn lines(columns: Columns, template: &str, rows: &[Data]) -> Result<String, Temp
     template.check_fields(&known)?;
     let mut text = String::new();
     for row in rows {
-        text.push_str(&template.render(row, Missing::Refused)?);
+        text.push_str(&template.render_row(row)?);
         text.push('\n');
     }
     Ok(text)
@@ -58,14 +58,9 @@ fn lines(columns: Columns, template: &str, rows: &[Data]) -> Result<String, Temp
 
 fn aligned(columns: Columns, template: &str, rows: &[Data]) -> Result<String, TemplateError> {
     let template = Template::parse(template)?;
-    let headings = columns
-        .headings
-        .iter()
-        .map(|(field, heading)| ((*field).to_owned(), Data::from(*heading)))
-        .collect();
-    let mut all = vec![template.render_headings(&Data::Map(headings))?];
+    let mut all = vec![template.render_headings(columns.headings)?];
     for row in rows {
-        all.push(template.render(row, Missing::Refused)?);
+        all.push(template.render_row(row)?);
     }
     Ok(table::align(&all))
 }

@@ -1,10 +1,14 @@
 //! What `inspect` prints: the objects as the daemon sent them, or a template over each.
 
 use super::data::Data;
-use super::template::{Missing, Template, TemplateError};
+use super::template::{Template, TemplateError};
 
 /// All objects as one JSON array, or the template's text for each on a line of its own.
-pub(crate) fn objects(objects: &[Data], format: Option<&str>) -> Result<String, TemplateError> {
+pub(crate) fn objects(
+    objects: &[Data],
+    go_type: &str,
+    format: Option<&str>,
+) -> Result<String, TemplateError> {
     let format = match format {
         None | Some("") => {
             let all = Data::List(objects.to_vec());
@@ -16,7 +20,7 @@ pub(crate) fn objects(objects: &[Data], format: Option<&str>) -> Result<String, 
     let template = Template::parse(format)?;
     let mut text = String::new();
     for object in objects {
-        text.push_str(&template.render(object, Missing::NoValue)?);
+        text.push_str(&template.render_object(object, go_type)?);
         text.push('\n');
     }
     Ok(text)
@@ -30,14 +34,14 @@ mod tests {
     fn objects_are_an_array_or_lines() {
         let all: Vec<Data> = serde_json::from_str(r#"[{"ID":"b"},{"ID":"a"}]"#).unwrap();
         assert_eq!(
-            objects(&all, None).unwrap(),
+            objects(&all, "Node", None).unwrap(),
             "[\n    {\n        \"ID\": \"b\"\n    },\n    {\n        \"ID\": \"a\"\n    }\n]\n"
         );
-        assert_eq!(objects(&all, Some("{{.ID}}")).unwrap(), "b\na\n");
+        assert_eq!(objects(&all, "Node", Some("{{.ID}}")).unwrap(), "b\na\n");
         assert_eq!(
-            objects(&all, Some("json")).unwrap(),
+            objects(&all, "Node", Some("json")).unwrap(),
             "{\"ID\":\"b\"}\n{\"ID\":\"a\"}\n"
         );
-        assert_eq!(objects(&[], None).unwrap(), "[]\n");
+        assert_eq!(objects(&[], "Node", None).unwrap(), "[]\n");
     }
 }

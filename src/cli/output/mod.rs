@@ -3,6 +3,7 @@
 pub(crate) mod data;
 pub(crate) mod format;
 pub(crate) mod frames;
+pub(crate) mod go_types;
 pub(crate) mod inspect;
 pub(crate) mod table;
 pub(crate) mod template;

@@ -210,7 +210,7 @@ async fn inspect(context: &Context, args: InspectArgs) -> Result<(), Failure> {
     let (services, failures) = context
         .get_each::<Data>("services", &args.services, &query)
         .await;
-    context.print_inspected(&services, failures, args.format.as_deref())
+    context.print_inspected(&services, "Service", failures, args.format.as_deref())
 }
 
 async fn inspect_revision(
@@ -244,7 +244,7 @@ async fn inspect_revision(
     if pretty {
         return Failure::join(failures);
     }
-    context.print_inspected(&found, failures, args.format.as_deref())
+    context.print_inspected(&found, "Revision", failures, args.format.as_deref())
 }
 
 async fn rebalance(context: &Context, args: RebalanceArgs) -> Result<(), Failure> {

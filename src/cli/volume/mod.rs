@@ -9,6 +9,7 @@ use clap::{Args, Subcommand};
 use super::context::{Context, ListArgs};
 use super::failure::{Exit, Failure};
 use super::output::data::Data;
+use super::output::go_types;
 use crate::api::client::target;
 use crate::api::wire::volume::{CopyStatus, VolumeList};
 
@@ -135,7 +136,7 @@ async fn inspect(context: &Context, args: &InspectArgs) -> Result<(), Failure> {
             Err(failure) => failures.push(failure),
         }
     }
-    context.print_inspected(&found, failures, args.format.as_deref())
+    context.print_inspected(&found, go_types::ANY, failures, args.format.as_deref())
 }
 
 async fn remove(context: &Context, args: &RemoveArgs) -> Result<(), Failure> {

@@ -8,9 +8,6 @@ use crate::spec::container::Mount;
 use crate::spec::template::invalid_placeholder;
 
 const CONTAINER: &str = "TaskTemplate.ContainerSpec";
-const PLACEHOLDERS: &str = "a placeholder is closed by }} and is one of .Service.ID, .Service.Name, \
-    .Service.Labels.NAME, .Node.ID, .Node.Hostname, .Node.Platform.OS, .Node.Platform.Architecture, \
-    .Task.ID, .Task.Name and .Task.Slot";
 
 pub(super) fn check_launch(spec: &ServiceSpec, found: &mut Findings) {
     let container = &spec.task_template.container_spec;
@@ -49,21 +46,27 @@ pub(crate) fn allow_stored(problems: &mut Vec<Problem>, stored: &ServiceSpec) {
 
 fn check_environment(at: &str, env: &[String], found: &mut Findings) {
     for (index, entry) in env.iter().enumerate() {
-        check_template(format!("{at}.Env[{index}]"), entry, found);
+        if let Some((_, value)) = entry.split_once('=') {
+            check_template(format!("{at}.Env[{index}]"), value, found);
+        }
     }
 }
 
 /// Quotes only the placeholder, because the rest of a variable may be a password.
 fn check_template(field: String, text: &str, found: &mut Findings) {
-    if let Some(placeholder) = invalid_placeholder(text) {
-        let fix = "correct it, or put literal braces into a config or secret";
-        found.add(field, quoted(&placeholder), PLACEHOLDERS, fix);
+    if let Some((placeholder, reason)) = invalid_placeholder(text) {
+        let allowed = format!("a placeholder is a Go template, but {reason}");
+        let fix = r#"correct it, or write literal braces as {{"{{"}}"#;
+        found.add(field, quoted(&placeholder), &allowed, fix);
     }
 }
 
 fn check_mount(at: &str, mount: &Mount, found: &mut Findings) {
     check_template(format!("{at}.Source"), &mount.source, found);
     check_template(format!("{at}.Target"), &mount.target, found);
+    for value in mount.clone().volume_templates() {
+        check_template(format!("{at}.VolumeOptions"), value, found);
+    }
     if mount.target == "/" {
         found.add(
             format!("{at}.Target"),

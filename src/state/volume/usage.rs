@@ -215,7 +215,7 @@ fn matching_mounts<'a>(service: &'a Service, name: &'a str) -> impl Iterator<Ite
 /// Rules out most slots of a service with a volume per slot without expanding its templates: the name
 /// must contain the slot's number.
 fn slot_filter(service: &Service, name: &str) -> impl Fn(&Slot) -> bool + use<> {
-    let is_per_slot = matching_mounts(service, name).all(|it| it.name_scope() == NameScope::Slot);
+    let is_per_slot = matching_mounts(service, name).all(Mount::name_contains_slot);
     let mut numbers = BTreeSet::new();
     for start in (0..name.len()).filter(|_| is_per_slot) {
         let prefixes =

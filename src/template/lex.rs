@@ -1,0 +1,180 @@
+//! Splits a template into text and the tokens of its actions.
+
+use std::ops::Range;
+
+use super::literal::{self, Literal};
+use super::{Error, Fault, FaultKind, Syntax};
+
+const SPACE: [char; 4] = [' ', '\t', '\r', '\n'];
+
+#[derive(Debug, Clone, PartialEq)]
+pub(super) enum Piece {
+    Text(String),
+    /// With the bytes between its braces.
+    Action(Vec<Token>, Range<usize>),
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub(super) enum Token {
+    /// `.` alone.
+    Dot,
+    /// `.Name`; `is_chained` if no space separates it from the token before.
+    Field {
+        name: String,
+        is_chained: bool,
+    },
+    /// `$` or `$name`, without the sign.
+    Variable(String),
+    /// A function or a keyword.
+    Word(String),
+    Literal(Literal),
+    Pipe,
+    Open,
+    Close,
+    Comma,
+    /// `:=`
+    Declare,
+    /// `=`
+    Assign,
+}
+
+pub(super) fn lex(text: &str, syntax: Syntax<'_>) -> Result<Vec<Piece>, Error> {
+    let mut pieces = Vec::new();
+    let mut rest = text;
+    loop {
+        let (mut before, action) = match rest.split_once("{{") {
+            Some((before, action)) => (before, Some(action)),
+            None => (rest, None),
+        };
+        let trimmed = action.and_then(|it| it.strip_prefix('-')?.strip_prefix(SPACE));
+        if trimmed.is_some() {
+            before = before.trim_end_matches(SPACE);
+        }
+        if !before.is_empty() {
+            pieces.push(Piece::Text(match syntax.has_text_escapes {
+                true => before.replace("\\t", "\t").replace("\\n", "\n"),
+                false => before.to_owned(),
+            }));
+        }
+        let Some(action) = action else {
+            return Ok(pieces);
+        };
+        let start = text.len() - action.len();
+        let (tokens, closing) = lex_action(trimmed.unwrap_or(action), syntax)
+            .map_err(|fault| fault.at(&(start..start + action.find("}}").unwrap_or(0))))?;
+        let after = closing.split_once("}}").map_or("", |(_, after)| after);
+        let end = text.len() - after.len() - "}}".len();
+        pieces.extend(tokens.map(|tokens| Piece::Action(tokens, start..end)));
+        rest = match closing.starts_with("}}") {
+            true => after,
+            false => after.trim_start_matches(SPACE),
+        };
+    }
+}
+
+/// Whether `text` starts with `}}` or with ` -}}`, which trims the space after it.
+fn closes(text: &str) -> bool {
+    text.starts_with("}}")
+        || text
+            .strip_prefix(SPACE)
+            .is_some_and(|it| it.starts_with("-}}"))
+}
+
+/// The tokens of an action, or `None` for a comment, and the text from its closing delimiter on.
+fn lex_action<'t>(
+    action: &'t str,
+    syntax: Syntax<'_>,
+) -> Result<(Option<Vec<Token>>, &'t str), Fault> {
+    let unclosed = || FaultKind::Unclosed.with("an action is not closed: want }}");
+    if let Some(comment) = action.trim_start_matches(SPACE).strip_prefix("/*") {
+        let (_, mut rest) = comment.split_once("*/").ok_or_else(unclosed)?;
+        while !closes(rest) {
+            rest = rest.strip_prefix(SPACE).ok_or_else(unclosed)?;
+        }
+        return Ok((None, rest));
+    }
+    let mut tokens = Vec::new();
+    let (mut rest, mut is_chained) = (action, false);
+    while !closes(rest) {
+        if let Some(after) = rest.strip_prefix(SPACE) {
+            (rest, is_chained) = (after, false);
+            continue;
+        }
+        let next = rest.chars().next().ok_or_else(unclosed)?;
+        if let Some((fields, after)) = syntax.free_keys_after.and_then(|path| free_key(rest, path))
+        {
+            for name in fields {
+                let name = name.to_owned();
+                tokens.push(Token::Field { name, is_chained });
+                is_chained = true;
+            }
+            rest = after;
+            continue;
+        }
+        let (token, after) =
+            lex_token(next, rest, is_chained).map_err(|fault| match action.contains("}}") {
+                true => fault,
+                false => unclosed(),
+            })?;
+        tokens.push(token);
+        (rest, is_chained) = (after, true);
+    }
+    Ok((Some(tokens), rest))
+}
+
+/// The fields of `path` and the key after it, if `text` starts with them, and the rest.
+fn free_key<'t>(text: &'t str, path: &str) -> Option<(Vec<&'t str>, &'t str)> {
+    let after = text.strip_prefix(path)?;
+    let end = after.find(|it: char| it.is_whitespace() || "{}()|".contains(it))?;
+    let mut fields: Vec<&str> = text[..path.len()]
+        .split('.')
+        .filter(|it| !it.is_empty())
+        .collect();
+    fields.push(&after[..end]);
+    Some((fields, &after[end..]))
+}
+
+fn lex_token(next: char, text: &str, is_chained: bool) -> Result<(Token, &str), Fault> {
+    let after = &text[next.len_utf8()..];
+    let is_digit = |it: char| it.is_ascii_digit();
+    let constant = |(literal, rest)| (Token::Literal(literal), rest);
+    Ok(match next {
+        '|' => (Token::Pipe, after),
+        '(' => (Token::Open, after),
+        ')' => (Token::Close, after),
+        ',' => (Token::Comma, after),
+        '=' => (Token::Assign, after),
+        ':' if after.starts_with('=') => (Token::Declare, &after[1..]),
+        '"' | '`' | '\'' => constant(literal::quoted(after, next)?),
+        '0'..='9' | '-' | '+' => constant(literal::number(text)?),
+        '.' if !is_chained && after.starts_with(is_digit) => constant(literal::number(text)?),
+        '.' => match split_name(after) {
+            ("", rest) => (Token::Dot, rest),
+            (name, rest) => (
+                Token::Field {
+                    name: name.to_owned(),
+                    is_chained,
+                },
+                rest,
+            ),
+        },
+        '$' => {
+            let (name, rest) = split_name(after);
+            (Token::Variable(name.to_owned()), rest)
+        }
+        _ => match split_name(text) {
+            ("", _) => {
+                return Err(FaultKind::Syntax.with(format!("unexpected {next:?} in an action")));
+            }
+            ("true", rest) => constant((Literal::Bool(true), rest)),
+            ("false", rest) => constant((Literal::Bool(false), rest)),
+            ("nil", rest) => constant((Literal::Nil, rest)),
+            (word, rest) => (Token::Word(word.to_owned()), rest),
+        },
+    })
+}
+
+fn split_name(text: &str) -> (&str, &str) {
+    let end = text.find(|it: char| !it.is_alphanumeric() && it != '_');
+    text.split_at(end.unwrap_or(text.len()))
+}

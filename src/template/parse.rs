@@ -1,0 +1,366 @@
+//! Builds the syntax tree of a template.
+
+use std::collections::BTreeMap;
+use std::iter::Peekable;
+use std::ops::Range;
+use std::slice::Iter;
+
+use super::lex::{Piece, Token};
+use super::literal::Literal;
+use super::{Error, Fault, FaultKind, Syntax, functions};
+
+/// Parsing and evaluation recurse, so nesting is bounded.
+pub(super) const MAX_DEPTH: usize = 64;
+
+#[derive(Debug, Clone, PartialEq)]
+pub(super) struct Tree {
+    pub(super) main: Vec<Node>,
+    /// By `define` and `block`.
+    pub(super) named: BTreeMap<String, Vec<Node>>,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub(super) enum Node {
+    Text(String),
+    /// Prints its value, unless it sets a variable.
+    Print(Pipeline),
+    /// `if` with each `else if`, or the same for `with`.
+    Choice {
+        branches: Vec<Branch>,
+        otherwise: Vec<Self>,
+    },
+    Range {
+        over: Pipeline,
+        body: Vec<Self>,
+        otherwise: Vec<Self>,
+    },
+    Template {
+        name: String,
+        data: Pipeline,
+    },
+    Break,
+    Continue,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub(super) struct Branch {
+    pub(super) condition: Pipeline,
+    /// True for `with`.
+    pub(super) sets_dot: bool,
+    pub(super) body: Vec<Node>,
+}
+
+/// Each command gets the result of the one before as its last argument.
+#[derive(Debug, Clone, PartialEq)]
+pub(super) struct Pipeline {
+    /// Two only in `range`.
+    pub(super) variables: Vec<String>,
+    /// Whether the variables are new (`:=`).
+    pub(super) declares: bool,
+    pub(super) commands: Vec<Command>,
+    pub(super) action: Range<usize>,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub(super) struct Command {
+    pub(super) head: Operand,
+    pub(super) arguments: Vec<Operand>,
+}
+
+/// A value and the fields selected from it.
+#[derive(Debug, Clone, PartialEq)]
+pub(super) struct Operand {
+    pub(super) base: Base,
+    pub(super) fields: Vec<String>,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub(super) enum Base {
+    Dot,
+    Variable(String),
+    Literal(Literal),
+    Pipeline(Box<Pipeline>),
+    Function(String),
+}
+
+pub(super) fn parse(pieces: &[Piece], syntax: Syntax<'_>) -> Result<Tree, Error> {
+    let mut parser = Parser {
+        pieces: pieces.iter(),
+        syntax,
+        named: BTreeMap::new(),
+        action: 0..0,
+        depth: 0,
+        loops: 0,
+    };
+    let main = parser.nodes().and_then(|(nodes, end)| match end {
+        End::Text => Ok(nodes),
+        End::Else(_) => Err(invalid("{{else}} without an {{if}}")),
+        End::Keyword => Err(invalid("{{end}} without an {{if}} or {{range}}")),
+    });
+    let main = main.map_err(|fault| fault.at(&parser.action))?;
+    Ok(Tree {
+        main,
+        named: parser.named,
+    })
+}
+
+fn invalid(message: impl Into<String>) -> Fault {
+    FaultKind::Syntax.with(message)
+}
+
+/// What ended a list of nodes.
+enum End<'a> {
+    Text,
+    Keyword,
+    /// With the tokens after `else`.
+    Else(&'a [Token]),
+}
+
+type Tokens<'a> = Peekable<Iter<'a, Token>>;
+
+struct Parser<'a> {
+    pieces: Iter<'a, Piece>,
+    syntax: Syntax<'a>,
+    named: BTreeMap<String, Vec<Node>>,
+    /// The action that was read last.
+    action: Range<usize>,
+    depth: usize,
+    /// How many `range` bodies enclose the current action.
+    loops: usize,
+}
+
+impl<'a> Parser<'a> {
+    fn nested<T>(&mut self, parse: impl FnOnce(&mut Self) -> Result<T, Fault>) -> Result<T, Fault> {
+        if self.depth == MAX_DEPTH {
+            return Err(invalid(format!(
+                "blocks and parentheses are nested more than {MAX_DEPTH} deep"
+            )));
+        }
+        self.depth += 1;
+        let parsed = parse(self);
+        self.depth -= 1;
+        parsed
+    }
+
+    fn nodes(&mut self) -> Result<(Vec<Node>, End<'a>), Fault> {
+        let mut nodes = Vec::new();
+        while let Some(piece) = self.pieces.next() {
+            let tokens = match piece {
+                Piece::Text(text) => {
+                    nodes.push(Node::Text(text.clone()));
+                    continue;
+                }
+                Piece::Action(tokens, action) => {
+                    self.action = action.clone();
+                    tokens.as_slice()
+                }
+            };
+            let (keyword, rest) = match tokens {
+                [Token::Word(word), rest @ ..] => (word.as_str(), rest),
+                _ => ("", tokens),
+            };
+            match (keyword, rest) {
+                ("end", []) => return Ok((nodes, End::Keyword)),
+                ("else", _) => return Ok((nodes, End::Else(rest))),
+                ("break" | "continue", []) if self.loops == 0 => {
+                    return Err(invalid(format!("{keyword} outside a range")));
+                }
+                ("break", []) => nodes.push(Node::Break),
+                ("continue", []) => nodes.push(Node::Continue),
+                ("if" | "with", _) => nodes.push(self.nested(|it| it.choice(keyword, rest))?),
+                ("range", _) => nodes.push(self.nested(|it| it.range(rest))?),
+                ("define" | "block" | "template", _) => {
+                    nodes.extend(self.nested(|it| it.named(keyword, rest))?)
+                }
+                _ => nodes.push(Node::Print(self.whole(tokens, 1)?)),
+            }
+        }
+        Ok((nodes, End::Text))
+    }
+
+    fn choice(&mut self, mut keyword: &'a str, mut head: &'a [Token]) -> Result<Node, Fault> {
+        let mut branches = Vec::new();
+        loop {
+            let condition = self.whole(head, 1)?;
+            let (body, end) = self.nodes()?;
+            branches.push(Branch {
+                condition,
+                sets_dot: keyword == "with",
+                body,
+            });
+            match end {
+                End::Else([Token::Word(word), rest @ ..]) if word == "if" || word == "with" => {
+                    (keyword, head) = (word, rest);
+                }
+                end => {
+                    let otherwise = self.otherwise(keyword, &end)?;
+                    return Ok(Node::Choice {
+                        branches,
+                        otherwise,
+                    });
+                }
+            }
+        }
+    }
+
+    fn range(&mut self, head: &[Token]) -> Result<Node, Fault> {
+        let over = self.whole(head, 2)?;
+        self.loops += 1;
+        let (body, end) = self.nodes()?;
+        self.loops -= 1;
+        let otherwise = self.otherwise("range", &end)?;
+        Ok(Node::Range {
+            over,
+            body,
+            otherwise,
+        })
+    }
+
+    /// The `else` part of a block whose body ended with `end`.
+    fn otherwise(&mut self, keyword: &str, end: &End<'_>) -> Result<Vec<Node>, Fault> {
+        match end {
+            End::Keyword => Ok(Vec::new()),
+            End::Else([]) => self.body("else"),
+            End::Else(_) => Err(invalid("want {{else}} or {{else if …}}")),
+            End::Text => Err(unended(keyword)),
+        }
+    }
+
+    fn body(&mut self, keyword: &str) -> Result<Vec<Node>, Fault> {
+        match self.nodes()? {
+            (nodes, End::Keyword) => Ok(nodes),
+            _ => Err(unended(keyword)),
+        }
+    }
+
+    /// `define` only defines a template, `template` only runs one, and `block` does both.
+    fn named(&mut self, keyword: &str, head: &[Token]) -> Result<Option<Node>, Fault> {
+        let [Token::Literal(Literal::Text(name)), rest @ ..] = head else {
+            return Err(invalid(format!("{keyword} needs a name in quotes")));
+        };
+        let data = match rest {
+            [] => self.whole(&[Token::Literal(Literal::Nil)], 0)?,
+            _ => self.whole(rest, 0)?,
+        };
+        if keyword != "template" {
+            let loops = std::mem::take(&mut self.loops);
+            let body = self.body(keyword)?;
+            self.loops = loops;
+            self.named.insert(name.clone(), body);
+        }
+        let name = name.clone();
+        Ok((keyword != "define").then_some(Node::Template { name, data }))
+    }
+
+    /// A pipeline that takes all of `tokens`.
+    fn whole(&mut self, tokens: &[Token], max_variables: usize) -> Result<Pipeline, Fault> {
+        let mut tokens = tokens.iter().peekable();
+        let pipeline = self.pipeline(&mut tokens, max_variables)?;
+        match tokens.next() {
+            None => Ok(pipeline),
+            Some(Token::Close) => Err(invalid("unexpected )")),
+            Some(_) => Err(invalid("unexpected comma or assignment")),
+        }
+    }
+
+    fn pipeline(
+        &mut self,
+        tokens: &mut Tokens<'_>,
+        max_variables: usize,
+    ) -> Result<Pipeline, Fault> {
+        let (mut variables, mut declares) = (Vec::new(), false);
+        let (mut ahead, mut names) = (tokens.clone(), Vec::new());
+        while let Some(Token::Variable(name)) = ahead.next().filter(|_| names.len() < max_variables)
+        {
+            names.push(name.clone());
+            match ahead.next() {
+                Some(Token::Comma) => continue,
+                Some(sign @ (Token::Declare | Token::Assign)) => {
+                    (variables, declares) = (names, *sign == Token::Declare);
+                    *tokens = ahead;
+                }
+                _ => {}
+            }
+            break;
+        }
+        let mut commands = vec![self.command(tokens)?];
+        while tokens.next_if_eq(&&Token::Pipe).is_some() {
+            commands.push(self.command(tokens)?);
+        }
+        Ok(Pipeline {
+            variables,
+            declares,
+            commands,
+            action: self.action.clone(),
+        })
+    }
+
+    fn command(&mut self, tokens: &mut Tokens<'_>) -> Result<Command, Fault> {
+        let head = self
+            .operand(tokens)?
+            .ok_or_else(|| invalid("a value is missing"))?;
+        let mut arguments = Vec::new();
+        while let Some(operand) = self.operand(tokens)? {
+            arguments.push(operand);
+        }
+        Ok(Command { head, arguments })
+    }
+
+    /// `None` where no operand begins.
+    fn operand(&mut self, tokens: &mut Tokens<'_>) -> Result<Option<Operand>, Fault> {
+        let mut fields = Vec::new();
+        let base = match tokens.peek() {
+            Some(Token::Dot) => Base::Dot,
+            Some(Token::Field { name, .. }) => {
+                fields.push(name.clone());
+                Base::Dot
+            }
+            Some(Token::Variable(name)) => Base::Variable(name.clone()),
+            Some(Token::Literal(literal)) => Base::Literal(literal.clone()),
+            Some(Token::Word(word)) => self.function(word)?,
+            Some(Token::Open) => {
+                tokens.next();
+                let inner = self.nested(|it| it.pipeline(tokens, 1))?;
+                if tokens.peek() != Some(&&Token::Close) {
+                    return Err(invalid("a parenthesis is not closed: want )"));
+                }
+                Base::Pipeline(Box::new(inner))
+            }
+            _ => return Ok(None),
+        };
+        tokens.next();
+        let is_chained = |token: &&Token| {
+            matches!(
+                token,
+                Token::Field {
+                    is_chained: true,
+                    ..
+                }
+            )
+        };
+        while let Some(Token::Field { name, .. }) = tokens.next_if(is_chained) {
+            fields.push(name.clone());
+        }
+        Ok(Some(Operand { base, fields }))
+    }
+
+    fn function(&self, name: &str) -> Result<Base, Fault> {
+        let known = || {
+            functions::NAMES
+                .iter()
+                .chain(self.syntax.functions)
+                .copied()
+        };
+        match known().any(|known| known == name) {
+            true => Ok(Base::Function(name.to_owned())),
+            false => Err(invalid(format!(
+                "there is no function {name:?}: want one of {}",
+                known().collect::<Vec<_>>().join(" ")
+            ))),
+        }
+    }
+}
+
+fn unended(keyword: &str) -> Fault {
+    invalid(format!("{{{{{keyword}}}}} without an {{{{end}}}}"))
+}

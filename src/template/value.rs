@@ -1,0 +1,320 @@
+//! The values that templates work with. They mirror the Go types whose differences a template can see.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::rc::Rc;
+
+use super::{Fault, FaultKind, printf};
+
+/// Cheap to clone.
+#[derive(Clone)]
+pub(crate) enum Value {
+    /// The result of looking up a key that a map does not have.
+    Missing,
+    /// A nil pointer.
+    Nil,
+    Bool(bool),
+    Int(i128),
+    Float(f64),
+    Text(Rc<str>),
+    List(Rc<[Self]>),
+    Map(Rc<Map>),
+    /// Unlike a map, it is true when empty, and an unknown field is an error.
+    Struct(Rc<[Field]>),
+    /// A value that differs from its plain form in some respects.
+    Typed(Rc<Typed>),
+    /// Called when it is selected as a field.
+    Method(Rc<Method>),
+}
+
+type Method = dyn Fn(&[Value]) -> Result<Value, Fault>;
+
+pub(crate) struct Map {
+    pub(super) entries: BTreeMap<String, Value>,
+    /// What `index` returns for a missing key.
+    pub(super) zero: Value,
+    missing: MissingKey,
+}
+
+/// What `.key` gives on a map without that key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum MissingKey {
+    NoValue,
+    Zero,
+    Error,
+}
+
+#[derive(Clone)]
+pub(crate) struct Field {
+    pub(crate) name: String,
+    pub(crate) value: Value,
+    /// `None` if JSON omits the field.
+    pub(crate) json_key: Option<String>,
+}
+
+impl Field {
+    pub(crate) fn new(name: &str, value: impl Into<Value>) -> Self {
+        Self {
+            name: name.to_owned(),
+            value: value.into(),
+            json_key: Some(name.to_owned()),
+        }
+    }
+
+    /// A field that only a template can see.
+    pub(crate) fn hidden(name: &str, value: Value) -> Self {
+        Self {
+            json_key: None,
+            ..Self::new(name, value)
+        }
+    }
+}
+
+pub(crate) struct Typed {
+    plain: Value,
+    /// The result of its `String` method, or the content of a `[]byte`.
+    pub(super) text: Option<String>,
+    json: Option<Value>,
+    /// A pointer is true even if it points to a zero value.
+    is_pointer: bool,
+    methods: Vec<Field>,
+}
+
+impl Value {
+    pub(crate) fn map(entries: BTreeMap<String, Self>, zero: Self, missing: MissingKey) -> Self {
+        Self::Map(Rc::new(Map {
+            entries,
+            zero,
+            missing,
+        }))
+    }
+
+    pub(crate) fn method(method: impl Fn(&[Self]) -> Result<Self, Fault> + 'static) -> Self {
+        Self::Method(Rc::new(method))
+    }
+
+    /// A `[]byte`: a list of numbers, which `%s` prints as text.
+    pub(crate) fn bytes(bytes: &[u8]) -> Self {
+        let list = Self::List(bytes.iter().map(|byte| Self::Int((*byte).into())).collect());
+        let text = Some(String::from_utf8_lossy(bytes).into_owned());
+        list.typed(|typed| Typed { text, ..typed })
+    }
+
+    /// The same value with a `String` method and further `methods`, such as a duration.
+    pub(crate) fn printed_as(self, text: String, mut methods: Vec<Field>) -> Self {
+        methods.push(Field::new("String", text.as_str()));
+        self.typed(|typed| Typed {
+            text: Some(text),
+            methods,
+            ..typed
+        })
+    }
+
+    /// The same value with another JSON form, such as `null` for a nil slice.
+    pub(crate) fn encoded_as(self, json: Self) -> Self {
+        self.typed(|typed| Typed {
+            json: Some(json),
+            ..typed
+        })
+    }
+
+    pub(crate) fn behind_pointer(self) -> Self {
+        self.typed(|typed| Typed {
+            is_pointer: true,
+            ..typed
+        })
+    }
+
+    fn typed(self, change: impl FnOnce(Typed) -> Typed) -> Self {
+        let typed = match self {
+            Self::Typed(typed) => Typed {
+                plain: typed.plain.clone(),
+                text: typed.text.clone(),
+                json: typed.json.clone(),
+                is_pointer: typed.is_pointer,
+                methods: typed.methods.clone(),
+            },
+            plain => Typed {
+                plain,
+                text: None,
+                json: None,
+                is_pointer: false,
+                methods: Vec::new(),
+            },
+        };
+        Self::Typed(Rc::new(change(typed)))
+    }
+
+    pub(super) fn plain(&self) -> &Self {
+        match self {
+            Self::Typed(typed) => &typed.plain,
+            plain => plain,
+        }
+    }
+
+    /// The string that a function's argument must be.
+    pub(crate) fn as_text(&self) -> Result<&str, Fault> {
+        match self.plain() {
+            Self::Text(text) => Ok(text),
+            other => Err(other.is_not("string")),
+        }
+    }
+
+    pub(super) fn is_not(&self, wanted: &str) -> Fault {
+        let got = self.type_name();
+        FaultKind::Arguments.with(format!(
+            "wrong type for value: expected {wanted}, got {got}"
+        ))
+    }
+
+    pub(super) fn type_name(&self) -> &'static str {
+        match self {
+            Self::Missing | Self::Nil => "<nil>",
+            Self::Bool(_) => "bool",
+            Self::Int(_) => "int",
+            Self::Float(_) => "float64",
+            Self::Text(_) => "string",
+            Self::List(_) => "slice",
+            Self::Map(_) => "map",
+            Self::Struct(_) => "struct",
+            Self::Typed(typed) => typed.plain.type_name(),
+            Self::Method(_) => "func",
+        }
+    }
+
+    pub(super) fn is_true(&self) -> bool {
+        match self {
+            Self::Missing | Self::Nil => false,
+            Self::Bool(truth) => *truth,
+            Self::Int(number) => *number != 0,
+            Self::Float(number) => *number != 0.0,
+            Self::Text(text) => !text.is_empty(),
+            Self::List(items) => !items.is_empty(),
+            Self::Map(map) => !map.entries.is_empty(),
+            Self::Struct(_) | Self::Method(_) => true,
+            Self::Typed(typed) => typed.is_pointer || typed.plain.is_true(),
+        }
+    }
+
+    pub(super) fn field(&self, name: &str) -> Result<Self, Fault> {
+        let find = |fields: &[Field]| {
+            let found = fields.iter().find(|field| field.name == name);
+            let known = fields.iter().map(|field| field.name.as_str());
+            found
+                .map(|field| field.value.clone())
+                .ok_or_else(|| Fault::no_field(name, known))
+        };
+        match self {
+            Self::Missing => Ok(Self::Missing),
+            Self::Struct(fields) => find(fields),
+            Self::Typed(typed) if !typed.methods.is_empty() => find(&typed.methods),
+            Self::Typed(typed) => typed.plain.field(name),
+            Self::Map(map) => match (map.entries.get(name), map.missing) {
+                (Some(found), _) => Ok(found.clone()),
+                (None, MissingKey::NoValue) => Ok(Self::Missing),
+                (None, MissingKey::Zero) => Ok(map.zero.clone()),
+                (None, MissingKey::Error) => {
+                    Err(FaultKind::Unknown.with(format!("map has no entry for key {name:?}")))
+                }
+            },
+            Self::Nil => Err(FaultKind::Unknown.with(format!(
+                "nil pointer evaluating .{name}: the object before it is not set; test it with \"if\" or \"with\""
+            ))),
+            other => Err(FaultKind::Unknown.with(format!(
+                "there is no field .{name} in a value of type {}",
+                other.type_name()
+            ))),
+        }
+    }
+
+    /// About the number of bytes that printing it takes.
+    pub(super) fn size(&self) -> usize {
+        1 + match self {
+            Self::Text(text) => text.len(),
+            Self::List(items) => items.iter().map(Self::size).sum(),
+            Self::Map(map) => map
+                .entries
+                .iter()
+                .map(|(key, it)| key.len() + it.size())
+                .sum(),
+            Self::Struct(fields) => fields.iter().map(|it| it.value.size()).sum(),
+            Self::Typed(typed) => typed.plain.size(),
+            _ => 0,
+        }
+    }
+
+    pub(super) fn to_json(&self) -> String {
+        fn object<'a>(entries: impl Iterator<Item = (&'a String, &'a Value)>) -> String {
+            let pair = |(key, value): (&String, &Value)| {
+                format!(
+                    "{}:{}",
+                    Value::from(key.as_str()).to_json(),
+                    value.to_json()
+                )
+            };
+            format!("{{{}}}", entries.map(pair).collect::<Vec<_>>().join(","))
+        }
+        match self {
+            Self::Missing | Self::Nil | Self::Method(_) => "null".to_owned(),
+            Self::Bool(truth) => truth.to_string(),
+            Self::Int(number) => number.to_string(),
+            Self::Float(number) => number.to_string(),
+            Self::Text(text) => serde_json::Value::from(&**text).to_string(),
+            Self::List(items) => format!(
+                "[{}]",
+                items
+                    .iter()
+                    .map(Self::to_json)
+                    .collect::<Vec<_>>()
+                    .join(",")
+            ),
+            Self::Map(map) => object(map.entries.iter()),
+            Self::Struct(fields) => object(
+                fields
+                    .iter()
+                    .filter_map(|it| Some((it.json_key.as_ref()?, &it.value))),
+            ),
+            Self::Typed(typed) => typed.json.as_ref().unwrap_or(&typed.plain).to_json(),
+        }
+    }
+}
+
+/// As an action prints it.
+impl fmt::Display for Value {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Missing => f.write_str("<no value>"),
+            other => f.write_str(&printf::default_format(other)),
+        }
+    }
+}
+
+impl From<&str> for Value {
+    fn from(text: &str) -> Self {
+        Self::Text(text.into())
+    }
+}
+
+impl From<String> for Value {
+    fn from(text: String) -> Self {
+        Self::Text(text.into())
+    }
+}
+
+impl From<bool> for Value {
+    fn from(truth: bool) -> Self {
+        Self::Bool(truth)
+    }
+}
+
+impl From<usize> for Value {
+    fn from(number: usize) -> Self {
+        Self::Int(number as i128)
+    }
+}
+
+impl<const N: usize> From<[Field; N]> for Value {
+    fn from(fields: [Field; N]) -> Self {
+        Self::Struct(fields.into())
+    }
+}
