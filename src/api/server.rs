@@ -140,7 +140,7 @@ pub(super) struct Api {
     /// Of a request that asks for a change.
     pub(super) intent: Option<Arc<Intent>>,
     /// Whether this manager's own state will do.
-    is_stale: bool,
+    pub(super) is_stale: bool,
     /// For the audit trail.
     pub(super) refusals: mpsc::Sender<Refusal>,
     /// For browsers.
@@ -150,7 +150,7 @@ pub(super) struct Api {
     pub(super) requests: Arc<Requests>,
     pub(super) image_warnings: Arc<PendingWarnings>,
     /// Who is told how long changes take, if anybody is.
-    tracer: Option<Tracer>,
+    pub(super) tracer: Option<Tracer>,
     pub(super) shutdown: CancellationToken,
 }
 
