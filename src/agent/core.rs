@@ -138,11 +138,12 @@ impl Core {
         let orders = orders(&assignment, first);
         let assigned: BTreeSet<TaskId> = assignment.tasks.iter().map(|task| task.id).collect();
         let is_from_disk = self.kept == Some(assignment.stamp);
-        // Files in memory may outlive their containers while no agent runs.
+        // Files in memory and sockets may outlive their containers while no agent runs.
         let here: BTreeSet<TaskId> = listed
             .keys()
             .copied()
             .chain(self.shared.memory.tasks())
+            .chain(self.shared.sockets.iter().flat_map(|it| it.tasks()))
             .collect();
         let orphans: Vec<TaskId> = here
             .into_iter()

@@ -22,6 +22,7 @@ use super::measure::Meter;
 use super::network::Figures;
 use super::paths;
 use super::runtime::RuntimeError;
+use super::sockets::TaskSockets;
 use super::standalone::Tracker;
 use super::volumes::Volumes;
 use super::wants::{Paths, spoken};
@@ -68,6 +69,7 @@ pub struct Agent {
     images: Option<Arc<Images>>,
     volumes: Arc<Volumes>,
     meter: Arc<Meter>,
+    sockets: Option<Arc<TaskSockets>>,
     work: Group,
     /// Stops last: it writes what the others have left.
     store: Group,
@@ -302,7 +304,10 @@ impl Agent {
     }
 
     /// Those of the paths that are not on this machine.
-    pub async fn missing_paths(&self, paths: Vec<String>) -> Vec<String> {
+    pub async fn missing_paths(&self, mut paths: Vec<String>) -> Vec<String> {
+        if let Some(sockets) = &self.sockets {
+            paths.retain(|path| !sockets.provides(path));
+        }
         paths::missing(paths).await
     }
 

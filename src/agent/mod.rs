@@ -11,7 +11,8 @@
 //! watches the container engine; `board` collects what is to be reported; `fence` says whether tasks
 //! may run that must not run twice; `images` gets images from other nodes; `measure` knows what all of it uses;
 //! `store` keeps it on disk. `standalone` tracks containers that are not tasks on attachable networks,
-//! `health` probes the data path, and `volumes` reports and transfers volumes.
+//! `health` probes the data path, `volumes` reports and transfers volumes, and `sockets` gives tasks the API
+//! in place of the engine's socket.
 //!
 //! [`Assignment`]: crate::state::assignment::Assignment
 //! [`TaskReport`]: crate::state::command::TaskReport
@@ -56,6 +57,7 @@ mod registry;
 mod resolver;
 pub mod runtime;
 pub(crate) mod session;
+mod sockets;
 pub(crate) mod standalone;
 mod steer;
 mod step;
@@ -83,6 +85,7 @@ pub use memory::clear_memory;
 pub use net_driver::NetDriver;
 pub use network::{FakeNetworkDriver, NetworkDriver, NetworkWants};
 pub use runtime::{Runtime, RuntimeError};
+pub use sockets::{SocketError, TaskSockets};
 pub use store::{SEALED, StoreError, Vault};
 pub(crate) use volumes::described_volumes;
 pub use wants::{Paths, Underlay};

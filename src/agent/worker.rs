@@ -29,6 +29,7 @@ use super::order::{Order, Wanted, stage_of};
 use super::progress::{Progress, Signals};
 use super::registry::Keyring;
 use super::runtime::{Health, ListedContainer, Phase, Runtime, RuntimeError};
+use super::sockets::TaskSockets;
 use super::step::{Facts, Init, NetworksReady, News, Sight, Situation, Step, step};
 use crate::clock::Clock;
 use crate::spec::{ClusterId, TaskId};
@@ -56,6 +57,7 @@ pub(super) struct Shared {
     pub(super) engine: watch::Receiver<EngineState>,
     pub(super) signals: Arc<Signals>,
     pub(super) memory: Arc<Memory>,
+    pub(super) sockets: Option<Arc<TaskSockets>>,
     /// How long an application may take to listen on its published ports.
     pub(super) listen_within: Duration,
     pub(super) fence: Arc<Fence>,
@@ -169,7 +171,7 @@ impl Worker {
                     self.retry_later(&error).await;
                     continue;
                 }
-                self.shared.memory.release(self.task);
+                self.release_mount_sources();
                 self.shared.board.remove(self.task);
                 return self.task;
             }
@@ -235,9 +237,16 @@ impl Worker {
         self.facts.message = news.message.into_owned();
         self.facts.err = self.or_image_warning(news.err);
         if self.facts.has_ended() {
-            self.shared.memory.release(self.task);
+            self.release_mount_sources();
         }
         self.shared.board.put(self.task, &self.facts);
+    }
+
+    fn release_mount_sources(&self) {
+        self.shared.memory.release(self.task);
+        if let Some(sockets) = &self.shared.sockets {
+            sockets.release(self.task);
+        }
     }
 
     /// Says why the task is not further. Nothing waits without a reason.

@@ -1,4 +1,4 @@
-//! Who asks: whoever may open the socket, or a client from elsewhere with the role that it was given.
+//! The sender of a request: a local user, a task, or a remote client with the role that it was given.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -20,6 +20,10 @@ pub(super) enum Caller {
     Socket {
         uid: Option<u32>,
     },
+    /// A task that mounts the engine's socket, which is equivalent to root on its node.
+    Task {
+        name: Arc<str>,
+    },
     Elsewhere {
         client: Arc<Client>,
         from: IpAddr,
@@ -34,7 +38,7 @@ pub(super) enum Caller {
 impl Caller {
     pub(super) fn role(&self) -> ClientRole {
         match self {
-            Self::Socket { .. } => ClientRole::Admin,
+            Self::Socket { .. } | Self::Task { .. } => ClientRole::Admin,
             Self::Elsewhere { client, .. } => client.role,
             Self::Guest { invitation, .. } => invitation.role,
         }
@@ -46,6 +50,7 @@ impl Caller {
         match self {
             Self::Socket { uid: Some(uid) } => format!("uid:{uid}"),
             Self::Socket { uid: None } => "uid:unknown".to_owned(),
+            Self::Task { name } => format!("task:{name}"),
             Self::Elsewhere { client, .. } => client.name.clone(),
             Self::Guest { invitation, .. } => invitation.by.clone(),
         }
@@ -59,7 +64,7 @@ impl Caller {
     /// Where a request comes from that came over a network.
     pub(super) const fn ip(&self) -> Option<IpAddr> {
         match self {
-            Self::Socket { .. } => None,
+            Self::Socket { .. } | Self::Task { .. } => None,
             Self::Elsewhere { from, .. } | Self::Guest { from, .. } => Some(*from),
         }
     }
@@ -67,7 +72,7 @@ impl Caller {
     /// The client by whose certificate all this is allowed, if it is by one.
     pub(super) fn client(&self) -> Option<ClientId> {
         match self {
-            Self::Socket { .. } => None,
+            Self::Socket { .. } | Self::Task { .. } => None,
             Self::Elsewhere { client, .. } => Some(client.id),
             Self::Guest { invitation, .. } => invitation.client,
         }
@@ -103,7 +108,7 @@ impl Caller {
         let mut error = ApiError::new(
             StatusCode::FORBIDDEN,
             match self {
-                Self::Socket { .. } => denied.to_string(),
+                Self::Socket { .. } | Self::Task { .. } => denied.to_string(),
                 Self::Elsewhere { client, .. } => {
                     format!(
                         "client {} has the role {}: {denied}",

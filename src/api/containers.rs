@@ -148,7 +148,10 @@ struct There {
 
 async fn elsewhere(api: &Api, path: &str) -> Result<Option<There>, ApiError> {
     let state = api.control.local_state();
-    let Some(here) = api.here().filter(|_| state.nodes().len() > 1) else {
+    let Some(here) = api
+        .here_if_cluster_wide()
+        .filter(|_| state.nodes().len() > 1)
+    else {
         return Ok(None);
     };
     let parts = segments(path);

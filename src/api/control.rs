@@ -213,6 +213,11 @@ pub trait Control: Send + Sync + std::fmt::Debug + 'static {
         None
     }
 
+    /// Whether the daemon runs with `--alongside-swarm`.
+    fn is_alongside_swarm(&self) -> bool {
+        false
+    }
+
     /// Why this node cannot renew its certificate although it is time.
     fn certificate_trouble(&self) -> Option<String> {
         None

@@ -62,6 +62,7 @@ mod stale;
 mod status;
 mod steer;
 mod swarm;
+mod task_socket;
 mod tasks;
 mod tokens;
 mod traces;
@@ -84,8 +85,9 @@ pub use measured::{Measured, load_history_of, load_of};
 pub use proxy::EngineProxy;
 pub(crate) use query::{Query, encode, segments};
 pub(crate) use reply::whole;
-pub use server::serve;
+pub use server::{serve, serve_with_tasks};
 pub use status::status_report;
+pub use task_socket::{TaskConnection, task_socket_directory};
 
 /// The body of every answer, ours or the engine's.
 pub type Body = http_body_util::combinators::UnsyncBoxBody<

@@ -1,15 +1,16 @@
-//! Sources of bind mounts that nodes lack. An engine refuses such a container, which is known only once its
-//! task is placed; so whoever writes a service is told before.
+//! Warnings about a service's bind mounts: sources that nodes lack, which an engine would refuse only once the
+//! task is placed, and mounts that lead to the bare engine.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::StreamExt as _;
+use futures::{FutureExt as _, StreamExt as _};
 use tokio::time::timeout;
 
 use super::server::Api;
 use super::status::name;
+use crate::spec::container::Mount;
 use crate::spec::{Constraint, ServiceSpec};
 use crate::state::Node;
 
@@ -20,7 +21,7 @@ const DEADLINE: Duration = Duration::from_secs(1);
 /// Nodes that are named.
 const MOST_NAMES: usize = 5;
 
-/// What nodes that may get the service's tasks lack of what it mounts, in words.
+/// The warnings about a service's bind mounts.
 pub(super) fn missing<'a>(
     api: &'a Api,
     spec: &ServiceSpec,
@@ -31,7 +32,36 @@ pub(super) fn missing<'a>(
         .nodes()
         .filter(|node| !sources.is_empty() && may_run(spec, node));
     let nodes: Vec<Arc<Node>> = nodes.cloned().collect();
-    ask(api, sources, nodes)
+    let mut warnings = bare_engine_warnings(spec, api.control.is_alongside_swarm());
+    ask(api, sources, nodes).map(move |missing| {
+        warnings.extend(missing);
+        warnings
+    })
+}
+
+/// Mounts through which a task reaches the engine instead of the cluster, without having asked for that.
+fn bare_engine_warnings(spec: &ServiceSpec, is_alongside_swarm: bool) -> Vec<String> {
+    let mounts = &spec.task_template.container_spec.mounts;
+    let has_socket = mounts.iter().any(Mount::binds_engine_socket);
+    let unintended = mounts.iter().filter(|mount| !mount.is_bare_engine());
+    let warnings = unintended.filter_map(|mount| {
+        let source = &mount.source;
+        if mount.binds_engine_socket() && is_alongside_swarm {
+            Some(format!(
+                "{source} leads to Docker Swarm on nodes that run with --alongside-swarm, so the task does not see \
+                 swarmr's services; mount swarmr's socket (/run/swarmr/docker.sock) to see them, or add the mount \
+                 option bare-engine"
+            ))
+        } else if mount.binds_engine_socket_directory() && !has_socket {
+            Some(format!(
+                "docker.sock in the mounted directory {source} leads to the bare engine, which does not know the \
+                 cluster; mount /var/run/docker.sock itself to see services, or add the mount option bare-engine"
+            ))
+        } else {
+            None
+        }
+    });
+    warnings.collect()
 }
 
 async fn ask(api: &Api, sources: Vec<String>, nodes: Vec<Arc<Node>>) -> Vec<String> {

@@ -35,6 +35,7 @@ use super::intent::Intent;
 use super::metrics::{self, Requests};
 use super::patience::{Answering, Patient};
 use super::remote::Guest;
+use super::task_socket::TaskConnection;
 use super::traces::{Traced, Tracer};
 use super::upload::Upload;
 use super::{Body, alerts, events, front, refusals, remote, webhooks};
@@ -60,6 +61,19 @@ pub(super) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Everything that it starts has ended when it returns.
 pub async fn serve(
     listener: UnixListener,
+    control: Arc<dyn Control>,
+    engine: EngineAddress,
+    front: Arc<dyn Front>,
+    shutdown: CancellationToken,
+) {
+    let (_, none) = mpsc::channel(1);
+    serve_with_tasks(listener, none, control, engine, front, shutdown).await;
+}
+
+/// Like [`serve`], and also answers the connections that arrive on task sockets.
+pub async fn serve_with_tasks(
+    listener: UnixListener,
+    from_tasks: mpsc::Receiver<TaskConnection>,
     control: Arc<dyn Control>,
     engine: EngineAddress,
     front: Arc<dyn Front>,
@@ -96,6 +110,7 @@ pub async fn serve(
     tasks.spawn(metrics::follow(api.clone(), tasks.clone()));
     tasks.spawn(webhooks::follow(api.clone()));
     tasks.spawn(front::listen(api.clone(), rings, tasks.clone()));
+    tasks.spawn(answer_tasks(api.clone(), from_tasks, tasks.clone()));
     let places = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     loop {
         let accepted = async {
@@ -128,6 +143,25 @@ pub async fn serve(
     }
     tasks.close();
     tasks.wait().await;
+}
+
+async fn answer_tasks(
+    api: Arc<Api>,
+    mut connections: mpsc::Receiver<TaskConnection>,
+    tasks: TaskTracker,
+) {
+    while let Some(Some(next)) = api.shutdown.run_until_cancelled(connections.recv()).await {
+        let TaskConnection {
+            task,
+            stream,
+            permit,
+        } = next;
+        let api = Arc::new(api.for_caller(Caller::Task { name: task }));
+        tasks.spawn(async move {
+            connection(api, stream, Entrance::Socket, IDLE_DEADLINE).await;
+            drop(permit);
+        });
+    }
 }
 
 /// What handlers work with.
@@ -208,6 +242,13 @@ impl Api {
             Ok(reply) => Ok(reply),
             Err(error) => Err(intent.failed(error)),
         }
+    }
+
+    /// This node's id, if the caller's container operations extend to other nodes. A task's do not:
+    /// tools such as Portainer run an agent on each node and join the lists themselves.
+    pub(super) fn here_if_cluster_wide(&self) -> Option<NodeId> {
+        self.here()
+            .filter(|_| !matches!(self.caller, Caller::Task { .. }))
     }
 
     /// This node's id, if it has one.

@@ -31,8 +31,8 @@ const COLUMNS: Columns = Columns {
 #[derive(Debug, Args)]
 #[command(
     after_help = "Each change that somebody asked for is a record, also where it was refused: by whom (the name of a \
-        client's certificate, uid:0 for who came by a manager's socket, token:… for a node that joined), from where, and \
-        what was changed. Contents of secrets are in none."
+        client's certificate, uid:0 for who came by a manager's socket, task:… for a task, token:… for a node that \
+        joined), from where, and what was changed. Contents of secrets are in none."
 )]
 pub(crate) struct AuditArgs {
     /// From then on: 2026-11-23T02:30:00Z, seconds since 1970, or 10m for so long ago

@@ -276,6 +276,10 @@ impl Control for Daemon {
         }
     }
 
+    fn is_alongside_swarm(&self) -> bool {
+        self.is_alongside_swarm
+    }
+
     fn assignment(&self) -> Option<Arc<Assignment>> {
         self.here().ok()?.agent.assignment()
     }

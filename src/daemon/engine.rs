@@ -16,7 +16,7 @@ use super::host::{self, Host};
 use super::options::DaemonOptions;
 use crate::agent::{
     Agent, AgentConfig, Docker, FakeNetworkDriver, FakeRuntime, ImageEngine, ImageSharing,
-    Inventory, NetDriver, NetworkDriver, Runtime, clear_memory, described_volumes,
+    Inventory, NetDriver, NetworkDriver, Runtime, TaskSockets, clear_memory, described_volumes,
     remove_everything,
 };
 use crate::api::EngineAddress;
@@ -40,6 +40,8 @@ pub(super) struct Engine {
     encrypt_in_user_space: bool,
     /// `None` beside the fake engine, whose containers read nothing.
     memory_dir: Option<PathBuf>,
+    /// `None` with the fake engine.
+    task_sockets: Option<Arc<TaskSockets>>,
     /// Of this start of the daemon alone: another machine with the same disk has another.
     start: u64,
 }
@@ -78,8 +80,13 @@ impl Engine {
             inventory: options.inventory.clone(),
             encrypt_in_user_space: options.encrypt_in_user_space,
             memory_dir: options.engine.is_some().then(|| disk.memory()),
+            task_sockets: None,
             start: rand::random::<u64>().max(1),
         })
+    }
+
+    pub(super) fn set_task_sockets(&mut self, sockets: Arc<TaskSockets>) {
+        self.task_sockets = Some(sockets);
     }
 
     /// This machine's name.
@@ -129,6 +136,7 @@ impl Engine {
         config.inventory = self.inventory.clone();
         config.underlay.in_user_space = self.encrypt_in_user_space;
         config.memory_dir = self.memory_dir.clone();
+        config.sockets = self.task_sockets.clone();
         config.vault = Some(Arc::new(disk.keyring().clone()));
         config.images = self.images.clone().map(|engine| ImageSharing {
             engine,
@@ -170,6 +178,9 @@ impl Engine {
         }
         if let Some(Err(error)) = self.memory_dir.as_deref().map(clear_memory) {
             tracing::warn!(%error, "secrets and configs stay in memory");
+        }
+        if let Some(sockets) = &self.task_sockets {
+            sockets.release_all();
         }
     }
 }

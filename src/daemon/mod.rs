@@ -45,13 +45,14 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use swarmr_net::identity::NodeIdentity;
-use tokio::sync::{RwLock, watch};
+use tokio::sync::{RwLock, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
 use self::disk::StateDirectory;
 use self::engine::Engine;
 use self::keyring::Keyring;
 use self::node::Node;
+use crate::agent::TaskSockets;
 use crate::clock::{Clock, SystemClock};
 use crate::page::Page;
 use crate::post::Target;
@@ -72,6 +73,7 @@ pub(crate) struct Daemon {
     engine: Engine,
     clock: Arc<dyn Clock>,
     certificate_life: Option<Nanos>,
+    is_alongside_swarm: bool,
     /// Where `/metrics` is answered to anybody.
     metrics: Option<SocketAddr>,
     /// Who is told how long changes take.
@@ -126,13 +128,25 @@ fn raise_priority() {
 
 async fn serve(options: DaemonOptions) -> anyhow::Result<()> {
     let disk = StateDirectory::open(&options.state_dir)?;
-    let engine = Engine::connect(&options, &disk).await?;
+    let mut engine = Engine::connect(&options, &disk).await?;
     let listener = socket::listen(&options.socket, &options.group)?;
+    // Only after that: it fails if another daemon owns the socket, and with it the task sockets.
+    let from_tasks = match &options.engine {
+        Some(socket) => {
+            let absolute = |path| std::path::absolute(path).context("cannot resolve a socket path");
+            let (own, socket) = (absolute(&options.socket)?, absolute(socket)?);
+            let (sockets, from_tasks) = TaskSockets::start(&own, &socket, options.alongside_swarm);
+            engine.set_task_sockets(Arc::new(sockets));
+            from_tasks
+        }
+        None => mpsc::channel(1).1,
+    };
     let daemon = Arc::new(Daemon {
         disk,
         engine,
         clock: Arc::new(SystemClock),
         certificate_life: options.certificate_life,
+        is_alongside_swarm: options.alongside_swarm,
         metrics: options.metrics,
         traces: options.traces,
         node: watch::Sender::new(None),
@@ -148,8 +162,9 @@ async fn serve(options: DaemonOptions) -> anyhow::Result<()> {
     let stop = CancellationToken::new();
     let aside = tokio::spawn(twin::follow(daemon.clone(), stop.clone()));
     let address = daemon.engine.address();
-    let api = tokio::spawn(crate::api::serve(
+    let api = tokio::spawn(crate::api::serve_with_tasks(
         listener,
+        from_tasks,
         daemon.clone(),
         address,
         Arc::new(Page::default()),

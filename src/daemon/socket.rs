@@ -16,6 +16,13 @@ pub(super) fn listen(path: &Path, group: &str) -> anyhow::Result<UnixListener> {
         fs::create_dir_all(directory).with_context(what)?;
     }
     match fs::symlink_metadata(path) {
+        // An engine creates one when it starts a container with "-v" before the daemon runs, as after a reboot.
+        Ok(found) if found.is_dir() && fs::remove_dir(path).is_ok() => {
+            tracing::warn!(
+                socket = %path.display(),
+                "removed an empty directory in place of the socket: restart the containers that mount it"
+            );
+        }
         Ok(found) if !found.file_type().is_socket() => {
             bail!(
                 "{}: something that is no socket is there: move it away, or give --socket another path",

@@ -10,13 +10,12 @@ use super::plan::{Fate, Item, Kind, Note, THERE, Wishes, listed};
 use super::swarm::{Service, Swarm};
 use super::{networks, refusal};
 use crate::spec::ServiceSpec;
+use crate::spec::container::Mount;
 use crate::spec::difference::differences;
 use crate::spec::network::is_nodes_own;
 use crate::spec::service::PublishMode;
 use crate::spec::validate::validate;
 use crate::stack::{filled, same};
-
-const ENGINES_SOCKETS: [&str; 2] = ["/var/run/docker.sock", "/run/docker.sock"];
 
 /// What all services share.
 struct Scene<'a> {
@@ -167,13 +166,10 @@ impl Scene<'_> {
     /// What containers keep on their node is only there.
     fn mounts(&self, service: &Service, spec: &mut ServiceSpec, notes: &mut Vec<Note>) {
         let mounts = &spec.task_template.container_spec.mounts;
-        if mounts
-            .iter()
-            .any(|it| ENGINES_SOCKETS.contains(&it.source.as_str()))
-        {
+        if self.is_alongside && mounts.iter().any(Mount::binds_engine_socket) {
             notes.push(Note::Mind(
-                "it asks its node's engine, which does not know swarmr's services: what looks for \
-                 services (Traefik, Portainer …) needs /run/swarmr/docker.sock mounted there"
+                "its mount of docker.sock leads to Docker Swarm until the daemon runs without \
+                 --alongside-swarm; to see swarmr's services before that, mount /run/swarmr/docker.sock"
                     .to_owned(),
             ));
         }

@@ -34,6 +34,7 @@ mod secrets;
 mod services;
 mod status;
 mod steer;
+mod task_socket;
 mod unavailable;
 mod validation;
 mod webhooks;

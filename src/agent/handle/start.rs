@@ -26,6 +26,7 @@ use crate::agent::memory::Memory;
 use crate::agent::network::NetworkDriver;
 use crate::agent::progress::{Progress, Signals};
 use crate::agent::runtime::Runtime;
+use crate::agent::sockets::TaskSockets;
 use crate::agent::standalone::Tracker;
 use crate::agent::store::{self, Store, StoreError, Vault};
 use crate::agent::tunnel_keys::{KeyKeeper, TunnelKeys};
@@ -63,6 +64,8 @@ pub struct AgentConfig {
     /// Where secrets and configs lie as long as tasks have them; a `ramfs` is mounted there unless
     /// it lies in memory already. `None` beside an engine that only pretends.
     pub memory_dir: Option<PathBuf>,
+    /// `None` leaves mounts of the engine's socket as they are.
+    pub sockets: Option<Arc<TaskSockets>>,
     /// What seals the agent's files; `None` leaves them readable.
     pub vault: Option<Arc<dyn Vault>>,
     /// How images come from other nodes. `None`: only from registries.
@@ -89,6 +92,7 @@ impl AgentConfig {
             inventory: Inventory::default(),
             concurrent_starts: 16,
             memory_dir: None,
+            sockets: None,
             vault: None,
             images: None,
             pool: None,
@@ -179,6 +183,7 @@ impl Agent {
             images,
             volumes,
             meter,
+            sockets: config.sockets,
             work,
             store: storing,
         })
@@ -261,6 +266,7 @@ impl Parts {
                 signals: signals.clone(),
                 engine: watcher.state.subscribe(),
                 memory: Arc::new(Memory::new(config.memory_dir.clone())),
+                sockets: config.sockets.clone(),
                 listen_within: config.deadlines.listen,
                 fence,
             },

@@ -1,4 +1,4 @@
-//! How a task gets its container, with its secrets and configs in it.
+//! How a task gets its container, with its secrets, configs and API socket in it.
 
 use std::sync::Arc;
 
@@ -9,6 +9,7 @@ use crate::agent::container::{ContainerWant, container_want, fields};
 use crate::agent::files::{FileError, container_files};
 use crate::agent::order::Order;
 use crate::agent::runtime::{Phase, RuntimeError};
+use crate::agent::sockets::SocketError;
 use crate::agent::step::Sight;
 use crate::state::node::NodeDescription;
 use crate::state::task::ContainerStatus;
@@ -35,6 +36,16 @@ impl Worker {
                 return self.changed(None).await;
             }
             Err(error) => return self.fail(error.to_string()),
+        }
+        if let Some(sockets) = self.shared.sockets.clone() {
+            match sockets.redirect(self.task, &order.task_name(), &mut want.spec.mounts) {
+                Ok(()) => {}
+                Err(error @ SocketError::NoEngine { .. }) => {
+                    let error = RuntimeError::Unavailable(error.to_string());
+                    return self.retry_later(&error).await;
+                }
+                Err(error) => return self.fail(error.to_string()),
+            }
         }
         if let Image::Obtained(Some(name)) = &self.image {
             want.spec.image.clone_from(name);

@@ -34,7 +34,10 @@ const MISSING: HeaderName = HeaderName::from_static("x-swarmr-missing-nodes");
 pub(in crate::api) async fn list(api: &Api, asked: &Asked) -> Answer {
     let state = api.control.local_state();
     let translation = Translation::new(&Catalog::cached(api));
-    let Some(here) = api.here().filter(|_| state.nodes().len() > 1) else {
+    let Some(here) = api
+        .here_if_cluster_wide()
+        .filter(|_| state.nodes().len() > 1)
+    else {
         return list_local(api, asked, &translation).await;
     };
     let mut wanted = Wanted::read(api, here, &state, asked).await?;

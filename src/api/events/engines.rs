@@ -32,6 +32,7 @@ const MAX_LINE_BYTES: usize = 1 << 20;
 pub(super) struct Engines {
     engine: Arc<Engine>,
     control: Arc<dyn Control>,
+    /// `None` if no other node is listened to.
     here: Option<NodeId>,
     /// For the other nodes, if anything of them is wanted.
     filters: Option<String>,
@@ -53,7 +54,7 @@ impl Engines {
         let mut engines = Self {
             engine: api.engine.clone(),
             control: api.control.clone(),
-            here: api.here(),
+            here: api.here_if_cluster_wide(),
             filters: pick.of_containers(),
             extent,
             known: BTreeSet::new(),

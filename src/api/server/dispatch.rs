@@ -4,6 +4,7 @@ use hyper::Request;
 
 use super::Api;
 use crate::api::asked::Asked;
+use crate::api::caller::Caller;
 use crate::api::error::ApiError;
 use crate::api::query::split_version;
 use crate::api::route::{Route, methods_of, route};
@@ -20,6 +21,12 @@ pub(in crate::api) async fn dispatch(api: &Api, request: Request<Upload>) -> Ans
     let path = path.to_owned();
     let look = api.caller.admit(request.method(), &path)?;
     let route = route(request.method(), &path);
+    if let Caller::Task { name } = &api.caller
+        && !request.method().is_safe()
+    {
+        // The replicated audit log has only changes to the cluster, not those of containers and images.
+        tracing::info!(target: "swarmr::audit", task = %name, "asked for a change");
+    }
     if route == Route::Engine {
         return containers::hand_on(api, request, version, &path, look).await;
     }
