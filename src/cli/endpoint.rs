@@ -102,10 +102,15 @@ struct Endpoint {
     host: String,
 }
 
+/// The name of the directories in which Docker's client stores a context.
+pub(super) fn context_id(name: &str) -> String {
+    let digest = Sha256::digest(name.as_bytes());
+    digest.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
 /// A context of Docker's client: where it leads, and the folder of its certificate.
 fn named(name: &str) -> Result<(Host, PathBuf), Failure> {
-    let digest = Sha256::digest(name.as_bytes());
-    let id: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();
+    let id = context_id(name);
     let contexts = docker_folder().join("contexts");
     let path = contexts.join("meta").join(&id).join("meta.json");
     let text = fs::read(&path).map_err(|error| {

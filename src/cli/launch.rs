@@ -1,5 +1,8 @@
 //! Makes sure that a daemon answers: `init` and `join` start one where none does.
 
+mod daemon_options;
+pub(super) mod unit;
+
 use std::fs::{self, OpenOptions};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
@@ -8,6 +11,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use self::daemon_options::DaemonOption;
+use self::unit::{UNIT, Units};
 use super::args::Global;
 use super::check::{self, Expected};
 use super::context::Context;
@@ -15,14 +20,6 @@ use super::failure::{Exit, Failure};
 use super::options::MachineFlags;
 use crate::api::client::ClientError;
 
-pub(super) const UNIT: &str = "swarmr.service";
-/// Where units of packages and of the administrator are.
-const UNIT_DIRS: [&str; 4] = [
-    "/etc/systemd/system",
-    "/run/systemd/system",
-    "/usr/local/lib/systemd/system",
-    "/usr/lib/systemd/system",
-];
 const DETACHED: &str = "--detached";
 const START_DEADLINE: Duration = Duration::from_secs(30);
 const PING_PERIOD: Duration = Duration::from_millis(50);
@@ -36,25 +33,25 @@ pub(crate) async fn ensure_daemon(
     expected: &Expected,
 ) -> Result<(), Failure> {
     match context.client.ping().await {
-        Ok(()) => return check::pools_of_running_daemon(context, expected).await,
+        Ok(()) => {
+            apply_to_running(context, global, machine).await?;
+            return check::pools_of_running_daemon(context, expected).await;
+        }
         Err(ClientError::NotRunning { .. }) => {}
         Err(error) => return Err(error.into()),
     }
     check::refuse_unfit(context, machine, expected).await?;
-    if Path::new("/run/systemd/system").is_dir() {
-        match unit_plan(unit_is_installed(), global, machine) {
-            UnitPlan::Start => {
-                // A member of a cluster is one again after a restart of its machine.
-                systemctl(&["enable", "--now", UNIT])?;
-                return wait_for(context, None).await;
-            }
-            UnitPlan::Install => {
-                install_unit(global, machine)?;
-                context.say(&format!("Installed and started the unit {UNIT}"));
-                return wait_for(context, None).await;
-            }
-            UnitPlan::DoWithout => {}
+    if let Some(units) = Units::of_host() {
+        if unit::applies(global, machine) {
+            configure_unit(context, &units, global, machine)?;
+            // A member of a cluster is one again after a restart of its machine.
+            unit::systemctl(&["enable", "--now", UNIT])?;
+            return wait_for(context, None).await;
         }
+        context.say(&format!(
+            "Warning: with both its own --socket and --state-dir, this daemon runs outside {UNIT} and does not \
+             come back after a crash or a reboot."
+        ));
     }
     let log = machine.state_dir.join("daemon.log");
     let mut started = start_detached(global, machine, log)?;
@@ -66,84 +63,75 @@ pub(crate) async fn ensure_daemon(
     wait_for(context, Some(&mut started)).await
 }
 
-/// What to do with systemd's unit.
-#[derive(Debug, PartialEq, Eq)]
-enum UnitPlan {
-    Start,
-    Install,
-    /// Another daemon beside the unit's.
-    DoWithout,
-}
-
-/// There is one unit, for the usual socket and state directory; it is not rewritten.
-fn unit_plan(installed: bool, global: &Global, machine: &MachineFlags) -> UnitPlan {
-    let usual_place = global.is_default_socket() && machine.is_default_place();
-    match (usual_place, installed) {
-        (true, true) if machine.is_default() => UnitPlan::Start,
-        (true, false) => UnitPlan::Install,
-        _ => UnitPlan::DoWithout,
-    }
-}
-
-pub(super) fn unit_is_installed() -> bool {
-    UNIT_DIRS
-        .iter()
-        .any(|dir| Path::new(dir).join(UNIT).exists())
-}
-
-fn install_unit(global: &Global, machine: &MachineFlags) -> Result<(), Failure> {
+/// Installs the unit if there is none, and stores this command's daemon options for it.
+fn configure_unit(
+    context: &Context,
+    units: &Units,
+    global: &Global,
+    machine: &MachineFlags,
+) -> Result<(), Failure> {
     let program = this_program()?;
-    let text = unit_text(&program, &daemon_arguments(global, machine));
-    let path = Path::new(UNIT_DIRS[0]).join(UNIT);
-    fs::write(&path, text).map_err(|error| cannot_write("unit", &path, &error))?;
-    systemctl(&["daemon-reload"])?;
-    systemctl(&["enable", "--now", UNIT])
+    let arguments = daemon_options::changed(global, machine);
+    let arguments: Vec<String> = arguments.iter().flat_map(DaemonOption::words).collect();
+    let is_new = !units.is_installed();
+    if is_new {
+        units.install(&program)?;
+        context.say(&format!("Installed the unit {UNIT}"));
+    }
+    if !arguments.is_empty() {
+        let path = units.store_options(&program, &arguments)?;
+        context.say(&format!("Saved the daemon's options in {}", path.display()));
+    }
+    if is_new || !arguments.is_empty() {
+        unit::systemctl(&["daemon-reload"])?;
+    }
+    Ok(())
 }
 
-/// The unit that comes with the program, for a program and options of one's own.
-fn unit_text(program: &Path, arguments: &[String]) -> String {
-    let words: Vec<String> = std::iter::once(program.display().to_string())
-        .chain(arguments.iter().cloned())
-        // It is systemd's to watch, so it stays in its session.
-        .filter(|word| word != DETACHED)
-        .map(|word| {
-            let quoted = word.replace('%', "%%").replace('"', "\\\"");
-            if quoted.contains(' ') {
-                format!("\"{quoted}\"")
-            } else {
-                quoted
-            }
-        })
-        .collect();
-    let start = format!("ExecStart={}", words.join(" "));
-    include_str!("../../scripts/swarmr.service")
-        .lines()
-        .map(|line| {
-            let line = if line.starts_with("ExecStart=") {
-                &start
-            } else {
-                line
-            };
-            format!("{line}\n")
-        })
-        .collect()
-}
-
-fn systemctl(arguments: &[&str]) -> Result<(), Failure> {
-    let output = Command::new("systemctl")
-        .args(arguments)
-        .stdin(Stdio::null())
-        .output()
-        .map_err(|error| Failure::error(format!("systemctl: {error}")))?;
-    if output.status.success() {
+/// Handles daemon options that the running daemon lacks: the unit's daemon is restarted with them if
+/// it is in no cluster, and any other is left alone with a warning.
+async fn apply_to_running(
+    context: &Context,
+    global: &Global,
+    machine: &MachineFlags,
+) -> Result<(), Failure> {
+    let mut lacking = daemon_options::changed(global, machine);
+    lacking.retain(|option| !option.is_also_for_clients());
+    if lacking.is_empty() {
         return Ok(());
     }
-    Err(Failure::error(format!(
-        "systemctl {} failed: {}",
-        arguments.join(" "),
-        String::from_utf8_lossy(&output.stderr).trim()
-    ))
-    .next(format!("\"journalctl -u {UNIT} -e\" shows why.")))
+    let Some(pid) = context.client.server_pid().await else {
+        return Ok(());
+    };
+    let read = |file: &str| {
+        let bytes = fs::read(format!("/proc/{pid}/{file}")).ok()?;
+        Some(String::from_utf8_lossy(&bytes).into_owned())
+    };
+    // The process may be in another PID namespace.
+    let Some(arguments) = read("cmdline") else {
+        return Ok(());
+    };
+    let environment = read("environ").unwrap_or_default();
+    lacking.retain(|option| !option.is_set(&arguments, &environment));
+    if lacking.is_empty() {
+        return Ok(());
+    }
+    if let Some(units) = Units::of_host()
+        && unit::main_pid() == Some(pid)
+        && context.swarm_info().await?.local_node_state == "inactive"
+    {
+        configure_unit(context, &units, global, machine)?;
+        unit::systemctl(&["enable", UNIT])?;
+        unit::systemctl(&["restart", UNIT])?;
+        return wait_for(context, None).await;
+    }
+    let flags: Vec<&str> = lacking.iter().map(|option| option.flag).collect();
+    context.say(&format!(
+        "Warning: the running daemon (process {pid}) was not started with this {}. Restart it with the options that \
+         it should have.",
+        flags.join(", ")
+    ));
+    Ok(())
 }
 
 /// A daemon that this command started.
@@ -199,47 +187,13 @@ fn this_program() -> Result<PathBuf, Failure> {
         .map_err(|error| Failure::error(format!("cannot find this program: {error}")))
 }
 
-/// The arguments of a daemon with the same options as this command.
+/// The arguments of a background daemon. Defaults are spelled out, because it inherits the environment.
 fn daemon_arguments(global: &Global, machine: &MachineFlags) -> Vec<String> {
-    let absolute = |path: &Path| {
-        std::path::absolute(path)
-            .unwrap_or_else(|_| PathBuf::from(path))
-            .display()
-            .to_string()
-    };
-    let mut arguments = vec![
-        "daemon".to_owned(),
-        DETACHED.to_owned(),
-        "--state-dir".to_owned(),
-        absolute(&machine.state_dir),
-        "--socket".to_owned(),
-        absolute(&global.socket()),
-        "--engine".to_owned(),
-        machine.engine.to_string(),
-        "--log-level".to_owned(),
-        global.log_level.clone(),
-        "--log-format".to_owned(),
-        global.log_format.clone(),
-    ];
-    if machine.alongside_swarm {
-        arguments.push("--alongside-swarm".to_owned());
-    }
-    if machine.encrypt_in_user_space {
-        arguments.push("--encrypt-in-user-space".to_owned());
-    }
-    for resource in &machine.node_generic_resource {
-        arguments.extend(["--node-generic-resource".to_owned(), resource.to_string()]);
-    }
-    for kind in &machine.node_device {
-        arguments.extend(["--node-device".to_owned(), kind.to_string()]);
-    }
-    if let Some(address) = &machine.metrics {
-        arguments.extend(["--metrics".to_owned(), address.to_string()]);
-    }
-    if let Some(target) = &machine.traces {
-        arguments.extend(["--traces".to_owned(), target.reveal()]);
-    }
-    arguments
+    let options = daemon_options::all(global, machine);
+    ["daemon".to_owned(), DETACHED.to_owned()]
+        .into_iter()
+        .chain(options.iter().flat_map(DaemonOption::words))
+        .collect()
 }
 
 fn cannot_write(what: &str, path: &Path, error: &std::io::Error) -> Failure {
@@ -342,45 +296,6 @@ mod tests {
         assert_eq!(daemon.state_dir, PathBuf::from("/a/d"));
         assert_eq!(daemon.engine, crate::api::EngineAddress::Fake);
         assert!(daemon.detached && daemon.log_json);
-    }
-
-    #[test]
-    fn the_unit_is_started_or_installed_for_the_usual_place_only() {
-        let planned = |installed, words: &[&str]| {
-            let words = ["swarmr", "init"].into_iter().chain(words.iter().copied());
-            let cli = Cli::try_parse_from(words).unwrap();
-            let Command::Init(init) = cli.command else {
-                panic!("not init");
-            };
-            unit_plan(installed, &cli.global, init.machine())
-        };
-        let usual = [
-            "--socket",
-            "/run/swarmr/docker.sock",
-            "--state-dir",
-            "/var/lib/swarmr",
-        ];
-        let with = |engine| [&usual[..], &["--engine", engine]].concat();
-        let docker = "unix:///var/run/docker.sock";
-        assert_eq!(planned(true, &with(docker)), UnitPlan::Start);
-        assert_eq!(planned(false, &with(docker)), UnitPlan::Install);
-        assert_eq!(planned(false, &with("fake")), UnitPlan::Install);
-        assert_eq!(planned(true, &with("fake")), UnitPlan::DoWithout);
-        let elsewhere = ["--socket", "/x", "--state-dir", "/y"];
-        assert_eq!(planned(true, &elsewhere), UnitPlan::DoWithout);
-        assert_eq!(planned(false, &elsewhere), UnitPlan::DoWithout);
-    }
-
-    #[test]
-    fn an_installed_unit_runs_this_program_with_these_options() {
-        let arguments = ["daemon", "--detached", "--state-dir", "/a b"].map(str::to_owned);
-        let text = unit_text(Path::new("/opt/swarmr"), &arguments);
-        assert!(
-            text.contains("\nExecStart=/opt/swarmr daemon --state-dir \"/a b\"\n"),
-            "{text}"
-        );
-        assert!(text.contains("\nRestart=always\n"), "{text}");
-        assert!(!text.contains(DETACHED), "{text}");
     }
 
     #[test]

@@ -10,6 +10,7 @@ mod check;
 mod client;
 mod cluster;
 mod context;
+mod docker_context;
 mod doctor;
 mod endpoint;
 mod events;

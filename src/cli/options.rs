@@ -16,8 +16,8 @@ use crate::spec::network::Subnet;
 use crate::spec::{Nanos, parse};
 
 pub(crate) const DEFAULT_SOCKET: &str = "/run/swarmr/docker.sock";
-const DEFAULT_STATE_DIR: &str = "/var/lib/swarmr";
-const DEFAULT_ENGINE: &str = "unix:///var/run/docker.sock";
+pub(crate) const DEFAULT_STATE_DIR: &str = "/var/lib/swarmr";
+pub(crate) const DEFAULT_ENGINE: &str = "unix:///var/run/docker.sock";
 /// For overlay traffic where Docker's Swarm has 4789.
 const PORT_ALONGSIDE: u16 = 14_789;
 /// Where Docker's Swarm gets after 16,384 networks, and where few have machines.
@@ -74,7 +74,7 @@ pub(crate) struct MachineFlags {
     )]
     pub(crate) engine: EngineAddress,
     /// Run beside Docker's own swarm mode on the same engine: overlay traffic on port 14789, subnets from
-    /// 10.64.0.0/11
+    /// 10.64.0.0/11, and tasks that mount docker.sock get the bare engine
     #[arg(long)]
     pub(crate) alongside_swarm: bool,
     /// Encrypt networks without the kernel's WireGuard, also where it has it
@@ -130,18 +130,6 @@ impl MachineFlags {
 
     pub(crate) fn is_default_place(&self) -> bool {
         self.state_dir.as_os_str() == DEFAULT_STATE_DIR
-    }
-
-    /// Whether these are the options of a daemon that was given none.
-    pub(crate) fn is_default(&self) -> bool {
-        self.is_default_place()
-            && self.engine.to_string() == DEFAULT_ENGINE
-            && !self.alongside_swarm
-            && !self.encrypt_in_user_space
-            && self.node_generic_resource.is_empty()
-            && self.node_device.is_empty()
-            && self.metrics.is_none()
-            && self.traces.is_none()
     }
 }
 

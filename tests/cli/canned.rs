@@ -114,6 +114,8 @@ pub(super) struct Ran {
 
 /// Runs the program with a socket and no surroundings.
 pub(super) fn run_with(socket: &std::path::Path, arguments: &[&str]) -> Ran {
+    // `init` and `join` create a context there.
+    let docker_config = tempfile::tempdir().unwrap();
     let Output {
         status,
         stdout,
@@ -121,6 +123,7 @@ pub(super) fn run_with(socket: &std::path::Path, arguments: &[&str]) -> Ran {
     } = Command::new(env!("CARGO_BIN_EXE_swarmr"))
         .env_remove("SWARMR_LOG_LEVEL")
         .env("SWARMR_SOCKET", socket)
+        .env("DOCKER_CONFIG", docker_config.path())
         .args(arguments)
         .output()
         .unwrap();

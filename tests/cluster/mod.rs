@@ -13,6 +13,7 @@ mod emergency;
 mod failover;
 mod forming;
 mod fuzz;
+mod host_setup;
 mod import;
 mod jobs;
 mod joining;

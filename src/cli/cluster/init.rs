@@ -12,7 +12,7 @@ use crate::cli::check::Expected;
 use crate::cli::context::Context;
 use crate::cli::failure::Failure;
 use crate::cli::options::MachineFlags;
-use crate::cli::{launch, values};
+use crate::cli::{docker_context, launch, values};
 use crate::spec::network::{Subnet, TUNNEL_PORT};
 use crate::spec::{Availability, ClusterSpec, Nanos, Role, parse};
 
@@ -244,12 +244,18 @@ pub(crate) async fn run(context: &Context, global: &Global, args: InitArgs) -> R
         .with_deadline(LIFECYCLE_DEADLINE)
         .post(&target(&["swarm", "init"], &[]), &request)
         .await?;
-    if args.quiet {
-        return context.print(&format!("{node}\n"));
+    match args.quiet {
+        true => context.print(&format!("{node}\n"))?,
+        false => print_welcome(context, &node).await?,
     }
+    docker_context::create(context, context.client.socket(), args.quiet);
+    Ok(())
+}
+
+async fn print_welcome(context: &Context, node: &str) -> Result<(), Failure> {
     let swarm = get_swarm(context).await?;
     let joining = token::joining(context, &swarm, Role::Worker).await?;
-    context.print(&welcome(&node, &joining, &swarm))?;
+    context.print(&welcome(node, &joining, &swarm))?;
     if swarm.spec.locks_managers() {
         let key = lock::current(context).await?;
         return context.print(&format!("\n{}", lock::instructions(&key)));

@@ -11,6 +11,7 @@ use crate::api::wire::SwarmJoin;
 use crate::cli::args::Global;
 use crate::cli::check::Expected;
 use crate::cli::context::Context;
+use crate::cli::docker_context;
 use crate::cli::failure::Failure;
 use crate::cli::input;
 use crate::cli::launch;
@@ -61,15 +62,17 @@ pub(crate) async fn run(context: &Context, global: &Global, args: JoinArgs) -> R
         .post_bytes(&target(&["swarm", "join"], &[]), &request)
         .await?;
     let info = context.swarm_info().await?;
-    if args.quiet {
-        return context.print(&format!("{}\n", info.node_id));
-    }
     let role = if info.control_available {
         "manager"
     } else {
         "worker"
     };
-    context.print(&format!("This node joined a swarm as a {role}.\n"))
+    context.print(&match args.quiet {
+        true => format!("{}\n", info.node_id),
+        false => format!("This node joined a swarm as a {role}.\n"),
+    })?;
+    docker_context::create(context, context.client.socket(), args.quiet);
+    Ok(())
 }
 
 fn token(args: &JoinArgs) -> Result<String, Failure> {

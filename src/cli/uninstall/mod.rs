@@ -12,15 +12,15 @@ use tokio::time::Instant;
 
 use super::args::Global;
 use super::context::Context;
+use super::docker_context;
 use super::failure::{Exit, Failure};
-use super::launch::{self, UNIT};
+use super::launch::unit::{self, UNIT, Units};
 use super::options::MachineFlags;
 use crate::api::client::{Client, ClientError, target};
+use crate::api::task_socket_directory;
 
 /// Containers and engine networks of ours carry it.
 const LABEL: &str = r#"{"label":{"io.swarmr.cluster":true}}"#;
-/// The unit that `init` and `join` write where no package has one.
-const UNIT_FILE: &str = "/etc/systemd/system/swarmr.service";
 const STOP_DEADLINE: Duration = Duration::from_secs(30);
 /// Removing a container waits for its end.
 const ENGINE_DEADLINE: Duration = Duration::from_secs(60);
@@ -53,7 +53,7 @@ pub(crate) async fn run(
         Ok(said) => context.say(&said),
         Err(failure) => failures.push(failure),
     };
-    if global.is_default_socket() {
+    if unit::applies(global, &args.machine) {
         done(disable_unit());
     }
     done(stop_server(&context.client, "the daemon").await);
@@ -66,6 +66,7 @@ pub(crate) async fn run(
     }
     done(remove_state(state_dir));
     done(remove_socket(context.client.socket()));
+    done(docker_context::remove(context.client.socket()));
     Failure::join(failures).map_err(|failure| {
         failure.next("What could be removed was. Mend what is named above and run it again.")
     })
@@ -98,17 +99,17 @@ async fn refuse_member(context: &Context, state_dir: &Path) -> Result<(), Failur
 }
 
 fn disable_unit() -> Result<String, Failure> {
-    if !Path::new("/run/systemd/system").is_dir() || !launch::unit_is_installed() {
+    let Some(units) = Units::of_host().filter(Units::is_installed) else {
         return Ok(String::new());
+    };
+    unit::systemctl(&["disable", "--now", UNIT])?;
+    let removed = units.remove()?;
+    if !removed.is_empty() {
+        unit::systemctl(&["daemon-reload"])?;
     }
-    kernel::succeed(Command::new("systemctl").args(["disable", "--now", UNIT]))?;
-    if !Path::new(UNIT_FILE).exists() {
-        return Ok(format!("Stopped the unit {UNIT}, which is a package's"));
-    }
-    std::fs::remove_file(UNIT_FILE)
-        .map_err(|error| Failure::error(format!("{UNIT_FILE}: {error}")))?;
-    kernel::succeed(Command::new("systemctl").arg("daemon-reload"))?;
-    Ok(format!("Removed the unit {UNIT}"))
+    let mut lines = vec![format!("Stopped the unit {UNIT}")];
+    lines.extend(removed.iter().map(|it| format!("Removed {}", it.display())));
+    Ok(lines.join("\n"))
 }
 
 /// Stops the process that listens where `client` would ask.
@@ -204,6 +205,11 @@ fn remove_state(state_dir: &Path) -> Result<String, Failure> {
 }
 
 fn remove_socket(socket: &Path) -> Result<String, Failure> {
+    let task_sockets = task_socket_directory(socket);
+    if task_sockets.exists() {
+        std::fs::remove_dir_all(&task_sockets)
+            .map_err(|error| Failure::error(format!("{}: {error}", task_sockets.display())))?;
+    }
     match std::fs::remove_file(socket) {
         Ok(()) => {}
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(String::new()),

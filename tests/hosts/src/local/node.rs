@@ -252,6 +252,8 @@ impl LocalNode {
             .env("SWARMR_SOCKET", self.socket())
             .env("SWARMR_STATE_DIR", self.state_dir())
             .env("SWARMR_ENGINE", "fake")
+            // `init` and `join` create a context there.
+            .env("DOCKER_CONFIG", self.folder.join("docker-config"))
             .env("RUST_BACKTRACE", "1");
     }
 }

@@ -1,0 +1,171 @@
+//! What `init`, `join` and `uninstall` do on their host: the Docker context and the systemd unit.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+
+use anyhow::{Result, ensure};
+use testhosts::{Host, Hosts, Output, Setup, eventually};
+
+use super::look::SOON;
+
+const OPTIONS: &str = "/etc/systemd/system/swarmr.service.d/daemon-options.conf";
+/// Stands in for systemd: logs its calls, and runs the last `ExecStart=` of the unit and its drop-ins.
+const SYSTEMCTL: &str = r#"#!/bin/bash
+echo "$*" >>/run/systemctl.log
+stop() {
+    local pid=$(cat /run/main.pid)
+    kill "$pid"
+    for _ in {1..300}; do [[ -e /proc/$pid ]] && sleep 0.1; done
+    rm /run/main.pid
+}
+start() {
+    local line=$(cat /run/systemd/system/swarmr.service /etc/systemd/system/swarmr.service.d/*.conf | grep ^ExecStart= | tail -1)
+    setsid ${line#ExecStart=} >>/var/log/swarmr.log 2>&1 </dev/null &
+    echo $! >/run/main.pid
+}
+case $* in
+    'enable --now'*) start ;;
+    restart*) stop; start ;;
+    'disable --now'*) stop ;;
+    *MainPID*) cat /run/main.pid ;;
+esac
+true
+"#;
+
+fn hosts(count: u8) -> Result<Hosts> {
+    Hosts::new(&Setup::swarmr(count, env!("CARGO_BIN_EXE_swarmr")))
+}
+
+/// Runs `swarmr init` with the fake engine. `before` holds variables, and `after` more flags.
+fn init(host: &Host, before: &str, after: &str) -> Result<Output> {
+    let address = host.address();
+    let output = host.sh(&format!(
+        "{before} swarmr init --engine fake --advertise-addr {address} {after}"
+    ))?;
+    ensure!(output.succeeded(), "{output:?}");
+    Ok(output)
+}
+
+fn sh(host: &Host, script: &str) -> String {
+    host.sh(script).unwrap().ok().unwrap()
+}
+
+#[test]
+fn init_and_join_create_a_context_and_uninstall_removes_it() {
+    let hosts = hosts(2).unwrap();
+    let (first, second) = (&hosts[0], &hosts[1]);
+    sh(
+        first,
+        "mkdir -p /var/lib/ann && chown 4321:4321 /var/lib/ann && echo ann:x:4321:4321::/var/lib/ann:/bin/sh >>/etc/passwd",
+    );
+    let said = init(first, "SUDO_UID=4321", "").unwrap().stderr;
+    assert!(said.contains("docker context use swarmr"), "{said}");
+    for user in ["", "HOME=/var/lib/ann"] {
+        let nodes = sh(first, &format!("{user} docker --context swarmr node ls"));
+        assert!(nodes.contains("Leader"), "{nodes}");
+        let current = sh(
+            first,
+            &format!("{user} docker context inspect -f '{{{{.Name}}}}'"),
+        );
+        assert_eq!(current, "default");
+    }
+    assert_eq!(
+        sh(first, "find /var/lib/ann ! -uid 4321 -o ! -gid 4321"),
+        ""
+    );
+
+    let token = sh(first, "swarmr join-token -q worker");
+    let config = "DOCKER_CONFIG=/var/lib/config";
+    let join = format!(
+        "swarmr join --engine fake --token {token} {}",
+        first.address()
+    );
+    sh(second, &format!("{config} {join}"));
+    let state = "docker --context swarmr info -f '{{.Swarm.LocalNodeState}}'";
+    assert_eq!(sh(second, &format!("{config} {state}")), "active");
+    assert!(!second.sh("ls ~/.docker").unwrap().succeeded());
+
+    sh(first, "docker context use swarmr");
+    sh(
+        first,
+        "SUDO_UID=4321 swarmr uninstall --force --engine fake",
+    );
+    for user in ["", "HOME=/var/lib/ann"] {
+        assert_eq!(
+            sh(first, &format!("{user} docker context ls -q")),
+            "default"
+        );
+    }
+    assert!(!sh(first, "cat ~/.docker/config.json").contains("swarmr"));
+}
+
+#[test]
+fn a_users_own_context_of_that_name_is_left_alone() {
+    let hosts = hosts(1).unwrap();
+    let host = &hosts[0];
+    sh(
+        host,
+        "docker context create swarmr --docker host=unix:///run/theirs.sock",
+    );
+    let said = init(host, "", "").unwrap().stderr;
+    assert!(
+        said.contains("exists for unix:///run/theirs.sock"),
+        "{said}"
+    );
+    assert!(
+        said.contains("export DOCKER_HOST=unix:///run/swarmr/docker.sock"),
+        "{said}"
+    );
+    sh(host, "swarmr uninstall --force --engine fake");
+    assert!(sh(host, "docker context inspect swarmr").contains("theirs.sock"));
+}
+
+#[test]
+fn daemon_options_are_stored_and_the_unit_runs_with_them() {
+    let hosts = hosts(1).unwrap();
+    let host = &hosts[0];
+    let systemctl = host.folder().join("bin/systemctl");
+    fs::write(&systemctl, SYSTEMCTL).unwrap();
+    fs::set_permissions(&systemctl, fs::Permissions::from_mode(0o755)).unwrap();
+    sh(
+        host,
+        "mkdir -p /run/systemd/system && echo ExecStart=$(which swarmr) daemon >/run/systemd/system/swarmr.service",
+    );
+    // The daemon opens that port in the background, after its socket.
+    let serves_metrics = |port: u16| {
+        eventually("the metrics", SOON, || {
+            let reply = host.get(([127, 0, 0, 1], port), "/metrics")?;
+            ensure!(reply.status == 200, "status {}", reply.status);
+            Ok(())
+        })
+        .unwrap();
+    };
+
+    init(host, "", "--metrics 127.0.0.1:9324").unwrap();
+    let calls = sh(host, "cat /run/systemctl.log");
+    assert_eq!(calls, "daemon-reload\nenable --now swarmr.service");
+    let stored = sh(host, &format!("cat {OPTIONS}"));
+    assert!(
+        stored.ends_with("/bin/swarmr daemon --engine fake --metrics 127.0.0.1:9324"),
+        "{stored}"
+    );
+    sh(host, "systemctl restart swarmr.service");
+    host.daemon_answers().unwrap();
+    serves_metrics(9324);
+    assert!(sh(host, "swarmr node ls").contains(host.name()));
+
+    // A member's daemon is not restarted behind its administrator's back.
+    let refused = host.sh("swarmr init --engine fake --metrics 127.0.0.1:9325");
+    let said = refused.unwrap().stderr;
+    assert!(said.contains("not started with this --metrics."), "{said}");
+    serves_metrics(9324);
+
+    sh(host, "swarmr leave --force");
+    init(host, "", "--metrics 127.0.0.1:9325").unwrap();
+    serves_metrics(9325);
+    assert!(host.get(([127, 0, 0, 1], 9324), "/metrics").is_err());
+
+    sh(host, "swarmr uninstall --force --engine fake");
+    assert!(!host.path(OPTIONS).unwrap().exists());
+    assert!(host.daemon().is_none());
+}
