@@ -5,7 +5,7 @@ use swarmr::api::status_report;
 use swarmr::spec::{Nanos, NodeId, Timestamp};
 use swarmr::state::job::{Cause, End, Outcome};
 use swarmr::state::node::NodeState;
-use swarmr::state::task::{Slot, TaskState};
+use swarmr::state::task::{DesiredState, Slot, TaskState};
 use swarmr::state::{Change, Job, Op};
 
 use super::fake_control::FakeControl;
@@ -48,6 +48,37 @@ async fn it_says_who_leads_who_is_missing_and_what_is_converging() {
             .as_str()
             .unwrap()
             .contains("swarmr node rm eco2")
+    );
+}
+
+#[tokio::test]
+async fn a_service_that_has_run_once_is_not_converging() {
+    let server = Server::manager();
+    let here = Recorded::load("api-1.41").node;
+    for (name, condition, replicas, state) in [
+        ("done", "none", 1, TaskState::Complete),
+        ("succeeded", "on-failure", 1, TaskState::Complete),
+        ("again", "any", 1, TaskState::Complete),
+        ("failed", "none", 1, TaskState::Failed),
+        ("half", "none", 2, TaskState::Complete),
+    ] {
+        let spec = json!({"Name": name, "Mode": {"Replicated": {"Replicas": replicas}},
+            "TaskTemplate": {"ContainerSpec": {"Image": "a"}, "RestartPolicy": {"Condition": condition}}});
+        server.post("/services/create", &spec).await.expect(201);
+        let id = server.control.state().find_service(name).unwrap().id;
+        let task = server.control.run_task(id, Slot::Replica(1), here, state);
+        server.control.set_desired(task, DesiredState::Shutdown);
+    }
+    let report = server.get("/swarmr/v1/status").await.expect(200).json();
+    let mut converging: Vec<String> = serde_json::from_value(report["converging"].clone()).unwrap();
+    converging.sort();
+    assert_eq!(
+        converging,
+        [
+            "again: 0/1 running",
+            "failed: 0/1 running",
+            "half: 0/2 running"
+        ]
     );
 }
 

@@ -7,9 +7,10 @@ use crate::api::alerts::{CRASH_LOOP, JOB_FAILED, Kind, ROLLOUT_STUCK, TASKS_PEND
 use crate::api::control::{StatusProblem, StatusReport};
 use crate::api::wire::service;
 use crate::spec::Mode;
+use crate::spec::policy::RestartCondition;
 use crate::state::job::Outcome;
 use crate::state::service::{Hold, Rollout};
-use crate::state::task::Waiting;
+use crate::state::task::{DesiredState, Slot, TaskState, Waiting};
 use crate::state::{Job, Service, State, Task};
 
 pub(super) fn describe_service(state: &State, service: &Service, report: &mut StatusReport) {
@@ -28,7 +29,8 @@ pub(super) fn describe_service(state: &State, service: &Service, report: &mut St
         ));
         return;
     }
-    if running != wanted || rolls {
+    let is_settled = running == wanted || running + completed_replicas(state, service) == wanted;
+    if !is_settled || rolls {
         let progress = rollout
             .filter(|rollout| rollout.state.is_active())
             .map(|rollout| {
@@ -46,6 +48,28 @@ pub(super) fn describe_service(state: &State, service: &Service, report: &mut St
         describe_hold(service, rollout, report);
     }
     stuck_tasks(state, service, report);
+}
+
+/// The replicas whose last task has succeeded, and that the restart policy does not run again.
+fn completed_replicas(state: &State, service: &Service) -> u64 {
+    let policy = service.spec.task_template.restart_policy.as_ref();
+    if policy.is_none_or(|policy| policy.condition() == RestartCondition::Any) {
+        return 0;
+    }
+    let mut newest: BTreeMap<Slot, &Task> = BTreeMap::new();
+    let age = |task: &Task| (task.is_wanted(), task.meta.created_at);
+    for task in state.tasks_of(service.id) {
+        let known = newest.entry(task.slot).or_insert(task);
+        if age(task) > age(known) {
+            *known = task;
+        }
+    }
+    let completed = newest.values().filter(|task| {
+        matches!(task.slot, Slot::Replica(_))
+            && task.status.state == TaskState::Complete
+            && task.desired <= DesiredState::Shutdown
+    });
+    completed.count() as u64
 }
 
 /// Why a rollout does not go on, and who must do what.
