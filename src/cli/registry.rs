@@ -74,9 +74,8 @@ pub(crate) async fn run(context: &Context, command: RegistryCommand) -> Result<(
 async fn login(context: &Context, args: LoginArgs) -> Result<(), Failure> {
     let mut password = String::new();
     if args.password_stdin {
-        password = input::stdin_text()
+        password = input::stdin_password(context)
             .map_err(|error| Failure::error(format!("cannot read the password: {error}")))?;
-        password.truncate(password.trim_end_matches(['\r', '\n']).len());
         if password.is_empty() {
             return Err(Failure::usage("standard input has no password"));
         }

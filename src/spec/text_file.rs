@@ -32,6 +32,55 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<String, EncodingError> {
     }
 }
 
+/// One line of an env file in the format of Docker's client, in which quotes and dollar signs are plain text.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct EnvLine<'a> {
+    /// From 1.
+    pub number: usize,
+    pub name: &'a str,
+    /// `None` for a name alone.
+    pub value: Option<&'a str>,
+}
+
+impl EnvLine<'_> {
+    pub(crate) fn error(&self) -> Option<String> {
+        let name = self.name;
+        (name.is_empty() || name.contains(char::is_whitespace))
+            .then(|| format!("{name:?} is not a variable name: want NAME=VALUE"))
+    }
+
+    /// Describes characters that are part of the value, but that an editor does not show.
+    pub(crate) fn warning(&self) -> Option<&'static str> {
+        let value = self.value?;
+        if value.contains('\r') {
+            Some(CARRIAGE_RETURN)
+        } else {
+            value
+                .ends_with(char::is_whitespace)
+                .then_some("the value ends with white space, which is kept")
+        }
+    }
+}
+
+pub(crate) const CARRIAGE_RETURN: &str =
+    "the value has a carriage return, which does not end the line; save the file with LF or CRLF";
+
+/// The lines that are neither empty nor comments.
+pub(crate) fn env_lines(text: &str) -> impl Iterator<Item = EnvLine<'_>> {
+    (1..).zip(text.lines()).filter_map(|(number, line)| {
+        let line = line.trim_start();
+        let (name, value) = match line.split_once('=') {
+            Some((name, value)) => (name, Some(value)),
+            None => (line.trim_end(), None),
+        };
+        (!line.is_empty() && !line.starts_with('#')).then_some(EnvLine {
+            number,
+            name,
+            value,
+        })
+    })
+}
+
 fn utf8(bytes: &[u8]) -> Result<String, EncodingError> {
     let Some(chunk) = bytes.utf8_chunks().next() else {
         return Ok(String::new());
@@ -78,6 +127,31 @@ mod tests {
             let error = decode(bytes).unwrap_err();
             assert_eq!((error.line, error.found.as_str()), (line, cause));
         }
+    }
+
+    #[test]
+    fn env_lines_keep_their_values_and_report_invisible_characters() {
+        let text = "# note\n\nA='1'\n  B=two words\r\nHOME \nC=1 \nD=1\rE=2\na b=c\n";
+        let lines: Vec<_> = env_lines(text)
+            .map(|it| {
+                (
+                    it.number,
+                    it.name,
+                    it.value,
+                    it.warning().is_some(),
+                    it.error().is_some(),
+                )
+            })
+            .collect();
+        let expected = [
+            (3, "A", Some("'1'"), false, false),
+            (4, "B", Some("two words"), false, false),
+            (5, "HOME", None, false, false),
+            (6, "C", Some("1 "), true, false),
+            (7, "D", Some("1\rE=2"), true, false),
+            (8, "a b", Some("c"), false, true),
+        ];
+        assert_eq!(lines, expected);
     }
 
     proptest! {

@@ -5,6 +5,7 @@ mod canned;
 mod changes;
 mod commands;
 mod files;
+mod input;
 mod loads;
 mod nodes;
 mod planning;

@@ -123,7 +123,14 @@ struct Lists {
 }
 
 pub(super) async fn run(context: &Context, args: CreateArgs) -> Result<(), Failure> {
-    let mut spec = spec(&args, &|name| std::env::var(name).ok())?;
+    let environment = |name: &str| std::env::var(name).ok();
+    let mut spec = spec(&args, &environment)?;
+    let mut env = Vec::new();
+    for file in &args.lists.env_file {
+        env.extend(input::env_file(context, file, &environment)?);
+    }
+    // Later entries win, so those of --env come last.
+    spec.task_template.container_spec.env.splice(0..0, env);
     let context = &args.common.logged_in(context, &spec).await?;
     if !args.common.no_resolve_image {
         image::pin(context, &mut spec).await;
@@ -229,12 +236,6 @@ impl Lists {
                 options: self.dns_option.clone(),
             });
         }
-        for file in &self.env_file {
-            let text = input::file_text(file).map_err(|error| {
-                Failure::error(format!("environment file {}: {error}", file.display()))
-            })?;
-            container.env.extend(env_file(&text, environment)?);
-        }
         for entry in &self.env {
             container.env.push(env_entry(entry, environment)?);
         }
@@ -267,31 +268,6 @@ pub(super) fn env_entry(
         return Ok(entry.to_owned());
     }
     Ok(environment(name).map_or_else(|| name.to_owned(), |value| format!("{name}={value}")))
-}
-
-/// One variable a line; comments and empty lines do not count, a name alone takes the caller's
-/// value or is left out.
-fn env_file(
-    text: &str,
-    environment: &dyn Fn(&str) -> Option<String>,
-) -> Result<Vec<String>, Failure> {
-    let mut entries = Vec::new();
-    for line in text.trim_start_matches('\u{feff}').lines() {
-        let line = line.trim_start();
-        if line.is_empty() || line.starts_with('#') {
-            continue;
-        }
-        let name = line.split('=').next().unwrap_or(line);
-        if name.contains(char::is_whitespace) {
-            return Err(Failure::usage(format!(
-                "environment file: the name {name:?} holds a space"
-            )));
-        }
-        if line.contains('=') || environment(name).is_some() {
-            entries.push(env_entry(line, environment)?);
-        }
-    }
-    Ok(entries)
 }
 
 #[cfg(test)]

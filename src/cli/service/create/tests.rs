@@ -330,14 +330,3 @@ fn what_makes_no_sense_is_refused() {
         assert!(made(&words).is_err(), "{words:?}");
     }
 }
-
-#[test]
-fn files_of_variables_are_read_line_by_line() {
-    let environment = |name: &str| (name == "HOME").then(|| "/root".to_owned());
-    let text = "# said\n\nA=1\n  B=two words\nHOME\nUNSET\n";
-    assert_eq!(
-        env_file(text, &environment).unwrap(),
-        ["A=1", "B=two words", "HOME=/root"]
-    );
-    assert!(env_file("a b=c", &environment).is_err());
-}
