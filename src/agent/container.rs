@@ -371,6 +371,18 @@ mod tests {
     }
 
     #[test]
+    fn cdi_names_reach_the_engine_without_being_scheduled() {
+        let requests =
+            serde_json::json!([{"Driver": "cdi", "DeviceIDs": ["vendor.example/gpu=0"]}]);
+        let spec = serde_json::json!({"Swarmr": {"HostConfig": {"DeviceRequests": requests}}});
+        let order = Order {
+            spec: Arc::new(serde_json::from_value(spec).unwrap()),
+            ..order(ContainerSpec::default())
+        };
+        assert_eq!(serde_json::json!(made(&order).device_requests), requests);
+    }
+
+    #[test]
     fn our_labels_cannot_be_forged() {
         let mut spec = ContainerSpec::default();
         for (name, value) in [

@@ -9,7 +9,11 @@ const ALL_PERMISSIONS: &str = "rwm";
 pub(super) fn given(order: &Order) -> (Vec<DeviceMapping>, Vec<DeviceRequest>) {
     let extension = order.spec.extension();
     let mut mappings: Vec<DeviceMapping> = extension.devices.iter().map(complete).collect();
-    let mut requests = Vec::new();
+    let unscheduled = extension
+        .host_config
+        .iter()
+        .flat_map(|it| &it.device_requests);
+    let mut requests: Vec<DeviceRequest> = unscheduled.cloned().collect();
     for (place, request) in extension.device_requests.iter().enumerate() {
         let given = || {
             let of_request =

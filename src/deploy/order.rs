@@ -1,23 +1,23 @@
 //! The order in which a stack's services are written.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use crate::spec::ServiceSpec;
 
 /// Puts first the services that decide where a shared volume is created: its writers, and of these
 /// the ones with constraints. The others can then follow the binding from their first task on.
 pub(super) fn volume_owners_first(services: &mut [ServiceSpec]) {
-    let mounts: Vec<(String, String)> = services
-        .iter()
-        .flat_map(|spec| {
-            spec.named_volumes()
-                .map(|it| (spec.name.clone(), it.source.clone()))
-        })
-        .collect();
-    services.sort_by_key(|spec| {
-        let mut shared = spec.named_volumes().filter(|mount| {
-            mounts
-                .iter()
-                .any(|(service, source)| *service != spec.name && *source == mount.source)
-        });
+    let mut users: BTreeMap<String, usize> = BTreeMap::new();
+    for spec in services.iter() {
+        let sources: BTreeSet<&String> = spec.named_volumes().map(|it| &it.source).collect();
+        for source in sources {
+            *users.entry(source.clone()).or_default() += 1;
+        }
+    }
+    services.sort_by_cached_key(|spec| {
+        let mut shared = spec
+            .named_volumes()
+            .filter(|mount| users[&mount.source] > 1);
         let binds = shared.any(|it| it.pin().unwrap_or(!it.read_only && spec.is_single()));
         let is_constrained = !spec.task_template.constraints().is_empty();
         (!binds, !(binds && is_constrained))

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::finding::Findings;
 use super::node::Place;
-use super::variables::{Expanded, Variables};
+use super::variables::{Expanded, Lookup};
 use crate::spec::text_file;
 
 /// Most bytes that the values of one file come to: each may be made of those above it.
@@ -16,14 +16,12 @@ const MOST_BYTES: usize = 16 << 20;
 pub(super) fn read(
     file: &str,
     bytes: &[u8],
-    outer: &Variables,
+    outer: &Lookup<'_>,
     found: &mut BTreeMap<String, String>,
     findings: &Findings,
 ) {
     let text = decode(file, bytes, findings);
     let mut lines = (1..).zip(text.lines());
-    let mut known = outer.clone();
-    known.fill_in(found);
     let mut total_bytes = 0;
     // What follows a closing quote on its line.
     let mut pending = None;
@@ -59,9 +57,9 @@ pub(super) fn read(
         }
         let value = value.trim_start();
         if value.trim_end().contains('\r') {
-            let message = "the value has a carriage return, which does not end the line; save the file with LF or CRLF";
-            findings.warn(&place, name, message);
+            findings.warn(&place, name, text_file::CARRIAGE_RETURN);
         }
+        let known = outer.or(found);
         let expanded = match value.chars().next().filter(|it| ['"', '\''].contains(it)) {
             None => known.expand(without_comment(value)),
             Some(quote) => {
@@ -88,9 +86,6 @@ pub(super) fn read(
                     findings.error(&place, name, message);
                     break;
                 }
-                if outer.get(name).is_none() {
-                    known.0.insert(name.to_owned(), expanded.text.clone());
-                }
                 found.insert(name.to_owned(), expanded.text);
             }
             Err(message) => findings.error(&place, name, message),
@@ -102,23 +97,19 @@ pub(super) fn read(
 pub(super) fn read_raw(
     file: &str,
     bytes: &[u8],
-    outer: &Variables,
+    outer: &Lookup<'_>,
     found: &mut BTreeMap<String, String>,
     findings: &Findings,
 ) {
-    for (number, line) in (1..).zip(decode(file, bytes, findings).lines()) {
-        let line = line.trim_start();
-        if line.is_empty() || line.starts_with('#') {
-            continue;
+    for line in text_file::env_lines(&decode(file, bytes, findings)) {
+        let place = place(file, line.number);
+        if let Some(message) = line.error() {
+            findings.error(&place, "", message);
+        } else if let Some(message) = line.warning() {
+            findings.warn(&place, line.name, message);
         }
-        let (name, value) = match line.split_once('=') {
-            Some((name, value)) => (name, Some(value)),
-            None => (line.trim_end(), outer.get(line.trim_end())),
-        };
-        if name.is_empty() || name.contains(char::is_whitespace) {
-            findings.error(&place(file, number), "", invalid_name(name));
-        }
-        found.extend(value.map(|value| (name.to_owned(), value.to_owned())));
+        let value = line.value.or_else(|| outer.get(line.name));
+        found.extend(value.map(|value| (line.name.to_owned(), value.to_owned())));
     }
 }
 
@@ -172,7 +163,7 @@ fn quoted<'a>(
     }
 }
 
-fn unescape(inside: &str, quote: char, known: &Variables) -> Result<Expanded, String> {
+fn unescape(inside: &str, quote: char, known: &Lookup<'_>) -> Result<Expanded, String> {
     if quote == '\'' {
         return Ok(Expanded {
             text: inside.replace("\\'", "'"),
@@ -221,6 +212,7 @@ fn octal(text: &str) -> Option<char> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::stack::Variables;
 
     fn read(
         file: &str,
@@ -229,7 +221,7 @@ mod tests {
         findings: &Findings,
     ) -> BTreeMap<String, String> {
         let mut found = BTreeMap::new();
-        super::read(file, bytes, outer, &mut found, findings);
+        super::read(file, bytes, &outer.lookup(), &mut found, findings);
         found
     }
 

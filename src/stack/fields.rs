@@ -98,18 +98,40 @@ impl<'a> Fields<'a> {
     }
 
     pub(super) fn truth(&mut self, key: &'static str) -> Option<bool> {
-        self.parsed(key, |text| match text.to_ascii_lowercase().as_str() {
-            "true" | "yes" | "on" => Ok(true),
-            "false" | "no" | "off" => Ok(false),
-            _ => Err(format!("want true or false: got {text:?}")),
+        self.parsed(key, |text| {
+            truth(text).ok_or_else(|| format!("want true or false: got {text:?}"))
         })
     }
 
     pub(super) fn number<T: FromStr>(&mut self, key: &'static str, allowed: &str) -> Option<T> {
-        self.parsed(key, |text| {
+        self.amount(key, |text| {
             text.parse()
                 .map_err(|_| format!("want {allowed}: got {text:?}"))
         })
+    }
+
+    /// As [`Self::parsed`], but `parse` gets any of YAML's numbers in decimal notation.
+    pub(super) fn amount<T, E: Display>(
+        &mut self,
+        key: &'static str,
+        parse: impl FnOnce(&str) -> Result<T, E>,
+    ) -> Option<T> {
+        let number = self.peek(key).and_then(|node| match &node.value {
+            Value::Text {
+                text,
+                quoted: false,
+            } => decimal(text),
+            _ => None,
+        });
+        self.parsed(key, |text| parse(number.as_deref().unwrap_or(text)))
+    }
+
+    /// Treats an empty text as an absent key. A variable that is not set often leaves one.
+    pub(super) fn unless_empty(&mut self, key: &str) -> &mut Self {
+        if self.peek(key).and_then(Node::as_text) == Some("") {
+            self.node.take(key);
+        }
+        self
     }
 
     pub(super) fn duration(&mut self, key: &'static str) -> Option<crate::spec::Nanos> {
@@ -118,7 +140,7 @@ impl<'a> Fields<'a> {
 
     /// One of several words, each with what it means.
     pub(super) fn word<T: Copy>(&mut self, key: &'static str, words: &[(&str, T)]) -> Option<T> {
-        self.parsed(key, |text| {
+        self.unless_empty(key).parsed(key, |text| {
             let found = words.iter().find(|(word, _)| *word == text);
             found.map(|(_, value)| *value).ok_or_else(|| {
                 let words: Vec<&str> = words.iter().map(|(word, _)| *word).collect();
@@ -243,6 +265,17 @@ impl<'a> Fields<'a> {
         }
     }
 
+    /// Warns of unknown keys, in the few maps where Compose ignores them.
+    pub(super) fn end_with_warnings(self) {
+        for entry in self.node.as_map().into_iter().flatten() {
+            if !entry.key.starts_with("x-") {
+                let message = format!("without effect: want one of {}", self.known.join(", "));
+                self.findings
+                    .warn(&entry.place, &path(&self.at, &entry.key), message);
+            }
+        }
+    }
+
     /// Refuses what nobody knew.
     pub(super) fn end(self) {
         let Value::Map(entries) = self.node.value else {
@@ -268,6 +301,28 @@ impl<'a> Fields<'a> {
             }
         }
     }
+}
+
+/// A boolean of YAML 1.1, which Compose also accepts in quotes.
+pub(super) fn truth(text: &str) -> Option<bool> {
+    match text.to_ascii_lowercase().as_str() {
+        "true" | "yes" | "y" | "on" => Some(true),
+        "false" | "no" | "n" | "off" => Some(false),
+        _ => None,
+    }
+}
+
+/// Rewrites a YAML number such as `0x10`, `010`, `1_000` or `1e3`.
+fn decimal(text: &str) -> Option<String> {
+    let digits = text.replace('_', "");
+    let prefixes = [("0x", 16), ("0o", 8), ("0b", 2), ("0", 8), ("", 10)];
+    let integer = prefixes
+        .into_iter()
+        .find_map(|(prefix, radix)| i128::from_str_radix(digits.strip_prefix(prefix)?, radix).ok());
+    let float = || digits.parse::<f64>().ok().filter(|it| it.abs() < 1e19);
+    integer
+        .map(|it| it.to_string())
+        .or_else(|| float().map(|it| it.to_string()))
 }
 
 /// How many letters have to be changed, added or taken away.

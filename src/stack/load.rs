@@ -3,20 +3,21 @@
 mod extends;
 mod include;
 
-use std::cell::Cell;
-use std::collections::BTreeSet;
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::dotenv;
+use super::fields::{Fields, truth};
 use super::finding::Findings;
 use super::forms::{self, Folder};
-use super::merge::{clean, merge};
-use super::node::{Entry, Node, Place, Value};
+use super::merge::{FILE, clean, merge};
+use super::node::{Entry, Node, Place, Value, path};
 use super::shelf::Shelf;
-use super::variables::Variables;
+use super::variables::{Lookup, Variables};
 use super::yaml;
 
 /// Most bytes of all files with their variables. One may be named again and again, also by those that it names.
-const MOST_BYTES: usize = 64 << 20;
+pub(super) const MOST_BYTES: usize = 64 << 20;
 /// What a file counts at least.
 const LEAST_BYTES: usize = 16 << 10;
 const SECTIONS: [&str; 5] = ["services", "networks", "volumes", "secrets", "configs"];
@@ -43,6 +44,8 @@ pub struct Request {
 #[derive(Debug)]
 pub(super) struct Project {
     pub tree: Node,
+    /// The values of the variables that secrets and configs are read from, by the object's path.
+    pub contents: BTreeMap<String, String>,
     pub variables: Variables,
     /// Services that no asked-for profile has.
     pub left_out: BTreeSet<String>,
@@ -54,12 +57,14 @@ struct Loader<'a> {
     findings: &'a Findings,
     /// What is left of `MOST_BYTES`.
     room: Cell<usize>,
+    contents: RefCell<BTreeMap<String, String>>,
 }
 
 /// Files that are read together: where their paths begin and what their variables stand for.
-struct Setting {
+#[derive(Clone)]
+struct Setting<'a> {
     folder: Folder,
-    variables: Variables,
+    variables: Lookup<'a>,
     /// The files that include these, or take services from them.
     within: Vec<String>,
 }
@@ -68,21 +73,23 @@ struct Setting {
 pub(super) fn load(request: &Request, shelf: &Shelf<'_>, findings: &Findings) -> Project {
     let loader = Loader::new(request, shelf, findings);
     let nowhere = start_of("command line");
+    let variables = loader.variables();
     let setting = Setting {
         folder: request.folder.clone(),
-        variables: loader.variables(),
+        variables: variables.lookup(),
         within: Vec::new(),
     };
     let mut tree = loader.files(&request.files, &setting, &nowhere);
     clean(&mut tree);
     let mut profiles = request.profiles.clone();
     if profiles.is_empty() {
-        profiles.extend(setting.variables.list("COMPOSE_PROFILES", ","));
+        profiles.extend(variables.list("COMPOSE_PROFILES", ","));
     }
-    let left_out = leave_out(&mut tree, &profiles);
+    let left_out = leave_out(&mut tree, &profiles, findings);
     Project {
         tree,
-        variables: setting.variables,
+        contents: loader.contents.into_inner(),
+        variables,
         left_out,
     }
 }
@@ -106,6 +113,7 @@ impl<'a> Loader<'a> {
             shelf,
             findings,
             room: Cell::new(MOST_BYTES),
+            contents: RefCell::new(BTreeMap::new()),
         }
     }
 
@@ -114,17 +122,24 @@ impl<'a> Loader<'a> {
         let mut variables = request.environment.clone();
         let name = [("COMPOSE_PROJECT_NAME".to_owned(), request.name.clone())];
         variables.fill_in(&name.into());
-        self.with_env_files(
+        let found = self.env_files(
             &request.folder,
-            variables,
+            &variables.lookup(),
             &request.env_files,
             &start_of("command line"),
-        )
+        );
+        variables.fill_in(&found);
+        variables
     }
 
     /// Whether so many more bytes may be read.
     fn has_room(&self, bytes: usize, place: &Place) -> bool {
-        let left = self.room.get().saturating_sub(bytes.max(LEAST_BYTES));
+        self.charge(bytes.max(LEAST_BYTES), place)
+    }
+
+    /// Counts bytes towards the limit, and returns whether they fit.
+    fn charge(&self, bytes: usize, place: &Place) -> bool {
+        let left = self.room.get().saturating_sub(bytes);
         self.room.set(left);
         if left == 0 {
             let message = format!(
@@ -135,24 +150,24 @@ impl<'a> Loader<'a> {
         left > 0
     }
 
-    /// `variables`, and below them those of `files`.
-    fn with_env_files(
+    /// The variables of `files`, or else of `.env`. Their values may refer to `variables`.
+    fn env_files(
         &self,
         folder: &Folder,
-        mut variables: Variables,
+        variables: &Lookup<'_>,
         files: &[String],
         place: &Place,
-    ) -> Variables {
-        let mut found = std::collections::BTreeMap::new();
+    ) -> BTreeMap<String, String> {
+        let mut found = BTreeMap::new();
         let is_disabled = variables
             .get("COMPOSE_DISABLE_ENV_FILE")
-            .is_some_and(|it| it == "1" || it.eq_ignore_ascii_case("true"));
+            .is_some_and(|it| ["1", "t", "true"].contains(&it.to_ascii_lowercase().as_str()));
         if files.is_empty() && !is_disabled {
             let file = folder.absolute(".env");
             if let Some(bytes) = self.shelf.file_if_there(&file, place, "", self.findings)
                 && self.has_room(bytes.len(), place)
             {
-                dotenv::read(&file, bytes, &variables, &mut found, self.findings);
+                dotenv::read(&file, bytes, variables, &mut found, self.findings);
             }
         }
         for file in files {
@@ -160,48 +175,40 @@ impl<'a> Loader<'a> {
             if let Some(bytes) = self.shelf.file(&file, place, "", self.findings)
                 && self.has_room(bytes.len(), place)
             {
-                dotenv::read(&file, bytes, &variables, &mut found, self.findings);
+                dotenv::read(&file, bytes, variables, &mut found, self.findings);
             }
         }
-        variables.fill_in(&found);
-        variables
+        found
     }
 
     /// Several files over each other.
-    fn files(&self, files: &[String], setting: &Setting, place: &Place) -> Node {
-        let mut whole: Option<Node> = None;
+    fn files(&self, files: &[String], setting: &Setting<'_>, place: &Place) -> Node {
+        let mut layers = Vec::new();
         for file in files {
             let mut tree = self.file(file, setting, place);
-            self.extend_all(&mut tree, file, setting, whole.as_ref());
-            match &mut whole {
-                None => whole = Some(tree),
-                Some(whole) => merge(whole, tree),
-            }
+            self.extend_all(&mut tree, file, setting, &layers);
+            layers.push(tree);
         }
-        whole.unwrap_or_else(|| Node::new(place, Value::Map(Vec::new())))
+        merge(layers, FILE).unwrap_or_else(|| Node::new(place, Value::Map(Vec::new())))
     }
 
     /// One file, written out, with what it includes; `extends` is as it was.
-    fn file(&self, file: &str, setting: &Setting, place: &Place) -> Node {
+    fn file(&self, file: &str, setting: &Setting<'_>, place: &Place) -> Node {
         let nothing = || Node::new(&start_of(file), Value::Map(Vec::new()));
         let bytes = self.shelf.file(file, place, "", self.findings);
         let Some(bytes) = bytes.filter(|bytes| self.has_room(bytes.len(), place)) else {
             return nothing();
         };
-        let documents = yaml::documents(file, bytes).unwrap_or_else(|error| {
+        let documents = yaml::documents(file, bytes, self.findings).unwrap_or_else(|error| {
             self.findings.error(&error.place, "", error.message);
             Vec::new()
         });
         let documents = documents.into_iter().filter(|tree| self.is_compose(tree));
         let trees = documents.map(|tree| self.document(tree, file, setting));
-        let merged = trees.reduce(|mut whole, tree| {
-            merge(&mut whole, tree);
-            whole
-        });
-        merged.unwrap_or_else(nothing)
+        merge(trees.collect(), FILE).unwrap_or_else(nothing)
     }
 
-    fn document(&self, mut tree: Node, file: &str, setting: &Setting) -> Node {
+    fn document(&self, mut tree: Node, file: &str, setting: &Setting<'_>) -> Node {
         if self.request.expands {
             let mut room = self.room.get();
             for entry in tree.as_map_mut().into_iter().flatten() {
@@ -212,11 +219,55 @@ impl<'a> Loader<'a> {
             }
             self.room.set(room);
         }
-        forms::write_out(&mut tree, &setting.folder, self.findings);
-        if let Some(include) = tree.take("include") {
-            self.include(&mut tree, &include, file, setting);
+        forms::write_out(
+            &mut tree,
+            &setting.folder,
+            self.request.expands,
+            self.findings,
+        );
+        if self.request.expands {
+            self.take_variables(&mut tree, &setting.variables);
         }
-        tree
+        match tree.take("include") {
+            Some(include) => self.include(tree, include, file, setting),
+            None => tree,
+        }
+    }
+
+    /// Looks up the variables that a file names without a dollar sign. An included file has its own.
+    fn take_variables(&self, tree: &mut Node, variables: &Lookup<'_>) {
+        let services = tree.get_mut("services").and_then(Node::as_map_mut);
+        for service in services.into_iter().flatten() {
+            let environment = service.node.get_mut("environment");
+            for entry in environment.and_then(Node::as_map_mut).into_iter().flatten() {
+                if entry.node.value == Value::Null
+                    && let Some(value) = variables.get(&entry.key)
+                    && self.charge(value.len(), &entry.place)
+                {
+                    entry.node.value = Node::text(&entry.place, value).value;
+                }
+            }
+        }
+        // These stay out of the tree, which `stack config` prints.
+        for section in ["secrets", "configs"] {
+            for entry in tree
+                .get(section)
+                .and_then(Node::as_map)
+                .into_iter()
+                .flatten()
+            {
+                let Some(name) = entry.node.get("environment").and_then(Node::as_text) else {
+                    continue;
+                };
+                let (mut contents, at) = (self.contents.borrow_mut(), path(section, &entry.key));
+                match variables.get(name) {
+                    Some(value) if self.charge(value.len(), &entry.place) => {
+                        contents.insert(at, value.to_owned())
+                    }
+                    _ => contents.remove(&at),
+                };
+            }
+        }
     }
 
     fn is_compose(&self, tree: &Node) -> bool {
@@ -242,27 +293,44 @@ impl<'a> Loader<'a> {
     }
 }
 
-/// Takes out the services whose profiles nobody asked for.
-fn leave_out(tree: &mut Node, profiles: &BTreeSet<String>) -> BTreeSet<String> {
+/// Removes the services whose profiles are not enabled, and the optional dependencies on them.
+fn leave_out(
+    tree: &mut Node,
+    profiles: &BTreeSet<String>,
+    findings: &Findings,
+) -> BTreeSet<String> {
     let mut left_out = BTreeSet::new();
-    if let Some(services) = tree.get_mut("services").and_then(Node::as_map_mut) {
-        services.retain_mut(|service| {
-            let Some(own) = service.node.take("profiles") else {
-                return true;
-            };
-            let Value::List(own) = own.value else {
-                return true;
-            };
-            let asked = |profile: &Node| {
-                let name = profile.as_text().unwrap_or_default();
-                profiles.contains(name) || profiles.contains("*")
-            };
-            let stays = own.is_empty() || own.iter().any(asked);
-            if !stays {
-                left_out.insert(service.key.clone());
-            }
-            stays
-        });
+    let Some(services) = tree.get_mut("services").and_then(Node::as_map_mut) else {
+        return left_out;
+    };
+    services.retain_mut(|service| {
+        let Some(own) = service.node.take("profiles") else {
+            return true;
+        };
+        let own = Node::new(
+            &service.place,
+            Value::Map(vec![Entry::new("profiles", own)]),
+        );
+        let own = Fields::new(own, path("services", &service.key), findings).texts("profiles");
+        let stays = own.is_empty()
+            || profiles.contains("*")
+            || own.iter().any(|profile| profiles.contains(profile));
+        if !stays {
+            left_out.insert(service.key.clone());
+        }
+        stays
+    });
+    for service in services {
+        if let Some(dependencies) = service
+            .node
+            .get_mut("depends_on")
+            .and_then(Node::as_map_mut)
+        {
+            dependencies.retain(|dependency| {
+                let required = dependency.node.get("required").and_then(Node::as_text);
+                !left_out.contains(&dependency.key) || required.and_then(truth) != Some(false)
+            });
+        }
     }
     left_out
 }

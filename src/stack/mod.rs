@@ -60,6 +60,9 @@ pub fn compose(request: &Request, files: &Files) -> Outcome<String> {
 pub fn convert(request: &Request, files: &Files) -> Outcome<Stack> {
     finish(files, |shelf, findings| {
         let project = load::load(request, shelf, findings);
+        if shelf.wants_more() {
+            return Stack::default();
+        }
         convert::convert(&request.name, project, shelf, findings)
     })
 }

@@ -122,6 +122,28 @@ impl Node {
         Some(entries.remove(place).node)
     }
 
+    /// Roughly the bytes that it would take in a file.
+    pub fn size(&self) -> usize {
+        const SYNTAX: usize = 8;
+        SYNTAX
+            + match &self.value {
+                Value::Null => 0,
+                Value::Text { text, .. } => text.len(),
+                Value::List(items) => items.iter().map(Self::size).sum(),
+                Value::Map(entries) => entries.iter().map(|it| it.key.len() + it.node.size()).sum(),
+            }
+    }
+
+    /// Whether any text in it has a dollar sign.
+    pub fn has_dollar(&self) -> bool {
+        match &self.value {
+            Value::Null => false,
+            Value::Text { text, .. } => text.contains('$'),
+            Value::List(items) => items.iter().any(Self::has_dollar),
+            Value::Map(entries) => entries.iter().any(|it| it.node.has_dollar()),
+        }
+    }
+
     /// What it is, for messages.
     pub fn kind(&self) -> String {
         match &self.value {

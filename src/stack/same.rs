@@ -40,6 +40,20 @@ pub fn filled(spec: &ServiceSpec) -> ServiceSpec {
 fn settled(spec: &ServiceSpec) -> Value {
     let mut spec = filled(spec);
     spec.task_template.force_update = 0;
+    // Docker's client and ours spell these differently.
+    let container = &mut spec.task_template.container_spec;
+    let image = container.image.trim_start_matches("docker.io/");
+    container.image = image.strip_prefix("library/").unwrap_or(image).to_owned();
+    for mount in &mut container.mounts {
+        if mount.source.len() > 1 && mount.source.ends_with('/') {
+            mount.source.pop();
+        }
+    }
+    for network in &mut spec.task_template.networks {
+        if network.target == "host" {
+            network.aliases.clear();
+        }
+    }
     let mut value = serde_json::to_value(&spec).unwrap_or_default();
     // Docker's client sends one that asks for nothing.
     let privileges = value.pointer_mut("/TaskTemplate/ContainerSpec/Privileges");
@@ -83,6 +97,26 @@ mod tests {
 
     fn spec(value: Value) -> ServiceSpec {
         serde_json::from_value(value).unwrap()
+    }
+
+    #[test]
+    fn the_spellings_of_both_clients_are_the_same() {
+        let written = |image: &str, source: &str, aliases: &[&str]| {
+            spec(
+                json!({"TaskTemplate": {"Networks": [{"Target": "host", "Aliases": aliases}],
+                "ContainerSpec": {"Image": image, "Mounts": [{"Type": "bind", "Source": source}]}}}),
+            )
+        };
+        let docker = written("mysql:8", "/data/", &[]);
+        assert!(same(
+            &docker,
+            &written("docker.io/library/mysql:8", "/data", &["db"])
+        ));
+        assert!(!same(&docker, &written("mysql:8@sha256:a", "/data", &[])));
+        assert!(!same(
+            &docker,
+            &written("registry.example/mysql:8", "/data", &[])
+        ));
     }
 
     #[test]

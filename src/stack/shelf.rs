@@ -78,6 +78,10 @@ impl<'a> Shelf<'a> {
         }
     }
 
+    pub(super) fn wants_more(&self) -> bool {
+        !self.wanted.borrow().is_empty()
+    }
+
     /// What has to be read before there is an answer.
     pub(super) fn into_wanted(self) -> BTreeSet<String> {
         self.wanted.into_inner()

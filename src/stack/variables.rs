@@ -16,6 +16,10 @@ const MOST_TEXT_BYTES: usize = 1 << 20;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Variables(pub BTreeMap<String, String>);
 
+/// Several sets of variables, of which the first that has a name gives its value. Nothing is copied.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Lookup<'a>(Vec<&'a BTreeMap<String, String>>);
+
 /// A text whose variables were put in.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Expanded {
@@ -61,6 +65,33 @@ impl Variables {
     }
 
     pub fn expand(&self, text: &str) -> Result<Expanded, String> {
+        self.lookup().expand(text)
+    }
+
+    /// Interpolates every text below `node`. `room` is by how many bytes all texts together may grow.
+    pub fn apply(&self, node: &mut Node, at: &str, findings: &Findings, room: &mut usize) {
+        self.lookup().apply(node, at, findings, room);
+    }
+
+    pub(super) fn lookup(&self) -> Lookup<'_> {
+        Lookup(vec![&self.0])
+    }
+}
+
+impl<'a> Lookup<'a> {
+    /// These variables, and then `others`.
+    pub(super) fn or(&self, others: &'a BTreeMap<String, String>) -> Self {
+        Self(self.0.iter().copied().chain([others]).collect())
+    }
+
+    pub(super) fn get(&self, name: &str) -> Option<&'a str> {
+        self.0
+            .iter()
+            .find_map(|set| set.get(name))
+            .map(String::as_str)
+    }
+
+    pub(super) fn expand(&self, text: &str) -> Result<Expanded, String> {
         let mut expanded = Expanded::default();
         expanded.text = self.all(text, 0, &mut expanded.unset)?;
         Ok(expanded)
@@ -68,11 +99,12 @@ impl Variables {
 
     /// Puts variables into every text below `node`; keys are left as they are. `room` is by how many bytes
     /// all texts together may grow.
-    pub fn apply(&self, node: &mut Node, at: &str, findings: &Findings, room: &mut usize) {
+    pub(super) fn apply(&self, node: &mut Node, at: &str, findings: &Findings, room: &mut usize) {
         match &mut node.value {
             Value::Null => {}
             _ if *room == 0 => {}
-            Value::Text { text, .. } => match self.expand(text) {
+            Value::Text { text, .. } if !text.contains('$') => {}
+            Value::Text { text, quoted } => match self.expand(text) {
                 Ok(expanded) => {
                     expanded.warn_of_unset(&node.place, at, findings);
                     let grown = expanded.text.len().saturating_sub(text.len());
@@ -82,6 +114,8 @@ impl Variables {
                         findings.error(&node.place, at, message);
                     }
                     *text = expanded.text;
+                    // The result is a string, as in Compose. Our own settings take their type from the text.
+                    *quoted |= !at.contains(".x-swarmr");
                 }
                 Err(message) => findings.error(&node.place, at, message),
             },
@@ -201,7 +235,7 @@ impl Variables {
     }
 }
 
-/// Doubles the dollar signs of what [`Variables::apply`] would change.
+/// Doubles the dollar signs of what [`Lookup::apply`] would change.
 pub(super) fn escape(tree: &mut Node) {
     for entry in tree.as_map_mut().into_iter().flatten() {
         if !entry.key.starts_with("x-") {

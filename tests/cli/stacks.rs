@@ -149,3 +149,53 @@ fn compose_variables_select_the_files() {
     );
     assert!(config(&[]).contains(".env cannot be read: it has more than 16 MiB"));
 }
+
+/// Runs `stack config` in a directory, with a pipe as its standard input.
+fn config(directory: &std::path::Path, arguments: &[&str], input: &str) -> String {
+    use std::io::Write as _;
+    use std::process::{Command, Stdio};
+
+    let mut child = Command::new(env!("CARGO_BIN_EXE_swarmr"))
+        .args(["stack", "config"])
+        .args(arguments)
+        .current_dir(directory)
+        .env("COMPOSE_PROFILES", "shell")
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    child
+        .stdin
+        .take()
+        .unwrap()
+        .write_all(input.as_bytes())
+        .unwrap();
+    let output = child.wait_with_output().unwrap();
+    assert!(output.status.success());
+    String::from_utf8(output.stdout).unwrap()
+}
+
+#[test]
+fn a_pipe_is_read_once() {
+    let folder = tempfile::tempdir().unwrap();
+    let text = "services:\n  a:\n    image: a\n";
+    assert_eq!(config(folder.path(), &["-c", "-"], text), text);
+    std::fs::write(
+        folder.path().join("compose.yml"),
+        "services: {a: {image: $IMAGE}}",
+    )
+    .unwrap();
+    assert_eq!(
+        config(folder.path(), &["--env-file", "/dev/stdin"], "IMAGE=a"),
+        text
+    );
+}
+
+#[test]
+fn the_profile_flag_overrides_the_variable_and_a_directory_is_no_env_file() {
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::create_dir(folder.path().join(".env")).unwrap();
+    let text = "services: {a: {image: a, profiles: [flag]}, b: {image: b, profiles: [shell]}}";
+    let printed = config(folder.path(), &["-c", "-", "--profile", "flag"], text);
+    assert_eq!(printed, "services:\n  a:\n    image: a\n");
+}

@@ -257,3 +257,17 @@ pub(super) fn later() -> Vec<Op> {
         },
     ]
 }
+
+/// A service with the tmpfs options and CDI names of a Compose file.
+pub(super) fn host_config() -> Vec<Op> {
+    let host = json!({"Tmpfs": {"/run": "exec,size=50%"},
+        "DeviceRequests": [{"Driver": "cdi", "DeviceIDs": ["vendor.example/gpu=0"]}]});
+    let mut service = web("registry.example/web:2");
+    service.swarmr.get_or_insert_default().host_config = Some(spec(host));
+    vec![Op::UpdateService {
+        id: WEB,
+        version: 8,
+        change: Box::new(ServiceChange::Spec(service)),
+        login: None,
+    }]
+}

@@ -18,6 +18,7 @@ fn every_operation_is_written_as_its_releases_understand_it() {
         later(),
         networking::operations(),
         volumes::operations(),
+        super::later::host_config(),
     ]
     .concat();
     let (mut changes, mut steers) = (Vec::<Change>::new(), Vec::new());

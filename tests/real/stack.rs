@@ -42,7 +42,7 @@ services:
     group_add: ["55"]
     read_only: true
     init: true
-    tmpfs: ["/scratch"]
+    tmpfs: ["/scratch", "/owned:exec,uid=7,gid=8,size=1%"]
     extra_hosts: ["nas=192.0.2.9"]
     stop_signal: SIGINT
 "#;
@@ -141,6 +141,11 @@ fn is_closed(host: &Host) -> Result<()> {
         ("id -G", "0 55"),
         ("touch /a 2>/dev/null || echo forbidden", "forbidden"),
         ("touch /scratch/b && echo written", "written"),
+        ("busybox stat -c %u:%g /owned", "7:8"),
+        (
+            "awk '$2 == \"/owned\" { print $3, $4 ~ /noexec/, $4 ~ /size=/ }' /proc/mounts",
+            "tmpfs 0 1",
+        ),
         ("awk '/nas/ { print $1 }' /etc/hosts", "192.0.2.9"),
     ];
     // Where the kernel keeps them depends on its generation of control groups.

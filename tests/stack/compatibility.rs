@@ -5,11 +5,11 @@ use swarmr::stack::{self, Content};
 
 use super::{request, settle, told};
 
-const SERVICE: &str = "services:\n  a:\n    image: a\n    ";
+pub(super) const SERVICE: &str = "services:\n  a:\n    image: a\n    ";
 const CONTAINER: &str = "/0/TaskTemplate/ContainerSpec";
 
 /// The services' specs, or `null` if the files are refused, and the findings. The first file is deployed.
-fn load<T: AsRef<[u8]>>(files: &[(&str, T)], shell: &[(&str, &str)]) -> (Value, String) {
+pub(super) fn load<T: AsRef<[u8]>>(files: &[(&str, T)], shell: &[(&str, &str)]) -> (Value, String) {
     let read = |path: &str| {
         let file = files
             .iter()
@@ -24,7 +24,7 @@ fn load<T: AsRef<[u8]>>(files: &[(&str, T)], shell: &[(&str, &str)]) -> (Value, 
     }
 }
 
-fn at(services: &Value, pointer: &str) -> Value {
+pub(super) fn at(services: &Value, pointer: &str) -> Value {
     assert!(services.is_array(), "the files were refused");
     let pointer = pointer.replace('~', CONTAINER);
     services.pointer(&pointer).cloned().unwrap_or_default()
@@ -47,14 +47,14 @@ fn keys_have_their_value_and_a_warning_if_part_of_it_is_lost() {
             "volumes: ['/a:/x', '/c:/y', '/b:/x/']",
             "~/Mounts/0/Source",
             json!("/b"),
-            "replaces the earlier mount",
+            "replaces the entry on line 4",
         ),
         ("volumes: ['/a:/x', '/a:/x']", "~/Mounts/1", Value::Null, ""),
         (
-            "tmpfs: '/t:exec,size=1k,uid=1'",
+            "tmpfs: '/t:noexec,size=1k'",
             "~/Mounts/0/TmpfsOptions/SizeBytes",
             json!(1024),
-            "exec, uid=1",
+            "",
         ),
         (
             "ports: [{target: 53, protocol: UDP}]",

@@ -2,7 +2,9 @@
 
 mod compatibility;
 mod corpus;
+mod forms;
 mod malformed;
+mod merging;
 mod properties;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -7,7 +7,7 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 
 use super::images::ImageFlags;
-use super::source::{SourceFlags, settle};
+use super::source::SourceFlags;
 use super::undo::undo;
 use crate::api::wire::Service;
 use crate::cli::context::{Context, filters};
@@ -17,7 +17,7 @@ use crate::deploy::{
     Doing, Held, Journal, Kind, Order, Placed, Settled, label_of, referred, remove_object,
 };
 use crate::spec::{Nanos, parse};
-use crate::stack::{self, Stack, stack_name};
+use crate::stack::{Stack, stack_name};
 
 #[derive(Debug, Args)]
 pub(crate) struct DeployArgs {
@@ -64,11 +64,7 @@ pub(crate) struct DiffArgs {
 }
 
 pub(super) async fn run(context: &Context, args: DeployArgs) -> Result<(), Failure> {
-    let stack = settle(
-        context,
-        &args.source.request(context, &args.stack)?,
-        stack::convert,
-    )?;
+    let stack = args.source.stack(context, &args.stack)?;
     let doing = if args.dry_run {
         Doing::Tell
     } else {
@@ -98,11 +94,7 @@ pub(super) async fn run(context: &Context, args: DeployArgs) -> Result<(), Failu
 }
 
 pub(super) async fn diff(context: &Context, args: DiffArgs) -> Result<(), Failure> {
-    let stack = settle(
-        context,
-        &args.source.request(context, &args.stack)?,
-        stack::convert,
-    )?;
+    let stack = args.source.stack(context, &args.stack)?;
     let mut journal = Journal::new(context, Doing::Tell, false);
     place(context, stack, &args.images, args.prune, &mut journal).await?;
     if journal.changes == 0 {

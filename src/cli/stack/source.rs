@@ -8,7 +8,7 @@ use clap::Args;
 use crate::cli::context::Context;
 use crate::cli::failure::Failure;
 use crate::cli::input;
-use crate::stack::{self, Content, Files, Finding, Folder, Outcome, Request, Variables};
+use crate::stack::{self, Content, Files, Finding, Folder, Outcome, Request, Stack, Variables};
 
 /// Looked for, in this order, where no file is named.
 const USUAL_FILES: [&str; 4] = [
@@ -53,14 +53,18 @@ pub(crate) struct ConfigArgs {
 
 /// `stack config`.
 pub(super) fn print(context: &Context, args: &ConfigArgs) -> Result<(), Failure> {
-    let mut request = args.source.request(context, "stack")?;
-    if args.skip_interpolation {
-        request.expands = false;
+    let mut source = args.source.open(context, "stack")?;
+    let file = if args.skip_interpolation {
+        source.request.expands = false;
+        source.settle(context, stack::compose)?
     } else {
         // Says what is wrong beyond what one file can show.
-        settle(context, &request, stack::convert)?;
-    }
-    let file = settle(&Silent, &request, stack::compose)?;
+        source.settle(context, stack::convert)?;
+        if args.quiet {
+            return Ok(());
+        }
+        source.settle(&Silent, stack::compose)?
+    };
     if args.quiet {
         return Ok(());
     }
@@ -68,8 +72,13 @@ pub(super) fn print(context: &Context, args: &ConfigArgs) -> Result<(), Failure>
 }
 
 impl SourceFlags {
-    /// What is asked of the files; their relative paths begin where the first one lies.
-    pub(super) fn request(&self, context: &Context, name: &str) -> Result<Request, Failure> {
+    /// Loads the stack, and prints its warnings.
+    pub(super) fn stack(&self, context: &Context, name: &str) -> Result<Stack, Failure> {
+        self.open(context, name)?.settle(context, stack::convert)
+    }
+
+    /// Selects the files. Their relative paths begin where the first one lies.
+    fn open(&self, context: &Context, name: &str) -> Result<Source, Failure> {
         let here = std::env::current_dir()
             .map_err(|error| Failure::error(format!("the working directory: {error}")))?;
         let environment = std::env::vars_os().filter_map(|(name, value)| {
@@ -84,19 +93,23 @@ impl SourceFlags {
         if env_files.is_empty() {
             env_files.extend(environment.list("COMPOSE_ENV_FILES", ","));
         }
-        let profiles = environment.list("COMPOSE_PROFILES", ",");
-        let mut request = Request {
+        let request = Request {
             name: name.to_owned(),
-            profiles: profiles.chain(self.profile.iter().cloned()).collect(),
+            profiles: self.profile.iter().cloned().collect(),
             env_files: env_files.iter().map(|file| here.absolute(file)).collect(),
             files: self.compose_file.clone(),
             folder: here.clone(),
             environment,
             expands: true,
         };
-        if request.files.is_empty() {
+        let mut source = Source {
+            request,
+            files: Files::new(),
+        };
+        if self.compose_file.is_empty() {
             // An env file can set COMPOSE_FILE too.
-            let variables = settle(&Silent, &request, stack::variables)?;
+            let variables = source.settle(&Silent, stack::variables)?;
+            let request = &mut source.request;
             let separator = variables
                 .get("COMPOSE_PATH_SEPARATOR")
                 .filter(|it| !it.is_empty());
@@ -109,10 +122,11 @@ impl SourceFlags {
                 request.environment = variables;
             }
         }
+        let request = &mut source.request;
         if let Some(file) = request.files.first().filter(|file| *file != STANDARD_INPUT) {
             request.folder = here.of_file(file);
         }
-        Ok(request)
+        Ok(source)
     }
 }
 
@@ -131,7 +145,7 @@ fn default_file(context: &Context) -> Result<String, Failure> {
 }
 
 /// Who hears of warnings.
-pub(super) trait Hears {
+trait Hears {
     fn hear(&self, warning: &Finding);
 }
 
@@ -142,32 +156,39 @@ impl Hears for Context {
 }
 
 /// For what was told already.
-pub(super) struct Silent;
+struct Silent;
 
 impl Hears for Silent {
     fn hear(&self, _: &Finding) {}
 }
 
-/// Asks, reading what is wanted, until there is an answer.
-pub(super) fn settle<T>(
-    hears: &impl Hears,
-    request: &Request,
-    ask: impl Fn(&Request, &Files) -> Outcome<T>,
-) -> Result<T, Failure> {
-    let mut files = Files::new();
-    loop {
-        match ask(request, &files) {
-            Outcome::Wants(wanted) => read_all(wanted, &mut files),
-            Outcome::Made(made, warnings) => {
-                warnings.iter().for_each(|warning| hears.hear(warning));
-                return Ok(made);
-            }
-            Outcome::Refused(findings) => {
-                let (errors, warnings): (Vec<_>, Vec<_>) =
-                    findings.into_iter().partition(|it| it.is_error);
-                warnings.iter().for_each(|warning| hears.hear(warning));
-                let errors: Vec<String> = errors.iter().map(ToString::to_string).collect();
-                return Err(Failure::usage(errors.join("\n")));
+/// A request, and the files that were read for it. Each is read once, because it may be a pipe.
+struct Source {
+    request: Request,
+    files: Files,
+}
+
+impl Source {
+    /// Asks, reading what is wanted, until there is an answer.
+    fn settle<T>(
+        &mut self,
+        hears: &impl Hears,
+        ask: impl Fn(&Request, &Files) -> Outcome<T>,
+    ) -> Result<T, Failure> {
+        loop {
+            match ask(&self.request, &self.files) {
+                Outcome::Wants(wanted) => read_all(wanted, &mut self.files),
+                Outcome::Made(made, warnings) => {
+                    warnings.iter().for_each(|warning| hears.hear(warning));
+                    return Ok(made);
+                }
+                Outcome::Refused(findings) => {
+                    let (errors, warnings): (Vec<_>, Vec<_>) =
+                        findings.into_iter().partition(|it| it.is_error);
+                    warnings.iter().for_each(|warning| hears.hear(warning));
+                    let errors: Vec<String> = errors.iter().map(ToString::to_string).collect();
+                    return Err(Failure::usage(errors.join("\n")));
+                }
             }
         }
     }
@@ -190,6 +211,12 @@ fn read(path: &str) -> Content {
     match read {
         Ok(bytes) => Content::Bytes(bytes),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Content::Missing,
+        // Python's virtual environments often have this name.
+        Err(error)
+            if error.kind() == std::io::ErrorKind::IsADirectory && path.ends_with("/.env") =>
+        {
+            Content::Missing
+        }
         Err(error) => Content::Unreadable(error.to_string()),
     }
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::spec::device::DeviceRequest;
 use crate::spec::nullable::{is_default, nullable};
 use crate::spec::service::Labels;
 
@@ -93,6 +94,12 @@ pub struct HostConfig {
         skip_serializing_if = "is_default"
     )]
     pub blkio_device_write_iops: Vec<DeviceRate>,
+    /// Mount options by target, for tmpfs mounts whose options `Mounts` cannot express.
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
+    pub tmpfs: Labels,
+    /// Devices that the engine resolves itself, such as CDI names. They are not scheduled.
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
+    pub device_requests: Vec<DeviceRequest>,
     /// What this version does not know, as in [`Extension`](super::Extension).
     #[serde(flatten)]
     pub other: BTreeMap<String, serde_json::Value>,

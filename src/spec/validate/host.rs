@@ -1,5 +1,7 @@
 //! What can be wrong with how a task's containers are kept from their node.
 
+use std::collections::BTreeSet;
+
 use super::Findings;
 use super::extension::check_known;
 use crate::spec::ServiceSpec;
@@ -14,6 +16,7 @@ pub(super) fn check_host_config(spec: &ServiceSpec, host: &HostConfig, found: &m
     check_modes(host, found);
     check_processors(spec, host, found);
     check_devices(host, found);
+    check_tmpfs(spec, host, found);
     if host.shm_size < 0 {
         found.add(
             format!("{AT}.ShmSize"),
@@ -21,6 +24,24 @@ pub(super) fn check_host_config(spec: &ServiceSpec, host: &HostConfig, found: &m
             "a number of bytes",
             "give a size such as 64m",
         );
+    }
+}
+
+fn check_tmpfs(spec: &ServiceSpec, host: &HostConfig, found: &mut Findings) {
+    let mounts = spec.task_template.container_spec.mounts.iter();
+    let mut targets: BTreeSet<&str> = mounts.map(|it| it.target.trim_end_matches('/')).collect();
+    for target in host.tmpfs.keys() {
+        let (allowed, fix) = if !target.starts_with('/') {
+            ("an absolute path inside the container", "begin it with /")
+        } else if !targets.insert(target.trim_end_matches('/')) {
+            (
+                "duplicate mount point: each path can be mounted once",
+                "remove one of the mounts",
+            )
+        } else {
+            continue;
+        };
+        found.add(format!("{AT}.Tmpfs"), format!("{target:?}"), allowed, fix);
     }
 }
 

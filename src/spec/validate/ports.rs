@@ -1,5 +1,6 @@
 //! What can be wrong with what published ports have beyond Docker's.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use super::Findings;
@@ -8,9 +9,27 @@ use crate::spec::extension::{Extension, PortExtension, overlap};
 use crate::spec::service::{Protocol, PublishMode};
 
 pub(super) fn check_ports(spec: &ServiceSpec, extension: &Extension, found: &mut Findings) {
+    // A range can have thousands of ports, so they are counted once.
+    let (mut published, mut entries) = (BTreeMap::new(), BTreeMap::new());
+    for port in spec.ports() {
+        let exact = PortExtension::about(port);
+        *published.entry(subject(&exact)).or_insert(0) += 1;
+        if port.published_port != 0 {
+            let any = PortExtension {
+                published_port: 0,
+                ..exact
+            };
+            *published.entry(subject(&any)).or_insert(0) += 1;
+        }
+    }
+    for port in &extension.ports {
+        *entries.entry(subject(port)).or_insert(0) += 1;
+    }
     for (place, port) in extension.ports.iter().enumerate() {
         let at = format!("Swarmr.Ports[{place}]");
-        check_subject(spec, extension, port, &at, found);
+        let [about, known] =
+            [&published, &entries].map(|it| it.get(&subject(port)).copied().unwrap_or(0));
+        check_subject(port, about, known, &at, found);
         check_addresses(&port.host_ips, &format!("{at}.HostIPs"), found);
         if port.proxy_protocol.is_some() {
             check_proxy_protocol(extension, port, &format!("{at}.ProxyProtocol"), found);
@@ -18,27 +37,23 @@ pub(super) fn check_ports(spec: &ServiceSpec, extension: &Extension, found: &mut
     }
 }
 
-/// Each entry is about one port that the service publishes.
-fn check_subject(
-    spec: &ServiceSpec,
-    extension: &Extension,
-    port: &PortExtension,
-    at: &str,
-    found: &mut Findings,
-) {
+fn subject(port: &PortExtension) -> (Protocol, u16, u16, bool) {
+    let is_host = port.publish_mode == PublishMode::Host;
+    (
+        port.protocol,
+        port.published_port,
+        port.target_port,
+        is_host,
+    )
+}
+
+/// Each entry is about one port that the service publishes. `about` counts the ports that it matches,
+/// and `known` the entries that name the same one.
+fn check_subject(port: &PortExtension, about: usize, known: usize, at: &str, found: &mut Findings) {
     let got = format!(
         "{}:{}/{}",
         port.published_port, port.target_port, port.protocol
     );
-    let about = spec.ports().iter().filter(|it| port.is_about(it)).count();
-    let known = extension.ports.iter().filter(|it| {
-        let same = PortExtension {
-            host_ips: it.host_ips.clone(),
-            proxy_protocol: it.proxy_protocol,
-            ..port.clone()
-        };
-        **it == same
-    });
     if about == 0 {
         found.add(
             at,
@@ -46,7 +61,7 @@ fn check_subject(
             "a port that stands in EndpointSpec.Ports, with the same protocol, ports and mode",
             "publish the port, or remove the entry",
         );
-    } else if about > 1 || known.count() > 1 {
+    } else if about > 1 || known > 1 {
         found.add(
             at,
             got,

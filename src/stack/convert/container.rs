@@ -1,6 +1,5 @@
 //! What runs in a service's containers.
 
-use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::files::{Kind, references};
@@ -57,11 +56,14 @@ pub(super) fn container(scope: &Scope<'_>, fields: &mut Fields<'_>) -> Container
         capability_drop: drop.difference(&add).cloned().collect(),
         capability_add: add.into_iter().collect(),
         ulimits: ulimits(fields),
-        oom_score_adj: fields
-            .number("oom_score_adj", "a number from -1000 to 1000")
-            .unwrap_or(0),
+        oom_score_adj: fields.amount("oom_score_adj", oom_score).unwrap_or(0),
         other: BTreeMap::new(),
     }
+}
+
+fn oom_score(text: &str) -> Result<i64, String> {
+    let score = text.parse().ok().filter(|it| (-1000..=1000).contains(it));
+    score.ok_or_else(|| format!("want a number from -1000 to 1000: got {text:?}"))
 }
 
 /// An empty list clears the image's entrypoint. The engine needs one empty word for that.
@@ -88,13 +90,11 @@ fn tagged(image: String) -> String {
 fn environment(scope: &Scope<'_>, fields: &mut Fields<'_>) -> Vec<String> {
     let mut all: BTreeMap<String, String> = BTreeMap::new();
     let own = fields.pairs_or_names("environment");
-    let mut outer = Cow::Borrowed(scope.variables);
-    if fields.peek("env_file").is_some() {
-        let values = own
-            .iter()
-            .filter_map(|(name, value)| Some((name.clone(), value.clone()?)));
-        outer.to_mut().fill_in(&values.collect());
-    }
+    let values = own
+        .iter()
+        .filter_map(|(name, value)| Some((name.clone(), value.clone()?)));
+    let values: BTreeMap<String, String> = values.collect();
+    let outer = scope.variables.lookup().or(&values);
     for mut file in fields.maps("env_file") {
         let path = file.text("path").unwrap_or_default();
         let required = file.truth("required").unwrap_or(true);
@@ -107,7 +107,7 @@ fn environment(scope: &Scope<'_>, fields: &mut Fields<'_>) -> Vec<String> {
                 .shelf
                 .file_if_there(&path, &place, &at, scope.findings)
         };
-        let bytes = bytes.unwrap_or_default();
+        let bytes = scope.counted(bytes, &file);
         let read = if is_raw {
             dotenv::read_raw
         } else {
@@ -117,7 +117,7 @@ fn environment(scope: &Scope<'_>, fields: &mut Fields<'_>) -> Vec<String> {
         file.end();
     }
     for (name, value) in own {
-        // A name alone takes the caller's value, and is left out where there is none.
+        // A name alone is left out if there is no such variable.
         let value = value.or_else(|| scope.variables.get(&name).map(str::to_owned));
         match value {
             Some(value) => all.insert(name, value),
@@ -136,8 +136,8 @@ fn labels(scope: &Scope<'_>, fields: &mut Fields<'_>) -> Labels {
         let bytes = scope.shelf.file(&file, &place, &at, scope.findings);
         dotenv::read(
             &file,
-            bytes.unwrap_or_default(),
-            scope.variables,
+            scope.counted(bytes, fields),
+            &scope.variables.lookup(),
             &mut labels,
             scope.findings,
         );
@@ -147,8 +147,11 @@ fn labels(scope: &Scope<'_>, fields: &mut Fields<'_>) -> Labels {
 }
 
 fn dns(fields: &mut Fields<'_>) -> Option<DnsConfig> {
+    let mut nameservers = fields.texts("dns");
+    // A variable that is not set leaves an empty one.
+    nameservers.retain(|it| !it.is_empty());
     let config = DnsConfig {
-        nameservers: fields.texts("dns"),
+        nameservers,
         search: fields.texts("dns_search"),
         options: fields.texts("dns_opt"),
     };
@@ -166,9 +169,7 @@ fn healthcheck(mut fields: Fields<'_>) -> Healthcheck {
         retries: fields.number("retries", "a number").unwrap_or(0),
     };
     if disabled {
-        if !health.test.is_empty() {
-            fields.error("\"test\" and \"disable: true\" exclude each other");
-        }
+        // The test may come from a file that this one overrides.
         health = Healthcheck {
             test: vec!["NONE".to_owned()],
             ..Healthcheck::default()
@@ -184,24 +185,16 @@ fn healthcheck(mut fields: Fields<'_>) -> Healthcheck {
 
 fn ulimits(fields: &mut Fields<'_>) -> Vec<Ulimit> {
     let mut limits = Vec::new();
-    let Some(node) = fields.take("ulimits") else {
-        return limits;
-    };
-    for entry in node.as_map().into_iter().flatten() {
-        let part = |key: &str| match entry.node.as_text() {
-            Some(text) => Some(text),
-            None => entry.node.get(key)?.as_text(),
-        };
-        let written = format!(
-            "{}={}:{}",
-            entry.key,
-            part("soft").unwrap_or_default(),
-            part("hard").unwrap_or_default()
-        );
-        match parse::ulimit(&written) {
+    for (name, mut limit) in fields.named("ulimits") {
+        let [soft, hard] = ["soft", "hard"].map(|key| {
+            let number = limit.number::<i64>(key, "a number");
+            number.map(|it| it.to_string()).unwrap_or_default()
+        });
+        match parse::ulimit(&format!("{name}={soft}:{hard}")) {
             Ok(limit) => limits.push(limit),
-            Err(error) => fields.error(error.to_string()),
+            Err(error) => limit.error(error.to_string()),
         }
+        limit.end();
     }
     limits.sort_by(|left, right| left.name.cmp(&right.name));
     limits

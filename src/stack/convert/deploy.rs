@@ -28,7 +28,7 @@ pub(super) fn mode(service: &mut Fields<'_>, deploy: &mut Fields<'_>) -> Mode {
     ];
     let word = deploy.word("mode", &words).unwrap_or(Word::Replicated);
     let scale = service.number("scale", REPLICAS);
-    let replicas = deploy.number("replicas", REPLICAS).or(scale);
+    let replicas = preferred(deploy.number("replicas", REPLICAS), scale, "scale", service);
     if replicas.is_some() && matches!(word, Word::Global | Word::GlobalJob) {
         deploy.error("\"replicas\" is for the modes replicated and replicated-job: a global service has one task on each node");
     }
@@ -62,7 +62,7 @@ pub(super) fn update_config(deploy: &mut Fields<'_>, key: &'static str) -> Optio
         failure_action: fields.word("failure_action", &actions),
         monitor: fields.duration("monitor"),
         max_failure_ratio: fields
-            .parsed("max_failure_ratio", parse::ratio)
+            .amount("max_failure_ratio", parse::ratio)
             .unwrap_or(0.0),
         order: fields.word("order", &orders),
     };
@@ -77,7 +77,7 @@ pub(super) fn restart_policy(
     service: &mut Fields<'_>,
     deploy: &mut Fields<'_>,
 ) -> Option<RestartPolicy> {
-    let plain = service.parsed("restart", restart);
+    let plain = service.unless_empty("restart").parsed("restart", restart);
     let Some(mut fields) = deploy.inner("restart_policy") else {
         return plain;
     };
@@ -151,7 +151,7 @@ pub(super) fn placement(service: &mut Fields<'_>, deploy: &mut Fields<'_>) -> Pl
             .unwrap_or(0);
         fields.end();
     }
-    if let Some(platform) = service.text("platform") {
+    if let Some(platform) = service.unless_empty("platform").text("platform") {
         let mut parts = platform.split('/');
         placement.platforms.push(Platform {
             os: parts.next().unwrap_or_default().to_owned(),
@@ -167,35 +167,18 @@ pub(super) fn resources(
     resources: Option<&mut Fields<'_>>,
 ) -> ResourceRequirements {
     let pids = "a number of processes";
-    let mut limits = Resources {
-        nano_cpus: service.parsed("cpus", parse::cpus).unwrap_or(0),
-        memory_bytes: service.parsed("mem_limit", parse::bytes).unwrap_or(0),
-        pids: service
-            .number("pids_limit", pids)
-            .filter(|pids| *pids > 0)
-            .unwrap_or(0),
-        ..Resources::default()
-    };
-    let mut reservations = Resources {
-        memory_bytes: service.parsed("mem_reservation", parse::bytes).unwrap_or(0),
-        ..Resources::default()
-    };
+    let (mut cpus, mut memory, mut most_pids, mut reserved) = (None, None, None, None);
+    let mut reservations = Resources::default();
     if let Some(resources) = resources {
         if let Some(mut fields) = resources.inner("limits") {
-            limits.nano_cpus = fields
-                .parsed("cpus", parse::cpus)
-                .unwrap_or(limits.nano_cpus);
-            limits.memory_bytes = fields
-                .parsed("memory", parse::bytes)
-                .unwrap_or(limits.memory_bytes);
-            limits.pids = fields.number("pids", pids).unwrap_or(limits.pids);
+            cpus = fields.amount("cpus", parse::cpus);
+            memory = fields.amount("memory", memory_limit);
+            most_pids = fields.number::<i64>("pids", pids);
             fields.end();
         }
         if let Some(mut fields) = resources.inner("reservations") {
-            reservations.nano_cpus = fields.parsed("cpus", parse::cpus).unwrap_or(0);
-            reservations.memory_bytes = fields
-                .parsed("memory", parse::bytes)
-                .unwrap_or(reservations.memory_bytes);
+            reservations.nano_cpus = fields.amount("cpus", parse::cpus).unwrap_or(0);
+            reserved = fields.amount("memory", parse::bytes);
             for mut generic in fields.maps("generic_resources") {
                 reservations
                     .generic_resources
@@ -207,11 +190,36 @@ pub(super) fn resources(
             fields.end();
         }
     }
-    // A Compose file counts memory and what is swapped out together.
-    let swap_bytes = service.parsed("memswap_limit", |text| match text {
-        "-1" => Ok(-1),
-        _ => parse::bytes(text).map(|all| all.saturating_sub(limits.memory_bytes).max(0)),
-    });
+    let cpus = preferred(cpus, service.amount("cpus", parse::cpus), "cpus", service);
+    let memory = preferred(
+        memory,
+        service.amount("mem_limit", memory_limit),
+        "mem_limit",
+        service,
+    );
+    let most_pids = preferred(
+        most_pids,
+        service.number("pids_limit", pids),
+        "pids_limit",
+        service,
+    );
+    let plain = service.amount("mem_reservation", parse::bytes);
+    reservations.memory_bytes = preferred(reserved, plain, "mem_reservation", service).unwrap_or(0);
+    // -1 means no limit, which is 0 in a service.
+    let limits = Resources {
+        nano_cpus: cpus.unwrap_or(0),
+        memory_bytes: memory.unwrap_or(0).max(0),
+        pids: most_pids.unwrap_or(0).max(0),
+        ..Resources::default()
+    };
+    // A Compose file counts memory and swap together, and 0 is the engine's default.
+    let swap_bytes = service
+        .amount("memswap_limit", memory_limit)
+        .and_then(|all| match all {
+            0 => None,
+            -1 => Some(-1),
+            _ => Some(all.saturating_sub(limits.memory_bytes).max(0)),
+        });
     let some = |amounts: Resources| (amounts != Resources::default()).then_some(amounts);
     ResourceRequirements {
         limits: some(limits),
@@ -219,6 +227,29 @@ pub(super) fn resources(
         swap_bytes,
         memory_swappiness: service.number("mem_swappiness", "a number from 0 to 100"),
     }
+}
+
+/// A size, or -1 for no limit.
+fn memory_limit(text: &str) -> Result<i64, parse::ParseError> {
+    match text {
+        "-1" => Ok(-1),
+        _ => parse::bytes(text),
+    }
+}
+
+/// The value under `deploy`, or else that of the service's `key` for the same setting.
+fn preferred<T: PartialEq>(
+    deploy: Option<T>,
+    plain: Option<T>,
+    key: &str,
+    service: &Fields<'_>,
+) -> Option<T> {
+    if deploy.is_some() && plain.is_some() && deploy != plain {
+        service.warn(format!(
+            "{key}: without effect, because \"deploy\" has another value"
+        ));
+    }
+    deploy.or(plain)
 }
 
 fn generic_resource(generic: &mut Fields<'_>) -> Option<GenericResource> {

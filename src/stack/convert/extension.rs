@@ -1,6 +1,6 @@
 //! What services of a stack have beyond Docker's: start order, devices, and `x-swarmr`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value as Json};
 
@@ -12,6 +12,7 @@ use crate::spec::extension::Extension;
 use crate::spec::extension::dependency::{Condition, Dependency};
 use crate::spec::parse::{self, ParseError};
 use crate::stack::fields::Fields;
+use crate::stack::forms::is_cdi_name;
 use crate::stack::node::{Node, Value};
 
 pub(super) fn extension(
@@ -23,6 +24,7 @@ pub(super) fn extension(
         .take("x-swarmr")
         .map_or_else(Extension::default, |node| own(service, &node));
     extension.depends_on = dependencies(scope, service);
+    let mut cdi_names = Vec::new();
     for mut device in service.maps("devices") {
         let part = |device: &mut Fields<'_>, key| device.text(key).unwrap_or_default();
         let source = part(&mut device, "source");
@@ -32,9 +34,7 @@ pub(super) fn extension(
             .unwrap_or_else(|| "rwm".to_owned());
         match parse::device(&format!("{source}:{target}:{permissions}")) {
             Ok(device) => extension.devices.push(device),
-            Err(_) if !source.starts_with('/') && source.contains('=') => device.error(format!(
-                "{source} is a CDI name, which cannot be scheduled; request GPUs with \"gpus\", or give a path under /dev"
-            )),
+            Err(_) if is_cdi_name(&source) && target == source => cdi_names.push(source),
             Err(error) => device.error(error.to_string()),
         }
         device.end();
@@ -62,7 +62,30 @@ pub(super) fn extension(
             extension.device_requests.push(request);
         }
     }
+    move_cdi_requests(&mut extension, cdi_names);
     extension
+}
+
+/// Only a node's engine knows what a CDI name stands for. It gets the names, and they are not scheduled.
+fn move_cdi_requests(extension: &mut Extension, mut names: Vec<String>) {
+    const CDI: &str = "cdi";
+    extension.device_requests.retain_mut(|request| {
+        let is_cdi = request.driver == CDI && !request.device_ids.is_empty();
+        if is_cdi {
+            names.append(&mut request.device_ids);
+        }
+        !is_cdi
+    });
+    if !names.is_empty() {
+        extension
+            .host_config
+            .get_or_insert_default()
+            .device_requests = vec![DeviceRequest {
+            driver: CDI.to_owned(),
+            device_ids: names,
+            ..DeviceRequest::default()
+        }];
+    }
 }
 
 /// `all`, a number, or a list of requests.
@@ -93,7 +116,7 @@ fn request(mut fields: Fields<'_>, is_gpu: bool) -> DeviceRequest {
     };
     let mut request = DeviceRequest {
         driver: fields.text("driver").unwrap_or_default(),
-        count: fields.parsed("count", count).unwrap_or(0),
+        count: fields.amount("count", count).unwrap_or(0),
         device_ids: fields.texts("device_ids"),
         capabilities: vec![capabilities],
         options: fields.pairs("options"),
@@ -168,32 +191,32 @@ pub(super) fn circle(services: &[ServiceSpec]) -> Option<Vec<String>> {
             (service.name.as_str(), others.collect())
         })
         .collect();
-    let mut left = waits.clone();
-    // Who waits for nobody that is left is in no circle.
-    while let Some(free) = left
-        .iter()
-        .find(|(_, others)| !others.iter().any(|other| left.contains_key(other)))
-        .map(|(name, _)| *name)
-    {
-        left.remove(free);
-    }
-    let mut trail = vec![*left.keys().next()?];
-    loop {
-        let next = waits
-            .get(trail.last()?)?
-            .iter()
-            .find(|other| left.contains_key(*other))?;
-        if let Some(start) = trail.iter().position(|name| name == next) {
-            trail.push(next);
-            return Some(
-                trail[start..]
+    // A depth-first search without recursion, because a chain may be as long as the file.
+    let (mut done, mut on_trail) = (BTreeSet::new(), BTreeSet::new());
+    for (start, others) in &waits {
+        let mut trail = vec![(*start, others.iter())];
+        on_trail.insert(*start);
+        while let Some((name, others)) = trail.last_mut() {
+            let Some(next) = others.find(|other| !done.contains(**other)).copied() else {
+                done.insert(*name);
+                on_trail.remove(*name);
+                trail.pop();
+                continue;
+            };
+            if on_trail.contains(next) {
+                let names = trail
                     .iter()
-                    .map(|name| (*name).to_owned())
-                    .collect(),
-            );
+                    .map(|(name, _)| *name)
+                    .skip_while(|name| *name != next);
+                return Some(names.chain([next]).map(str::to_owned).collect());
+            }
+            if let Some(others) = waits.get(next) {
+                on_trail.insert(next);
+                trail.push((next, others.iter()));
+            }
         }
-        trail.push(next);
     }
+    None
 }
 
 /// Keys whose values are lengths of time.

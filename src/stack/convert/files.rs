@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use super::{Scope, StackFile};
 use crate::spec::config::Payload;
 use crate::stack::fields::Fields;
+use crate::stack::node;
 
 /// One entry of the top-level `secrets` or `configs`.
 pub(super) fn definition(scope: &Scope<'_>, name: &str, mut fields: Fields<'_>) -> StackFile {
@@ -20,7 +21,7 @@ pub(super) fn definition(scope: &Scope<'_>, name: &str, mut fields: Fields<'_>) 
         sources.push(content.into_bytes());
     }
     if let Some(variable) = fields.text("environment") {
-        let value = scope.variables.get(&variable);
+        let value = scope.contents.get(&at).map(String::as_str);
         if value.is_none() {
             fields.error(format!("the variable {variable} is not set"));
         }
@@ -71,23 +72,15 @@ pub(super) fn references(scope: &Scope<'_>, kind: Kind, service: &mut Fields<'_>
     for mut fields in service.maps(key) {
         let source = fields.text("source").unwrap_or_default();
         let target = fields.text("target").unwrap_or_else(|| source.clone());
-        let place = fields.place().clone();
         let (uid, gid) = (fields.text("uid"), fields.text("gid"));
-        let mode = fields.parsed("mode", |text| {
-            mode(text).ok_or_else(|| format!("want an octal mode such as 0440: got {text:?}"))
-        });
-        if let Some((mode, true)) = mode {
-            let message =
-                format!("a number without a zero before it is decimal: the mode is {mode:04o}");
-            scope.findings.warn(&place, fields.at(), message);
-        }
+        let mode = file_mode(&mut fields);
         match known.get(&source) {
             Some(file) => references.push(json!({
                 "File": {
                     "Name": target,
                     "UID": uid.as_deref().unwrap_or("0"),
                     "GID": gid.as_deref().unwrap_or("0"),
-                    "Mode": mode.map_or(0o444, |(mode, _)| mode),
+                    "Mode": mode.unwrap_or(0o444),
                 },
                 format!("{word}ID"): "",
                 format!("{word}Name"): file.name,
@@ -104,18 +97,37 @@ pub(super) fn references(scope: &Scope<'_>, kind: Kind, service: &mut Fields<'_>
     references
 }
 
+/// The key `mode`. A string is octal, as in Compose, and a number is decimal unless YAML reads it as octal.
+pub(super) fn file_mode(fields: &mut Fields<'_>) -> Option<u32> {
+    let is_string = matches!(
+        fields.peek("mode").map(|it| &it.value),
+        Some(node::Value::Text { quoted: true, .. })
+    );
+    let (mode, is_doubtful) = fields.parsed("mode", |text| {
+        let octal = is_string.then(|| mode(&format!("0{text}"))).flatten();
+        let wrong = || format!("want an octal mode such as 0440: got {text:?}");
+        octal.or_else(|| mode(text)).ok_or_else(wrong)
+    })?;
+    if is_doubtful {
+        fields.warn(format!(
+            "a number without a zero before it is decimal: the mode is {mode:04o}"
+        ));
+    }
+    Some(mode)
+}
+
 /// A mode, and whether it was written as a decimal number that looks like an octal one. YAML's
 /// octal numbers begin with 0 or 0o.
-pub(super) fn mode(text: &str) -> Option<(u32, bool)> {
+fn mode(text: &str) -> Option<(u32, bool)> {
     let octal = text.strip_prefix("0o").or_else(|| text.strip_prefix('0'));
     let (mode, is_doubtful) = match octal {
         Some("") => (0, false),
         Some(digits) => (u32::from_str_radix(digits, 8).ok()?, false),
         None => {
             let looks_octal =
-                text.len() == 3 && text.bytes().all(|byte| (b'0'..b'8').contains(&byte));
+                text.len() >= 3 && text.bytes().all(|byte| (b'0'..b'8').contains(&byte));
             let usual = [
-                256, 288, 292, 384, 400, 416, 420, 432, 436, 438, 448, 493, 511,
+                256, 288, 292, 384, 400, 416, 420, 432, 436, 438, 448, 493, 511, 1016, 1023,
             ];
             let mode = text.parse().ok()?;
             (mode, looks_octal && !usual.contains(&mode))

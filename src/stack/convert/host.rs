@@ -10,7 +10,7 @@ pub(super) fn host_config(scope: &Scope<'_>, service: &mut Fields<'_>) -> Option
     let number = "a number";
     let mut host = HostConfig {
         privileged: service.truth("privileged").unwrap_or(false),
-        shm_size: service.parsed("shm_size", parse::bytes).unwrap_or(0),
+        shm_size: service.amount("shm_size", parse::bytes).unwrap_or(0),
         ipc_mode: namespace(service, "ipc"),
         pid_mode: namespace(service, "pid"),
         userns_mode: service.text("userns_mode").unwrap_or_default(),
@@ -25,16 +25,16 @@ pub(super) fn host_config(scope: &Scope<'_>, service: &mut Fields<'_>) -> Option
         oom_kill_disable: service.truth("oom_kill_disable").unwrap_or(false),
         cpu_shares: service.number("cpu_shares", number).unwrap_or(0),
         cpu_period: service
-            .parsed("cpu_period", parse::microseconds)
+            .amount("cpu_period", parse::microseconds)
             .unwrap_or(0),
         cpu_quota: service
-            .parsed("cpu_quota", parse::microseconds)
+            .amount("cpu_quota", parse::microseconds)
             .unwrap_or(0),
         cpu_realtime_period: service
-            .parsed("cpu_rt_period", parse::microseconds)
+            .amount("cpu_rt_period", parse::microseconds)
             .unwrap_or(0),
         cpu_realtime_runtime: service
-            .parsed("cpu_rt_runtime", parse::microseconds)
+            .amount("cpu_rt_runtime", parse::microseconds)
             .unwrap_or(0),
         cpuset_cpus: service.text("cpuset").unwrap_or_default(),
         ..HostConfig::default()
@@ -94,7 +94,7 @@ fn block_devices(host: &mut HostConfig, mut fields: Fields<'_>) {
         for mut device in fields.maps(key) {
             rates.push(DeviceRate {
                 path: device.text("path").unwrap_or_default(),
-                rate: device.parsed("rate", parse::bytes).unwrap_or(0),
+                rate: device.amount("rate", parse::bytes).unwrap_or(0),
             });
             device.end();
         }

@@ -7,13 +7,16 @@ mod files;
 mod host;
 mod mounts;
 mod networks;
+mod ports;
 mod service;
+mod tmpfs;
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::fields::Fields;
 use super::finding::Findings;
-use super::load::Project;
+use super::load::{MOST_BYTES, Project};
 use super::node::Node;
 use super::shelf::Shelf;
 use super::variables::Variables;
@@ -66,7 +69,11 @@ pub struct StackFile {
 struct Scope<'a> {
     stack: &'a str,
     variables: &'a Variables,
+    /// See [`Project::contents`].
+    contents: &'a BTreeMap<String, String>,
     shelf: &'a Shelf<'a>,
+    /// How many more bytes of env and label files may be read. Every service may name the same one.
+    room: Cell<usize>,
     findings: &'a Findings,
     left_out: &'a BTreeSet<String>,
     /// By their names in the file.
@@ -86,6 +93,19 @@ impl Scope<'_> {
         format!("{}_{name}", self.stack)
     }
 
+    /// Counts a file that a service names towards the limit. A missing file is empty.
+    fn counted<'b>(&self, bytes: Option<&'b [u8]>, fields: &Fields<'_>) -> &'b [u8] {
+        let bytes = bytes.unwrap_or_default();
+        let Some(left) = self.room.get().checked_sub(bytes.len()) else {
+            fields.error(format!(
+                "the env and label files have more than {MOST_BYTES} bytes together, each counted as often as it is named"
+            ));
+            return &[];
+        };
+        self.room.set(left);
+        bytes
+    }
+
     /// Labels with the stack's own.
     fn labelled(&self, mut labels: Labels) -> Labels {
         labels.insert(NAMESPACE.to_owned(), self.stack.to_owned());
@@ -102,6 +122,7 @@ pub(super) fn convert(
 ) -> Stack {
     let Project {
         tree,
+        contents,
         variables,
         left_out,
     } = project;
@@ -113,6 +134,8 @@ pub(super) fn convert(
     let mut scope = Scope {
         stack,
         variables: &variables,
+        contents: &contents,
+        room: Cell::new(MOST_BYTES),
         shelf,
         findings,
         left_out: &left_out,

@@ -1,12 +1,10 @@
 //! Volumes, binds and memory that containers mount.
 
-use std::collections::BTreeMap;
-
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use super::Scope;
-use super::files::mode;
+use super::files::file_mode;
 use crate::spec::container::Mount;
 use crate::spec::parse;
 use crate::spec::service::Labels;
@@ -30,6 +28,18 @@ pub(super) fn definition(
 ) -> VolumeDefinition {
     let external = fields.truth("external").unwrap_or(false);
     let own_name = fields.text("name");
+    let is_allowed = |char: char| char.is_ascii_alphanumeric() || "._-".contains(char);
+    if own_name.is_none() && !external && !name.chars().all(is_allowed) {
+        fields.error("want a name of letters, digits, '.', '_' and '-'");
+    }
+    if external {
+        let reason = "an external volume exists already";
+        fields.without_effect(&[
+            ("driver", reason),
+            ("driver_opts", reason),
+            ("labels", reason),
+        ]);
+    }
     let volume = VolumeDefinition {
         name: own_name.unwrap_or_else(|| {
             if external {
@@ -66,33 +76,10 @@ fn extension(fields: &mut Fields<'_>) -> (Option<bool>, Option<bool>) {
     options
 }
 
-/// What a service mounts: its `volumes`, then its `tmpfs`.
+/// A service's `volumes`.
 pub(super) fn mounts(scope: &Scope<'_>, service: &mut Fields<'_>) -> Vec<Mount> {
-    let mut mounts: Vec<Mount> = Vec::new();
-    let mut positions = BTreeMap::new();
-    for fields in service.maps("volumes") {
-        let (place, at) = (fields.place().clone(), fields.at().to_owned());
-        let mount = mount(scope, fields);
-        let target = mount.target.trim_end_matches('/').to_owned();
-        let position = *positions.entry(target).or_insert(mounts.len());
-        let Some(earlier) = mounts.get_mut(position) else {
-            mounts.push(mount);
-            continue;
-        };
-        if *earlier != mount {
-            let message = format!("it replaces the earlier mount at {}", mount.target);
-            scope.findings.warn(&place, &at, message);
-        }
-        *earlier = mount;
-    }
-    for (mount, ignored) in service.parsed_each("tmpfs", tmpfs) {
-        if !ignored.is_empty() {
-            let (target, ignored) = (&mount.target, ignored.join(", "));
-            service.warn(format!("tmpfs {target}: without effect, because service mounts take only size, mode and ro: {ignored}"));
-        }
-        mounts.push(mount);
-    }
-    mounts
+    let volumes = service.maps("volumes").into_iter();
+    volumes.map(|fields| mount(scope, fields)).collect()
 }
 
 const KINDS: [(&str, &str); 6] = [
@@ -165,16 +152,9 @@ fn mount(scope: &Scope<'_>, mut fields: Fields<'_>) -> Mount {
         put(
             &mut options,
             "SizeBytes",
-            tmpfs.parsed("size", parse::bytes),
+            tmpfs.amount("size", parse::bytes),
         );
-        let read = |text: &str| {
-            mode(text).ok_or_else(|| format!("want an octal mode such as 1777: got {text:?}"))
-        };
-        put(
-            &mut options,
-            "Mode",
-            tmpfs.parsed("mode", read).map(|(mode, _)| mode),
-        );
+        put(&mut options, "Mode", file_mode(&mut tmpfs));
         belongs(&tmpfs, kind, "tmpfs");
         tmpfs.end();
     }
@@ -269,76 +249,4 @@ fn named(
         put(&mut driver, "Options", (!opts.is_empty()).then_some(opts));
         options.insert("DriverConfig".to_owned(), Value::Object(driver));
     }
-}
-
-/// Options that `docker run --tmpfs` accepts and a service's mount cannot express.
-const IGNORED_TMPFS_OPTIONS: [&str; 24] = [
-    "async",
-    "atime",
-    "defaults",
-    "dev",
-    "diratime",
-    "dirsync",
-    "exec",
-    "gid",
-    "mand",
-    "mpol",
-    "noatime",
-    "nodiratime",
-    "nomand",
-    "norelatime",
-    "nostrictatime",
-    "noswap",
-    "nr_blocks",
-    "nr_inodes",
-    "private",
-    "relatime",
-    "strictatime",
-    "suid",
-    "sync",
-    "uid",
-];
-
-/// `/run`, or `/run:size=64m,mode=1777`. Also returns the options that have no effect.
-fn tmpfs(text: &str) -> Result<(Mount, Vec<String>), String> {
-    let mut ignored = Vec::new();
-    let (target, said) = text.split_once(':').unwrap_or((text, ""));
-    let mut options = Map::new();
-    let mut read_only = false;
-    for option in said.split(',').filter(|option| !option.is_empty()) {
-        match option.split_once('=') {
-            Some(("size", size)) => {
-                let size = parse::bytes(size).map_err(|error| error.to_string())?;
-                options.insert("SizeBytes".to_owned(), json!(size));
-            }
-            Some(("mode", mode)) => {
-                let mode = u32::from_str_radix(mode, 8)
-                    .map_err(|_| format!("want an octal mode: got {mode:?}"))?;
-                options.insert("Mode".to_owned(), json!(mode));
-            }
-            None if option == "ro" => read_only = true,
-            // What every such mount is.
-            None if ["rw", "noexec", "nosuid", "nodev"].contains(&option) => {}
-            pair if IGNORED_TMPFS_OPTIONS.contains(&pair.map_or(option, |(name, _)| name)) => {
-                ignored.push(option.to_owned());
-            }
-            _ => {
-                return Err(format!(
-                    "the option {option:?} is not known: want size=, mode= or ro"
-                ));
-            }
-        }
-    }
-    let mut mount = Mount {
-        kind: Some("tmpfs".to_owned()),
-        target: target.to_owned(),
-        read_only,
-        ..Mount::default()
-    };
-    if !options.is_empty() {
-        mount
-            .options
-            .insert("TmpfsOptions".to_owned(), Value::Object(options));
-    }
-    Ok((mount, ignored))
 }

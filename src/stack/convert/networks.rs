@@ -123,7 +123,7 @@ pub(super) fn attachments(
 
 /// `network_mode`, where it names a network that every node has. What is meant for one machine is told.
 fn mode(scope: &Scope<'_>, fields: &mut Fields<'_>, is_alone: bool) -> Option<String> {
-    let mode = fields.text("network_mode")?;
+    let mode = fields.unless_empty("network_mode").text("network_mode")?;
     if !matches!(mode.as_str(), "host" | "none") {
         let message = format!(
             "the network_mode {mode} is for one machine: the service is on the stack's networks"

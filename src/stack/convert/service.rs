@@ -1,15 +1,10 @@
 //! One service.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 
-use super::{IMAGE, Scope, container, deploy, extension, networks};
+use super::{IMAGE, Scope, container, deploy, extension, networks, ports, tmpfs};
 use crate::spec::ServiceSpec;
-use crate::spec::extension::PortExtension;
-use crate::spec::parse::PortAsked;
-use crate::spec::service::{
-    EndpointMode, EndpointSpec, Labels, LogDriver, PortConfig, Protocol, PublishMode, TaskSpec,
-};
+use crate::spec::service::{EndpointMode, EndpointSpec, Labels, LogDriver, TaskSpec};
 use crate::spec::validate::validate;
 use crate::stack::fields::Fields;
 use crate::stack::finding::Findings;
@@ -28,17 +23,12 @@ const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("links", "services on one network find each other by name"),
     ("mac_address", "tasks get their addresses from the cluster"),
     ("models", "swarmr runs no language models"),
-    (
-        "post_start",
-        "containers are not told what to run beside their command",
-    ),
-    (
-        "pre_stop",
-        "containers are not told what to run beside their command",
-    ),
+    ("post_start", "lifecycle hooks are not supported"),
+    ("pre_stop", "lifecycle hooks are not supported"),
     ("pre_start", "use x-swarmr.init_containers"),
     ("provider", "services are containers"),
-    ("pull_policy", "images are pulled where they are missing"),
+    ("pull_policy", "tags are resolved at each deployment"),
+    ("pull_refresh_after", "tags are resolved at each deployment"),
     ("use_api_socket", "mount the socket instead"),
     (
         "volume_driver",
@@ -109,28 +99,8 @@ pub(super) fn service(
         endpoint_spec: Some(endpoint(&mut deploy)),
         swarmr: Some(extension),
     };
-    let mut ports: Vec<PortAsked> = fields.maps("ports").into_iter().map(port).collect();
-    ports.sort_by_key(|PortAsked { port, .. }| {
-        (port.published_port, port.target_port, port.protocol)
-    });
-    ports.dedup();
-    let networks = &spec.task_template.networks;
-    if let Some(network) = networks
-        .iter()
-        .find(|it| ["host", "none"].contains(&it.target.as_str()))
-        && ports
-            .iter()
-            .any(|it| it.port.publish_mode == PublishMode::Ingress)
-    {
-        fields.warn(format!(
-            "ports: without effect on the network {}",
-            network.target
-        ));
-        ports.retain(|it| it.port.publish_mode == PublishMode::Host);
-    }
-    for port in &ports {
-        spec.publish(port);
-    }
+    ports::publish(&mut spec, &mut fields);
+    tmpfs::add(&mut spec, &mut fields);
     if scope.run_once.contains(name) {
         deploy::run_once(&mut spec, &fields);
     }
@@ -181,35 +151,4 @@ fn endpoint(deploy: &mut Fields<'_>) -> EndpointSpec {
         mode: deploy.word("endpoint_mode", &modes),
         ports: Vec::new(),
     }
-}
-
-fn port(mut fields: Fields<'_>) -> PortAsked {
-    let allowed = "a port from 1 to 65535";
-    let protocols = [
-        ("tcp", Protocol::Tcp),
-        ("udp", Protocol::Udp),
-        ("sctp", Protocol::Sctp),
-    ];
-    let modes = [
-        ("ingress", PublishMode::Ingress),
-        ("host", PublishMode::Host),
-    ];
-    let port = PortConfig {
-        name: fields.text("name").unwrap_or_default(),
-        protocol: fields.word("protocol", &protocols).unwrap_or_default(),
-        target_port: fields.number("target", allowed).unwrap_or(0),
-        published_port: fields.number("published", allowed).unwrap_or(0),
-        publish_mode: fields.word("mode", &modes).unwrap_or_default(),
-    };
-    let host_ip = fields.parsed("host_ip", |text| {
-        let wrong = |_| format!("want an address of a node: got {text:?}");
-        text.parse::<IpAddr>().map_err(wrong)
-    });
-    let extension = PortExtension {
-        host_ips: host_ip.into_iter().collect(),
-        ..PortExtension::about(&port)
-    };
-    fields.without_effect(&[("app_protocol", "nothing here depends on it")]);
-    fields.end();
-    PortAsked { port, extension }
 }

@@ -76,7 +76,7 @@ pub(super) fn list_to_map(
 }
 
 /// `a` is `[a]`.
-pub(super) fn one_to_list(node: &mut Node) {
+pub(in crate::stack) fn one_to_list(node: &mut Node) {
     if node.as_text().is_some() {
         let one = node.clone();
         node.value = Value::List(vec![one]);

@@ -1,21 +1,33 @@
 //! `ports`: a text, or a map, for each.
 
+use std::net::Ipv6Addr;
+
 use crate::spec::parse::{self, PortAsked};
 use crate::spec::service::Protocol;
 use crate::stack::finding::Findings;
 use crate::stack::node::{Entry, Node, Value};
 
+/// The most ports of one file. A few lines with ranges could otherwise fill the memory.
+pub(super) const MOST: usize = 200_000;
+
 /// Each port becomes a map; a range becomes several.
-pub(super) fn write_out(node: &mut Node, at: &str, findings: &Findings) {
+pub(super) fn write_out(node: &mut Node, at: &str, left: &mut usize, findings: &Findings) {
     let Value::List(items) = &mut node.value else {
         return;
     };
     let mut ports = Vec::new();
     for item in std::mem::take(items) {
-        match item.as_text() {
-            Some(text) => ports.extend(short(text, &item, at, findings)),
-            None => ports.extend(long(item, at, findings)),
+        if *left == 0 {
+            let message = format!("the file has more than {MOST} ports, those of ranges included");
+            findings.error(&node.place, at, message);
+            break;
         }
+        let expanded = match item.as_text() {
+            Some(text) => short(text, &item, at, findings),
+            None => long(item, at, findings),
+        };
+        *left = left.saturating_sub(expanded.len());
+        ports.extend(expanded);
     }
     *items = ports;
 }
@@ -49,7 +61,15 @@ fn long(mut node: Node, at: &str, findings: &Findings) -> Vec<Node> {
 }
 
 fn short(text: &str, node: &Node, at: &str, findings: &Findings) -> Vec<Node> {
-    match parse::port(text) {
+    // Compose also reads an empty address, and one of IPv6 without brackets.
+    let usual = match text.rsplitn(3, ':').collect::<Vec<_>>()[..] {
+        [target, published, ""] => format!("{published}:{target}"),
+        [target, published, address] if address.parse::<Ipv6Addr>().is_ok() => {
+            format!("[{address}]:{published}:{target}")
+        }
+        _ => text.to_owned(),
+    };
+    match parse::port(&usual) {
         Ok(ports) => ports.0.iter().map(|asked| written(asked, node)).collect(),
         Err(error) => {
             let message = format!("the port {text:?} is not valid: want {}", error.allowed);

@@ -8,6 +8,7 @@ use granit_parser::Parser;
 
 use self::builder::Builder;
 use crate::spec::text_file;
+use crate::stack::finding::Findings;
 use crate::stack::node::{Node, Place, Value};
 
 /// Most bytes of a file.
@@ -23,11 +24,15 @@ pub(crate) struct ReadError {
 /// Reads a file of one document.
 #[cfg(test)]
 pub(crate) fn read(file: &str, bytes: &[u8]) -> Result<Node, ReadError> {
-    documents(file, bytes).map(|mut documents| documents.remove(0))
+    documents(file, bytes, &Findings::default()).map(|mut documents| documents.remove(0))
 }
 
 /// Reads the documents of a file, without the empty ones.
-pub(crate) fn documents(file: &str, bytes: &[u8]) -> Result<Vec<Node>, ReadError> {
+pub(crate) fn documents(
+    file: &str,
+    bytes: &[u8],
+    findings: &Findings,
+) -> Result<Vec<Node>, ReadError> {
     let file: Arc<str> = file.into();
     let top = Place {
         file: file.clone(),
@@ -48,7 +53,7 @@ pub(crate) fn documents(file: &str, bytes: &[u8]) -> Result<Vec<Node>, ReadError
         };
         wrong(&place, error.to_string())
     })?;
-    let mut builder = Builder::new(file);
+    let mut builder = Builder::new(file, findings);
     let options = granit_parser::options! { emit_comments: false };
     for event in Parser::new_from_str_with_options(text, options) {
         match event {

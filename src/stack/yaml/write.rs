@@ -97,8 +97,17 @@ fn scalar(text: &str, is_text: bool) -> String {
     if is_plain {
         return text.to_owned();
     }
-    // JSON's way of quoting is one of YAML's.
-    serde_json::Value::from(text).to_string()
+    // JSON's way of quoting is one of YAML's, but YAML refuses or folds some more characters.
+    let mut quoted = String::new();
+    for char in serde_json::Value::from(text).to_string().chars() {
+        match char {
+            '\x7f'..='\u{9f}' | '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}' => {
+                quoted.push_str(&format!("\\u{:04x}", u32::from(char)));
+            }
+            _ => quoted.push(char),
+        }
+    }
+    quoted
 }
 
 fn looks_like_another_type(text: &str) -> bool {

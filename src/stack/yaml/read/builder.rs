@@ -3,9 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use granit_parser::{Event, ScalarStyle, ScanError, Span, Tag};
 
 use super::{MOST_BYTES, ReadError};
+use crate::stack::finding::Findings;
 use crate::stack::node::{Entry, Merging, Node, Place, Value};
 
 /// Most values of a file, those that aliases repeat included.
@@ -42,7 +45,8 @@ struct Size {
     text_bytes: usize,
 }
 
-pub(super) struct Builder {
+pub(super) struct Builder<'a> {
+    findings: &'a Findings,
     file: Arc<str>,
     open: Vec<Open>,
     anchors: BTreeMap<usize, Anchored>,
@@ -50,9 +54,10 @@ pub(super) struct Builder {
     pub(super) documents: Vec<Node>,
 }
 
-impl Builder {
-    pub(super) fn new(file: Arc<str>) -> Self {
+impl<'a> Builder<'a> {
+    pub(super) fn new(file: Arc<str>, findings: &'a Findings) -> Self {
         Self {
+            findings,
             file,
             open: Vec::new(),
             anchors: BTreeMap::new(),
@@ -78,17 +83,20 @@ impl Builder {
                 tag,
                 ..
             } => {
-                let is_null = matches!(style, ScalarStyle::Plain { .. })
-                    && matches!(&*value, "" | "~" | "null" | "Null" | "NULL");
-                let quoted = !matches!(style, ScalarStyle::Plain { .. });
-                let value = if is_null {
+                let suffix = tag.as_deref().map(Tag::suffix);
+                let quoted = !matches!(style, ScalarStyle::Plain { .. })
+                    || matches!(suffix, Some("str" | "binary"));
+                let value = if !quoted && matches!(&*value, "" | "~" | "null" | "Null" | "NULL") {
                     Value::Null
+                } else if suffix == Some("binary") {
+                    let text = binary(&value, &place)?;
+                    Value::Text { text, quoted }
                 } else {
                     let text = value.into_owned();
                     Value::Text { text, quoted }
                 };
                 let mut node = Node::new(&place, value);
-                node.merging = merging(tag.as_deref());
+                node.merging = self.merging(tag.as_deref(), &place);
                 self.count(&place, Size::of(&node))?;
                 self.put(node, anchor_id, 0)?;
             }
@@ -113,6 +121,23 @@ impl Builder {
         Ok(())
     }
 
+    fn merging(&self, tag: Option<&Tag>, place: &Place) -> Merging {
+        match tag.map(Tag::suffix) {
+            Some("reset") => return Merging::Reset,
+            Some("override") => return Merging::Override,
+            None
+            | Some(
+                "str" | "int" | "float" | "bool" | "null" | "map" | "seq" | "binary" | "merge",
+            ) => {}
+            Some(other) => {
+                let message =
+                    format!("the tag !{other} is without effect: want !reset or !override");
+                self.findings.warn(place, "", message);
+            }
+        }
+        Merging::Usual
+    }
+
     fn count(&mut self, place: &Place, size: Size) -> Result<(), ReadError> {
         self.size.grow(size);
         let (most, what) = if self.size.values > MOST_VALUES {
@@ -133,7 +158,7 @@ impl Builder {
     fn begin(&mut self, mut node: Node, anchor: usize, tag: Option<&Tag>) -> Result<(), ReadError> {
         self.count(&node.place.clone(), Size::of(&node))?;
         self.fits(&node.place, 0)?;
-        node.merging = merging(tag);
+        node.merging = self.merging(tag, &node.place);
         self.open.push(Open {
             node,
             anchor,
@@ -273,12 +298,13 @@ impl Size {
     }
 }
 
-fn merging(tag: Option<&Tag>) -> Merging {
-    match tag.map(Tag::suffix) {
-        Some("reset") => Merging::Reset,
-        Some("override") => Merging::Override,
-        _ => Merging::Usual,
-    }
+fn binary(encoded: &str, place: &Place) -> Result<String, ReadError> {
+    let bytes = STANDARD.decode(encoded.split_whitespace().collect::<String>());
+    let text = bytes.ok().and_then(|bytes| String::from_utf8(bytes).ok());
+    text.ok_or_else(|| ReadError {
+        place: place.clone(),
+        message: "!!binary wants UTF-8 text in base64; put other data in a file".to_owned(),
+    })
 }
 
 fn key(node: Node) -> Result<(String, Place), ReadError> {
