@@ -1,0 +1,1 @@
+"""Compares the Compose loader with Docker Compose on generated files."""

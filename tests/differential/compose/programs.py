@@ -1,0 +1,118 @@
+"""Runs the two programs on a case. Neither reaches an engine or a network."""
+
+import json
+import socketserver
+import subprocess
+import threading
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from http.server import BaseHTTPRequestHandler
+from pathlib import Path
+from typing import Any
+from urllib.parse import urlsplit
+
+from .case import Case
+
+Json = dict[str, Any]
+
+# The name that `swarmr stack config` assumes.
+STACK = "stack"
+EXTERNAL = {"networks": ("outside", "real-name"), "secrets": ("token", "real-name"), "configs": ("real-name",)}
+
+
+@dataclass(frozen=True)
+class Output:
+    status: int
+    stdout: str
+    stderr: str
+
+
+@dataclass(frozen=True)
+class Programs:
+    swarmr: Path
+    compose: Path
+
+    def compose_config(self, case: Case, directory: Path) -> Output:
+        files = [word for file in case.compose_files for word in ("-f", file)]
+        # As in Docker Swarm, a stack has its secrets and configs even if no service uses them.
+        flags = ["-p", STACK, "--all-resources", *files, *case.flags]
+        return run([self.compose, *flags, "config", "--format", "json"], case, directory)
+
+    def stack(self, arguments: Sequence[str], case: Case, directory: Path) -> Output:
+        files = [word for file in case.compose_files for word in ("-c", file)]
+        return run([self.swarmr, "stack", *arguments, *files, *case.flags], case, directory)
+
+    def deploy(self, case: Case, directory: Path) -> tuple[Output, Json]:
+        """Returns the objects that `stack deploy` creates, by kind and name."""
+        with recorder(directory / "socket") as created:
+            return self.stack(["deploy", "--detach", "--resolve-image=never", STACK], case, directory), created
+
+
+def write_files(case: Case, directory: Path) -> None:
+    for name, content in case.files.items():
+        path = directory / name
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_bytes(content.encode() if isinstance(content, str) else content)
+
+
+def run(command: Sequence[str | Path], case: Case, directory: Path) -> Output:
+    environment = {
+        "HOME": str(directory / "home"),
+        "DOCKER_HOST": f"unix://{directory}/no-engine",
+        "SWARMR_SOCKET": str(directory / "socket"),
+        **case.shell,
+    }
+    done = subprocess.run(
+        command, cwd=directory, env=environment, input=case.stdin.encode(), capture_output=True, timeout=600
+    )
+    return Output(done.returncode, done.stdout.decode(), done.stderr.decode(errors="replace"))
+
+
+@contextmanager
+def recorder(socket: Path) -> Iterator[Json]:
+    """Serves an API that has only the external objects, and records what is created.
+
+    A daemon would not show the contents of secrets, and would need cleaning between cases.
+    """
+    created: Json = {}
+
+    class Handler(BaseHTTPRequestHandler):
+        protocol_version = "HTTP/1.1"
+
+        def do_GET(self) -> None:
+            kind = urlsplit(self.path).path.split("/")[-1]
+            self.respond([external_object(kind, name) for name in EXTERNAL.get(kind, ())])
+
+        def do_POST(self) -> None:
+            kind = urlsplit(self.path).path.split("/")[-2]
+            body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+            created.setdefault(kind, {})[body["Name"]] = body
+            self.respond(
+                {"Id": body["Name"], "Warning": ""} if kind == "networks" else {"ID": body["Name"], "Warnings": []}
+            )
+
+        def respond(self, value: object) -> None:
+            body = json.dumps(value).encode()
+            self.send_response(200)
+            self.send_header("Content-Length", str(len(body)))
+            self.end_headers()
+            self.wfile.write(body)
+
+        def log_message(self, format: str, *args: object) -> None:
+            pass
+
+    with socketserver.ThreadingUnixStreamServer(str(socket), Handler) as server:
+        thread = threading.Thread(target=server.serve_forever, args=(0.005,))
+        thread.start()
+        try:
+            yield created
+        finally:
+            server.shutdown()
+            thread.join()
+
+
+def external_object(kind: str, name: str) -> Json:
+    if kind == "networks":
+        return {"Id": name, "Name": name, "Scope": "swarm", "Driver": "overlay", "Created": "2025-01-01T00:00:00Z"}
+    return {"ID": name, "Version": {"Index": 1}, "Spec": {"Name": name}}
