@@ -29,6 +29,7 @@ mod paths;
 pub mod planning;
 mod reach;
 mod readdress;
+mod remount;
 mod role;
 mod shutdown;
 mod socket;
@@ -47,6 +48,7 @@ use anyhow::Context as _;
 use swarmr_net::identity::NodeIdentity;
 use tokio::sync::{RwLock, mpsc, watch};
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 
 use self::disk::StateDirectory;
 use self::engine::Engine;
@@ -131,15 +133,17 @@ async fn serve(options: DaemonOptions) -> anyhow::Result<()> {
     let mut engine = Engine::connect(&options, &disk).await?;
     let listener = socket::listen(&options.socket, &options.group)?;
     // Only after that: it fails if another daemon owns the socket, and with it the task sockets.
-    let from_tasks = match &options.engine {
+    let (from_tasks, _remounting) = match &options.engine {
         Some(socket) => {
             let absolute = |path| std::path::absolute(path).context("cannot resolve a socket path");
             let (own, socket) = (absolute(&options.socket)?, absolute(socket)?);
             let (sockets, from_tasks) = TaskSockets::start(&own, &socket, options.alongside_swarm);
-            engine.set_task_sockets(Arc::new(sockets));
-            from_tasks
+            let sockets = Arc::new(sockets);
+            engine.set_task_sockets(sockets.clone());
+            let remounting = tokio::spawn(remount::run(socket, own, sockets));
+            (from_tasks, Some(AbortOnDropHandle::new(remounting)))
         }
-        None => mpsc::channel(1).1,
+        None => (mpsc::channel(1).1, None),
     };
     let daemon = Arc::new(Daemon {
         disk,

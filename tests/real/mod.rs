@@ -28,6 +28,8 @@ mod secrets;
 mod sources;
 mod stack;
 mod strict;
+mod task_socket;
+mod tools;
 mod updates;
 mod upgrade;
 mod volume_archives;

@@ -1,0 +1,223 @@
+//! Containers that mount the engine's socket or swarmr's, through restarts of everything around them.
+
+use std::fs;
+
+use anyhow::{Context as _, Result, ensure};
+use serde_json::{Value, json};
+use testhosts::http::Api;
+use testhosts::{Host, Hosts, IMAGE_TOOLS, Setup, eventually};
+
+use super::{PATIENCE, bear_restarts, init, join_as, running};
+
+const USUAL: &str = "/var/run/docker.sock";
+const OWN: &str = "/run/swarmr/docker.sock";
+const TASK_SOCKETS: &str = "/run/swarmr/docker.sock.tasks";
+/// Where the containers have their socket.
+const INSIDE: &str = "/run/docker.sock";
+
+fn hosts(count: u8) -> Result<Hosts> {
+    Hosts::with_engines(&Setup {
+        live_restore: true,
+        ..Setup::swarmr(count, env!("CARGO_BIN_EXE_swarmr"))
+    })
+}
+
+/// Creates a service that mounts `source`, which mount options may follow. Returns the warnings.
+fn create(manager: &Host, name: &str, source: &str, flags: &str) -> Result<String> {
+    let output = manager.sh(&format!(
+        "swarmr service create --detach --no-resolve-image --restart-delay 1s --stop-grace-period 1s \
+         --name {name} {flags} --mount type=bind,dst={INSIDE},src={source} {IMAGE_TOOLS}"
+    ))?;
+    let warnings = output.stderr.clone();
+    output.ok().map(|_| warnings)
+}
+
+fn container(host: &Host, service: &str) -> Result<String> {
+    eventually(&format!("a container of {service}"), PATIENCE, || {
+        host.service_containers(service)?.pop().context("none runs")
+    })
+}
+
+/// The API on the socket as a container has it mounted.
+fn api_in(host: &Host, container: &str) -> Result<Api> {
+    let details = host
+        .engine()?
+        .get(&format!("/containers/{container}/json"))?;
+    host.api(&format!("/proc/{}/root{INSIDE}", details["State"]["Pid"]))
+}
+
+fn count(api: &Api, path: &str) -> Result<usize> {
+    Ok(api.get(path)?.as_array().context("no list")?.len())
+}
+
+fn sees_the_cluster(host: &Host, container: &str) -> Result<()> {
+    eventually("the container sees the services", PATIENCE, || {
+        ensure!(count(&api_in(host, container)?, "/services")? > 0);
+        Ok(())
+    })
+}
+
+fn sees_the_bare_engine(host: &Host, container: &str) -> Result<()> {
+    let info = api_in(host, container)?.get("/info")?;
+    ensure!(info["Swarm"]["LocalNodeState"] == "inactive", "{info}");
+    Ok(())
+}
+
+#[test]
+fn a_task_gets_the_cluster_where_it_mounts_the_engine() {
+    let hosts = hosts(2).unwrap();
+    hosts.explain(gets_the_cluster(&hosts)).unwrap();
+}
+
+fn gets_the_cluster(hosts: &Hosts) -> Result<()> {
+    let (manager, worker) = (&hosts[0], &hosts[1]);
+    hosts.each(|host| host.start_daemon(&[]))?;
+    init(manager)?;
+    join_as(manager, worker, "worker")?;
+    manager.sh(&format!("chown 0:4321 {USUAL}"))?.ok()?;
+    let on_manager = "--constraint node.role==manager";
+    let warnings = create(manager, "agent", &format!("{USUAL},ro"), "--mode global")?;
+    ensure!(!warnings.contains("docker.sock"), "{warnings}");
+    create(manager, "own", OWN, on_manager)?;
+    create(manager, "bare", &format!("{USUAL},bare-engine"), on_manager)?;
+    let (agent, remote) = (container(manager, "agent")?, container(worker, "agent")?);
+    let (own, bare) = (container(manager, "own")?, container(manager, "bare")?);
+
+    let api = api_in(manager, &agent)?;
+    ensure!(count(&api, "/services")? == 3 && count(&api, "/containers/json")? == 3);
+    let inspected = api.send("GET", &format!("/containers/{remote}/json"), "", b"")?;
+    ensure!(inspected.status == 404, "{}", inspected.text());
+    ensure!(count(&api_in(manager, &own)?, "/containers/json")? == 4);
+    let stat = ["exec", &agent, "busybox", "stat", "-c", "%u:%g %a", INSIDE];
+    ensure!(manager.docker(&stat)?.ok()? == "0:4321 660");
+
+    api.post("/configs/create", &json!({"Name": "made", "Data": "eA=="}))?;
+    let name = manager
+        .docker(&["inspect", "-f", "{{.Name}}", &agent])?
+        .ok()?;
+    let by = format!("task:{}", name.trim_start_matches('/'));
+    let audit = manager.swarmr(&["audit", "--by", &by])?.ok()?;
+    ensure!(audit.contains("made"), "{audit}");
+    api.post("/volumes/create", &json!({"Name": "local"}))?;
+    let log = manager.logs(1000);
+    let is_logged = |line: &str| line.contains("/volumes/create") && line.contains("agent.");
+    ensure!(log.lines().any(is_logged), "{log}");
+
+    let api = api_in(worker, &remote)?;
+    ensure!(count(&api, "/containers/json")? == 1);
+    ensure!(api.get("/info")?["Swarm"]["LocalNodeState"] == "active");
+    let refused = api.send("GET", "/services", "", b"")?;
+    let phrase = "This node is not a swarm manager. Worker nodes can't be used to view or modify cluster state.";
+    let message = refused.text();
+    ensure!(
+        refused.status == 503 && message.contains(phrase),
+        "{message}"
+    );
+
+    sees_the_bare_engine(manager, &bare)?;
+    // Docker's client sends back only the fields that it knows.
+    let update = "service update --detach --no-resolve-image --env-add A=1 bare";
+    let update: Vec<&str> = update.split(' ').collect();
+    manager.docker_on_swarmr(&update)?.ok()?;
+    eventually("the next task", PATIENCE, || {
+        let next = container(manager, "bare")?;
+        ensure!(next != bare, "it is not replaced");
+        sees_the_bare_engine(manager, &next)
+    })?;
+
+    worker.swarmr(&["leave"])?.ok()?;
+    manager.swarmr(&["service", "rm", "agent"])?.ok()?;
+    eventually("the sockets are removed", PATIENCE, || {
+        hosts.each(|host| {
+            ensure!(!host.path(TASK_SOCKETS)?.exists(), "on {}", host.name());
+            Ok(())
+        })
+    })
+    .map(drop)
+}
+
+#[test]
+fn mounted_sockets_survive_restarts() {
+    let hosts = hosts(1).unwrap();
+    hosts.explain(survive_restarts(&hosts)).unwrap();
+}
+
+fn survive_restarts(hosts: &Hosts) -> Result<()> {
+    let host = &hosts[0];
+    host.start_daemon(&[])?;
+    init(host)?;
+    bear_restarts(host)?;
+    create(host, "usual", &format!("{USUAL},ro"), "--read-only")?;
+    create(host, "own", OWN, "")?;
+    let volume = format!("/var{OWN}:{INSIDE}");
+    let standalone = host
+        .docker(&["run", "-d", "-v", &volume, IMAGE_TOOLS])?
+        .ok()?;
+    let containers = [
+        container(host, "usual")?,
+        container(host, "own")?,
+        standalone,
+    ];
+    let all_work = |after: &str| {
+        let mut each = containers.iter();
+        each.try_for_each(|it| sees_the_cluster(host, it))
+            .with_context(|| format!("after {after}"))
+    };
+    all_work("the start")?;
+
+    host.stop_daemon()?;
+    host.start_daemon(&[])?;
+    all_work("a restart")?;
+
+    host.kill_daemon()?;
+    fs::remove_dir_all(host.path("/run/swarmr")?)?;
+    host.start_daemon(&[])?;
+    all_work("a crash, and the loss of the runtime directory")?;
+
+    host.kill_engine()?;
+    host.kill_daemon()?;
+    host.start_daemon(&[])?;
+    host.start_engine()?;
+    all_work("a start before the engine")?;
+    ensure!(count(&api_in(host, &containers[0])?, "/containers/json")? == 3);
+
+    let details = host
+        .engine()?
+        .get(&format!("/containers/{}/json", containers[0]))?;
+    let pid: &Value = &details["State"]["Pid"];
+    let mounts = fs::read_to_string(host.path(&format!("/proc/{pid}/mounts"))?)?;
+    let ours: Vec<&str> = mounts.lines().filter(|it| it.contains(INSIDE)).collect();
+    ensure!(ours.len() == 1 && ours[0].contains(" ro,"), "{ours:?}");
+
+    host.power_off()?;
+    host.power_on()?;
+    host.start_engine()?;
+    // What an engine leaves that starts a container with "-v" before the daemon runs.
+    fs::create_dir_all(host.path(OWN)?)?;
+    host.start_daemon(&[])?;
+    running(hosts, "usual", 1)?;
+    sees_the_cluster(host, &container(host, "usual")?).context("after a reboot")
+}
+
+#[test]
+fn alongside_swarm_new_tasks_get_the_bare_engine_and_running_ones_are_kept() {
+    let hosts = hosts(1).unwrap();
+    hosts.explain(alongside_swarm(&hosts[0])).unwrap();
+}
+
+fn alongside_swarm(host: &Host) -> Result<()> {
+    host.start_daemon(&["--alongside-swarm"])?;
+    init(host)?;
+    bear_restarts(host)?;
+    let warnings = create(host, "before", USUAL, "")?;
+    ensure!(warnings.contains("--alongside-swarm"), "{warnings}");
+    let before = container(host, "before")?;
+    sees_the_bare_engine(host, &before)?;
+
+    host.stop_daemon()?;
+    host.start_daemon(&[])?;
+    create(host, "after", USUAL, "")?;
+    sees_the_cluster(host, &container(host, "after")?)?;
+    ensure!(container(host, "before")? == before, "it was recreated");
+    sees_the_bare_engine(host, &before)
+}
