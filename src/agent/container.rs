@@ -8,6 +8,7 @@ use super::order::Order;
 use super::resolver::split_name_servers;
 use super::runtime::{LABEL_CLUSTER, LABEL_TASK};
 use crate::spec::ContainerSpec;
+use crate::spec::container::Mount;
 use crate::spec::device::{DeviceMapping, DeviceRequest};
 use crate::spec::extension::HostConfig;
 use crate::spec::generic::environment;
@@ -114,6 +115,8 @@ pub(super) fn container_want(
     let (devices, device_requests) = devices::given(order);
     refuse_unsupported(template.runtime.as_deref())?;
     let resources = template.resources.clone().unwrap_or_default();
+    let limits = resources.limits.unwrap_or_default();
+    spec.mounts.iter_mut().for_each(drop_misplaced_options);
     let host_config = order.spec.extension().host_config;
     Ok(ContainerWant {
         labels: labels(order, &spec, &name),
@@ -122,8 +125,8 @@ pub(super) fn container_want(
             bytes: resources.swap_bytes,
             readiness: resources.memory_swappiness.filter(|it| *it >= 0),
         },
-        limits: resources.limits.unwrap_or_default(),
-        reservations: resources.reservations.unwrap_or_default(),
+        reservations: soft_limits(resources.reservations.unwrap_or_default(), &limits),
+        limits,
         host_config: host_config.unwrap_or_default(),
         log_driver: template.log_driver.clone(),
         networking: networking(order),
@@ -138,6 +141,34 @@ pub(super) fn container_want(
         device_requests,
         spec,
     })
+}
+
+/// Swarm runs a container with these options, but the engine would refuse them from us.
+fn drop_misplaced_options(mount: &mut Mount) {
+    if mount.kind.as_deref() != Some("tmpfs") {
+        mount.options.remove("TmpfsOptions");
+    }
+    let bind = mount.options.get_mut("BindOptions");
+    if let Some(bind) = bind.and_then(serde_json::Value::as_object_mut)
+        && !mount.read_only
+    {
+        bind.remove("ReadOnlyNonRecursive");
+        bind.remove("ReadOnlyForceRecursive");
+    }
+}
+
+/// The engine refuses a smaller reservation of memory.
+const MIN_SOFT_LIMIT_BYTES: i64 = 6 << 20;
+
+/// The reservations as the engine accepts them. Swarm only schedules by them, so it runs any amount.
+fn soft_limits(mut reservations: Resources, limits: &Resources) -> Resources {
+    if limits.memory_bytes > 0 {
+        reservations.memory_bytes = reservations.memory_bytes.min(limits.memory_bytes);
+    }
+    if reservations.memory_bytes < MIN_SOFT_LIMIT_BYTES {
+        reservations.memory_bytes = 0;
+    }
+    reservations
 }
 
 fn host_ports(order: &Order) -> Vec<HostPort> {
@@ -322,6 +353,28 @@ mod tests {
             level: crate::state::Level::NEWEST,
             local_networks: Vec::new(),
         }
+    }
+
+    #[test]
+    fn a_reservation_that_the_engine_would_refuse_is_adjusted() {
+        let memory = |mebibytes: i64| Resources {
+            memory_bytes: mebibytes << 20,
+            ..Resources::default()
+        };
+        for (reserved, limit, soft) in [(64, 0, 64), (64, 128, 64), (64, 32, 32), (4, 0, 0)] {
+            assert_eq!(soft_limits(memory(reserved), &memory(limit)), memory(soft));
+        }
+    }
+
+    #[test]
+    fn options_that_do_not_apply_to_a_mount_are_dropped() {
+        let mount = |options: &str| -> Mount {
+            serde_json::from_str(&format!(r#"{{"Type": "bind", {options}}}"#)).unwrap()
+        };
+        let mut writable =
+            mount(r#""TmpfsOptions": {"Mode": 1}, "BindOptions": {"ReadOnlyNonRecursive": true}"#);
+        drop_misplaced_options(&mut writable);
+        assert_eq!(writable, mount(r#""BindOptions": {}"#));
     }
 
     fn network(third: u8) -> OrderNetwork {

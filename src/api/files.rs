@@ -44,11 +44,12 @@ pub(super) async fn list<S: Kept>(api: &Api, asked: &Asked) -> Answer {
 
 pub(super) async fn create<S: Kept>(api: &Api, asked: &Asked) -> Answer {
     let spec = S::admitted(&asked.body)?;
+    let warnings = admit::file_warnings(&asked.body)?;
     let id = S::id(api.control.fresh_id());
     api.propose(S::create(id, Box::new(spec))).await?;
     let created = Created {
         id: id.to_string(),
-        warnings: Vec::new(),
+        warnings,
     };
     reply::json(StatusCode::CREATED, &created)
 }
@@ -73,6 +74,13 @@ pub(super) async fn renew<S: Kept>(api: &Api, asked: &Asked, name: &str) -> Answ
     let version = asked.query.version(S::KIND.word())?;
     let former = S::find(&*api.read().await?, name)?.id;
     let spec = S::admitted(&asked.body)?;
+    // Running services get it at once, so a mistake is refused.
+    if let Some(mistake) = admit::file_warnings(&asked.body)?.first() {
+        return Err(ApiError::bad_request(format!(
+            "invalid {}: {mistake}",
+            S::KIND.word()
+        )));
+    }
     let id = S::id(api.control.fresh_id());
     api.propose(S::renew(former, version, id, Box::new(spec)))
         .await?;
@@ -102,7 +110,7 @@ fn fits<S: Kept>(file: &File<S>, filters: &Filters) -> bool {
     filters.fits_start("id", &file.id.to_string())
         && filters.fits_start("name", file.spec.name())
         && filters.fits("names", |name| file.spec.name() == name)
-        && filters.fits_labels("label", file.spec.labels())
+        && filters.fits_swarm_labels("label", file.spec.labels())
 }
 
 impl Kept for ConfigSpec {

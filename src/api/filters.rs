@@ -94,6 +94,26 @@ impl Filters {
             .all(|wanted| has_label(labels, wanted))
     }
 
+    /// The same for the objects of a swarm, for which Docker reads `name=` as `name`.
+    pub(super) fn fits_swarm_labels(&self, key: &str, labels: &Labels) -> bool {
+        self.values(key).iter().all(|wanted| {
+            let name = wanted.strip_suffix('=').filter(|name| !name.contains('='));
+            has_label(labels, name.unwrap_or(wanted))
+        })
+    }
+
+    /// Like [`check_words`](Self::check_words), but it accepts any case and drops empty values, as
+    /// Docker does for enumerations.
+    pub(super) fn read_enum(&mut self, key: &str, words: &[&str]) -> Result<(), ApiError> {
+        if let Some(values) = self.0.get_mut(key) {
+            values.retain(|value| !value.is_empty());
+            values
+                .iter_mut()
+                .for_each(|value| value.make_ascii_lowercase());
+        }
+        self.check_words(key, words)
+    }
+
     /// A key whose values must be words of a list.
     pub(super) fn check_words(&self, key: &str, words: &[&str]) -> Result<(), ApiError> {
         match self

@@ -50,6 +50,8 @@ pub fn body(bytes: &[u8]) -> Option<()> {
         }
     }
     let service = admit::service(value.clone(), None).ok();
+    // What is admitted can be examined for mistakes.
+    assert!(service.is_none() || admit::service_warnings(bytes).is_ok());
     let cluster = admit::cluster(value).ok();
     let network = lenient::read::<NetworkCreate>(bytes).and_then(admit::network);
     let (network, node) = (network.ok(), admit::node(bytes).ok());

@@ -2,6 +2,7 @@
 //! content type says.
 
 mod keys;
+pub(super) mod shape;
 
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
@@ -94,7 +95,7 @@ fn normalise(map: Map<String, Value>) -> Result<Map<String, Value>, ApiError> {
             continue;
         }
         let value = if USERS_KEYS.contains(&key.as_str()) && holds_texts(&value) {
-            without_nulls(value)
+            nulls_as_empty(value)
         } else {
             normalise_value(value)?
         };
@@ -124,15 +125,13 @@ fn holds_texts(value: &Value) -> bool {
     matches!(value, Value::Object(map) if map.values().all(|value| value.is_string() || value.is_null()))
 }
 
-fn without_nulls(value: Value) -> Value {
-    match value {
-        Value::Object(map) => Value::Object(
-            map.into_iter()
-                .filter(|(_, value)| !value.is_null())
-                .collect(),
-        ),
-        other => other,
-    }
+/// Go reads `null` in a map of strings as the empty string.
+fn nulls_as_empty(mut value: Value) -> Value {
+    let entries = value.as_object_mut().into_iter().flat_map(Map::values_mut);
+    entries
+        .filter(|it| it.is_null())
+        .for_each(|it| *it = Value::from(""));
+    value
 }
 
 const fn kind_of(value: &Value) -> &'static str {

@@ -18,10 +18,11 @@ pub(super) use self::prune::{PRUNE_FILTERS, Pruned, prune, pruned};
 pub(super) use self::translate::Translation;
 use super::filters::Filters;
 use super::server::{Api, Asked};
-use super::wire::{self, NetworkCreate, NetworkCreated};
+use super::wire::{self, ErrorCode, NetworkCreate, NetworkCreated};
 use super::{Answer, admit, lenient, reply};
 use crate::spec::NetworkId;
 use crate::spec::network::is_nodes_own;
+use crate::spec::validate::network_warnings;
 use crate::state::{AnyNetwork, Op, State};
 
 pub(super) const FILTERS: [&str; 7] =
@@ -34,7 +35,6 @@ const REPORT_WITHIN: Duration = Duration::from_secs(3);
 
 pub(super) async fn list(api: &Api, asked: &Asked) -> Answer {
     let filters = Filters::parse(asked.query.get("filters"), &FILTERS)?;
-    filters.check_words("scope", &["swarm", "local", "global"])?;
     filters.check_words("type", &["custom", "builtin"])?;
     let dangling = filters.flag("dangling")?;
     let catalog = Catalog::read(api).await;
@@ -59,20 +59,35 @@ pub(super) async fn create(api: &Api, asked: &Asked) -> Answer {
         return Ok(api.engine.pass(asked).await?);
     }
     let id = NetworkId::from_bits(api.control.fresh_id());
+    let mut warnings = Vec::new();
     let op = match is_overlay || create.driver.is_empty() {
-        true => Op::CreateNetwork {
-            id,
-            spec: Box::new(admit::network(create)?),
-        },
+        true => {
+            let options = create.ipam.as_ref().and_then(|it| it.options.as_ref());
+            if options.is_some_and(|it| !it.is_empty()) {
+                warnings.push("IPAM.Options: the default address driver has no options".to_owned());
+            }
+            let spec = Box::new(admit::network(create)?);
+            warnings.extend(network_warnings(&spec).iter().map(ToString::to_string));
+            Op::CreateNetwork { id, spec }
+        }
         false => Op::CreateLocalNetwork {
             id,
             spec: Box::new(admit::local_network(create)?),
         },
     };
-    api.propose(op).await?;
+    api.propose(op).await.map_err(|mut error| {
+        // Docker's status for this request only.
+        if matches!(
+            error.body.code,
+            Some(ErrorCode::NotManager | ErrorCode::NotInCluster)
+        ) {
+            error.status = StatusCode::FORBIDDEN;
+        }
+        error
+    })?;
     let created = NetworkCreated {
         id: id.to_string(),
-        warning: String::new(),
+        warning: warnings.join("\n"),
     };
     reply::json(StatusCode::CREATED, &created)
 }

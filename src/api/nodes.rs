@@ -14,9 +14,9 @@ use crate::state::{Named as _, Node, Op, State};
 pub(super) const FILTERS: [&str; 6] = ["id", "label", "membership", "name", "node.label", "role"];
 
 pub(super) async fn list(api: &Api, asked: &Asked) -> Answer {
-    let filters = Filters::parse(asked.query.get("filters"), &FILTERS)?;
-    filters.check_words("role", &["worker", "manager"])?;
-    filters.check_words("membership", &["accepted", "pending"])?;
+    let mut filters = Filters::parse(asked.query.get("filters"), &FILTERS)?;
+    filters.read_enum("role", &["worker", "manager"])?;
+    filters.read_enum("membership", &["accepted", "pending"])?;
     let state = api.read().await?;
     let consensus = api.control.consensus();
     let roots = roots(&state);
@@ -128,8 +128,8 @@ fn fits(node: &Node, filters: &Filters) -> bool {
         && filters.fits("name", |start| {
             node.spec.name.starts_with(start) || node.description.hostname.starts_with(start)
         })
-        && filters.fits_labels("label", &node.description.engine_labels)
-        && filters.fits_labels("node.label", &node.spec.labels)
+        && filters.fits_swarm_labels("label", &node.description.engine_labels)
+        && filters.fits_swarm_labels("node.label", &node.spec.labels)
         && filters.fits("role", |role| node.spec.role.to_string() == role)
         // Whoever is in the list was accepted.
         && filters.fits("membership", |membership| membership == "accepted")

@@ -16,7 +16,6 @@ use super::wire::{self, Created, RunStarted, ServiceUpdated};
 use super::{Answer, admit, docker_wait, lenient, mounts, names, reply, steer, volumes};
 use crate::spec::network::is_nodes_own;
 use crate::spec::secret::SecretPayload;
-use crate::spec::topology::Topology;
 use crate::spec::{Mode, RequestId, ServiceId, ServiceSpec, image};
 use crate::state::command::ServiceChange;
 use crate::state::job::Cause;
@@ -28,10 +27,6 @@ const ENGINE_DEADLINE: Duration = Duration::from_secs(5);
 
 pub(super) async fn list(api: &Api, asked: &Asked) -> Answer {
     let filters = Filters::parse(asked.query.get("filters"), &FILTERS)?;
-    filters.check_words(
-        "mode",
-        &["replicated", "global", "replicated-job", "global-job"],
-    )?;
     let with_status = asked.query.strict_flag("status")?;
     let state = api.read().await?;
     let services: Vec<wire::Service> = state
@@ -48,7 +43,7 @@ pub(super) async fn list(api: &Api, asked: &Asked) -> Answer {
 pub(super) async fn create(api: &Api, asked: &Asked) -> Answer {
     let (id, spec) = new_service(api, asked).await?;
     let login = login(&asked.headers, &spec.task_template.container_spec.image);
-    let mut warnings = without_effect(&spec);
+    let mut warnings = mistakes(api, asked, &spec)?;
     warnings.extend(volumes::warnings(&api.control.local_state(), id, &spec));
     warnings.extend(
         api.image_warnings
@@ -123,19 +118,24 @@ pub(super) async fn plan(api: &Api, asked: &Asked, name: Option<&str>) -> Answer
         }
     };
     let may_mount = api.judge(&op).is_ok();
-    let of_volumes = match &op {
-        Op::CreateService { spec, .. } => volumes::warnings(&state, id, spec),
+    let written = match &op {
+        Op::CreateService { spec, .. } => Some(&**spec),
         Op::UpdateService { change, .. } => match &**change {
-            ServiceChange::Spec(spec) => volumes::warnings(&state, id, spec),
-            ServiceChange::RollBack => Vec::new(),
+            ServiceChange::Spec(spec) => Some(spec),
+            ServiceChange::RollBack => None,
         },
-        _ => Vec::new(),
+        _ => None,
     };
+    let mut of_spec = Vec::new();
+    if let Some(spec) = written {
+        of_spec = mistakes(api, asked, spec)?;
+        of_spec.extend(volumes::warnings(&state, id, spec));
+    }
     let mut rehearsal = api.control.rehearse(&state, op, (id, &name))?;
     if may_mount {
         rehearsal.warnings = missing.await;
     }
-    rehearsal.warnings.extend(of_volumes);
+    rehearsal.warnings.extend(of_spec);
     rehearsal.warnings.extend(image_warnings);
     reply::ok(&rehearsal)
 }
@@ -194,8 +194,8 @@ pub(super) async fn update(api: &Api, asked: &Asked, name: &str) -> Answer {
         next,
     ));
     warnings.extend(api.image_warnings.take(image));
-    warnings.extend(without_effect(next));
     if matches!(change, ServiceChange::Spec(_)) {
+        warnings.extend(mistakes(api, asked, next)?);
         warnings.extend(admit::asked_for(&service, next, version));
     }
     let missing = mounts::missing(api, next);
@@ -210,27 +210,34 @@ pub(super) async fn update(api: &Api, asked: &Asked, name: &str) -> Answer {
     reply::ok(&ServiceUpdated { warnings })
 }
 
-/// What of a spec is kept and changes nothing, in words.
-fn without_effect(spec: &ServiceSpec) -> Vec<String> {
-    let placement = spec.task_template.placement.iter();
-    let spreads = placement
-        .flat_map(|placement| &placement.preferences)
-        .filter_map(|preference| preference.spread.as_ref())
-        .map(|spread| spread.spread_descriptor.as_str());
-    let unknown = spreads.filter(|descriptor| Topology::parse(descriptor).is_none());
-    let told = unknown.map(|descriptor| {
-        format!(
-            "the placement preference {descriptor:?} spreads nothing: it names none of {}",
-            Topology::ALLOWED
-        )
-    });
-    told.collect()
+/// The probable mistakes in a request, whose admitted form is `spec`.
+fn mistakes(api: &Api, asked: &Asked, spec: &ServiceSpec) -> Result<Vec<String>, ApiError> {
+    let mut warnings = admit::service_warnings(&asked.body)?;
+    let state = api.control.local_state();
+    for attachment in spec
+        .networks()
+        .iter()
+        .filter(|it| !it.driver_opts.is_empty())
+    {
+        if let Some(overlay) = attachment
+            .target
+            .parse()
+            .ok()
+            .and_then(|id| state.network(id))
+        {
+            warnings.push(format!(
+                "TaskTemplate.Networks.DriverOpts: they have no effect on the overlay network {}",
+                overlay.name()
+            ));
+        }
+    }
+    Ok(warnings)
 }
 
 /// What a request asks for: another spec, or to roll back.
 async fn change(api: &Api, asked: &Asked, service: &Service) -> Result<ServiceChange, ApiError> {
     match asked.query.get("rollback").unwrap_or_default() {
-        "" => {}
+        "" | "none" => {}
         "previous" => return Ok(ServiceChange::RollBack),
         other => {
             return Err(ApiError::bad_request(format!(
@@ -379,7 +386,7 @@ fn spec_after<'a>(service: &'a Service, change: &'a ServiceChange) -> &'a Servic
 fn fits(service: &Service, filters: &Filters) -> bool {
     filters.fits_start("id", &service.id.to_string())
         && filters.fits_start("name", service.name())
-        && filters.fits_labels("label", &service.spec.labels)
+        && filters.fits_swarm_labels("label", &service.spec.labels)
         && filters.fits("mode", |mode| mode_word(&service.spec.mode) == mode)
         && filters.fits("runtime", |runtime| runtime == "container")
 }

@@ -22,14 +22,26 @@ pub(super) const FILTERS: [&str; 8] = [
     "service",
 ];
 
+const TASK_STATES: [&str; 14] = [
+    "running",
+    "shutdown",
+    "accepted",
+    "ready",
+    "remove",
+    "complete",
+    "new",
+    "pending",
+    "assigned",
+    "preparing",
+    "starting",
+    "failed",
+    "rejected",
+    "orphaned",
+];
+
 pub(super) async fn list(api: &Api, asked: &Asked) -> Answer {
-    let filters = Filters::parse(asked.query.get("filters"), &FILTERS)?;
-    filters.check_words(
-        "desired-state",
-        &[
-            "running", "shutdown", "accepted", "ready", "remove", "complete",
-        ],
-    )?;
+    let mut filters = Filters::parse(asked.query.get("filters"), &FILTERS)?;
+    filters.read_enum("desired-state", &TASK_STATES)?;
     let state = api.read().await?;
     let mut tasks = candidates(&state, &filters)?;
     if filters.has("_up-to-date") {
@@ -87,7 +99,8 @@ fn fits(task: &Task, state: &State, filters: &Filters) -> bool {
         && filters.fits_start("id", &task.id.to_string())
         && (!filters.has("name") || filters.fits_start("name", &wire::task::name(task, state)))
         && (!filters.has("label")
-            || service.is_some_and(|service| filters.fits_labels("label", &service.spec.labels)))
+            || service
+                .is_some_and(|service| filters.fits_swarm_labels("label", &service.spec.labels)))
 }
 
 /// Keeps the tasks that a waiting client counts.

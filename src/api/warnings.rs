@@ -7,6 +7,7 @@ use super::alerts::{
 };
 use super::control::{Consensus, StatusReport};
 use super::status::name;
+use super::wire::cluster::changed_raft_settings;
 use crate::spec::extension::Connections;
 use crate::spec::{Availability, Nanos};
 use crate::state::level::Release;
@@ -37,6 +38,7 @@ pub(super) fn add(state: &State, consensus: &Consensus, report: &mut StatusRepor
     warn_of_full_networks(state, report);
     warn_of_missing_managers(state, report);
     warn_of_old_backup(state, report);
+    warn_of_raft_settings(state, report);
     for webhook in state
         .webhooks()
         .filter(|it| !it.progress.trouble.is_empty())
@@ -82,6 +84,17 @@ fn warn_of_missing_managers(state: &State, report: &mut StatusReport) {
         let next =
             "add a node, or start those that are down; swarmr status says what is in the way";
         report.alert(MANAGERS_MISSING, ("", None), &what, next);
+    }
+}
+
+/// The response to an update of the swarm has no place for warnings.
+fn warn_of_raft_settings(state: &State, report: &mut StatusReport) {
+    let changed = state.cluster().map(|it| changed_raft_settings(&it.spec));
+    if let Some(names) = changed.filter(|names| !names.is_empty()) {
+        report.warnings.push(format!(
+            "these Raft settings of the swarm have no effect, because swarmr chooses its own: {}",
+            names.join(", ")
+        ));
     }
 }
 

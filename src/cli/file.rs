@@ -183,6 +183,9 @@ async fn create(context: &Context, kind: Kind, args: CreateArgs) -> Result<(), F
         .client
         .post(&target(&[kind.path(), "create"], &[]), &sent)
         .await?;
+    for warning in &created.warnings {
+        context.say(&format!("warning: {warning}"));
+    }
     context.print(&format!("{}\n", created.id))
 }
 

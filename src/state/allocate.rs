@@ -9,25 +9,21 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use super::network::Holder;
+use super::network::{Holder, Layout};
 use super::rejected::Rejected;
 use super::service::Endpoint;
-use super::{LocalNetwork, Network, State, Task};
+use super::{Level, LocalNetwork, Network, State, Task};
 use crate::spec::network::is_nodes_own;
 use crate::spec::service::PublishMode;
 use crate::spec::{NetworkId, NetworkSpec, NodeId, ServiceId, ServiceSpec, TaskId};
 
-/// The address that listings show as a network's gateway; kept free so that it stays true.
-const RESERVED_OFFSET: u32 = 1;
-
 impl Network {
     /// The next free address, which `holder` has from now on. `None` when there is none.
     pub(super) fn hold(&mut self, holder: Holder) -> Option<Ipv4Addr> {
-        let size = u32::try_from(self.subnet.size()).unwrap_or(u32::MAX);
-        let usable = size.saturating_sub(2);
-        for step in 0..usable {
-            // Offsets 1 to size - 2, going round from where the last search ended.
-            let offset = 1 + (self.next_offset.saturating_sub(1) + step) % usable;
+        let pool = self.pool();
+        // Goes round from where the last search ended.
+        let start = self.next_offset.max(pool.start).min(pool.end);
+        for offset in (start..pool.end).chain(pool.start..start) {
             if self.held.contains_key(&offset) {
                 continue;
             }
@@ -280,6 +276,8 @@ impl State {
         meta: super::Meta,
     ) -> Result<Network, Rejected> {
         let (subnet, subnet6, vni) = self.allocate_network(&spec)?;
+        let layout = Layout::of(&spec, subnet).filter(|_| self.level() >= Level::THIRD);
+        let gateway = layout.map_or(Layout::GATEWAY, |it| it.gateway);
         Ok(Network {
             id,
             meta,
@@ -287,8 +285,9 @@ impl State {
             subnet,
             subnet6,
             vni,
-            held: std::iter::once((RESERVED_OFFSET, Holder::Reserved)).collect(),
-            next_offset: RESERVED_OFFSET + 1,
+            held: std::iter::once((gateway, Holder::Reserved)).collect(),
+            next_offset: Layout::GATEWAY + 1,
+            layout,
         })
     }
 }

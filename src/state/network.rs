@@ -1,7 +1,7 @@
 //! An overlay network and who holds which of its addresses.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
-use std::ops::Deref;
+use std::ops::{Deref, Range};
 
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
@@ -29,6 +29,34 @@ pub struct Network {
     /// Where the search for a free address goes on, so that one just freed is not used again
     /// while somebody may still remember its last holder.
     pub next_offset: u32,
+    /// Set if its spec has a range or a gateway, and the cluster's level honours them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub layout: Option<Layout>,
+}
+
+/// The parts of a subnet that `--ip-range` and `--gateway` chose.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Layout {
+    /// Addresses are allocated only from it.
+    pub range: Option<Subnet>,
+    /// The offset of the address that is reserved as the gateway.
+    pub gateway: u32,
+}
+
+impl Layout {
+    /// The offset of the gateway if none was chosen. Listings show it, so it is kept free.
+    pub(super) const GATEWAY: u32 = 1;
+
+    /// `None` if the spec leaves both to the defaults.
+    pub(super) fn of(spec: &NetworkSpec, subnet: Subnet) -> Option<Self> {
+        let config = spec.ipam.config.iter().find(|it| !it.is_ipv6())?;
+        let range = config.ip_range.parse::<Subnet>().ok();
+        let range = range.filter(|it| it.overlaps(&subnet) && it.prefix() >= subnet.prefix());
+        let gateway = config.gateway.parse().ok().and_then(|it| subnet.offset(it));
+        let gateway = gateway.filter(|offset| *offset > 0 && subnet.host(*offset).is_some());
+        let gateway = gateway.unwrap_or(Self::GATEWAY);
+        (range.is_some() || gateway != Self::GATEWAY).then_some(Self { range, gateway })
+    }
 }
 
 /// Who holds an address.
@@ -140,14 +168,37 @@ impl Network {
         1 + u64::from(self.gateway(node).is_none())
     }
 
-    /// Addresses that nobody holds.
-    pub fn free(&self) -> u64 {
-        self.usable().saturating_sub(self.held.len() as u64)
+    /// The part of its subnet that addresses are allocated from, if that is restricted.
+    pub fn range(&self) -> Option<Subnet> {
+        self.layout?.range
     }
 
-    /// Addresses that can be held.
+    /// The offset of the address that listings show as its gateway.
+    pub fn gateway_offset(&self) -> u32 {
+        self.layout.map_or(Layout::GATEWAY, |it| it.gateway)
+    }
+
+    /// The offsets that addresses are allocated from.
+    pub(super) fn pool(&self) -> Range<u32> {
+        let size = |subnet: Subnet| u32::try_from(subnet.size()).unwrap_or(u32::MAX);
+        let range = self.range().unwrap_or(self.subnet);
+        let first = self.subnet.offset(range.base()).unwrap_or(0);
+        let end = first.saturating_add(size(range));
+        first.max(1)..end.min(size(self.subnet).saturating_sub(1))
+    }
+
+    /// Addresses that nobody holds.
+    pub fn free(&self) -> u64 {
+        let held = match self.range() {
+            Some(_) => self.held.range(self.pool()).count(),
+            None => self.held.len(),
+        };
+        self.usable().saturating_sub(held as u64)
+    }
+
+    /// Addresses that can be allocated.
     pub fn usable(&self) -> u64 {
-        self.subnet.size() - 2
+        self.pool().len() as u64
     }
 
     /// Whether a fifth of the addresses or less is left.

@@ -64,9 +64,12 @@ pub enum Rejected {
     PoolExhausted { prefix: u8, pools: String },
     #[error("no free address in network {network} ({subnet})")]
     AddressesExhausted { network: String, subnet: Subnet },
-    #[error("node {name} is the last manager: promote another node first")]
+    #[error(
+        "attempting to demote the last manager of the swarm, or to remove it: node {name} is a cluster manager, \
+         and the only one; promote another node first"
+    )]
     LastManager { name: String },
-    #[error("node {name} is a manager: demote it first, or use --force")]
+    #[error("node {name} is a cluster manager: demote it first, or use --force")]
     StillManager { name: String },
     #[error("node {name} is not down and can't be removed: stop it first, or use --force")]
     NodeNotDown { name: String },
@@ -79,7 +82,7 @@ pub enum Rejected {
         task: TaskId,
         service: String,
     },
-    #[error("service {name} has no previous spec to roll back to")]
+    #[error("service {name} does not have a previous spec to roll back to")]
     NoPreviousSpec { name: String },
     #[error("service {name}: {problem}")]
     NotNow { name: String, problem: String },
@@ -96,7 +99,8 @@ pub enum Rejected {
     )]
     RunGoesOn { name: String, run: u64 },
     #[error(
-        "service {name}: {what} cannot be changed by an update; remove the service and create it again"
+        "{}service {name}: {what} cannot be changed by an update; remove the service and create it again",
+        docker_phrase(.what)
     )]
     Unchangeable { name: String, what: String },
     #[error(
@@ -145,6 +149,15 @@ pub enum Rejected {
     PoolOverlapsHosts { pools: String, with: String },
     #[error("volume {name}: {problem}")]
     Volume { name: String, problem: String },
+}
+
+/// Docker's words for the same refusal, which clients match.
+fn docker_phrase(unchangeable: &str) -> &'static str {
+    match unchangeable {
+        "the name" => "renaming services is not supported: ",
+        "the mode" => "service mode change is not allowed: ",
+        _ => "",
+    }
 }
 
 fn users(services: &[String]) -> String {

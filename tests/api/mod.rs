@@ -8,6 +8,7 @@
 mod bad_input;
 mod bollard;
 mod cluster;
+mod compatibility;
 mod conformance;
 pub(crate) mod containers;
 mod docker_cli;

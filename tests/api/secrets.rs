@@ -146,15 +146,13 @@ async fn what_is_wrong_with_a_secret_is_said_without_it() {
             "drivers of secrets",
         ),
         (with("Templating", json!({"Name": "jinja"})), 400, "golang"),
-        (
-            json!({"Name": "db", "Data": template, "Templating": {"Name": "golang"}}),
-            400,
-            "line 2",
-        ),
     ] {
         let answer = silent(server.post("/secrets/create", &body).await).expect(status);
         assert!(answer.message().contains(message), "{}", answer.message());
     }
+    let broken = json!({"Name": "broken", "Data": template, "Templating": {"Name": "golang"}});
+    let warned = silent(server.post("/secrets/create", &broken).await).expect(201);
+    assert!(warned.json()["Warnings"].to_string().contains("line 2"));
     let largest = with("Data", json!(STANDARD.encode(vec![7_u8; 511_999])));
     server.post("/secrets/create", &largest).await.expect(201);
 }

@@ -65,15 +65,8 @@ fn limits_are_where_they_are_said_to_be() {
         )),
         [
             "TaskTemplate.Resources.Limits.NanoCPUs",
-            "TaskTemplate.Resources.Limits.MemoryBytes",
-            "TaskTemplate.Resources.Limits.Pids"
+            "TaskTemplate.Resources.Limits.MemoryBytes"
         ]
-    );
-    assert_eq!(
-        fields(resources(
-            json!({"Limits": {"MemoryBytes": 5_000_000}, "Reservations": {"MemoryBytes": 6_000_000}})
-        )),
-        ["TaskTemplate.Resources.Reservations.MemoryBytes"]
     );
 }
 

@@ -89,6 +89,48 @@ fn what_only_looks_wrong_is_done() {
     assert_eq!(text(&stored, "/Spec/Data"), "YQBi");
 }
 
+#[test]
+fn a_mistake_that_swarm_accepts_is_a_warning() {
+    let local = cluster(1, 1).unwrap();
+    for (flags, expected) in [
+        (
+            "--limit-memory 64m --reserve-memory 128m",
+            "at most the limit",
+        ),
+        ("--limit-cpu 1000000", "8192 CPUs"),
+        ("--constraint node.color==red", "node.labels.NAME"),
+        (
+            "--mount type=volume,source=data,target=../x",
+            "begins with /",
+        ),
+        (
+            "--mount type=tmpfs,target=/x --mount type=tmpfs,target=/x/",
+            "duplicate mount point",
+        ),
+        (
+            "--mount type=bind,source=/a,target=/x,bind-recursive=readonly",
+            "add readonly",
+        ),
+    ] {
+        let line = format!("service create -d {flags} web:1");
+        let output = local[0]
+            .swarmr(&line.split(' ').collect::<Vec<_>>())
+            .unwrap();
+        assert!(
+            output.code == Some(0) && output.stderr.contains(expected),
+            "{output}"
+        );
+    }
+}
+
+#[test]
+fn names_that_differ_in_case_conflict() {
+    let local = cluster(1, 1).unwrap();
+    run(&local[0], "service create -d --name web web:1");
+    let twin = command("service create -d --name WEB web:1", 4, &["already exists"]);
+    twin.judge(&local[0]).unwrap();
+}
+
 /// A service as a client would create it, with one thing changed.
 fn service(pointer: &str, value: Value) -> Value {
     let mut spec = json!({

@@ -21,6 +21,7 @@ use super::hold;
 use super::samples::{add_node, description, network, node, spec, story, task};
 
 const LAN: NetworkId = NetworkId::from_bits(30);
+const RANGED: NetworkId = NetworkId::from_bits(31);
 
 pub(super) fn attach_request(id: u128) -> AttachRequest {
     AttachRequest {
@@ -172,5 +173,25 @@ fn networking_state_is_written_as_its_releases_understand_it() {
     group.hold("snapshot", state.to_snapshot().unwrap(), again);
     let assignment = state.assignment(node(2), Stamp::default(), &BTreeSet::new());
     hold(&mut group, "assignment", &assignment.unwrap());
+    hold(
+        &mut group,
+        "network-with-range",
+        &**with_range().network(RANGED).unwrap(),
+    );
     group.finish();
+}
+
+fn with_range() -> State {
+    let mut state = state();
+    let config =
+        json!({"Subnet": "172.30.0.0/24", "IPRange": "172.30.0.128/29", "Gateway": "172.30.0.254"});
+    let op = Op::CreateNetwork {
+        id: RANGED,
+        spec: Box::new(spec(
+            json!({"Name": "ranged", "IPAM": {"Config": [config]}}),
+        )),
+    };
+    let reply = state.apply(state.index() + 1, Command::new(Timestamp(1_000), op));
+    assert!(!matches!(reply, Reply::Rejected(_)), "{reply:?}");
+    state
 }

@@ -50,7 +50,10 @@ fn refusal(call: Call, status: u16, message: String) -> RuntimeError {
         (Call::CreateContainer | Call::Container, 404) if about_network => {
             RuntimeError::NoSuchNetwork(message)
         }
-        (Call::Container, 404) => RuntimeError::NoSuchContainer(message),
+        // A start fails with the same status if a volume's subpath is missing.
+        (Call::Container, 404) if lower.contains("no such container") => {
+            RuntimeError::NoSuchContainer(message)
+        }
         (Call::CreateContainer, 409) => RuntimeError::NameInUse(message),
         (Call::CreateContainer, _) if lower.contains(NO_SOURCE) => {
             let path = message.rsplit(": ").next().unwrap_or_default();
@@ -110,6 +113,12 @@ mod tests {
                 404,
                 "No such container: a",
                 RuntimeError::NoSuchContainer,
+            ),
+            (
+                Container,
+                404,
+                "cannot access path /v/sub: no such file or directory",
+                RuntimeError::Refused,
             ),
             (
                 Container,

@@ -1,20 +1,24 @@
 //! The cluster's settings, and entering it.
 
+use std::net::IpAddr;
+
 use serde_json::Value;
 
 use super::problem;
 use crate::api::control::{InitRequest, JoinRequest};
 use crate::api::error::ApiError;
-use crate::api::lenient::{decode, is_trivial, parse, read};
+use crate::api::lenient::{decode, is_trivial, parse, read, shape};
 use crate::api::wire::{SwarmInit, SwarmJoin};
 use crate::spec::network::Subnet;
 use crate::spec::remote::ClusterExtension;
+use crate::spec::validate::Problem;
 use crate::spec::{ClusterSpec, Nanos};
 
 const HOUR: Nanos = Nanos::from_secs(3600);
 
 /// The settings of a cluster.
-pub(in crate::api) fn cluster(value: Value) -> Result<ClusterSpec, ApiError> {
+pub(in crate::api) fn cluster(mut value: Value) -> Result<ClusterSpec, ApiError> {
+    shape::CLUSTER.conform(&mut value)?;
     let mut spec: ClusterSpec = decode(value)?;
     if spec.name.is_empty() {
         "default".clone_into(&mut spec.name);
@@ -74,7 +78,7 @@ pub(in crate::api) fn init(body: &[u8]) -> Result<InitRequest, ApiError> {
         let config = spec.encryption_config.get_or_insert_default();
         config.auto_lock_managers = true;
     }
-    let mut problems = Vec::new();
+    let mut problems = Vec::from_iter(unspecified(&init.data_path_addr));
     let mut address_pools = Vec::with_capacity(init.default_addr_pool.len());
     for (place, text) in init.default_addr_pool.iter().enumerate() {
         match text.parse::<Subnet>() {
@@ -125,7 +129,7 @@ pub(in crate::api) fn join(body: &[u8]) -> Result<JoinRequest, ApiError> {
         .into_iter()
         .filter(|addr| !addr.is_empty())
         .collect();
-    let mut problems = Vec::new();
+    let mut problems = Vec::from_iter(unspecified(&join.data_path_addr));
     if remote_addrs.is_empty() {
         problems.push(problem(
             "RemoteAddrs",
@@ -151,6 +155,14 @@ pub(in crate::api) fn join(body: &[u8]) -> Result<JoinRequest, ApiError> {
         token: join.join_token,
         availability: join.availability,
     })
+}
+
+fn unspecified(data_path_addr: &str) -> Option<Problem> {
+    let address: IpAddr = data_path_addr.parse().ok()?;
+    let allowed = "data path address must be a non-zero IP address or network interface";
+    address
+        .is_unspecified()
+        .then(|| problem("DataPathAddr", data_path_addr, allowed))
 }
 
 fn refuse_ca_config(spec: &ClusterSpec, names: &[&str]) -> Result<(), ApiError> {

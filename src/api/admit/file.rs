@@ -1,19 +1,18 @@
 //! Secrets and configs, as they are stored.
 
 use base64::Engine as _;
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use super::refuse_own_object;
+use super::{refuse_own_object, unknown_field};
 use crate::api::error::ApiError;
-use crate::api::lenient::{decode, is_trivial, parse};
+use crate::api::lenient::{decode, is_trivial, parse, shape};
 use crate::spec::secret::SecretPayload;
-use crate::spec::validate::{validate_config, validate_secret};
+use crate::spec::validate::{template_warnings, validate_config, validate_secret};
 use crate::spec::{ConfigSpec, SecretSpec};
 
 /// A config.
 pub(in crate::api) fn config(body: &[u8]) -> Result<ConfigSpec, ApiError> {
-    let mut spec: ConfigSpec = read_config(body)?;
-    spec.templating = spec.templating.filter(|it| !it.name.is_empty());
+    let spec = read_config(body)?;
     match validate_config(&spec) {
         problems if problems.is_empty() => Ok(spec),
         problems => Err(ApiError::invalid("config", problems)),
@@ -35,16 +34,45 @@ pub(in crate::api) fn config_update(
     Ok(spec)
 }
 
+/// The probable mistakes in the body of a new config or secret.
+pub(in crate::api) fn file_warnings(body: &[u8]) -> Result<Vec<String>, ApiError> {
+    let sent = parse_file(body)?;
+    let spec = read_secret(body)?;
+    let mistakes = template_warnings(spec.templating.as_ref(), spec.data.expose());
+    let kept = json!({"Name": spec.name, "Labels": spec.labels, "Templating": spec.templating, "Data": ""});
+    let unknown = shape::dropped(&sent, &kept, "");
+    let mistakes = mistakes.iter().map(ToString::to_string);
+    Ok(mistakes
+        .chain(unknown.iter().map(|path| unknown_field(path)))
+        .collect())
+}
+
+fn parse_file(body: &[u8]) -> Result<Value, ApiError> {
+    let mut value = parse(body)?;
+    // `base64` wraps its output, and Go's decoder skips line breaks.
+    if let Some(Value::String(data)) = value.get_mut("Data") {
+        data.retain(|char| !matches!(char, '\r' | '\n'));
+    }
+    let driver = &value["Templating"];
+    let is_unnamed = driver.get("Name").is_none_or(|name| name == "");
+    if driver.is_object()
+        && is_unnamed
+        && let Some(fields) = value.as_object_mut()
+    {
+        fields.remove("Templating");
+    }
+    Ok(value)
+}
+
 fn read_config(body: &[u8]) -> Result<ConfigSpec, ApiError> {
-    let value = parse(body)?;
+    let value = parse_file(body)?;
     refuse_own_object(&value)?;
     decode(value)
 }
 
 /// A secret.
 pub(in crate::api) fn secret(body: &[u8]) -> Result<SecretSpec, ApiError> {
-    let mut spec = read_secret(body)?;
-    spec.templating = spec.templating.filter(|it| !it.name.is_empty());
+    let spec = read_secret(body)?;
     match validate_secret(&spec) {
         problems if problems.is_empty() => Ok(spec),
         problems => Err(ApiError::invalid("secret", problems)),
@@ -68,7 +96,7 @@ pub(in crate::api) fn secret_update(
 
 /// The payload is taken out before anything else is read: errors of the reader quote what they read.
 fn read_secret(body: &[u8]) -> Result<SecretSpec, ApiError> {
-    let mut value = parse(body)?;
+    let mut value = parse_file(body)?;
     let data = value.as_object_mut().and_then(|spec| spec.remove("Data"));
     let data = payload(data.as_ref())?;
     refuse_own_object(&value)?;

@@ -21,23 +21,26 @@ use crate::spec::validate::{self, Problem};
 
 pub(super) use autoscale::{asked_for, scale_changed, scale_new};
 pub(super) use cluster::{cluster, init, join};
-pub(super) use file::{config, config_update, secret, secret_update};
+pub(super) use file::{config, config_update, file_warnings, secret, secret_update};
 pub(super) use network::{local_network, network};
 pub(super) use ports::leave_nodes_theirs;
 pub(super) use registry::{registry, registry_name};
-pub(super) use service::{resolve_networks, service, with_name};
+pub(super) use service::{resolve_networks, service, service_warnings, with_name};
 pub(super) use webhook::webhook;
 
 /// A node's settings. Role and availability must be said: a client that forgets one would demote
 /// or activate the node.
 pub(super) fn node(body: &[u8]) -> Result<NodeSpec, ApiError> {
-    let value = parse(body)?;
+    let mut value = parse(body)?;
     refuse_own_object(&value)?;
     let mut problems = Vec::new();
     for (field, words) in [
         ("Role", ["worker", "manager"].as_slice()),
         ("Availability", ["active", "pause", "drain"].as_slice()),
     ] {
+        if let Some(Value::String(word)) = value.get_mut(field) {
+            word.make_ascii_lowercase();
+        }
         let got = value.get(field).and_then(Value::as_str).unwrap_or_default();
         if !words.contains(&got) {
             problems.push(Problem {
@@ -67,6 +70,13 @@ fn problem(field: &str, got: &str, allowed: &str) -> Problem {
         allowed: allowed.to_owned(),
         fix: String::new(),
     }
+}
+
+fn unknown_field(path: &str) -> String {
+    format!(
+        "{}: the field is unknown and has no effect",
+        path.escape_debug()
+    )
 }
 
 /// swarmr's own object at the top of a spec that has none: only services do.

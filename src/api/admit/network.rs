@@ -1,5 +1,7 @@
 //! Networks of the cluster.
 
+use hyper::StatusCode;
+
 use crate::api::error::ApiError;
 use crate::api::wire::NetworkCreate;
 use crate::spec::NetworkSpec;
@@ -10,6 +12,15 @@ use crate::spec::validate::{validate_local_network, validate_network};
 
 /// A network of the cluster.
 pub(in crate::api) fn network(create: NetworkCreate) -> Result<NetworkSpec, ApiError> {
+    if create.scope == "local" {
+        let why = "cannot downgrade network scope for overlay networks: remove --scope local";
+        return Err(ApiError::new(StatusCode::FORBIDDEN, why));
+    }
+    if create.enable_ipv4 == Some(false) {
+        return Err(ApiError::bad_request(
+            "IPv4 cannot be disabled on an overlay network: remove --ipv4=false",
+        ));
+    }
     refuse_unbuilt_network(&create)?;
     let mut options = create.options;
     // Listings say it of every network.
@@ -91,33 +102,20 @@ fn refuse_unbuilt_network(create: &NetworkCreate) -> Result<(), ApiError> {
             .iter()
             .any(|config| !config.auxiliary_addresses.is_empty())
     });
-    let ipam_options =
-        ipam.is_some_and(|ipam| ipam.options.as_ref().is_some_and(|o| !o.is_empty()));
-    for (asked, name) in [
-        (
-            create.config_only
-                || create
-                    .config_from
-                    .as_ref()
-                    .is_some_and(|from| !is_default(from)),
-            "overlay networks from configurations (ConfigOnly, ConfigFrom)".to_owned(),
-        ),
-        (
-            create.enable_ipv4 == Some(false),
-            "overlay networks without IPv4".to_owned(),
-        ),
-        (
-            auxiliary,
-            "auxiliary addresses (AuxiliaryAddresses)".to_owned(),
-        ),
-        (
-            ipam_options,
-            "options of address management (IPAM.Options)".to_owned(),
-        ),
-    ] {
-        if asked {
-            return Err(ApiError::not_built(&name));
-        }
+    if create.config_only
+        || create
+            .config_from
+            .as_ref()
+            .is_some_and(|from| !is_default(from))
+    {
+        return Err(ApiError::not_built(
+            "overlay networks from configurations (ConfigOnly, ConfigFrom)",
+        ));
+    }
+    if auxiliary {
+        return Err(ApiError::not_built(
+            "auxiliary addresses (AuxiliaryAddresses)",
+        ));
     }
     Ok(())
 }

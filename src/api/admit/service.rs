@@ -2,13 +2,13 @@
 
 use serde_json::Value;
 
-use super::problem;
+use super::{problem, unknown_field};
 use crate::api::error::ApiError;
-use crate::api::lenient::{decode, is_trivial, parse};
+use crate::api::lenient::{decode, is_trivial, parse, shape};
 use crate::spec::network::is_nodes_own;
 use crate::spec::policy::{FailureAction, UpdateConfig, UpdateOrder};
 use crate::spec::service::{EndpointMode, NetworkAttachmentConfig};
-use crate::spec::validate::{Problem, allow_stored, validate};
+use crate::spec::validate::{Problem, allow_stored, validate, warnings};
 use crate::spec::{Mode, ServiceSpec};
 use crate::state::{AnyNetwork, FindError, State};
 
@@ -18,6 +18,7 @@ pub(in crate::api) fn service(
     mut value: Value,
     stored: Option<&ServiceSpec>,
 ) -> Result<ServiceSpec, ApiError> {
+    shape::SERVICE.conform(&mut value)?;
     refuse_unbuilt_service(&value)?;
     let mut problems = read_mode(&mut value);
     let mut spec: ServiceSpec = decode(value)?;
@@ -33,16 +34,36 @@ pub(in crate::api) fn service(
     }
 }
 
+/// The probable mistakes in a body that [`service`] has accepted.
+pub(in crate::api) fn service_warnings(body: &[u8]) -> Result<Vec<String>, ApiError> {
+    let mut sent = parse(body)?;
+    let mut unknown = shape::SERVICE.conform(&mut sent)?;
+    read_mode(&mut sent);
+    let mut spec: ServiceSpec = decode(sent.clone())?;
+    let template = &mut spec.task_template;
+    template.other.clear();
+    template
+        .container_spec
+        .other
+        .retain(|name, _| name == "Privileges");
+    let mut kept = serde_json::to_value(&spec).unwrap_or_default();
+    // Unknown settings of swarmr's own are refused.
+    kept["Swarmr"] = sent["Swarmr"].take();
+    unknown.extend(shape::dropped(&sent, &kept, ""));
+    normalise(&mut spec);
+    let mistakes = warnings(&spec).into_iter().map(|it| it.to_string());
+    Ok(mistakes
+        .chain(unknown.iter().map(|path| unknown_field(path)))
+        .collect())
+}
+
 /// The same body with a name, if it has none.
 pub(in crate::api) fn with_name(
     body: &[u8],
     name: impl FnOnce() -> String,
 ) -> Result<Value, ApiError> {
     let mut value = parse(body)?;
-    let named = value
-        .get("Name")
-        .and_then(Value::as_str)
-        .is_some_and(|name| !name.is_empty());
+    let named = value.get("Name").is_some_and(|name| name != "");
     if let (false, Some(body)) = (named, value.as_object_mut()) {
         body.insert("Name".to_owned(), Value::String(name()));
     }
@@ -67,6 +88,17 @@ pub(in crate::api) fn resolve_networks(
         }
         network.target = found.id().to_string();
     }
+    let mut distinct: Vec<NetworkAttachmentConfig> = Vec::new();
+    for network in std::mem::take(&mut spec.task_template.networks) {
+        match distinct.iter_mut().find(|it| it.target == network.target) {
+            Some(first) => {
+                first.aliases.extend(network.aliases);
+                first.driver_opts.extend(network.driver_opts);
+            }
+            None => distinct.push(network),
+        }
+    }
+    spec.task_template.networks = distinct;
     Ok(())
 }
 
@@ -76,6 +108,16 @@ fn normalise(spec: &mut ServiceSpec) {
     let former: Vec<NetworkAttachmentConfig> = std::mem::take(&mut spec.networks);
     if template.networks.is_empty() {
         template.networks = former;
+    }
+    for mount in &mut template.container_spec.mounts {
+        // Docker's default type is bind. Other sources stay the names of volumes, which Docker fails to mount.
+        let is_volume = mount
+            .options
+            .get("VolumeOptions")
+            .is_some_and(|it| !is_trivial(it));
+        if mount.kind.is_none() && mount.source.starts_with('/') && !is_volume {
+            mount.kind = Some("bind".to_owned());
+        }
     }
     let isolation = &mut template.container_spec.isolation;
     if isolation.as_deref().is_none_or(str::is_empty) {
@@ -120,9 +162,6 @@ fn read_mode(value: &mut Value) -> Vec<Problem> {
         return Vec::new();
     };
     let names: Vec<String> = mode.keys().cloned().collect();
-    let replicas_of_global = mode
-        .get("Global")
-        .is_some_and(|global| global.get("Replicas").is_some());
     if names.is_empty() || names.len() > 1 {
         body.remove("Mode");
     }
@@ -131,13 +170,6 @@ fn read_mode(value: &mut Value) -> Vec<Problem> {
             "Mode",
             &names.join(" and "),
             "must specify only one service mode",
-        )];
-    }
-    if replicas_of_global {
-        return vec![problem(
-            "Mode.Global.Replicas",
-            "a number of replicas",
-            "replicas can only be used with replicated mode",
         )];
     }
     Vec::new()
@@ -179,6 +211,9 @@ fn refuse_unbuilt_service(value: &Value) -> Result<(), ApiError> {
         .and_then(Value::as_str)
     {
         None | Some("" | "container") => Ok(()),
-        Some(other) => Err(ApiError::not_built(&format!("the runtime {other}"))),
+        Some("plugin") => Err(ApiError::not_built("the runtime plugin")),
+        Some(other) => Err(ApiError::bad_request(format!(
+            "unsupported runtime {other:?}: TaskTemplate.Runtime must be container"
+        ))),
     }
 }

@@ -28,6 +28,19 @@ pub(super) struct Entry {
     /// When it was written, as its engine says. Such texts are in the order of their times.
     pub(super) at: Bytes,
     pub(super) text: Bytes,
+    /// `name=value,…`, as the log options `labels`, `env` and `tag` ask for.
+    pub(super) attributes: Bytes,
+}
+
+impl Entry {
+    /// Takes the attributes off the text of an entry that was requested with details.
+    pub(super) fn split_attributes(mut self) -> Self {
+        if let Some(space) = self.text.iter().position(|byte| *byte == b' ') {
+            self.attributes = self.text.split_to(space);
+            self.text.advance(1);
+        }
+        self
+    }
 }
 
 /// Cuts what comes into entries. All engines are asked for times.
@@ -102,6 +115,7 @@ fn entry(origin: Origin, mut payload: Bytes) -> Entry {
         origin,
         at,
         text: payload,
+        attributes: Bytes::new(),
     }
 }
 
@@ -124,6 +138,10 @@ impl Style {
         }
         if self.details && entry.origin != Origin::Daemon {
             payload.extend_from_slice(details.as_bytes());
+            if !entry.attributes.is_empty() {
+                payload.put_u8(b',');
+                payload.extend_from_slice(&entry.attributes);
+            }
             payload.put_u8(b' ');
         }
         payload.extend_from_slice(&entry.text);
@@ -160,6 +178,7 @@ mod tests {
             origin: Origin::Output,
             at: Bytes::copy_from_slice(at.as_bytes()),
             text: Bytes::copy_from_slice(text.as_bytes()),
+            attributes: Bytes::new(),
         }
     }
 
@@ -200,6 +219,18 @@ mod tests {
         cutter.add(&[1, 0, 0, 0, 0xff, 0xff, 0xff, 0xff, b'x']);
         assert_eq!(cutter.take().unwrap().origin, Origin::Daemon);
         assert_eq!(cutter.take(), None);
+    }
+
+    #[test]
+    fn the_engines_attributes_join_the_details() {
+        let style = Style {
+            timestamps: false,
+            details: true,
+            is_raw: true,
+        };
+        let write = |text| style.write(&output("", text).split_attributes(), "task=1");
+        assert_eq!(write("env=prod two words"), "task=1,env=prod two words");
+        assert_eq!(write(" two words"), "task=1 two words");
     }
 
     #[test]

@@ -220,6 +220,7 @@ impl Followed {
         Some(Entry {
             origin: Origin::Errors,
             at: now.into(),
+            attributes: bytes::Bytes::new(),
             text: format!(
                 "swarmr: the log of {} is missing: {why}\n",
                 self.source.name

@@ -285,6 +285,7 @@ mod tests {
         let entry = |at: &str| Entry {
             origin: Origin::Output,
             at: at.to_owned().into(),
+            attributes: Bytes::new(),
             text: "Hello\n".into(),
         };
         let task = TaskId::from_bits(1);

@@ -131,6 +131,7 @@ fn incomplete(missing: &[String]) -> Entry {
     Entry {
         origin: Origin::Daemon,
         at: Bytes::new(),
+        attributes: Bytes::new(),
         text: format!(
             "warning: incomplete log stream. some logs could not be retrieved for the following reasons:\n  {why}\n"
         )
@@ -150,6 +151,7 @@ mod tests {
                 Some((at, text)) => Ok(Entry {
                     origin: Origin::Output,
                     at: at.to_owned().into(),
+                    attributes: Bytes::new(),
                     text: format!("{text} ").into(),
                 }),
                 None => Err((*entry).to_owned()),

@@ -4,6 +4,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::TryStreamExt as _;
 use futures::stream::{self, Stream};
 use http_body_util::{BodyExt as _, Limited};
 use hyper::StatusCode;
@@ -22,6 +23,7 @@ use crate::state::{State, Task};
 /// For an engine to begin a stream.
 const BEGIN_DEADLINE: Duration = Duration::from_secs(5);
 const MAX_REFUSAL_BYTES: usize = 64 << 10;
+const ATTRIBUTE_OPTIONS: [&str; 5] = ["labels", "labels-regex", "env", "env-regex", "tag"];
 
 /// Entries in the order in which they were written; an error is the last.
 pub(super) type Entries = Pin<Box<dyn Stream<Item = Result<Entry, String>> + Send>>;
@@ -53,6 +55,8 @@ pub(super) struct Source {
     pub(super) details: String,
     /// It writes to a terminal.
     pub(super) is_raw: bool,
+    /// Its log options make the engine store attributes with each entry.
+    has_attributes: bool,
 }
 
 /// An entry, and whose it is.
@@ -67,6 +71,8 @@ impl Source {
         let service = state.service(task.service);
         let spec = service.and_then(|service| service.spec_at(task.spec_version));
         let node = task.node.map(|node| node.to_string()).unwrap_or_default();
+        let driver = spec.and_then(|spec| spec.task_template.log_driver.as_ref());
+        let has_option = |name: &&str| driver.is_some_and(|it| it.options.contains_key(*name));
         Self {
             name: wire::task::name(task, state),
             details: format!(
@@ -74,6 +80,7 @@ impl Source {
                 task.service, task.id
             ),
             is_raw: spec.is_some_and(|spec| spec.task_template.container_spec.tty),
+            has_attributes: ATTRIBUTE_OPTIONS.iter().any(has_option),
             task: task.clone(),
         }
     }
@@ -120,11 +127,14 @@ impl Reader {
                 path.push_str(&format!("&{name}={}", encode(value)));
             }
         }
+        if source.has_attributes {
+            path.push_str("&details=1");
+        }
         let answer = engine.stream(&path, BEGIN_DEADLINE).await;
         let answer = answer.map_err(|error| Missing::Unreadable(error.to_string()))?;
         match answer.status() {
             StatusCode::NOT_FOUND => Err(Missing::Gone),
-            status if status.is_success() => Ok(entries(answer.into_body(), source.is_raw)),
+            status if status.is_success() => Ok(entries(answer.into_body(), source)),
             _ => Err(Missing::Unreadable(refusal(answer.into_body()).await)),
         }
     }
@@ -158,7 +168,15 @@ async fn refusal(body: Incoming) -> String {
     message.unwrap_or("its engine refused").to_owned()
 }
 
-fn entries(body: Incoming, is_raw: bool) -> Entries {
+fn entries(body: Incoming, source: &Source) -> Entries {
+    let entries = cut(body, source.is_raw);
+    match source.has_attributes {
+        true => Box::pin(entries.map_ok(Entry::split_attributes)),
+        false => entries,
+    }
+}
+
+fn cut(body: Incoming, is_raw: bool) -> Entries {
     let read = (Some(body), Cutter::new(is_raw));
     Box::pin(stream::unfold(read, |(mut body, mut cutter)| async move {
         loop {

@@ -195,21 +195,34 @@ fn with_defaults(mut spec: ClusterSpec) -> ClusterSpec {
         .node_cert_expiry
         .get_or_insert(Nanos::from_secs(90 * 24 * 3600));
     spec.encryption_config.get_or_insert_default();
-    let defaults = [
-        (
-            "Raft",
-            json!({
-                "SnapshotInterval": 10000,
-                "KeepOldSnapshots": 0,
-                "LogEntriesForSlowFollowers": 500,
-                "ElectionTick": 10,
-                "HeartbeatTick": 1
-            }),
-        ),
-        ("TaskDefaults", json!({})),
-    ];
-    for (name, value) in defaults {
-        spec.other.entry(name.to_owned()).or_insert(value);
+    let mut raft = json!({});
+    for (name, default) in RAFT_DEFAULTS {
+        raft[name] = raft_setting(&spec, name).unwrap_or(default).into();
     }
+    spec.other.insert("Raft".to_owned(), raft);
+    spec.other
+        .entry("TaskDefaults".to_owned())
+        .or_insert(json!({}));
     spec
+}
+
+const RAFT_DEFAULTS: [(&str, u64); 5] = [
+    ("SnapshotInterval", 10_000),
+    ("KeepOldSnapshots", 0),
+    ("LogEntriesForSlowFollowers", 500),
+    ("ElectionTick", 10),
+    ("HeartbeatTick", 1),
+];
+
+/// Clients send 0 for a setting that their user did not give.
+fn raft_setting(spec: &ClusterSpec, name: &str) -> Option<u64> {
+    spec.other.get("Raft")?[name].as_u64().filter(|it| *it != 0)
+}
+
+/// The Raft settings that differ from Docker's defaults.
+pub(in crate::api) fn changed_raft_settings(spec: &ClusterSpec) -> Vec<&'static str> {
+    let settings = RAFT_DEFAULTS.into_iter();
+    let changed = settings
+        .filter(|(name, default)| raft_setting(spec, name).is_some_and(|it| it != *default));
+    changed.map(|(name, _)| name).collect()
 }

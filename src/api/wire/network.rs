@@ -359,12 +359,13 @@ fn assigned_services(
 
 /// IPv4's first: some clients look at no other.
 pub(super) fn ipam_configs(network: &state::Network) -> Vec<IpamConfig> {
-    let gateway = network.subnet.host(1);
+    let gateway = network.subnet.host(network.gateway_offset());
     let config = IpamConfig {
         subnet: network.subnet.to_string(),
         gateway: gateway
             .map(|gateway| gateway.to_string())
             .unwrap_or_default(),
+        ip_range: network.range().map(|it| it.to_string()).unwrap_or_default(),
         ..IpamConfig::default()
     };
     let config6 = network.subnet6.map(|subnet| IpamConfig {

@@ -284,6 +284,8 @@ pub fn insert_defaults(spec: &ServiceSpec) -> ServiceSpec {
         .container_spec
         .dns_config
         .get_or_insert_with(DnsConfig::default);
+    template.resources.get_or_insert_default();
+    template.placement.get_or_insert_default();
     let defaults = RestartPolicy::default();
     let restart = template
         .restart_policy
@@ -304,6 +306,7 @@ fn fill_update_config(config: &mut Option<UpdateConfig>) {
         ..UpdateConfig::default()
     });
     config.failure_action.get_or_insert(FailureAction::Pause);
-    config.monitor.get_or_insert(UpdatePolicy::MONITOR);
+    let monitor = config.monitor.filter(|it| *it != Nanos::ZERO);
+    config.monitor = monitor.or(Some(UpdatePolicy::MONITOR));
     config.order.get_or_insert(UpdateOrder::StopFirst);
 }

@@ -73,13 +73,28 @@ fn check_template(templating: Option<&Templating>, data: &[u8], found: &mut Find
         );
         return;
     }
-    let problem = match std::str::from_utf8(data) {
-        Ok(text) => template::check_file(text).err().map(|it| it.to_string()),
-        Err(_) => Some("a template is text in UTF-8".to_owned()),
-    };
-    if let Some(problem) = problem {
-        found.add("Data", "a template".to_owned(), &problem, "");
+    match std::str::from_utf8(data).map(template::check_file) {
+        Ok(Ok(())) => {}
+        Ok(Err(error)) => found.warn(
+            "Data",
+            "a template".to_owned(),
+            &error.to_string(),
+            "tasks that use it will fail",
+        ),
+        Err(_) => found.add(
+            "Data",
+            "a template".to_owned(),
+            "a template is text in UTF-8",
+            "",
+        ),
     }
+}
+
+/// The mistakes in the template of a config or secret. Docker finds them only when a task starts.
+pub fn template_warnings(templating: Option<&Templating>, data: &[u8]) -> Vec<Problem> {
+    let mut found = Findings::default();
+    check_template(templating, data, &mut found);
+    found.warnings
 }
 
 /// References to secrets and configs; whether there are such is for the state to say.

@@ -30,12 +30,19 @@ pub(super) fn check_generic(kind: &str, resources: &[GenericResource], found: &m
             }
         };
         if key.0.is_empty() || !fits {
-            found.add(
-                field,
-                resource.to_string(),
-                "a generic resource has a kind, and a number above 0 or a name",
-                "write it as ssd=1 or gpu=UUID1",
-            );
+            let incomplete = |found: &mut Findings| {
+                found.add(
+                    field,
+                    resource.to_string(),
+                    "a generic resource has a kind, and a number above 0 or a name",
+                    "write it as ssd=1 or gpu=UUID1",
+                );
+            };
+            // A negative reservation would add to what its node has.
+            match resource {
+                GenericResource::Discrete(it) if it.value < 0 => incomplete(found),
+                _ => found.leniently(incomplete),
+            }
         } else if !seen.insert(key) {
             found.add(
                 field,

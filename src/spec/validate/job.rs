@@ -11,24 +11,25 @@ pub(super) fn check_job(spec: &ServiceSpec, found: &mut Findings) {
     if !spec.mode.is_job() {
         return;
     }
-    for (name, config) in [
-        ("UpdateConfig", &spec.update_config),
-        ("RollbackConfig", &spec.rollback_config),
-    ] {
-        if config.is_some() {
-            found.add(
-                name,
-                "a config".to_owned(),
-                "update and rollback configuration is not supported for jobs",
-                "leave it out: an update of a job is a new run",
-            );
-        }
+    let unsupported = |name: &str, found: &mut Findings| {
+        found.add(
+            name,
+            "a config".to_owned(),
+            "update and rollback configuration is not supported for jobs",
+            "leave it out: an update of a job is a new run",
+        );
+    };
+    if spec.update_config.is_some() {
+        unsupported("UpdateConfig", found);
+    }
+    if spec.rollback_config.is_some() {
+        found.leniently(|found| unsupported("RollbackConfig", found));
     }
     if let Mode::ReplicatedJob(job) = &spec.mode
         && job.max_concurrent() == 0
         && job.total_completions() > 0
     {
-        found.add(
+        found.warn(
             "Mode.ReplicatedJob.MaxConcurrent",
             "0".to_owned(),
             "1 or more, or nothing would ever run",
@@ -92,7 +93,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::spec::validate::validate;
+    use crate::spec::validate::{validate, warnings};
 
     fn problems(mode: &serde_json::Value, schedule: &serde_json::Value) -> Vec<String> {
         let spec = json!({
@@ -149,7 +150,8 @@ mod tests {
             "UpdateConfig": {"Parallelism": 1},
         });
         let spec: ServiceSpec = serde_json::from_value(spec).unwrap();
-        let said: Vec<String> = validate(&spec).iter().map(ToString::to_string).collect();
+        let found = [validate(&spec), warnings(&spec)].concat();
+        let said: Vec<String> = found.iter().map(ToString::to_string).collect();
         assert_eq!(said.len(), 2, "{said:?}");
         assert!(said[0].contains("not supported for jobs"), "{said:?}");
         assert!(said[1].contains("MaxConcurrent: got 0"), "{said:?}");

@@ -21,7 +21,7 @@ pub(super) fn check_launch(spec: &ServiceSpec, found: &mut Findings) {
         check_mount(&format!("{CONTAINER}.Mounts[{index}]"), mount, found);
     }
     if !container.dir.is_empty() && !container.dir.starts_with('/') {
-        found.add(
+        found.warn(
             format!("{CONTAINER}.Dir"),
             quoted(&container.dir),
             "the working directory is an absolute path",
@@ -68,7 +68,7 @@ fn check_mount(at: &str, mount: &Mount, found: &mut Findings) {
         check_template(format!("{at}.VolumeOptions"), value, found);
     }
     if mount.target == "/" {
-        found.add(
+        found.warn(
             format!("{at}.Target"),
             quoted(&mount.target),
             "nothing can be mounted over the container's root directory",
@@ -81,7 +81,7 @@ fn check_mount(at: &str, mount: &Mount, found: &mut Findings) {
     let is_local = matches!(mount.kind.as_deref(), None | Some("volume"))
         && matches!(driver.and_then(Value::as_str), None | Some("" | "local"));
     if is_local && !mount.source.contains("{{") && !mount.source.chars().all(is_name_char) {
-        found.add(
+        found.warn(
             format!("{at}.Source"),
             quoted(&mount.source),
             "a local volume's name has only letters, digits, '_', '.' and '-'",
@@ -95,7 +95,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::spec::validate::validate;
+    use crate::spec::validate::{validate, warnings};
 
     fn spec(mut container: Value) -> ServiceSpec {
         container["Image"] = json!("app:1");
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_that_fail_on_every_node_are_refused() {
+    fn settings_that_fail_on_every_node_are_reported() {
         let mount =
             |source: &str, target: &str| json!({"Mounts": [{"Source": source, "Target": target}]});
         for (container, field) in [
@@ -117,7 +117,8 @@ mod tests {
             (mount("data", "/{{}}"), "Mounts[0].Target"),
             (mount("data", "/"), "Mounts[0].Target"),
         ] {
-            let problems = validate(&spec(container));
+            let spec = spec(container);
+            let problems = [validate(&spec), warnings(&spec)].concat();
             assert_eq!(problems.len(), 1, "{field}: {problems:?}");
             assert_eq!(problems[0].field, format!("{CONTAINER}.{field}"));
             assert!(!problems[0].to_string().contains("hunter2"));

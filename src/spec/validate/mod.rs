@@ -1,11 +1,14 @@
 //! What is wrong with what a user wrote: every problem at once, each with what is allowed and what
 //! to do. Called by the API before anything is proposed, and by the CLI before it asks.
+//!
+//! A probable mistake that Docker Swarm accepts is a warning, not a problem.
 
 mod affinity;
 mod autoscale;
 mod extension;
 mod files;
 mod host;
+mod ignored;
 mod inventory;
 mod job;
 mod launch;
@@ -23,10 +26,10 @@ use serde::{Deserialize, Serialize};
 
 use super::Nanos;
 
-pub use files::{validate_config, validate_secret};
+pub use files::{template_warnings, validate_config, validate_secret};
 pub(crate) use launch::allow_stored;
-pub use objects::{validate_local_network, validate_network, validate_node};
-pub use service::validate;
+pub use objects::{network_warnings, validate_local_network, validate_network, validate_node};
+pub use service::{validate, warnings};
 pub(crate) use shown::{quoted, quoted_with};
 
 /// Docker's floor: a container below it does not start.
@@ -70,6 +73,7 @@ impl fmt::Display for Problem {
 #[derive(Default)]
 struct Findings {
     problems: Vec<Problem>,
+    warnings: Vec<Problem>,
 }
 
 impl Findings {
@@ -80,6 +84,18 @@ impl Findings {
             allowed: allowed.to_owned(),
             fix: fix.to_owned(),
         });
+    }
+
+    fn warn(&mut self, field: impl Into<String>, got: String, allowed: &str, fix: &str) {
+        self.leniently(|found| found.add(field, got, allowed, fix));
+    }
+
+    /// Runs a check whose problems are only warnings.
+    fn leniently(&mut self, check: impl FnOnce(&mut Self)) {
+        let mut found = Self::default();
+        check(&mut found);
+        self.warnings.append(&mut found.problems);
+        self.warnings.append(&mut found.warnings);
     }
 
     /// A name that cannot be one; `is_allowed` says which characters names have.

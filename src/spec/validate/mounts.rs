@@ -7,6 +7,7 @@ use serde_json::Value;
 use super::Findings;
 use crate::spec::ServiceSpec;
 use crate::spec::container::Mount;
+use crate::spec::nullable::is_trivial;
 use crate::spec::volume::{NameScope, PIN_LABEL};
 
 /// Kinds of mounts that Docker knows and no node here can make.
@@ -16,17 +17,22 @@ const UNMOUNTABLE: [(&str, &str); 2] = [
 ];
 
 pub(super) fn check_mounts(mounts: &[Mount], found: &mut Findings) {
-    let mut targets = BTreeSet::new();
+    let (mut targets, mut directories) = (BTreeSet::new(), BTreeSet::new());
     for (place, mount) in mounts.iter().enumerate() {
         let at = format!("TaskTemplate.ContainerSpec.Mounts[{place}]");
-        check_target(mount, &at, found);
-        if !mount.target.is_empty() && !targets.insert(mount.target.trim_end_matches('/')) {
+        found.leniently(|found| check_target(mount, &at, found));
+        let duplicate = |found: &mut Findings| {
             found.add(
                 format!("{at}.Target"),
                 format!("{:?}", mount.target),
                 "duplicate mount point: each path can be mounted once",
                 "remove one of the mounts",
             );
+        };
+        if !targets.insert(&mount.target) {
+            duplicate(found);
+        } else if !directories.insert(mount.target.trim_end_matches('/')) {
+            found.leniently(duplicate);
         }
         let kind = mount.kind.as_deref().unwrap_or("volume");
         let mut unmountable = UNMOUNTABLE.iter();
@@ -38,10 +44,31 @@ pub(super) fn check_mounts(mounts: &[Mount], found: &mut Findings) {
                 "mount a volume, a bind, a tmpfs or an image",
             );
         }
-        match kind {
-            "bind" => check_bind(mount, &at, found),
-            "tmpfs" => check_tmpfs(mount, &at, found),
-            _ => {}
+        found.leniently(|found| {
+            check_option_groups(mount, kind, &at, found);
+            match kind {
+                "bind" => check_bind(mount, &at, found),
+                "tmpfs" => check_tmpfs(mount, &at, found),
+                _ => {}
+            }
+        });
+    }
+}
+
+fn check_option_groups(mount: &Mount, kind: &str, at: &str, found: &mut Findings) {
+    for (group, owner) in [
+        ("BindOptions", "bind"),
+        ("VolumeOptions", "volume"),
+        ("TmpfsOptions", "tmpfs"),
+        ("ImageOptions", "image"),
+    ] {
+        if kind != owner && mount.options.get(group).is_some_and(|it| !is_trivial(it)) {
+            found.add(
+                format!("{at}.{group}"),
+                format!("a mount of type {kind}"),
+                &format!("these options are for the type {owner}"),
+                "remove them",
+            );
         }
     }
 }
@@ -121,6 +148,14 @@ fn check_bind(mount: &Mount, at: &str, found: &mut Findings) {
 }
 
 fn check_tmpfs(mount: &Mount, at: &str, found: &mut Findings) {
+    if !mount.source.is_empty() {
+        found.add(
+            format!("{at}.Source"),
+            format!("{:?}", mount.source),
+            "a tmpfs has no source",
+            "remove it",
+        );
+    }
     let bytes = option_of(mount, "TmpfsOptions", "SizeBytes").and_then(Value::as_i64);
     if let Some(bytes) = bytes.filter(|bytes| *bytes < 0) {
         found.add(

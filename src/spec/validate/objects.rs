@@ -15,6 +15,15 @@ const LEAST_MTU_OF_IPV6: u16 = 1280;
 
 /// Everything that is wrong with a network.
 pub fn validate_network(spec: &NetworkSpec) -> Vec<Problem> {
+    check_network(spec).problems
+}
+
+/// The settings of a network that do not do what they seem to.
+pub fn network_warnings(spec: &NetworkSpec) -> Vec<Problem> {
+    check_network(spec).warnings
+}
+
+fn check_network(spec: &NetworkSpec) -> Findings {
     let mut found = Findings::default();
     check_network_name(&spec.name, &mut found);
     if spec.ingress && (spec.attachable || spec.internal) {
@@ -28,10 +37,10 @@ pub fn validate_network(spec: &NetworkSpec) -> Vec<Problem> {
     if let Some(said) = spec.options.get(NetworkSpec::ENCRYPTED)
         && !matches!(said.as_str(), "" | "true" | "1" | "false" | "0")
     {
-        found.add(
+        found.warn(
             "Options.encrypted",
             format!("{said:?}"),
-            "a network is encrypted between nodes or, with \"false\", plain",
+            "the network is encrypted, because only \"false\" and \"0\" turn that off",
             "leave --opt encrypted away, or give --opt encrypted=false",
         );
     }
@@ -71,7 +80,17 @@ pub fn validate_network(spec: &NetworkSpec) -> Vec<Problem> {
     for config in six {
         check_ipam6(config, &mut found);
     }
-    found.problems
+    for name in spec.options.keys() {
+        if name != MTU && name != NetworkSpec::ENCRYPTED {
+            found.warn(
+                "Options",
+                quoted(name),
+                &format!("it has no effect; overlays have the options encrypted and {MTU}"),
+                "",
+            );
+        }
+    }
+    found
 }
 
 /// Everything that is wrong with a node-local network. Driver options are checked by each node's
@@ -155,7 +174,7 @@ fn check_network_name(name: &str, found: &mut Findings) {
         found.add(
             "Name",
             quoted(name),
-            "host, bridge and none are networks that every node has of its own",
+            "a network with this name already exists on every node",
             "choose another name",
         );
     }
@@ -208,6 +227,14 @@ fn check_ipam6(config: &IpamConfig, found: &mut Findings) {
         }
     };
     let gateway = config.gateway.parse::<Ipv6Addr>();
+    if !config.ip_range.is_empty() || gateway.as_ref().is_ok_and(|it| *it != subnet.host(1)) {
+        found.warn(
+            "IPAM.Config",
+            format!("a range or gateway in {subnet}"),
+            "it has no effect, because IPv6 addresses are derived from IPv4 addresses",
+            "",
+        );
+    }
     if !config.gateway.is_empty() && !gateway.is_ok_and(|it| subnet.contains(it)) {
         found.add(
             "IPAM.Config.Gateway",

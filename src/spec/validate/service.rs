@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::extension::check_extension;
 use super::files::check_references;
+use super::ignored::check_ignored;
 use super::inventory::check_generic;
 use super::job::check_job;
 use super::launch::check_launch;
@@ -11,17 +12,27 @@ use super::mounts::{check_mounts, check_pins};
 use super::start::{check_dependencies, check_init_containers};
 use super::{
     Findings, MAX_LABEL_LENGTH, MAX_NANO_CPUS, MAX_REPLICAS, MIN_MEMORY_BYTES, MIN_NANO_CPUS,
-    Problem, quoted,
+    Problem, is_name_char, quoted,
 };
-use crate::spec::constraint::Constraint;
+use crate::spec::constraint::{Constraint, ParseConstraintError};
 use crate::spec::container::{ContainerSpec, Healthcheck};
 use crate::spec::image;
 use crate::spec::policy::{RestartPolicy, UpdateConfig};
 use crate::spec::service::{EndpointMode, Placement, PublishMode, ResourceRequirements, Resources};
+use crate::spec::topology::Topology;
 use crate::spec::{Mode, Nanos, ServiceSpec};
 
 /// Everything that is wrong with a service; empty when nothing is.
 pub fn validate(spec: &ServiceSpec) -> Vec<Problem> {
+    check(spec).problems
+}
+
+/// The probable mistakes in a service that do not prevent storing it.
+pub fn warnings(spec: &ServiceSpec) -> Vec<Problem> {
+    check(spec).warnings
+}
+
+fn check(spec: &ServiceSpec) -> Findings {
     let mut found = Findings::default();
     check_service_name(&spec.name, &mut found);
     check_replicas(&spec.mode, &mut found);
@@ -35,13 +46,11 @@ pub fn validate(spec: &ServiceSpec) -> Vec<Problem> {
     if let Some(placement) = &spec.task_template.placement {
         check_placement(placement, &mut found);
     }
-    for (name, config) in [
-        ("UpdateConfig", &spec.update_config),
-        ("RollbackConfig", &spec.rollback_config),
-    ] {
-        if let Some(config) = config {
-            check_update_config(name, config, &mut found);
-        }
+    if let Some(config) = &spec.update_config {
+        check_update_config("UpdateConfig", config, &mut found);
+    }
+    if let Some(config) = &spec.rollback_config {
+        found.leniently(|found| check_update_config("RollbackConfig", config, found));
     }
     if let Some(extension) = &spec.swarmr {
         check_extension(spec, extension, &mut found);
@@ -53,7 +62,7 @@ pub fn validate(spec: &ServiceSpec) -> Vec<Problem> {
     check_endpoint(spec, &mut found);
     check_networks(spec, &mut found);
     check_launch(spec, &mut found);
-    found.problems
+    found
 }
 
 fn check_service_name(name: &str, found: &mut Findings) {
@@ -100,18 +109,19 @@ fn check_container(container: &ContainerSpec, found: &mut Findings) {
         );
     }
     if let Some(grace) = container.stop_grace_period {
-        found.length(format!("{at}.StopGracePeriod"), grace);
+        found.leniently(|found| found.length(format!("{at}.StopGracePeriod"), grace));
     }
     if let Some(health) = &container.healthcheck {
         check_healthcheck(health, found);
     }
     check_mounts(&container.mounts, found);
     check_references(container, found);
+    check_ignored(container, found);
     for (place, entry) in container.env.iter().enumerate() {
         if entry.is_empty() || entry.starts_with('=') {
-            found.add(
+            found.warn(
                 format!("{at}.Env[{place}]"),
-                format!("{entry:?}"),
+                "a variable without a name".to_owned(),
                 "an environment variable is NAME=VALUE",
                 "give it a name",
             );
@@ -170,7 +180,7 @@ fn check_resources(resources: &ResourceRequirements, found: &mut Findings) {
         ),
     ] {
         if limit > 0 && reserved > limit {
-            found.add(
+            found.warn(
                 format!("TaskTemplate.Resources.Reservations.{name}"),
                 reserved.to_string(),
                 &format!("at most the limit, which is {limit}"),
@@ -215,7 +225,7 @@ fn check_amounts(kind: &str, amounts: &Resources, found: &mut Findings) {
         );
     }
     if amounts.nano_cpus > MAX_NANO_CPUS {
-        found.add(
+        found.warn(
             format!("TaskTemplate.Resources.{kind}.NanoCPUs"),
             amounts.nano_cpus.to_string(),
             "invalid cpu value: Must be at most 8192000000000 (8192 CPUs)",
@@ -230,14 +240,6 @@ fn check_amounts(kind: &str, amounts: &Resources, found: &mut Findings) {
             "give an amount such as 64m",
         );
     }
-    if amounts.pids < 0 {
-        found.add(
-            format!("TaskTemplate.Resources.{kind}.Pids"),
-            amounts.pids.to_string(),
-            "0 (no limit) or more",
-            "",
-        );
-    }
 }
 
 fn check_restart_policy(policy: &RestartPolicy, found: &mut Findings) {
@@ -250,11 +252,23 @@ fn check_restart_policy(policy: &RestartPolicy, found: &mut Findings) {
 
 fn check_placement(placement: &Placement, found: &mut Findings) {
     for (place, constraint) in placement.constraints.iter().enumerate() {
-        if let Err(error) = constraint.parse::<Constraint>() {
+        let Err(error) = constraint.parse::<Constraint>() else {
+            continue;
+        };
+        let field = format!("TaskTemplate.Placement.Constraints[{place}]");
+        let (got, allowed) = (format!("{constraint:?}"), error.to_string());
+        if matches!(&error, ParseConstraintError::Key { key, .. } if is_well_formed(key)) {
+            found.warn(
+                field,
+                got,
+                &allowed,
+                "no node satisfies it, so tasks stay pending",
+            );
+        } else {
             found.add(
-                format!("TaskTemplate.Placement.Constraints[{place}]"),
-                format!("{constraint:?}"),
-                &error.to_string(),
+                field,
+                got,
+                &allowed,
                 "write it as node.role==worker or node.labels.zone!=a",
             );
         }
@@ -264,16 +278,22 @@ fn check_placement(placement: &Placement, found: &mut Findings) {
             .spread
             .as_ref()
             .map_or("", |spread| spread.spread_descriptor.as_str());
-        // Docker takes any text. One that names no label divides nothing, which is told and no error.
-        if descriptor.is_empty() {
-            found.add(
+        if Topology::parse(descriptor).is_none() {
+            found.warn(
                 format!("TaskTemplate.Placement.Preferences[{place}]"),
                 format!("{descriptor:?}"),
-                "tasks are spread over node.labels.NAME or engine.labels.NAME",
-                "write spread=node.labels.NAME",
+                &format!("it spreads nothing: it names none of {}", Topology::ALLOWED),
+                "",
             );
         }
     }
+}
+
+/// Whether Docker accepts the key of a constraint, whatever it names.
+fn is_well_formed(key: &str) -> bool {
+    key.len() > 1
+        && key.starts_with(|first: char| first.is_ascii_alphabetic() || first == '_')
+        && key.chars().all(is_name_char)
 }
 
 fn check_update_config(name: &str, config: &UpdateConfig, found: &mut Findings) {
@@ -333,10 +353,10 @@ fn check_networks(spec: &ServiceSpec, found: &mut Findings) {
         if network.target.is_empty() {
             found.add(field, "\"\"".to_owned(), "a network's name or id", "");
         } else if !targets.insert(&network.target) {
-            found.add(
+            found.warn(
                 field,
                 format!("{:?}", network.target),
-                "each network can be named once",
+                "the network is named twice, and is attached once",
                 "remove one of them",
             );
         }

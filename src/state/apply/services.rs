@@ -34,7 +34,12 @@ impl State {
                 version: made.meta.version,
             });
         }
-        if self.service_names.contains_key(&spec.name) {
+        // Names that differ only in case are one name to DNS.
+        let differs_in_case = || {
+            let mut names = self.service_names.keys();
+            self.level() >= Level::THIRD && names.any(|it| it.eq_ignore_ascii_case(&spec.name))
+        };
+        if self.service_names.contains_key(&spec.name) || differs_in_case() {
             return Err(Rejected::NameTaken {
                 kind: Kind::Service,
                 name: spec.name,

@@ -80,6 +80,7 @@ impl AssignedNetwork {
             vni: self.vni,
             held: Held::default(),
             next_offset: 0,
+            layout: None,
         }
     }
 

@@ -10,6 +10,7 @@ use crate::spec::service::PublishMode;
 use crate::spec::subnet6::Subnet6;
 use crate::state::Change;
 use crate::state::command::TaskReport;
+use crate::state::network::{Holder, Layout};
 use crate::state::rejected::Rejected;
 use crate::state::task::{ContainerStatus, TaskState, Waiting};
 
@@ -143,4 +144,21 @@ fn connections_over_ipv6_go_to_tasks_that_take_them() {
     assert_eq!(port.backends.len(), 2);
     let takes = &log.state.task(task_of(1, 2)).unwrap().attachments[0];
     assert_eq!(port.backends6, [takes.address]);
+}
+
+#[test]
+fn addresses_come_from_the_range_and_spare_the_gateway() {
+    let mut log = Log::started();
+    create_network(&mut log, 2, "app", "10.9.0.0/24");
+    let mut app = (**log.state.network(network(2)).unwrap()).clone();
+    app.spec.ipam.config[0].ip_range = "10.9.0.248/29".to_owned();
+    app.spec.ipam.config[0].gateway = "10.9.0.250".to_owned();
+    app.layout = Layout::of(&app.spec, app.subnet);
+    app.held = [(app.gateway_offset(), Holder::Reserved)]
+        .into_iter()
+        .collect();
+    assert_eq!((app.usable(), app.free()), (7, 6));
+    let allocated = std::iter::from_fn(|| app.hold(Holder::Task(task(1))));
+    let hosts: Vec<u8> = allocated.take(10).map(|it| it.octets()[3]).collect();
+    assert_eq!((hosts, app.free()), (vec![248, 249, 251, 252, 253, 254], 0));
 }

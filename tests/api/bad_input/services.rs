@@ -79,19 +79,6 @@ async fn bad_services_are_refused_with_what_is_allowed() {
             "only one service mode",
         ),
         (
-            web_with("/Mode", json!({"Global": {"Replicas": 3}})),
-            400,
-            "replicas can only be used with replicated mode",
-        ),
-        (
-            web_with(
-                "/Mode",
-                json!({"ReplicatedJob": {"MaxConcurrent": 0, "TotalCompletions": 2}}),
-            ),
-            400,
-            "Mode.ReplicatedJob.MaxConcurrent: got 0",
-        ),
-        (
             web_with("/Swarmr", json!({"Schedule": {"Cron": "* * * *"}})),
             400,
             "Swarmr.Schedule.Cron: got \"* * * *\": got 4 fields",
@@ -120,7 +107,7 @@ async fn bad_services_are_refused_with_what_is_allowed() {
         (
             web_with(
                 "/TaskTemplate/Resources/Reservations",
-                json!({"GenericResources": [{"DiscreteResourceSpec": {"Kind": "gpu", "Value": 0}}]}),
+                json!({"GenericResources": [{"DiscreteResourceSpec": {"Kind": "gpu", "Value": -1}}]}),
             ),
             400,
             "a number above 0 or a name",
@@ -177,11 +164,6 @@ async fn bad_services_are_refused_with_what_is_allowed() {
             "both-first",
         ),
         (
-            web_with("/TaskTemplate/ContainerSpec/StopGracePeriod", json!(-1)),
-            400,
-            "StopGracePeriod",
-        ),
-        (
             web_with("/TaskTemplate/ContainerSpec/Healthcheck/Interval", json!(5)),
             400,
             "Healthcheck.Interval",
@@ -225,8 +207,8 @@ async fn bad_services_are_refused_with_what_is_allowed() {
         ),
         (
             web_with("/TaskTemplate/Runtime", json!("attachment")),
-            501,
-            "the runtime attachment",
+            400,
+            "unsupported runtime",
         ),
         (
             web_with(
@@ -264,14 +246,6 @@ async fn bad_services_are_refused_with_what_is_allowed() {
             ),
             400,
             "Constraints[0]",
-        ),
-        (
-            web_with(
-                "/TaskTemplate/Placement/Preferences",
-                json!([{"Spread": {"SpreadDescriptor": ""}}]),
-            ),
-            400,
-            "Preferences[0]",
         ),
         (
             web_with("/TaskTemplate/Networks", json!([{"Target": "nowhere"}])),

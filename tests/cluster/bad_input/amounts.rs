@@ -74,19 +74,6 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
             ),
         ),
         mistake(
-            "a million CPUs",
-            command(
-                "service create --limit-cpu 1000000 web:1",
-                1,
-                &["NanoCPUs", "8192 CPUs"],
-            ),
-            limit(
-                "NanoCPUs",
-                json!(1_000_000_000_000_000_i64),
-                &["NanoCPUs", "8192 CPUs"],
-            ),
-        ),
-        mistake(
             "a duration without a unit",
             command(
                 "service create --update-delay 5 web:1",

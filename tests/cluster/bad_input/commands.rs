@@ -107,11 +107,6 @@ fn commands_about_services_that_cannot_be_done_say_why() {
             1,
             &["cpu", "0.001"],
         ),
-        command(
-            "service create --limit-memory 64m --reserve-memory 128m web:1",
-            1,
-            &["MemoryBytes", "limit"],
-        ),
         // Where.
         command(
             "service create --constraint node.role web:1",

@@ -80,11 +80,6 @@ pub(super) fn mistakes() -> Vec<Mistake<'static>> {
             &["Constraints[0]", "no operator", "KEY==VALUE"],
         ),
         wrong(
-            "an attribute that no node has",
-            "node.color==red",
-            &["Constraints[0]", "node.color", "node.labels.NAME"],
-        ),
-        wrong(
             "a quote that is not closed",
             "node.labels.zone==\"a",
             &["Constraints[0]", "no value"],

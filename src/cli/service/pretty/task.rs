@@ -101,14 +101,6 @@ pub(super) fn write_resources(text: &mut String, service: &Service) -> Result {
     let Some(resources) = &template.resources else {
         return Ok(());
     };
-    let empty = |amounts: &Option<Resources>| {
-        amounts
-            .as_ref()
-            .is_none_or(|amounts| *amounts == Resources::default())
-    };
-    if empty(&resources.reservations) && empty(&resources.limits) {
-        return Ok(());
-    }
     writeln!(text, "Resources:")?;
     write_amounts(text, "Reservations", resources.reservations.as_ref())?;
     write_amounts(text, "Limits", resources.limits.as_ref())

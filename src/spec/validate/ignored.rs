@@ -1,0 +1,67 @@
+//! Settings of a container that Docker accepts and that do not do what they seem to.
+
+use std::net::IpAddr;
+
+use super::{Findings, quoted};
+use crate::spec::ContainerSpec;
+
+const AT: &str = "TaskTemplate.ContainerSpec";
+
+pub(super) fn check_ignored(container: &ContainerSpec, found: &mut Findings) {
+    let isolation = container.isolation.as_deref().unwrap_or_default();
+    if !matches!(isolation, "" | "default") {
+        found.warn(
+            format!("{AT}.Isolation"),
+            quoted(isolation),
+            "it has no effect, because Linux has only the default isolation",
+            "remove it",
+        );
+    }
+    let test = container
+        .healthcheck
+        .as_ref()
+        .and_then(|it| it.test.first());
+    if let Some(kind) = test.filter(|it| !matches!(it.as_str(), "NONE" | "CMD" | "CMD-SHELL")) {
+        found.warn(
+            format!("{AT}.Healthcheck.Test"),
+            quoted(kind),
+            "the engine runs no check of this type",
+            "begin the list with CMD or CMD-SHELL",
+        );
+    }
+    for (index, line) in container.hosts.iter().enumerate() {
+        let mut words = line.split_whitespace();
+        let is_address = |word: &str| word == "host-gateway" || word.parse::<IpAddr>().is_ok();
+        if !(words.next().is_some_and(is_address) && words.next().is_some()) {
+            found.warn(
+                format!("{AT}.Hosts[{index}]"),
+                quoted(line),
+                "an entry is an address, a space and a name",
+                "write it as in /etc/hosts",
+            );
+        }
+    }
+    if !(-1000..=1000).contains(&container.oom_score_adj) {
+        found.warn(
+            format!("{AT}.OomScoreAdj"),
+            container.oom_score_adj.to_string(),
+            "the engine accepts -1000 to 1000",
+            "",
+        );
+    }
+    for (profile, modes) in [
+        ("Seccomp", ["default", "unconfined", "custom"].as_slice()),
+        ("AppArmor", ["default", "disabled"].as_slice()),
+    ] {
+        let privileges = container.other.get("Privileges");
+        let mode = privileges.and_then(|it| it[profile]["Mode"].as_str());
+        if let Some(mode) = mode.filter(|mode| !mode.is_empty() && !modes.contains(mode)) {
+            found.warn(
+                format!("{AT}.Privileges.{profile}.Mode"),
+                quoted(mode),
+                "the mode is unknown, so the default profile is used",
+                &format!("use one of {}", modes.join(", ")),
+            );
+        }
+    }
+}
