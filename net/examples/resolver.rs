@@ -1,9 +1,11 @@
-//! The resolver alone, with as many services as are asked for, for comparisons
-//! (`scripts/bench-network`):
+//! A standalone DNS server with a given number of services, for benchmarks
+//! (`scripts/bench-network`).
 //!
-//! `resolver ADDRESS SERVICES` answers at ADDRESS, port 61053, to callers of 127.0.0.0/8,
-//! for `s0`, `s1` …, each with an address and ten tasks;
-//! `resolver ADDRESS echo` sends back what comes, which no resolver does for less.
+//! `resolver ADDRESS SERVICES` serves clients in 127.0.0.0/8 on ADDRESS, port 61053. The services
+//! are named `s0`, `s1` and so on, and each has a VIP and ten tasks.
+//!
+//! `resolver ADDRESS echo` echoes each datagram, which gives a lower bound on the cost of any
+//! resolver.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
@@ -15,9 +17,9 @@ use net::dns::{DnsNetwork, DnsServer, LISTEN_PORT, Table};
 use net::overlay::Subnet;
 use nix::sys::socket::{MsgFlags, MultiHeaders, SockaddrIn, recvmmsg, sendmmsg};
 
-/// Tasks of each service.
+/// Tasks per service.
 const TASKS: u32 = 10;
-/// Datagrams of one call, as many as the resolver takes.
+/// Datagrams per system call, the same as in the DNS server.
 const BATCH: usize = 32;
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -71,7 +73,7 @@ fn table(gateway: Ipv4Addr, services: u32) -> Table {
     }
 }
 
-/// Sends everything back, many with one call.
+/// Echoes all datagrams, in batches.
 fn echo(socket: &UdpSocket) -> Result<(), Box<dyn Error>> {
     let mut buffers = vec![[0; 512]; BATCH];
     let mut incoming = MultiHeaders::<SockaddrIn>::preallocate(BATCH, None);

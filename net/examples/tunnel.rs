@@ -1,10 +1,10 @@
-//! One of two ends of an encrypted tunnel, in the network namespace that it is
-//! started in: for measuring one kind beside the other.
+//! One end of an encrypted tunnel in the current network namespace, for comparing the kernel and
+//! user-space implementations.
 //!
 //!     tunnel 1|2 kernel|user-space
 //!
-//! The ends are at 192.168.77.1 and .2, and inside the tunnel at 240.83.0.1 and .2.
-//! It says `ready`, and goes on until it is ended.
+//! The ends are at 192.168.77.1 and .2, and inside the tunnel at 240.83.0.1 and .2. The program
+//! prints `ready` and runs until it is killed.
 
 use std::error::Error;
 use std::net::{Ipv4Addr, SocketAddrV4};
@@ -29,7 +29,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     }
 }
 
-/// What has to be kept for the tunnel to go on; nothing by the kernel.
+/// Starts the tunnel and returns the handle that keeps it running. The kernel tunnel needs none.
 async fn start(want: &TunnelWant) -> Result<Option<Tunnel>, Box<dyn Error>> {
     if want.in_user_space {
         return Ok(Some(Tunnel::start(want).await?));

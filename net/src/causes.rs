@@ -1,8 +1,9 @@
-//! Errors in one line.
+//! Single-line formatting of error chains.
 
 use std::error::Error;
 
-/// An error and its causes: no error's own text repeats its cause.
+/// Formats an error and its sources on one line. Assumes that no error's message repeats its
+/// source.
 pub fn in_words(error: &dyn Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();

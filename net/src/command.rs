@@ -1,5 +1,4 @@
-//! Running one of the host's tools (`nft`, `iptables`) with a deadline; the
-//! shells of `balance` call it.
+//! Runs a host tool (`nft`, `iptables`) with a deadline, for the I/O layers of `balance`.
 
 use std::process::Stdio;
 use std::time::Duration;
@@ -8,16 +7,16 @@ use thiserror::Error;
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
-/// How much of a tool's complaint is kept.
+/// Limit on how much of a tool's standard error is kept.
 const COMPLAINT_BYTES: usize = 2000;
 
-/// Why a tool did not do what it was asked.
+/// A tool failed.
 #[derive(Debug, Error)]
 pub enum CommandError {
     /// The tool is not installed.
     #[error("{program} is not installed")]
     Missing { program: String },
-    /// The tool could not be started or talked to.
+    /// The tool could not be started, or its output could not be read.
     #[error("cannot run {program}")]
     Start {
         program: String,
@@ -27,12 +26,12 @@ pub enum CommandError {
     /// The tool was killed at its deadline.
     #[error("{program} gave no answer within {} s", deadline.as_secs())]
     TimedOut { program: String, deadline: Duration },
-    /// The tool ended with an error.
+    /// The tool exited with an error.
     #[error("{program}: {complaint}")]
     Failed { program: String, complaint: String },
 }
 
-/// Runs `program`, feeds it `input` and returns what it printed.
+/// Runs `program` with `input` on its standard input and returns its standard output.
 pub(crate) async fn run(
     program: &str,
     arguments: &[&str],
@@ -41,7 +40,7 @@ pub(crate) async fn run(
 ) -> Result<String, CommandError> {
     match tokio::time::timeout(deadline, talk(program, arguments, input)).await {
         Ok(result) => result,
-        // The child dies with the dropped future.
+        // Dropping the future kills the child.
         Err(_) => Err(CommandError::TimedOut {
             program: program.to_owned(),
             deadline,
@@ -71,7 +70,7 @@ async fn talk(program: &str, arguments: &[&str], input: &str) -> Result<String, 
     let stdin = child.stdin.take();
     let feed = async move {
         if let Some(mut stdin) = stdin {
-            // A tool that ends early closes the pipe; its exit says why.
+            // A tool that exits early closes the pipe. Its exit status gives the reason.
             let _ = stdin.write_all(input.as_bytes()).await;
         }
     };

@@ -1,10 +1,9 @@
-//! The whole data path of a host behind one door: overlays, balancer, names.
+//! The entry point to a host's data path: overlays, load balancing and DNS.
 //!
-//! The daemon's agent says what should be; a task of its own makes the kernel
-//! follow, in an order in which no packet is sent where nobody is: a path is
-//! built before the balancer uses it and taken down after. Every 30 s, when
-//! network devices come or go, and within 5 s after another program has changed
-//! the nftables ruleset, it compares and repairs.
+//! The agent supplies the desired state, and a dedicated task applies it in an order that loses no
+//! packets: a path is built before the load balancer uses it, and removed only afterwards. The task
+//! checks for drift and repairs it every 30 s, when network devices appear or disappear, and within
+//! 5 s after another program changes the nftables ruleset.
 
 mod carrier;
 mod drift;
@@ -34,13 +33,13 @@ pub use figures::Figures;
 pub use problem::Problem;
 use worker::{Request, Worker};
 
-/// Wants waiting to be applied. More callers wait.
+/// Capacity of the request queue. Further callers wait.
 const WAITING: usize = 64;
 
-/// What the data path should be. What is not named is removed.
+/// The desired state of the data path. Anything not listed is removed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Want {
-    /// What encrypted networks are carried by.
+    /// The tunnel that carries encrypted networks.
     pub tunnel: Option<TunnelWant>,
     pub overlay: OverlayWant,
     pub balance: BalanceWant,
@@ -63,8 +62,8 @@ pub enum StartError {
 #[error("the data path is closed")]
 pub struct Closed;
 
-/// The data path of this host. Dropping it stops the task and closes sockets;
-/// what is in the kernel stays and goes on working.
+/// The data path of this host. Dropping it stops the task and closes its sockets. The kernel's
+/// configuration stays and keeps working.
 #[derive(Debug)]
 pub struct DataPath {
     requests: mpsc::Sender<Request>,
@@ -74,10 +73,9 @@ pub struct DataPath {
 }
 
 impl DataPath {
-    /// Starts the task, in the network namespace of the calling thread. Nothing
-    /// in the kernel changes before the first [`apply`](Self::apply).
-    /// `upstreams` are the resolvers for outside names. Names and ports are
-    /// served by this process.
+    /// Starts the task in the network namespace of the calling thread. Nothing in the kernel
+    /// changes before the first [`apply`](Self::apply). `upstreams` are the DNS servers for
+    /// external names. This process serves DNS and holds the ports.
     pub fn start(upstreams: &[SocketAddr]) -> Result<Self, StartError> {
         Self::start_with(Services::Here {
             plane: Plane::default(),
@@ -85,8 +83,8 @@ impl DataPath {
         })
     }
 
-    /// The same with names and ports served by a process that outlives this
-    /// one.
+    /// Like [`start`](Self::start), but a separate process that outlives this one serves DNS and
+    /// holds the ports.
     pub fn start_beside(upstreams: &[SocketAddr], launch: Launch) -> Result<Self, StartError> {
         Self::start_with(Services::There(Remote::new(launch, upstreams.to_vec())))
     }
@@ -104,56 +102,54 @@ impl DataPath {
         })
     }
 
-    /// Makes the data path be `want` and returns what stands in the way. When
-    /// it returns, new connections follow `want`; those to containers that
-    /// neither serve nor are held end right after ([`settle`](Self::settle)).
-    /// Wants are applied one by one, in the order they come.
+    /// Applies `want` and returns the problems encountered. Once it returns, new connections follow
+    /// `want`. Connections to containers that are neither serving nor held are deleted right
+    /// afterwards (see [`settle`](Self::settle)). Calls are applied one at a time, in order.
     pub async fn apply(&self, want: Want) -> Result<Vec<Problem>, Closed> {
         self.ask(|answer| Request::Apply(Box::new(want), answer))
             .await
     }
 
-    /// Returns when nothing is left to be done of what was applied: connections
-    /// to containers that neither serve nor are held have ended.
+    /// Waits for the cleanup after earlier applies, which deletes connections to containers that
+    /// are neither serving nor held.
     pub async fn settle(&self) -> Result<(), Closed> {
         self.ask(Request::Settle).await
     }
 
-    /// Ends these containers when that moment has come and nobody has moved it
-    /// on. In force when it returns `None`.
+    /// Arranges for these containers to be killed when the lease expires without being extended.
+    /// The fence is in effect if this returns `Ok(None)`.
     pub async fn fence(&self, want: FenceWant) -> Result<Option<Problem>, Closed> {
         self.ask(|answer| Request::Fence(want, answer)).await
     }
 
-    /// Compares with the kernel at once and repairs: for after the container
-    /// engine was restarted.
+    /// Checks for drift immediately and repairs it. Call it after the container engine has
+    /// restarted.
     pub async fn reconcile(&self) -> Result<Vec<Problem>, Closed> {
         self.ask(Request::Reconcile).await
     }
 
-    /// Looks how the kernel and the data plane's process compare with what was
-    /// applied last. Nothing of it is mended, except for the kernel's switches.
+    /// Compares the kernel and the data plane process with the last applied state. Repairs nothing
+    /// except sysctls.
     pub async fn compare(&self) -> Result<Comparison, Closed> {
         self.ask(Request::Compare).await
     }
 
-    /// What it holds and has done, in numbers.
+    /// Returns the data path's metrics.
     pub async fn figures(&self) -> Result<Figures, Closed> {
         self.ask(Request::Count).await
     }
 
-    /// What stands in the way now, in words: changes with each comparison too.
+    /// Subscribes to the descriptions of the current problems. Each drift check updates them too.
     pub fn problems(&self) -> watch::Receiver<Vec<String>> {
         self.problems.clone()
     }
 
-    /// The addresses of services that have no task and that somebody waits for.
+    /// Subscribes to the VIPs of scaled-to-zero services that have a waiting connection.
     pub fn called(&self) -> watch::Receiver<BTreeSet<Ipv4Addr>> {
         self.called.clone()
     }
 
-    /// Stops. What is in the kernel and in another process stays and goes on
-    /// working.
+    /// Stops the task. The kernel's configuration and a separate data plane process keep working.
     pub async fn close(self) -> Result<(), Closed> {
         self.ask(Request::Close).await
     }

@@ -1,10 +1,8 @@
-//! Ends containers that nobody has permitted to go on: what keeps two of them
-//! from writing to one disk.
+//! Kills containers whose lease has expired, so that two of them never write to one disk.
 //!
-//! Whoever hears the cluster's leader moves the end of the permission on. It
-//! is counted in [`Moment`]s, on this machine's own clock. When it comes, every
-//! process of the containers is killed, by the kernel and not by the container
-//! engine, which may be hung; and again, should more of them appear.
+//! The agent extends the lease while it is in contact with the leader. The expiry is a [`Moment`]
+//! on this host's own clock. When it passes, every process of the containers is killed directly,
+//! because the container engine may be hung. Processes that appear later are killed too.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -16,15 +14,14 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
-/// How late a look at the clock may be. A machine that slept looks again this
-/// soon after it woke.
+/// Maximum interval between checks of the clock. A host that was suspended checks this soon after
+/// it resumes.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// Digits of a container's id. Nothing shorter is looked for in the names of
-/// control groups: it might be in those of others.
+/// Length of a full container ID. Shorter IDs are never matched against cgroup names, because they
+/// could match other containers.
 const ID_DIGITS: usize = 64;
 
-/// Milliseconds since this machine was started, those in which it slept
-/// included. Nobody sets this clock.
+/// Milliseconds since boot, including suspend (`CLOCK_BOOTTIME`). This clock cannot be set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
 pub struct Moment(pub u64);
 
@@ -41,21 +38,21 @@ impl Moment {
         Self(self.0.saturating_add(length))
     }
 
-    /// How long it is until then; zero when that is over.
+    /// Returns the time from `now` until this moment, or zero if it has passed.
     pub const fn left(self, now: Self) -> Duration {
         Duration::from_millis(self.0.saturating_sub(now.0))
     }
 }
 
-/// What may run, and until when.
+/// The fenced containers and the expiry of their lease.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct FenceWant {
-    /// Whole ids. They need not have been started.
+    /// Full container IDs. The containers need not have been started.
     pub containers: BTreeSet<String>,
     pub until: Moment,
 }
 
-/// Guards containers while it exists.
+/// Enforces the lease until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Fence {
     want: watch::Sender<FenceWant>,
@@ -100,7 +97,7 @@ async fn guard(mut wants: watch::Receiver<FenceWant>) {
     }
 }
 
-/// Kills every process of these containers; how many there were.
+/// Kills every process of these containers and returns their number.
 fn kill(containers: &BTreeSet<String>) -> usize {
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
     let numbers = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok());
@@ -110,7 +107,7 @@ fn kill(containers: &BTreeSet<String>) -> usize {
             // It may be gone by now.
             pidfd_open(pid, PidfdFlags::empty()).ok()
         });
-        // The number may have passed on to another process before we had hold of it.
+        // Check again, because the PID may have been reused before the pidfd was opened.
         process.is_some_and(|process| {
             is_in(*number, containers) && pidfd_send_signal(process, Signal::KILL).is_ok()
         })
@@ -123,8 +120,8 @@ fn is_in(process: i32, containers: &BTreeSet<String>) -> bool {
     groups.is_ok_and(|groups| names_one_of(&groups, containers))
 }
 
-/// Whether a control group is one of these containers' or below it. Engines put
-/// the id into its name: `/docker/ID`, `/system.slice/docker-ID.scope`.
+/// Returns whether a cgroup belongs to one of these containers or is nested in one. Engines put the
+/// ID into its name: `/docker/ID`, `/system.slice/docker-ID.scope`.
 fn names_one_of(groups: &str, containers: &BTreeSet<String>) -> bool {
     let mut whole = containers.iter().filter(|id| id.len() == ID_DIGITS);
     whole.any(|id| groups.contains(id.as_str()))

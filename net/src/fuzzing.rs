@@ -1,5 +1,6 @@
-//! Doors to this crate's own decoders, for `tests/fuzz` alone. Each takes any bytes and gives `None` where they
-//! are not understood. Where they are, it does with them what is done with them, and panics if that is wrong.
+//! Entry points to this crate's decoders, only for `tests/fuzz`. Each takes arbitrary bytes and
+//! returns `None` if they do not parse. Otherwise it processes them as the product would, and
+//! panics if the result is wrong.
 
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
@@ -11,7 +12,8 @@ pub use crate::dns::fuzzing::question;
 pub use crate::quic::fuzzing::frames;
 pub use crate::tunnel::fuzzing::{packets, tunnel_message};
 
-/// PEM, as it lies on disks and comes with a grant; what a handshake shows is the same without its letters.
+/// Parses a PEM certificate chain, as stored on disk or received in a grant. A handshake carries
+/// the same chain as DER.
 pub fn certificates(pem: &[u8]) -> Option<()> {
     let chain = CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>();
     PeerIdentity::from_chain(&chain.ok()?).ok().map(drop)

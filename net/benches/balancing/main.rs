@@ -1,8 +1,8 @@
-//! What balancing costs with many services: a connection by a service address
-//! beside a direct one, and a change of one endpoint.
+//! Benchmark of load balancing with many services: connect time through a VIP compared with a
+//! direct connection, and the time to change one endpoint.
 //!
-//! Builds a host and two containers in network namespaces, loads the table, and
-//! prints a line for each number; with `--json` an object each.
+//! Builds a host and two containers in network namespaces, loads the table, and prints one line per
+//! result, or one object per result with `--json`.
 
 #[path = "../../tests/netns/lab.rs"]
 #[allow(dead_code, clippy::unwrap_used)]
@@ -26,7 +26,7 @@ const CHANGES: u32 = 2_000;
 const CONNECTIONS: usize = 20_000;
 const PORT: u16 = 8080;
 const BRIDGE: &str = "bench0";
-/// Of the backends: the addresses that the server's container really has.
+/// First of the backend addresses that are assigned to the server's container.
 const SERVER: u32 = 0x0a20_0000;
 const VIPS: u32 = 0x0a10_0000;
 
@@ -87,7 +87,8 @@ fn container(lab: &mut Lab, offset: u32) -> String {
     space
 }
 
-/// All services with all backends on one network. The first one's are there.
+/// Returns all services with all their backends on one network. Only the first service's backends
+/// exist.
 fn want() -> Want {
     let vips: Vec<VipWant> = (0..SERVICES)
         .map(|service| VipWant {
@@ -130,8 +131,8 @@ fn want() -> Want {
     }
 }
 
-/// How long it takes until the kernel follows, and until former connections are
-/// looked through: endpoints of services all over the table go and come back.
+/// Removes and restores endpoints of services across the table. Returns the times until the rules
+/// are updated, and the times until conntrack cleanup is done.
 fn changes(lab: &mut Lab, want: &mut Want) -> (Vec<Duration>, Vec<Duration>) {
     let (mut times, mut settled) = (Vec::new(), Vec::new());
     for change in 0..CHANGES {
@@ -158,7 +159,7 @@ fn serve(space: &str) {
     std::thread::spawn(move || while listener.accept().is_ok() {});
 }
 
-/// Direct connections and balanced ones, in turn.
+/// Times direct and load-balanced connections alternately.
 fn connects(client: &str) -> (Vec<Duration>, Vec<Duration>) {
     let (mut direct, mut balanced) = (Vec::new(), Vec::new());
     std::thread::scope(|scope| {
@@ -178,7 +179,7 @@ fn connect(address: Ipv4Addr) -> Duration {
     let start = Instant::now();
     let stream = TcpStream::connect(SocketAddr::from((address, PORT))).expect("it answers");
     let time = start.elapsed();
-    // Reset when dropped, so that no port waits.
+    // Reset on drop, so that no port stays in TIME_WAIT.
     SockRef::from(&stream)
         .set_linger(Some(Duration::ZERO))
         .expect("an open socket");

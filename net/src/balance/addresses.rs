@@ -1,25 +1,25 @@
-//! Many addresses that are compared and thrown away often.
+//! A large address set that is cheap to compare and to drop.
 
 use std::net::Ipv4Addr;
 
 use serde::{Deserialize, Serialize};
 
-/// Addresses, each once, in order. One block of memory: two of a hundred thousand
-/// are compared in the time that a tree takes to be let go of.
+/// A sorted set of addresses in a single allocation. Comparing two sets of 100,000 takes about as
+/// long as dropping one tree of that size.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "Vec<Ipv4Addr>")]
 pub struct Addresses(Vec<Ipv4Addr>);
 
 impl Addresses {
-    /// Whether `address` is among them.
+    /// Returns whether the set contains `address`.
     pub fn contains(&self, address: Ipv4Addr) -> bool {
         self.0.binary_search(&address).is_ok()
     }
 
-    /// Whether all of them are in `other` too.
+    /// Returns whether `other` contains every address of this set.
     pub fn is_subset(&self, other: &Self) -> bool {
         let mut theirs = other.0.iter();
-        // Both are in order: what was passed over once is not looked at again.
+        // Both are sorted, so one pass is enough.
         self.0
             .iter()
             .all(|address| theirs.find(|it| *it >= address) == Some(address))

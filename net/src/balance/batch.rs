@@ -1,6 +1,6 @@
-//! Edits as one netlink batch, and what the kernel answers. Pure.
+//! Encodes element edits as one netlink batch and parses the kernel's responses. Pure.
 //!
-//! All of a batch takes effect at one moment, or none of it does.
+//! The kernel applies a batch atomically.
 
 use super::element::{Edit, Element};
 use super::{Address, TABLE};
@@ -30,7 +30,7 @@ const ELEMENT_VALUE: u16 = 2;
 const ELEMENT_NOTE: u16 = 6;
 const VALUE: u16 = 1;
 const NESTED: u16 = 0x8000;
-/// How `nft` marks a comment among its notes.
+/// Type of a comment in the user data that `nft` attaches to an element.
 const NOTE_COMMENT: u8 = 0;
 const GENERATION_ID: u16 = 1;
 
@@ -38,22 +38,22 @@ const GENERATION_ID: u16 = 1;
 const HEADER_BYTES: usize = 16;
 const NETFILTER_BYTES: usize = 4;
 
-/// A batch, and the number of its last change: the kernel acknowledges that one
-/// when all of them are done.
+/// An encoded batch and the sequence number of its last edit, which the kernel acknowledges once
+/// all edits are applied.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Batch {
     pub(super) bytes: Vec<u8>,
     pub(super) last: u32,
 }
 
-/// What the kernel says about a request.
+/// The kernel's response to a request.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Answer {
-    /// It did the change of that number.
+    /// Acknowledges the edit with this sequence number.
     Done(u32),
     /// The kernel's error number.
     Error(i32),
-    /// How often the packet filter was changed.
+    /// The nftables generation, which counts changes to the ruleset.
     Generation(u32),
 }
 
@@ -92,7 +92,7 @@ pub(super) fn batch<A: Address>(edits: &[Edit<A>]) -> Batch {
     }
 }
 
-/// Asks how often the packet filter was changed.
+/// Encodes a request for the nftables generation.
 pub(super) fn generation() -> Vec<u8> {
     let mut bytes = Vec::new();
     message(
@@ -127,7 +127,7 @@ fn contents<A: Address>(body: &mut Vec<u8>, element: &Element<A>) {
         nested(body, ELEMENT_VALUE, |body| attribute(body, VALUE, &value));
     }
     if let Some(comment) = element.comment() {
-        // Short enough for a byte: the caller cuts it.
+        // The length fits in a byte because the caller truncates the comment.
         let length = u8::try_from(comment.len() + 1).unwrap_or(u8::MAX);
         let mut note = vec![NOTE_COMMENT, length];
         note.extend(comment.as_bytes());
@@ -178,7 +178,7 @@ fn attribute(bytes: &mut Vec<u8>, kind: u16, value: &[u8]) {
     bytes.resize(bytes.len().next_multiple_of(4), 0);
 }
 
-/// What a datagram from the kernel says. What is cut short is left out.
+/// Parses the responses in a datagram from the kernel, skipping truncated ones.
 pub(super) fn answers(datagram: &[u8]) -> Vec<Answer> {
     let mut answers = Vec::new();
     let mut rest = datagram;
@@ -240,7 +240,7 @@ mod tests {
         vec![Edit::Delete(element(4)), Edit::Add(element(5))]
     }
 
-    /// The messages between the first and the last, without their headers.
+    /// Splits a batch into its messages and strips their headers.
     fn bodies(bytes: &[u8]) -> Vec<&[u8]> {
         let mut bodies = Vec::new();
         let mut rest = bytes;
@@ -274,7 +274,7 @@ mod tests {
     fn answers_are_told_apart() {
         let mut error = Vec::new();
         message(&mut error, NLMSG_ERROR, 0, 7, (0, 0), |_| {});
-        // The error number stands where the netfilter header would be.
+        // The error number takes the position of the netfilter header.
         assert_eq!(answers(&error), [Answer::Done(7)]);
         error[16..20].copy_from_slice(&(-2_i32).to_ne_bytes());
         assert_eq!(answers(&error), [Answer::Error(2)]);

@@ -1,4 +1,4 @@
-//! Where hosts take connections for a published port.
+//! The host address and port on which a published port accepts connections.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{Family, Protocol};
 
-/// A port of hosts: at all of their addresses, or at one. `0.0.0.0` and `::` are
-/// all of a family.
+/// A host port, bound to all addresses or to one. `0.0.0.0` and `::` mean all addresses of that
+/// family.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct PortBinding {
     pub protocol: Protocol,
@@ -17,7 +17,7 @@ pub struct PortBinding {
 }
 
 impl PortBinding {
-    /// At all addresses.
+    /// Creates a binding on all addresses.
     pub const fn everywhere(protocol: Protocol, port: u16) -> Self {
         Self {
             protocol,
@@ -26,13 +26,13 @@ impl PortBinding {
         }
     }
 
-    /// Whether it takes connections over that family.
+    /// Returns whether the binding accepts connections over `family`.
     pub(super) fn speaks(&self, family: Family) -> bool {
         self.host_ip
             .is_none_or(|ip| ip.is_ipv4() == (family == Family::V4))
     }
 
-    /// The one address, where it is one.
+    /// Returns the address if the binding is limited to a single one.
     pub(super) fn address(&self) -> Option<IpAddr> {
         self.host_ip.filter(|ip| !ip.is_unspecified())
     }

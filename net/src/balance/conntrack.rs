@@ -1,5 +1,5 @@
-//! Ending what the balancer decided before: rules choose for new connections
-//! only, and for UDP "new" can be long ago.
+//! Deletes stale conntrack entries. The rules pick a backend only for new connections, and a UDP
+//! flow can keep its entry for a long time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -16,12 +16,12 @@ use super::{Addresses, Protocol};
 use crate::overlay::Range;
 
 const ENOENT: i32 = 2;
-/// More than the kernel puts into one datagram.
+/// Receive buffer size, larger than any datagram from the kernel.
 const DATAGRAM_BYTES: usize = 64 * 1024;
-/// What the kernel may take for one datagram.
+/// Deadline for receiving one datagram from the kernel.
 const DEADLINE: Duration = Duration::from_secs(5);
 
-/// The kernel's connection table could not be read or changed.
+/// The conntrack table could not be read or changed.
 #[derive(Debug, Error)]
 pub enum ConntrackError {
     #[error("cannot talk to the kernel's connection table")]
@@ -32,15 +32,13 @@ pub enum ConntrackError {
     Ended,
 }
 
-/// Which connections to forget, whatever they lead to.
+/// Selects conntrack entries to delete, regardless of their backend.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Flows {
-    /// Those to a port or service address that the balancer has not seen,
-    /// because they are older than its rule. A UDP sender that never pauses
-    /// would not be balanced otherwise.
+    /// Flows to a port or VIP that were not load-balanced because they predate its rule. A UDP
+    /// sender that never pauses would otherwise never be balanced.
     Before(Protocol, u16),
-    /// All from or to these networks, which are no more: their addresses may
-    /// come to mean something else.
+    /// All flows from or to these removed networks, whose addresses may be reused.
     Of(Vec<Range>),
     /// UDP flows to port 53 of these gateways that are older than the rule that
     /// redirects them. A lookup from the same source port would miss the resolver.
@@ -51,10 +49,9 @@ pub enum Flows {
 }
 
 impl Flows {
-    /// Forgets these connections and returns how many there were. The next
-    /// packet of each is taken for the first of a new one: UDP goes to another
-    /// backend, and so does a TCP connection that was not answered yet; one
-    /// that was is reset.
+    /// Deletes the matching entries and returns their number. The next packet of each flow counts
+    /// as a new connection: UDP flows and unanswered TCP connections go to another backend, and
+    /// established TCP connections are reset.
     ///
     /// Works in the network namespace of the calling thread.
     pub async fn forget(self) -> Result<usize, ConntrackError> {
@@ -86,18 +83,18 @@ impl Flows {
     }
 }
 
-/// Connections that were balanced to containers on our networks. Found first,
-/// judged then: they are few where containers are many.
+/// Connections that were load-balanced to containers on swarmr's networks. They are collected first
+/// and classified afterwards, because there are usually fewer flows than containers.
 #[derive(Debug)]
 pub struct Balanced {
-    /// With the address of the container that each leads to: over IPv6 that of
-    /// which its own is the twin.
+    /// Each flow with its backend's IPv4 address. For an IPv6 flow, that is the address from which
+    /// the IPv6 address is derived.
     flows: Vec<(Flow, Ipv4Addr)>,
 }
 
 impl Balanced {
-    /// Those into `ranges` that were asked for at a service address, which is in
-    /// a range itself, or at one of `ports`.
+    /// Finds the flows that were balanced into `ranges` and were addressed either to a VIP, which
+    /// is itself in a range, or to one of `ports`.
     ///
     /// Works in the network namespace of the calling thread.
     pub async fn find(
@@ -121,13 +118,14 @@ impl Balanced {
         }
     }
 
-    /// Where they lead.
+    /// Returns the backends of these flows.
     pub fn backends(&self) -> BTreeSet<Ipv4Addr> {
         self.flows.iter().map(|(_, backend)| *backend).collect()
     }
 
-    /// Forgets those to containers that neither take connections, as `serving` do, nor are `held`
-    /// until they have served theirs. Returns those that a held one has yet to answer.
+    /// Deletes the flows whose backend is neither in `serving` (accepts new connections) nor in
+    /// `held` (keeps its existing ones). Returns the flows that a held backend has not answered
+    /// yet.
     pub async fn forget_stale(
         self,
         serving: &BTreeSet<Ipv4Addr>,
@@ -156,8 +154,8 @@ impl Balanced {
     }
 }
 
-/// Connections to containers that take no more. The answer may be on its way, and would reach nobody
-/// if they were forgotten now.
+/// Unanswered connections to draining backends. A reply may be in flight, and would be lost if the
+/// entries were deleted immediately.
 #[derive(Debug, Default)]
 pub struct Unanswered {
     flows: Vec<Flow>,
@@ -168,8 +166,8 @@ impl Unanswered {
         self.flows.is_empty()
     }
 
-    /// Forgets those that are unanswered still: the next attempt of each, such as a repeated SYN,
-    /// finds a backend that serves.
+    /// Deletes the entries that are still unanswered, so that each client's next attempt, such as a
+    /// retransmitted SYN, reaches a serving backend.
     ///
     /// Works in the network namespace of the calling thread.
     pub async fn forget(self) -> Result<usize, ConntrackError> {
@@ -187,8 +185,8 @@ impl Unanswered {
     }
 }
 
-/// How many connections others have made to each of these containers, as far as
-/// the kernel remembers them: those that have ended for some two minutes.
+/// Counts the conntrack entries for incoming connections to each of `containers`. Closed
+/// connections are included for about two minutes.
 ///
 /// Works in the network namespace of the calling thread.
 pub async fn callers(
@@ -209,8 +207,8 @@ pub async fn callers(
     .await
 }
 
-/// Runs `work` beside the tasks of this thread: reading a large table takes
-/// longer than a task may block.
+/// Runs `work` on a blocking thread, because dumping a large table takes longer than an async task
+/// may block.
 async fn aside<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, ConntrackError> + Send + 'static,
 ) -> Result<T, ConntrackError> {
@@ -222,7 +220,7 @@ fn is_balanced(flow: &Flow) -> bool {
     flow.answers != flow.asked
 }
 
-/// The container that a connection was balanced to.
+/// Returns the backend that a flow was balanced to.
 fn lead(ranges: &[Range], ports: &BTreeSet<(Protocol, u16)>, flow: &Flow) -> Option<Ipv4Addr> {
     let asked = || {
         let mut ports = ports.iter();
@@ -272,7 +270,7 @@ fn is_unanswered(socket: &Socket, flow: &Flow) -> Result<bool, ConntrackError> {
     Ok(unanswered)
 }
 
-/// Whether the connection that was spoken of has not ended by itself meanwhile.
+/// Returns whether the requested entry still existed, mapping `ENOENT` to `false`.
 fn is_there(said: Result<(), ConntrackError>) -> Result<bool, ConntrackError> {
     match said {
         Ok(()) => Ok(true),
@@ -281,7 +279,7 @@ fn is_there(said: Result<(), ConntrackError>) -> Result<bool, ConntrackError> {
     }
 }
 
-/// Sends one request and hands every connection of the answer to `take`.
+/// Sends one request and passes every flow in the response to `take`.
 fn converse(
     socket: &Socket,
     request: &[u8],
@@ -349,7 +347,8 @@ mod tests {
         Ends,
     }
 
-    /// Where a flow leads, whether it was answered, what becomes of it.
+    /// Each case has a flow's destination and backend, whether it was answered, and the expected
+    /// outcome.
     #[test]
     fn connections_end_with_what_they_lead_to() {
         use Fate::{Ends, Stays, Waits};
@@ -376,7 +375,7 @@ mod tests {
             (service6, ip6(22), false, Waits),
             (service6, ip6(23), true, Ends),
             (published, ip6(23), true, Ends),
-            // The engine's own published port, and two containers among themselves.
+            // A port published by the engine, and a direct connection between two containers.
             ((host, 9000), v4(23), true, Stays),
             ((v4(23), 80), v4(23), true, Stays),
         ];

@@ -1,4 +1,4 @@
-//! The wire form of the kernel's connection table. Pure.
+//! Encoding and parsing of conntrack netlink messages. Pure.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -28,37 +28,37 @@ const ID: u16 = 12;
 const ZONE: u16 = 18;
 const TUPLE_ADDRESSES: u16 = 1;
 const TUPLE_PROTOCOL: u16 = 2;
-/// Of IPv4 and of IPv6.
+/// Attribute types for IPv4 and IPv6.
 const SOURCE: [u16; 2] = [1, 3];
 const DESTINATION: [u16; 2] = [2, 4];
 const PROTOCOL_NUMBER: u16 = 1;
 const DESTINATION_PORT: u16 = 3;
 
-/// In the status: a packet of the other side was seen.
+/// Status bit: a packet was seen in the reply direction.
 const SEEN_REPLY: u32 = 0x2;
-/// In the status: the destination address or port was translated.
+/// Status bit: the destination address or port was translated.
 const DST_NAT: u32 = 0x20;
 
-/// Of a nested attribute's type, and of one in network order.
+/// Masks the "nested" and "network byte order" flags out of an attribute's type.
 const TYPE_BITS: u16 = 0x3fff;
 
-/// One connection as the kernel tracks it.
+/// One conntrack entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Flow {
-    /// Who sent the first packet.
+    /// Source address of the first packet.
     pub(super) source: IpAddr,
-    /// Whom the first packet was for.
+    /// Original destination address of the first packet.
     pub(super) asked: IpAddr,
     pub(super) port: u16,
     /// 6 for TCP, 17 for UDP.
     pub(super) protocol: u8,
-    /// Who answers: another than `asked` after the balancer chose.
+    /// Source address of replies. Differs from `asked` if the flow was load-balanced.
     pub(super) answers: IpAddr,
-    /// Whether it has answered.
+    /// Whether a reply has been seen.
     pub(super) answered: bool,
     /// Whether its destination address or port was translated.
     pub(super) dnat: bool,
-    /// What names the connection to the kernel, as it came.
+    /// The raw attributes that identify the entry to the kernel.
     key: Vec<u8>,
 }
 
@@ -84,29 +84,29 @@ impl Flow {
     }
 }
 
-/// What one netlink message of an answer says.
+/// One parsed netlink message of a response.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Answer {
     Flow(Flow),
-    /// The end, or what was asked is done.
+    /// The end of a dump, or an acknowledgement.
     Done,
     /// The kernel's error number.
     Error(i32),
-    /// Something else.
+    /// Any other message.
     Other,
 }
 
-/// Asks for all connections, of either family.
+/// Encodes a request for all entries of both address families.
 pub(super) fn dump() -> Vec<u8> {
     message(CONNTRACK_GET, FLAG_REQUEST | FLAG_DUMP, FAMILY_ANY, &[])
 }
 
-/// Asks for one connection as it is now.
+/// Encodes a request for the current state of one entry.
 pub(super) fn get(flow: &Flow) -> Vec<u8> {
     about(CONNTRACK_GET, flow)
 }
 
-/// Deletes one connection.
+/// Encodes a request to delete one entry.
 pub(super) fn delete(flow: &Flow) -> Vec<u8> {
     about(CONNTRACK_DELETE, flow)
 }
@@ -125,7 +125,7 @@ fn message(kind: u16, flags: u16, family: u8, attributes: &[u8]) -> Vec<u8> {
     bytes.extend(u32::try_from(length).unwrap_or(0).to_ne_bytes());
     bytes.extend(kind.to_ne_bytes());
     bytes.extend(flags.to_ne_bytes());
-    // Sequence and sender: one request at a time needs neither.
+    // Sequence number and port ID. Neither is needed with one request at a time.
     bytes.extend([0; 8]);
     // Version 0, resource 0.
     bytes.extend([family, 0, 0, 0]);
@@ -206,7 +206,7 @@ fn find(attributes: &[u8], kind: u16) -> Option<&[u8]> {
 
 struct Attribute<'a> {
     kind: u16,
-    /// With its own header.
+    /// The attribute including its header.
     whole: &'a [u8],
 }
 

@@ -1,4 +1,4 @@
-//! The conversation with the kernel about elements.
+//! The netlink socket through which nftables elements are edited.
 
 use std::io;
 use std::time::Duration;
@@ -11,21 +11,20 @@ use super::Address;
 use super::batch::{Answer, Batch, answers, batch, generation};
 use super::element::Edit;
 
-/// More than the kernel puts into one answer.
+/// Receive buffer size, larger than any response from the kernel.
 const DATAGRAM_BYTES: usize = 64 * 1024;
-/// What the kernel may take for one answer: other writers go first.
+/// Deadline for one response. The kernel may serve other writers first.
 const DEADLINE: Duration = Duration::from_secs(5);
 
-/// A connection to the kernel's packet filter, opened when it is first needed,
-/// in the network namespace of the calling thread.
+/// A netlink connection to nftables, opened on first use in the network namespace of the calling
+/// thread.
 #[derive(Debug, Default)]
 pub(super) struct Edits {
     socket: Option<Socket>,
 }
 
 impl Edits {
-    /// Makes all edits or none, and returns how often the packet filter had been
-    /// changed before and after.
+    /// Applies the edits atomically and returns the nftables generation before and after.
     pub(super) async fn apply<A: Address>(&mut self, edits: &[Edit<A>]) -> io::Result<(u32, u32)> {
         let batch = batch(edits);
         self.talk(move |socket| {
@@ -36,14 +35,13 @@ impl Edits {
         .await
     }
 
-    /// How often the packet filter was changed, by anybody.
+    /// Returns the nftables generation, which counts the changes made by any process.
     pub(super) async fn generation(&mut self) -> io::Result<u32> {
         self.talk(count).await
     }
 
-    /// Runs `work` beside the tasks of this thread: the kernel may let it wait
-    /// for another writer. After an error the next one begins with a new socket,
-    /// on which no late answer waits.
+    /// Runs `work` on a blocking thread, because the kernel may make it wait for another writer. An
+    /// error discards the socket, so that the next call cannot read a late response.
     async fn talk<T: Send + 'static>(
         &mut self,
         work: impl FnOnce(&Socket) -> io::Result<T> + Send + 'static,

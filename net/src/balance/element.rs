@@ -1,5 +1,5 @@
-//! What the balancer changes while it runs: elements of a few sets and maps,
-//! in the words of `nft` and in the bytes that the kernel keeps. Pure.
+//! The set and map elements that the load balancer changes at run time, in `nft` syntax and in the
+//! kernel's binary encoding. Pure.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -7,44 +7,44 @@ use std::net::IpAddr;
 use super::PortBinding;
 use super::family::{Address, Family};
 
-/// How a number of places is chosen from. Services are sorted into sets by it,
-/// since a rule says its number.
+/// The number of backend slots and the way one is picked. Services are grouped into one set per
+/// class, because the number is a constant in the rule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Class {
-    /// The same client comes to the same place.
+    /// Whether a client always gets the same slot.
     pub(super) sticky: bool,
     pub(super) places: u32,
 }
 
-/// By what published ports are told apart.
+/// The key by which published ports are matched.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Scope {
-    /// The port alone: it is served at all of the host's addresses.
+    /// The port only. It is served on all of the host's addresses.
     Port,
-    /// The host's address too.
+    /// The host address and the port.
     Address,
 }
 
-/// A set or map of the table whose elements change one by one.
+/// A set or map whose elements are changed individually.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Set {
-    /// Every service address.
+    /// All VIPs.
     VipAddresses,
-    /// Service addresses of one class.
+    /// The VIPs of one class.
     Services(Class),
-    /// From a service address and a place to a container.
+    /// Maps a VIP and a slot to a container.
     Backends,
     /// Every published port.
     Held(Scope),
     /// Published ports of one class.
     Ports(Scope, Class),
-    /// From a published port and a place to a container and its port.
+    /// Maps a published port and a slot to a container and its port.
     PortBackends(Scope),
-    /// Containers that may be chosen for their own call.
+    /// Containers that may be picked as the backend of their own connection (hairpin).
     OwnCalls,
 }
 
-/// One element.
+/// An element of one of the sets or maps.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Element<A> {
     VipAddress(A),
@@ -73,7 +73,7 @@ pub(super) enum Element<A> {
     OwnCall(A),
 }
 
-/// One change.
+/// The addition or deletion of one element.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Edit<A> {
     Delete(Element<A>),
@@ -81,7 +81,7 @@ pub(super) enum Edit<A> {
 }
 
 impl Set {
-    /// As after the set's name where it is declared.
+    /// Returns the type clause of the set's declaration.
     pub(super) fn kind(self, family: Family) -> String {
         let (ip, address) = (family.word(), family.kind());
         match self {
@@ -124,7 +124,7 @@ impl Scope {
         }
     }
 
-    /// What of a packet says the port, in the packet filter's words.
+    /// Returns the `nft` expression that extracts this key from a packet.
     pub(super) fn key(self, ip: &str) -> String {
         let port = "meta l4proto . th dport";
         match self {
@@ -163,7 +163,7 @@ impl<A: Address> Element<A> {
         }
     }
 
-    /// As `nft -nn` writes it.
+    /// Returns the key as `nft -nn` prints it.
     pub(super) fn key(&self) -> String {
         match self {
             Self::VipAddress(address) | Self::Service { address, .. } => address.to_string(),
@@ -174,7 +174,7 @@ impl<A: Address> Element<A> {
         }
     }
 
-    /// The same for what a key leads to, in a map.
+    /// Returns the value of a map element as `nft -nn` prints it.
     pub(super) fn value(&self) -> Option<String> {
         match self {
             Self::Backend { address, .. } => Some(address.to_string()),
@@ -185,7 +185,7 @@ impl<A: Address> Element<A> {
         }
     }
 
-    /// Shown beside the element.
+    /// Returns the comment that `nft` shows next to the element.
     pub(super) fn comment(&self) -> Option<&str> {
         let (Self::Service { comment, .. } | Self::Port { comment, .. }) = self else {
             return None;
@@ -193,12 +193,12 @@ impl<A: Address> Element<A> {
         (!comment.is_empty()).then_some(comment)
     }
 
-    /// The key as the kernel keeps it: each part begins at a multiple of four.
+    /// Returns the key in the kernel's encoding, with each field aligned to four bytes.
     pub(super) fn key_bytes(&self) -> Vec<u8> {
         match self {
             Self::VipAddress(address) | Self::Service { address, .. } => address.bytes(),
             Self::Backend { service, place, .. } => {
-                // The kernel counts in its own byte order.
+                // The slot number is in host byte order.
                 [&service.bytes()[..], &place.to_ne_bytes()].concat()
             }
             Self::Held(port) | Self::Port { port, .. } => port_bytes(port),
@@ -209,7 +209,7 @@ impl<A: Address> Element<A> {
         }
     }
 
-    /// What the key leads to, in the same form.
+    /// Returns the value of a map element in the kernel's encoding.
     pub(super) fn value_bytes(&self) -> Option<Vec<u8>> {
         match self {
             Self::Backend { address, .. } => Some(address.bytes()),

@@ -1,4 +1,4 @@
-//! IPv4 and IPv6: in what the two tables differ. Pure.
+//! The differences between the IPv4 and IPv6 tables. Pure.
 
 use std::fmt;
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -9,11 +9,11 @@ pub(super) trait Address:
 {
     const FAMILY: Family;
 
-    /// As packets carry it.
+    /// Returns the address in network byte order.
     fn bytes(self) -> Vec<u8>;
 }
 
-/// Which addresses a table is about.
+/// The address family of a table.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Family {
     #[default]
@@ -47,7 +47,7 @@ impl fmt::Display for Family {
 }
 
 impl Family {
-    /// The packet filter's word for it, and for its header.
+    /// Returns the nftables keyword for the family and for its IP header.
     pub(super) const fn word(self) -> &'static str {
         match self {
             Self::V4 => "ip",
@@ -55,7 +55,7 @@ impl Family {
         }
     }
 
-    /// The packet filter's type of its addresses.
+    /// Returns the nftables type of the family's addresses.
     pub(super) const fn kind(self) -> &'static str {
         match self {
             Self::V4 => "ipv4_addr",
@@ -63,7 +63,7 @@ impl Family {
         }
     }
 
-    /// The kernel's number for it.
+    /// Returns the kernel's number for the family.
     pub(super) const fn number(self) -> u8 {
         match self {
             Self::V4 => 2,

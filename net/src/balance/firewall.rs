@@ -1,12 +1,11 @@
-//! Living beside other packet filters: the container engine's and the host's.
+//! Integration with the firewalls of the container engine and the host.
 //!
-//! Engines set the FORWARD policy to DROP and fence their bridges off from each
-//! other; hosts' own firewalls drop what they do not know. What the balancer
-//! sends to a container must pass, and names must be answered, so each of our
-//! bridges gets accepting rules: in `DOCKER-USER`, the chain that engines leave to
-//! others and call first, and where there is none, before whatever else filters.
-//! Our own table lets nothing more through than what was balanced. What another
-//! table of the packet filter drops cannot be accepted by us: it is told.
+//! Engines set the FORWARD policy to DROP and isolate their bridges from each other, and host
+//! firewalls drop unknown traffic. Load-balanced packets and DNS queries must still pass, so each
+//! swarmr bridge gets accept rules. They go into `DOCKER-USER`, which engines reserve for third
+//! parties and evaluate first, or ahead of all other rules if that chain does not exist. swarmr's
+//! own table still admits only load-balanced traffic. A drop by another nftables table cannot be
+//! overridden, so it is reported instead.
 
 mod engine;
 mod engine_rules;
@@ -25,30 +24,29 @@ use crate::overlay::OverlayWant;
 
 pub(super) const DEADLINE: Duration = Duration::from_secs(10);
 
-/// Another packet filter could not be read or changed.
+/// Another firewall's rules could not be read or changed.
 #[derive(Debug, Error)]
 #[error("the host's packet filter was not opened for containers")]
 pub struct FirewallError(#[from] CommandError);
 
-/// Our rules in the filters of others.
+/// Manages swarmr's rules in other firewalls' chains.
 #[derive(Debug, Default)]
 pub struct Firewall {
     v4: Filter,
     v6: Filter,
-    /// What was seen to stand in the way of the bridges of before.
+    /// Obstructions found at the last check of the bridges.
     obstructions: Vec<Obstruction>,
 }
 
-/// Our rules in the filter of one family.
+/// swarmr's iptables rules for one address family.
 #[derive(Debug, Default)]
 struct Filter {
-    /// The bridges that it was last seen to be open for.
+    /// The bridges for which the rules were last seen to be installed.
     known: Option<Bridges>,
 }
 
 impl Firewall {
-    /// Makes the filters hold the rules for the bridges of `overlay` and no
-    /// others of ours.
+    /// Installs the rules for the bridges of `overlay` and removes all other swarmr rules.
     pub async fn put(&mut self, overlay: &OverlayWant) -> Result<(), FirewallError> {
         let unseen = !self.is_known() || !self.v4.is_open_for(Family::V4, overlay);
         self.v4.put(Family::V4, overlay).await?;
@@ -60,13 +58,13 @@ impl Firewall {
         Ok(())
     }
 
-    /// Filters that drop what our bridges need, and that only the operator can
-    /// open.
+    /// Returns the filters that drop traffic which swarmr's bridges need, and that only the
+    /// operator can open.
     pub(crate) fn obstructions(&self) -> &[Obstruction] {
         &self.obstructions
     }
 
-    /// What is not in the filters as it should be, in words.
+    /// Returns a description of each difference between the installed and the desired rules.
     pub(crate) async fn compare(
         &mut self,
         overlay: &OverlayWant,
@@ -82,13 +80,12 @@ impl Firewall {
         Ok(found)
     }
 
-    /// Whether the filters held what they should when they were last seen.
+    /// Returns whether the rules were correct at the last check.
     pub(crate) fn is_known(&self) -> bool {
         self.v4.known.is_some() && self.v6.known.is_some()
     }
 
-    /// Makes the next `put` look first: engines write their chains anew when
-    /// they start.
+    /// Makes the next `put` read the rules again. Engines rewrite their chains when they start.
     pub fn doubt(&mut self) {
         *self = Self::default();
     }
@@ -131,7 +128,7 @@ impl Filter {
     }
 }
 
-/// `None` where there is no iptables.
+/// Reads the current rules. Returns `None` if iptables is not installed.
 async fn look(family: Family) -> Result<Option<Standing>, FirewallError> {
     let program = match family {
         Family::V4 => "iptables",

@@ -1,12 +1,11 @@
-//! Holding published ports, so that nobody else takes them and that one which
-//! somebody else has is an honest error.
+//! Binds published ports, so that no other process can take them and a port that is already in use
+//! is reported as an error.
 //!
-//! Connections over IPv4 never get here: they are balanced, or refused, before.
-//! Nor do those over IPv6 to containers that take them. Others over IPv6, and
-//! those to `::1` and link-local addresses, are passed on over IPv4; there the
-//! server sees the host and not the client. Where servers are to be told of
-//! their clients, all connections are passed on, and so are those to services
-//! that have no task yet.
+//! IPv4 connections normally never reach these sockets, because the kernel balances or rejects them
+//! first. The same goes for IPv6 connections to containers that listen on IPv6. Other IPv6
+//! connections, including those to `::1` and link-local addresses, are relayed over IPv4, so the
+//! server sees the host's address instead of the client's. All connections are relayed if the port
+//! uses the PROXY protocol or the service is scaled to zero.
 
 mod socket;
 
@@ -29,16 +28,16 @@ use super::relay::{Relays, serve};
 use super::sleep::{DOOR, asked_port};
 use super::{Holder, PortBinding, Protocol, RelayWant, SleepWant};
 
-/// A port cannot be held, so it is not published on this host.
+/// A port cannot be bound, so it is not published on this host.
 #[derive(Debug, Clone, PartialEq, Eq, Error, Serialize, Deserialize)]
 pub enum HoldProblem {
-    /// Somebody has it.
+    /// Another process uses the port.
     #[error("port {binding} is held by {holder}")]
     Held {
         binding: PortBinding,
         holder: Holder,
     },
-    /// It cannot be bound, for another reason or by an invisible process.
+    /// Binding failed for another reason, or the process that uses the port is not visible.
     #[error("port {binding} cannot be bound: {reason}")]
     Bind {
         binding: PortBinding,
@@ -50,30 +49,30 @@ pub enum HoldProblem {
 #[derive(Debug, Default)]
 pub struct Holds {
     held: BTreeMap<PortBinding, PortHold>,
-    /// By their addresses.
+    /// Scale-to-zero listeners, by address.
     doors: BTreeMap<IpAddr, Door>,
     relays: Relays,
 }
 
-/// Where a service's own address takes connections while it has no task.
+/// The listener that accepts connections to a service's VIP while the service has no task.
 #[derive(Debug)]
 struct Door {
     service: Ipv4Addr,
     _task: AbortOnDropHandle<()>,
 }
 
-/// Which of the sockets that hold ports one is.
+/// Identifies one of the sockets that hold ports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct HeldSocket {
     pub binding: PortBinding,
     pub ipv6: bool,
 }
 
-/// One port. Dropping it lets go.
+/// One held port. Dropping it releases the port.
 #[derive(Debug)]
 struct PortHold {
-    /// None for a protocol or a family that this kernel has no sockets of:
-    /// nobody else can take its ports either.
+    /// Has no socket for a protocol or family that the kernel does not support. No other process
+    /// can bind those ports either.
     sockets: Vec<PortSocket>,
     relay: watch::Sender<RelayWant>,
 }
@@ -82,13 +81,13 @@ struct PortHold {
 struct PortSocket {
     socket: Socket,
     ipv6: bool,
-    /// What accepts from a second handle of it.
+    /// The accept loop, which runs on a duplicate of the socket.
     task: Option<AbortOnDropHandle<()>>,
 }
 
 impl Holds {
-    /// Takes the ports of `wanted` that are not held yet, and relays as they
-    /// say. Lets go only of one that is wanted at other addresses.
+    /// Binds the ports in `wanted` that are not held yet and updates their relay settings. Releases
+    /// a port only if it is now wanted on other addresses.
     pub fn take(&mut self, wanted: &BTreeMap<PortBinding, RelayWant>) -> Vec<HoldProblem> {
         let mut problems = Vec::new();
         self.held
@@ -109,12 +108,12 @@ impl Holds {
         problems
     }
 
-    /// Lets go of all ports that are not in `wanted`.
+    /// Releases all ports that are not in `wanted`.
     pub fn release(&mut self, wanted: &BTreeSet<PortBinding>) {
         self.held.retain(|key, _| wanted.contains(key));
     }
 
-    /// Lets callers wait for services that have no task.
+    /// Updates the listeners that hold connections for services that are scaled to zero.
     pub fn sleep(&mut self, want: &SleepWant) {
         let is_wanted = |at: &IpAddr, door: &Door| want.doors.get(at) == Some(&door.service);
         self.doors.retain(|at, door| is_wanted(at, door));
@@ -131,7 +130,7 @@ impl Holds {
         self.relays.sleepers.set_asleep(&want.asleep);
     }
 
-    /// The services that have no task and that somebody waits for.
+    /// Returns the scaled-to-zero services that have a waiting connection.
     pub fn called(&self) -> BTreeSet<Ipv4Addr> {
         self.relays.sleepers.called()
     }
@@ -141,7 +140,7 @@ impl Holds {
         self.held.keys().copied().collect()
     }
 
-    /// Copies of all sockets, for a process that is to hold them too.
+    /// Duplicates all sockets for handover to another process.
     pub fn share(&self) -> Vec<(HeldSocket, OwnedFd)> {
         let mut copies = Vec::new();
         for (&binding, hold) in &self.held {
@@ -159,8 +158,8 @@ impl Holds {
         copies
     }
 
-    /// Holds the ports of sockets that another process has held. Connections
-    /// wait until it is said where they go.
+    /// Takes over sockets from another process. Connections stay in the backlog until the relay
+    /// settings are applied.
     pub fn adopt(&mut self, sockets: Vec<(HeldSocket, OwnedFd)>) {
         let known = self.held();
         for (HeldSocket { binding, ipv6 }, socket) in sockets {
@@ -176,7 +175,7 @@ impl Holds {
         }
     }
 
-    /// Returns when no connection is relayed.
+    /// Waits until no connection is being relayed.
     pub async fn idle(&self) {
         self.relays.idle().await;
     }
@@ -227,7 +226,7 @@ impl PortHold {
         Ok(hold)
     }
 
-    /// Passes connections on as `want` says, from now on.
+    /// Applies the relay settings to new connections.
     fn relay(&mut self, binding: PortBinding, want: RelayWant, relays: &Relays) {
         self.relay.send_replace(want);
         for socket in &mut self.sockets {
@@ -251,7 +250,8 @@ impl PortHold {
     }
 }
 
-/// Whether the same port is wanted in another way, which this one may hinder.
+/// Returns whether the same port is wanted with a different binding, which `held` could conflict
+/// with.
 fn is_elsewhere(held: PortBinding, wanted: &BTreeMap<PortBinding, RelayWant>) -> bool {
     let (protocol, port) = (held.protocol, held.port);
     let mut from = wanted.range(PortBinding::everywhere(protocol, port)..);
@@ -287,8 +287,8 @@ mod tests {
         bindings.map(|it| (it, RelayWant::default())).collect()
     }
 
-    /// A program that another test is just starting may have a copy of a closed
-    /// socket for a moment.
+    /// Polls `done` for a while. A child process that another test is spawning may briefly keep a
+    /// closed socket open.
     fn eventually(mut done: impl FnMut() -> bool) -> bool {
         let start = std::time::Instant::now();
         while start.elapsed() < Duration::from_secs(20) {
@@ -342,7 +342,7 @@ mod tests {
         let wanted = wants(["127.0.0.2", "127.0.0.3", "192.0.2.5"].map(at));
         assert!(eventually(|| holds.take(&wanted).is_empty()));
         assert_eq!(holds.held().len(), 3);
-        // At all addresses, then at one again.
+        // Rebind to all addresses, then to single addresses again.
         for wanted in [wants([at("")]), wanted] {
             assert!(eventually(|| holds.take(&wanted).is_empty()));
             assert!(holds.held().iter().eq(wanted.keys()));

@@ -1,4 +1,4 @@
-//! Which process listens on a port: for the message that says so.
+//! Finds the process that listens on a port, for error messages.
 
 use std::fmt;
 use std::fs;
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{PortBinding, Protocol};
 
-/// A process that has a port.
+/// A process that has bound a port.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Holder {
     pub pid: u32,
@@ -23,14 +23,13 @@ impl fmt::Display for Holder {
     }
 }
 
-/// The process that takes connections at `binding` in this network namespace, as
-/// far as it can be seen.
+/// Returns the process that listens on `binding` in this network namespace, if it is visible.
 pub(super) fn holder_of(binding: PortBinding) -> Option<Holder> {
     let protocol = binding.protocol;
     let inodes: Vec<u64> = ["", "6"]
         .iter()
         .filter_map(|family| {
-            // Of this thread: namespaces are a thread's, not a process's.
+            // Use `thread-self`, because network namespaces are per thread.
             let path = format!("/proc/thread-self/net/{protocol}{family}");
             fs::read_to_string(path).ok()
         })
@@ -39,14 +38,14 @@ pub(super) fn holder_of(binding: PortBinding) -> Option<Holder> {
     inodes.into_iter().find_map(owner_of)
 }
 
-/// Inodes of the sockets in a `/proc/net` table that have the port, at the same
-/// address or at all.
+/// Returns the inodes of the sockets in a `/proc/net` table that are bound to the port, on the same
+/// address or on the wildcard address.
 fn sockets_at(table: &str, binding: PortBinding) -> Vec<u64> {
     // The kernel's numbers for a listening TCP and an unconnected UDP socket.
     let state = match binding.protocol {
         Protocol::Tcp => "0A",
         Protocol::Udp => "07",
-        // The kernel's table of these is another one, without inodes.
+        // The kernel's SCTP table has a different format, without inodes.
         Protocol::Sctp => return Vec::new(),
     };
     let port = format!("{:04X}", binding.port);
@@ -64,7 +63,7 @@ fn sockets_at(table: &str, binding: PortBinding) -> Vec<u64> {
         .collect()
 }
 
-/// As the kernel prints addresses: words of 32 bits in its own byte order.
+/// Formats an address as the kernel does: 32-bit words in host byte order.
 fn hexadecimal(address: IpAddr) -> String {
     let bytes = match address {
         IpAddr::V4(address) => address.octets().to_vec(),

@@ -1,18 +1,18 @@
-//! What `nft` prints of our table, compared with what should be there. Pure.
+//! Parses the `nft` listing of swarmr's table and compares it with the desired state. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::element::Element;
 use super::{Address, Ruleset};
 
-/// A listing, taken apart.
+/// A parsed listing.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Listing {
     /// All chains as they were printed.
     pub(super) chains: String,
     blocks: usize,
     rules: usize,
-    /// Of each set or map: keys with their values, comments left out.
+    /// The keys and values of each set or map, without comments.
     elements: BTreeMap<String, BTreeSet<String>>,
 }
 
@@ -51,8 +51,8 @@ impl Listing {
         listing
     }
 
-    /// Where it has not as many chains, sets and rules as `frame`, or not just
-    /// `elements`: what to do about it, in words.
+    /// Describes the repairs needed if the number of chains, sets or rules differs from `frame`, or
+    /// the elements differ from `elements`.
     pub(super) fn differences<A: Address>(
         &self,
         frame: &Ruleset,
@@ -100,7 +100,7 @@ impl Listing {
     }
 }
 
-/// `elements = { 10.0.0.9 comment "web", 10.0.0.8 : 10.0.0.1 }`, taken apart.
+/// Splits `elements = { 10.0.0.9 comment "web", 10.0.0.8 : 10.0.0.1 }` into its elements.
 fn split(elements: &str) -> BTreeSet<String> {
     let inner = elements.trim().trim_start_matches("elements = {");
     let inner = inner.trim_end_matches('}');

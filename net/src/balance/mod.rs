@@ -1,21 +1,19 @@
-//! Which backend a connection goes to, decided by the kernel.
+//! In-kernel load balancing with nftables.
 //!
-//! One nftables table of each address family holds everything: for a service
-//! address or a published port a place is drawn by a number, and the place's
-//! container becomes the destination. The source stays as it is, so servers see
-//! who calls them. What is wanted is said in IPv4; `segment` (pure) makes IPv6's
-//! side of it, in which every address is the twin of one.
+//! There is one table per address family. For a connection to a VIP or a published port, a rule
+//! picks a slot number, and the container in that slot becomes the destination. The source address
+//! is preserved, so servers see their clients. The desired state uses IPv4 addresses, and `segment`
+//! (pure) derives the IPv6 addresses from them.
 //!
-//! `render` makes the rules (pure), which belong to no service; [`places`] says
-//! which elements of its maps change when a service does (pure); [`Tables`] tell
-//! the kernel, in one transaction: rules in the words of `nft`, elements by a
-//! message of their own that costs the same however many services there are.
+//! `render` (pure) generates the rules, which are independent of services. [`places`] (pure)
+//! computes which map elements change with a service. [`Tables`] applies a change in one
+//! transaction: rules in `nft` syntax, and elements in a netlink message whose cost does not depend
+//! on the number of services.
 //!
-//! How a published port keeps the client's address: the host that receives a
-//! connection forwards it over the overlay as it is. The host that serves sees
-//! which host's bridge MAC it came from, keeps that in the connection's mark,
-//! and sends the replies to the same MAC, without routing them at all. The mark
-//! is the gateway's IPv4 address read as a number.
+//! A published port preserves the client's address as follows. The receiving host forwards the
+//! connection unchanged over the overlay. The serving host identifies the forwarder by its bridge's
+//! MAC address, records it in the conntrack mark, and sends replies to that MAC address without
+//! routing them. The mark is the gateway's IPv4 address as an integer.
 
 mod addresses;
 mod batch;

@@ -1,4 +1,4 @@
-//! Telling the kernel, in one transaction per change.
+//! Applies changes to one nftables table, in one transaction each.
 
 use std::io;
 use std::path::Path;
@@ -17,13 +17,12 @@ use super::{Address, Family, Ruleset, TABLE};
 use crate::command::{self, CommandError};
 use crate::in_words;
 
-/// What one transaction may take.
+/// Deadline for one transaction.
 const DEADLINE: Duration = Duration::from_secs(20);
-/// More edits than these are told in words: a batch must fit in what a socket
-/// sends at once.
+/// Larger changes go through `nft`, because a netlink batch must fit in a single send.
 const EDITS_AT_ONCE: usize = 1000;
 
-/// The packet filter could not be changed or read.
+/// The nftables ruleset could not be changed or read.
 #[derive(Debug, Error)]
 pub enum NftError {
     #[error("the packet filter rules were not changed")]
@@ -32,37 +31,36 @@ pub enum NftError {
     Elements(#[source] io::Error),
 }
 
-/// What a change of the table came to.
+/// The result of changing the table.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Outcome {
-    /// An address is no longer a backend of anything.
+    /// Some address is no longer a backend of any service or port.
     pub left: bool,
-    /// How often the packet filter had been changed before the change and after
-    /// it, where it was one of elements only.
+    /// The nftables generation before and after the change, if only elements changed.
     pub(super) edit: Option<(u32, u32)>,
 }
 
-/// Our table of one family in the kernel.
+/// swarmr's nftables table for one address family.
 #[derive(Debug)]
 pub(super) struct Nft<A> {
-    /// What we put there last. `None` before the first time and in doubt.
+    /// The last applied state. `None` before the first write and when the kernel's state is
+    /// unknown.
     put: Option<Put<A>>,
-    /// There is no table of ours, not even one of an earlier process.
+    /// The table is known not to exist, including one left by an earlier process.
     removed: bool,
     edits: Edits,
     /// Transactions that this process has committed, modulo 2^32.
     commits: u32,
 }
 
-/// What is in the kernel.
+/// The state that was applied to the kernel.
 #[derive(Debug)]
 struct Put<A> {
     frame: Ruleset,
     places: Places<A>,
-    /// How the kernel printed the chains, once we looked.
+    /// The chains as `nft` printed them, once they have been listed.
     seen: Option<String>,
-    /// How often the packet filter had been changed when we knew that all was
-    /// as we want it.
+    /// The nftables generation at which the table was last known to be correct.
     generation: Option<u32>,
 }
 
@@ -78,8 +76,8 @@ impl<A> Default for Nft<A> {
 }
 
 impl<A: Address> Nft<A> {
-    /// Makes the table balance as `side` says, in one transaction: new
-    /// connections see the old rules or the new ones.
+    /// Updates the table to match `side` in one transaction, so new connections see either the old
+    /// rules or the new ones.
     pub(super) async fn put(&mut self, side: &Side<'_, A>) -> Result<Outcome, NftError> {
         if side.is_empty() {
             return self.rest().await;
@@ -91,7 +89,7 @@ impl<A: Address> Nft<A> {
                     self.put = Some(put);
                     return Ok(outcome);
                 }
-                // Someone changed the table under us.
+                // Another program changed the table.
                 Err(error) => tracing::warn!(%error, "writing the whole table anew"),
             }
         }
@@ -102,8 +100,8 @@ impl<A: Address> Nft<A> {
         })
     }
 
-    /// Takes note of a change of ours to another table: if nothing else was
-    /// changed, all here is as it was.
+    /// Accounts for swarmr's own change to another table. If that was the only change, this table
+    /// is still known to be correct.
     pub(super) fn heed(&mut self, edit: Option<(u32, u32)>) {
         if let (Some(put), Some((before, after))) = (&mut self.put, edit)
             && put.generation == Some(before)
@@ -113,7 +111,7 @@ impl<A: Address> Nft<A> {
         }
     }
 
-    /// Balances nothing: then there is no table either.
+    /// Removes the table because there is nothing to balance.
     async fn rest(&mut self) -> Result<Outcome, NftError> {
         let left = !self.removed;
         if left {
@@ -122,7 +120,7 @@ impl<A: Address> Nft<A> {
         Ok(Outcome { left, edit: None })
     }
 
-    /// Tells the kernel the difference.
+    /// Applies the difference between `put` and `side`.
     async fn change(
         &mut self,
         mut put: Put<A>,
@@ -140,7 +138,7 @@ impl<A: Address> Nft<A> {
                 let applied = self.edits.apply(&change.edits).await;
                 let (before, after) = applied.map_err(NftError::Elements)?;
                 self.commits = self.commits.wrapping_add(1);
-                // Ours is the only change since we knew.
+                // Ours is the only change since the table was last verified.
                 let alone = put.generation == Some(before) && after == before.wrapping_add(1);
                 put.generation = Some(after).filter(|_| alone);
                 outcome.edit = Some((before, after));
@@ -178,8 +176,7 @@ impl<A: Address> Nft<A> {
         })
     }
 
-    /// Where the kernel does not hold what was put there: what to do about it,
-    /// in words.
+    /// Compares the kernel's table with the applied state and describes the repairs needed.
     pub(super) async fn compare(&mut self) -> Vec<String> {
         let Some(put) = &mut self.put else {
             return Vec::new();
@@ -208,7 +205,7 @@ impl<A: Address> Nft<A> {
         found
     }
 
-    /// Puts what was put there again if the kernel no longer holds it.
+    /// Rewrites the table if it has drifted from the applied state.
     pub(super) async fn repair(&mut self) -> Result<(), NftError> {
         let is_whole = self.compare().await.is_empty();
         let Some(put) = self.put.as_mut().filter(|_| !is_whole) else {
@@ -224,9 +221,8 @@ impl<A: Address> Nft<A> {
         Ok(())
     }
 
-    /// Takes note of how the kernel prints the rules that were put there: for
-    /// idle times, once after each change of them. May be dropped before it is
-    /// done.
+    /// Records how `nft` prints the applied rules. Call it when idle, once after each change of the
+    /// rules. Cancel-safe.
     pub(super) async fn look(&mut self) {
         let Some(put) = &mut self.put else {
             return;
@@ -238,11 +234,11 @@ impl<A: Address> Nft<A> {
             .as_ref()
             .is_some_and(|listing| listing.differences(&put.frame, &elements).is_empty());
         put.generation = before.filter(|_| whole);
-        // If it is not whole, the next comparison will see to it.
+        // If the table is damaged, the next comparison handles it.
         put.seen = Some(listing.map(|listing| listing.chains).unwrap_or_default());
     }
 
-    /// Whether [`look`](Self::look) has anything to see.
+    /// Returns whether [`look`](Self::look) has work to do.
     pub(super) fn is_unseen(&self) -> bool {
         self.put.as_ref().is_some_and(|put| put.seen.is_none())
     }
@@ -257,13 +253,12 @@ impl<A: Address> Nft<A> {
         Ok(())
     }
 
-    /// The generation of the whole ruleset: every transaction of any program adds
-    /// one.
+    /// Returns the generation of the whole ruleset. Every transaction of any program increments it.
     pub(super) async fn generation(&mut self) -> Option<u32> {
         self.edits.generation().await.ok()
     }
 
-    /// How many of these transactions were made here, modulo 2^32.
+    /// Returns the number of transactions committed for this table, modulo 2^32.
     pub(super) fn commits(&self) -> u32 {
         self.commits
     }
@@ -275,7 +270,7 @@ impl<A: Address> Nft<A> {
     }
 }
 
-/// Whether this host's kernel knows no such addresses, nor rules about them.
+/// Returns whether the kernel lacks support for `family`.
 fn is_absent(family: Family) -> bool {
     family == Family::V6 && !Path::new("/proc/sys/net/ipv6").exists()
 }
@@ -285,7 +280,7 @@ fn replacement<A: Address>(frame: &Ruleset, places: &Places<A>) -> String {
     frame.replacement() + &spelled(&edits)
 }
 
-/// Edits in the words of `nft`: what goes before what comes, set by set.
+/// Renders edits in `nft` syntax, grouped by set, with deletions before additions.
 fn spelled<A: Address>(edits: &[Edit<A>]) -> String {
     use std::collections::BTreeMap;
     let mut gone: BTreeMap<_, Vec<String>> = BTreeMap::new();

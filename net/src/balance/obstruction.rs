@@ -1,5 +1,5 @@
-//! Tables of the packet filter that drop what our bridges need. Whatever we
-//! accept, they see too, so only the operator can open them.
+//! Detects other nftables tables that drop traffic which swarmr's bridges need. An accept in
+//! swarmr's table does not override them, so only the operator can open them.
 
 use std::collections::BTreeSet;
 
@@ -11,13 +11,12 @@ use super::marks::OWN_SERVICE;
 use crate::command;
 use crate::dns::LISTEN_PORT;
 
-/// What the container engine filters its own bridges with: it is told when a
-/// bridge is made.
+/// The container engine's own table. The engine is configured when a bridge is created.
 const ENGINES: &str = "docker-bridges";
-/// Where iptables keeps its rules, which are opened as such.
+/// The tables behind iptables, which are opened with iptables rules.
 const IPTABLES: [&str; 2] = ["ip filter", "ip6 filter"];
 
-/// A chain that drops what it does not know, and does not know our bridges.
+/// A chain with a drop policy and no rule for swarmr's bridges.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error(
     "the host's firewall drops what containers {what} (chain {chain} of table {table}): \
@@ -30,14 +29,14 @@ pub struct Obstruction {
     command: String,
 }
 
-/// The hooks at which packets of containers pass.
+/// The hooks that containers' packets traverse.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Hook {
     Input,
     Forward,
 }
 
-/// A chain that drops what none of its rules accepts.
+/// A chain with a drop policy.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Closed {
     table: String,
@@ -45,7 +44,7 @@ struct Closed {
     hook: Hook,
 }
 
-/// What stands in the way of `bridges`.
+/// Finds the chains that block `bridges`.
 pub(super) async fn find(bridges: impl Iterator<Item = &str>) -> Vec<Obstruction> {
     let bridges: BTreeSet<&str> = bridges.collect();
     let Some(bridge) = bridges.first() else {
@@ -65,15 +64,15 @@ pub(super) async fn find(bridges: impl Iterator<Item = &str>) -> Vec<Obstruction
     found
 }
 
-/// What cannot be listed is not judged.
+/// Runs `nft list`. A failure yields an empty listing.
 async fn list(what: &str) -> String {
     let arguments: Vec<&str> = ["list"].into_iter().chain(what.split(' ')).collect();
     let listing = command::run("nft", &arguments, "", DEADLINE).await;
     listing.unwrap_or_default()
 }
 
-/// The closed chains in a listing of all chains, but for those of the engine, of
-/// iptables and our own.
+/// Returns the chains with a drop policy in a listing of all chains, except those of the engine,
+/// iptables and swarmr.
 fn closed(listing: &str) -> BTreeSet<Closed> {
     let mut found = BTreeSet::new();
     let (mut table, mut chain) = ("", "");
@@ -103,9 +102,9 @@ fn closed(listing: &str) -> BTreeSet<Closed> {
     found
 }
 
-/// Whether rules speak of a bridge, by its name or by how it begins.
+/// Returns whether the rules match a bridge, by its name or by a wildcard prefix.
 fn knows(rules: &str, bridge: &str) -> bool {
-    // Every second part stands between quotes.
+    // Every second part is a quoted string.
     let mut names = rules.split('"').skip(1).step_by(2);
     names.any(|name| match name.strip_suffix('*') {
         Some(start) => bridge.starts_with(start),
@@ -113,8 +112,8 @@ fn knows(rules: &str, bridge: &str) -> bool {
     })
 }
 
-/// Whether the rules for a bridge let DNS in by port 53 and not by the port that
-/// it is redirected to, which is the one that an input chain sees.
+/// Returns whether the rules for a bridge allow DNS on port 53 but not on the port that it is
+/// redirected to, which is the one that an input chain sees.
 fn opens_only_port_53(rules: &str, bridge: &str) -> bool {
     let any_has = |test: &dyn Fn(&str, &str) -> bool| {
         let mut own = rules.lines().filter(|rule| knows(rule, bridge));

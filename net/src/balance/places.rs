@@ -1,11 +1,10 @@
-//! The places among which the kernel draws, for every service and published
-//! port, and what changes in the kernel when one of them changes. Pure.
+//! The backend slots of every VIP and published port, and the element edits that a change of
+//! backends requires. Pure.
 //!
-//! A connection is judged while the tables change under it: the rule that it is
-//! at may already look at new elements. So what an old rule can still ask for
-//! stays until the change after: a service that goes to a smaller class stays in
-//! its former one too, which is asked later, and places beyond the new number
-//! lead to containers that serve.
+//! A packet can be evaluated while the table changes, so a later lookup may already see the new
+//! elements. Anything that an old rule can still select therefore stays until the next change. A
+//! service that moves to a smaller class also stays in its previous class, which is matched later,
+//! and slots beyond the new count point to serving containers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -15,30 +14,30 @@ use super::segment::Side;
 use super::subnets::Subnets;
 use super::{Address, PortBinding, PublishedWant, VipWant};
 
-/// How much of a service's name stands beside it.
+/// Maximum length of the service name in an element's comment.
 const COMMENT_CHARS: usize = 60;
 
-/// What connections are for.
+/// A load-balanced destination.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Key<A> {
     Service(A),
     Port(PortBinding),
 }
 
-/// What stands for a key in the kernel.
+/// The kernel state for one key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Placed<A> {
     comment: String,
-    /// In the container, for a published port.
+    /// The container's port, for a published port.
     target: u16,
     class: Option<Class>,
-    /// The class of before, where that is a larger one.
+    /// The previous class, if it was larger.
     trailing: Option<Class>,
-    /// Of which the first so many as the class says are drawn.
+    /// The backend in each slot. Only the first `class.places` slots are picked.
     places: Vec<A>,
 }
 
-/// Everything that is placed.
+/// The backend slots of all VIPs and published ports.
 #[derive(Debug)]
 pub(super) struct Places<A> {
     subnets: Subnets<A>,
@@ -46,18 +45,18 @@ pub(super) struct Places<A> {
     published: Vec<PublishedWant<A>>,
     shown: Vec<A>,
     placed: BTreeMap<Key<A>, Placed<A>>,
-    /// Service addresses, and containers that serve: how often each is used.
+    /// Reference counts of VIPs and of serving containers.
     addresses: BTreeMap<A, u32>,
     backends: BTreeMap<A, u32>,
     services: BTreeSet<Class>,
     ports: BTreeSet<Class>,
 }
 
-/// What follows from a change of wants.
+/// The edits that result from a change of the desired state.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Change<A> {
     pub(super) edits: Vec<Edit<A>>,
-    /// An address is no longer a backend of anything.
+    /// Some address is no longer a backend of any service or port.
     pub(super) left: bool,
 }
 
@@ -87,14 +86,14 @@ impl<A> Default for Change<A> {
 }
 
 impl<A: Address> Places<A> {
-    /// Follows what is balanced. A backend on none of the overlays cannot be
-    /// reached and is left out.
+    /// Updates the slots to match `side` and returns the edits. A backend that is on no overlay is
+    /// unreachable and is left out.
     pub(super) fn follow(&mut self, side: &Side<'_, A>) -> Change<A> {
         let mut change = Change::default();
         let subnets = Subnets::of(&side.segments);
-        // What could be reached before may not be now, and the reverse.
+        // A change of subnets can change the reachability of any backend.
         let whole = self.subnets != subnets;
-        // Bridges answer for them, whether a service has them or not.
+        // Bridges answer for these addresses, whether or not a service uses them.
         self.show(&side.shown, &mut change);
         let (gone, come) = differing(&self.vips, &side.vips, whole);
         let come = &side.vips[come];
@@ -123,12 +122,12 @@ impl<A: Address> Places<A> {
         change
     }
 
-    /// The classes that services, and that ports, are in or were in.
+    /// Returns the classes that services and ports, respectively, are in or have been in.
     pub(super) fn classes(&self) -> (&BTreeSet<Class>, &BTreeSet<Class>) {
         (&self.services, &self.ports)
     }
 
-    /// Everything that should be in the kernel.
+    /// Returns all elements that should be in the kernel.
     pub(super) fn elements(&self) -> Vec<Element<A>> {
         let placed = self.placed.iter();
         let placed = placed.flat_map(|(key, placed)| placed.elements(*key));
@@ -168,7 +167,7 @@ impl<A: Address> Places<A> {
         self.place(key, Some(placed), change);
     }
 
-    /// What should stand for `key` after what stands there now.
+    /// Computes the new slots for `key` from its current ones.
     fn arranged(
         &self,
         key: Key<A>,
@@ -183,8 +182,8 @@ impl<A: Address> Places<A> {
             Some(before) => (before.drawn(), before.class),
             None => (&[][..], None),
         };
-        // The same on every host for clients that come back to their place;
-        // else whoever stays, stays where he is.
+        // Sticky slots must be in the same order on every host. Otherwise each remaining backend
+        // keeps its slot.
         let mut places = match sticky {
             true => backends,
             false => settled(before_places, backends),
@@ -206,11 +205,11 @@ impl<A: Address> Places<A> {
         }
     }
 
-    /// Makes `placed` stand for `key`, or nothing.
+    /// Sets or removes the slots for `key` and records the edits.
     fn place(&mut self, key: Key<A>, placed: Option<Placed<A>>, change: &mut Change<A>) {
         let before = self.placed.remove(&key);
-        // What is in use from now on is counted first: an address that stays is
-        // never without its element.
+        // Count the new references first, so that an address that stays in use never loses its
+        // element.
         if let Some(placed) = &placed {
             let classes = match key {
                 Key::Service(_) => &mut self.services,
@@ -250,7 +249,7 @@ impl<A: Address> Places<A> {
 }
 
 impl<A: Address> Placed<A> {
-    /// The places that connections are given.
+    /// Returns the slots that can be picked for new connections.
     fn drawn(&self) -> &[A] {
         let count = self.class.map_or(0, |class| class.places);
         let count = usize::try_from(count).unwrap_or(usize::MAX);
@@ -300,7 +299,7 @@ impl<A: Address> Placed<A> {
     }
 }
 
-/// `backends` at places that differ from `before` as little as can be.
+/// Assigns `backends` to slots with as few changes from `before` as possible.
 fn settled<A: Address>(before: &[A], backends: Vec<A>) -> Vec<A> {
     let mut left: BTreeMap<A, usize> = BTreeMap::new();
     for backend in &backends {
@@ -326,7 +325,7 @@ fn settled<A: Address>(before: &[A], backends: Vec<A>) -> Vec<A> {
     filled.flatten().collect()
 }
 
-/// Which of two lists lie between their common beginning and their common end.
+/// Returns the range of each list between their common prefix and their common suffix.
 fn differing<T: PartialEq>(old: &[T], new: &[T], whole: bool) -> (Range<usize>, Range<usize>) {
     if whole {
         return (0..old.len(), 0..new.len());
@@ -351,7 +350,7 @@ fn count_up<A: Address>(
     }
 }
 
-/// Returns whether nobody uses the address any more.
+/// Decrements the reference count and returns whether it reached zero.
 fn count_down<A: Address>(
     counts: &mut BTreeMap<A, u32>,
     address: A,

@@ -1,5 +1,4 @@
-//! Tests of what changes in the kernel with a service, against a kernel of
-//! sets and maps.
+//! Tests of the element edits, against a model of the kernel's sets and maps.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -88,7 +87,7 @@ fn balance(vips: Vec<VipWant>, published: Vec<PublishedWant>) -> BalanceWant {
     }
 }
 
-/// The kernel's part: one value for each key of each set.
+/// A model of the kernel: one value per key of each set.
 #[derive(Debug, Clone, Default, PartialEq)]
 struct Kernel(BTreeMap<(Set, String), Element<Ipv4Addr>>);
 
@@ -108,8 +107,8 @@ impl Kernel {
         }
     }
 
-    /// Where the rules that look at `at` for the class, and at `then` for the
-    /// place, may lead a call of the service.
+    /// Returns the possible backends for `service` if the class is looked up in `at` and the slot
+    /// in `then`.
     fn leads(
         at: &Self,
         then: &Self,
@@ -164,8 +163,8 @@ fn a_change_of_one_service_names_no_other() {
             Edit::Delete(Element::OwnCall(ip(11))),
             Edit::Delete(lead(0, 11)),
             Edit::Add(service(2)),
-            // The third place and the larger class stay, for whoever is drawing
-            // one of three at this moment.
+            // The third slot and the larger class stay, for packets that are picking one of three
+            // slots at this moment.
             Edit::Add(lead(0, 13)),
         ]
     );
@@ -251,7 +250,7 @@ proptest! {
                 let now: BTreeSet<_> = leads.iter().copied().flatten().collect();
                 prop_assert_eq!(&now, &set);
                 prop_assert!(leads.len() == vip.backends.len());
-                // At the moment of the change: the class of before, the places of now.
+                // During the change, a packet may see the old class and the new slots.
                 let served = before.vips.iter().any(|it: &VipWant| {
                     it.address == vip.address && !it.backends.is_empty()
                 });
@@ -276,7 +275,7 @@ proptest! {
         let (classes, _) = places.classes();
         for vip in second.vips.iter().filter(|it| !it.backends.is_empty()) {
             let served = first.vips.iter().any(|it| it.address == vip.address && !it.backends.is_empty());
-            // The first rules were asked before the change, the others after.
+            // The first rules are evaluated before the change, and the others after it.
             let knows = classes.iter().enumerate().find(|(position, class)| {
                 let kernel = if *position < passed { &old } else { &new };
                 kernel.0.contains_key(&(Set::Services(**class), vip.address.to_string()))

@@ -1,20 +1,19 @@
-//! The PROXY protocol: what is said before all else on a connection that was
-//! passed on, so that its server knows the client. Pure. Its rules are
-//! HAProxy's, `proxy-protocol.txt`.
+//! PROXY protocol headers, which precede the data of a relayed connection and give the server the
+//! client's address. Follows HAProxy's `proxy-protocol.txt`. Pure.
 
 use std::net::{IpAddr, SocketAddr};
 
 use serde::{Deserialize, Serialize};
 
-/// How a header of version 2 begins.
+/// The signature that starts a version 2 header.
 const SIGNATURE: [u8; 12] = *b"\r\n\r\n\0\r\nQUIT\n";
-/// Version 2, on behalf of somebody.
+/// Version 2 with the `PROXY` command.
 const PROXIED: u8 = 0x21;
 /// TCP over IPv4 and over IPv6.
 const TCP4: u8 = 0x11;
 const TCP6: u8 = 0x21;
 
-/// Which form the header has.
+/// The version of the PROXY protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ProxyProtocol {
@@ -25,8 +24,8 @@ pub enum ProxyProtocol {
 }
 
 impl ProxyProtocol {
-    /// The header of a connection that `client` made to `server`. Both are of
-    /// one family.
+    /// Encodes the header for a connection from `client` to `server`. Both must have the same
+    /// address family.
     pub(super) fn header(self, client: SocketAddr, server: SocketAddr) -> Vec<u8> {
         match self {
             Self::V1 => {

@@ -1,4 +1,4 @@
-//! Passing on connections that the kernel cannot balance.
+//! A TCP relay for connections that the kernel cannot load-balance.
 
 use std::io;
 use std::net::SocketAddrV4;
@@ -16,32 +16,29 @@ use tokio_util::task::TaskTracker;
 use super::ProxyProtocol;
 use super::sleep::Sleepers;
 
-/// Connections at one time, of all ports together.
+/// Maximum number of concurrent relayed connections, across all ports.
 const RELAYED_AT_ONCE: usize = 16_384;
-/// What connecting to a backend may take.
+/// Deadline for connecting to a backend.
 const CONNECT_DEADLINE: Duration = Duration::from_secs(10);
-/// How long to wait after the host ran out of descriptors.
+/// Pause after a failed accept, such as when file descriptors run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// Silence before an end is asked whether it is there still. Whoever is, may be
-/// silent for ever.
+/// Idle time before TCP keepalive probes start. A live peer may stay idle indefinitely.
 const KEEPALIVE: Duration = Duration::from_secs(60);
 
-/// What becomes of connections that come to the host itself.
+/// Relay settings for connections that reach the host's own socket.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RelayWant {
-    /// The service's own address, where the kernel balances them. `None`: they
-    /// are reset.
+    /// The service's VIP, where the kernel balances them. With `None`, they are reset.
     pub to: Option<SocketAddrV4>,
-    /// How the server is told of the client. `None`: not at all, and those over
-    /// IPv4 are not passed on, since the kernel balances them.
+    /// The PROXY protocol version. With `None`, no header is sent, and IPv4 connections are not
+    /// relayed because the kernel balances them.
     pub proxy: Option<ProxyProtocol>,
-    /// The service may have no task: who calls it then waits for one, also over
-    /// IPv4.
+    /// The service may be scaled to zero. Connections then wait for a task, over IPv4 too.
     #[serde(default)]
     pub wakes: bool,
 }
 
-/// What all relays of this host share.
+/// State shared by all relays of this host.
 #[derive(Debug, Clone)]
 pub(super) struct Relays {
     places: Arc<Semaphore>,
@@ -58,17 +55,16 @@ impl Default for Relays {
 }
 
 impl Relays {
-    /// Returns when no connection is relayed.
+    /// Waits until no connection is being relayed.
     pub(super) async fn idle(&self) {
         let all = u32::try_from(RELAYED_AT_ONCE).unwrap_or(u32::MAX);
-        // It is never closed.
+        // The semaphore is never closed.
         let _ = self.places.acquire_many(all).await;
     }
 }
 
-/// Accepts for ever, and passes each connection on as `want` says of it. Relayed
-/// connections outlive the hold: letting go of a port must not cut what runs over
-/// it.
+/// Accepts connections indefinitely and relays each as `want` specifies. Relayed connections
+/// outlive the listener, because releasing a port must not interrupt them.
 pub(super) async fn serve(
     listener: TcpListener,
     want: impl Fn(&TcpStream) -> RelayWant,
@@ -84,7 +80,8 @@ pub(super) async fn serve(
                 continue;
             }
         };
-        // Others wait in the kernel. Ports without clients take no place.
+        // Further clients wait in the backlog. Acquiring after the accept means that idle ports use
+        // no permit.
         let Ok(permit) = relays.places.clone().acquire_owned().await else {
             return;
         };
@@ -103,19 +100,19 @@ async fn pass_on(mut client: TcpStream, want: RelayWant, sleepers: &Sleepers) {
     };
     let keepalive = TcpKeepalive::new().with_time(KEEPALIVE);
     for end in [&client, &backend] {
-        // Without it, one that is lost unheard would keep its place for ever.
+        // Without keepalives, a peer that vanishes would hold its permit forever.
         if let Err(error) = SockRef::from(end).set_tcp_keepalive(&keepalive) {
             tracing::debug!(%error, "no keep-alives");
         }
     }
     if copy_bidirectional(&mut client, &mut backend).await.is_err() {
-        // What one end broke off must not look complete to the other.
+        // Reset both sides, so that an aborted transfer does not look complete.
         reset(&client);
         reset(&backend);
     }
 }
 
-/// A connection to a backend, which knows of `client` if it should.
+/// Connects to a backend and sends the PROXY header for `client`, if one is configured.
 async fn connect(
     want: RelayWant,
     client: &TcpStream,
@@ -137,8 +134,8 @@ pub(super) async fn dial(to: SocketAddrV4) -> io::Result<TcpStream> {
     timeout(CONNECT_DEADLINE, TcpStream::connect(to)).await?
 }
 
-/// Lets the connection end as refused or broken off, not as if all were said.
+/// Makes the connection close with a reset instead of a normal end of stream.
 fn reset(stream: &TcpStream) {
-    // It may have ended by itself.
+    // The connection may already be closed.
     let _ = SockRef::from(stream).set_linger(Some(Duration::ZERO));
 }

@@ -1,4 +1,4 @@
-//! From wants to the table. Pure.
+//! Renders the desired state as an nftables table. Pure.
 
 use std::collections::BTreeSet;
 
@@ -12,18 +12,16 @@ use super::ways::{add_masqueraded, add_narrow, add_return_path, add_self_calls, 
 use super::{Address, Chain, Collection, Family, PortBinding, Ruleset};
 use crate::dns::LISTEN_PORT;
 
-/// Classes that are there from the start: to move among them takes no new rule.
+/// Classes with up to this many slots always exist, so moving between them needs no new rule.
 const PREPARED: u32 = 16;
-/// The same on every host, so that a client that comes back by another one
-/// finds its place.
+/// The hash seed is the same on every host, so a client gets the same slot through any of them.
 const STICKY_SEED: u32 = 0x5357_524d;
-/// Published ports are not balanced at these, so that the host's own relay takes
-/// their connections: no answer of a container would come back to a client there.
+/// Published ports are not balanced on these addresses, so that the host's relay gets the
+/// connections. A container's reply could not reach a client there.
 const OWN6: &str = "{ ::1, fe80::/10 }";
 
-/// The table of one side, all but the elements that
-/// [`Places`](super::places::Places) fills in. `services` and `ports` are the
-/// classes that these are in.
+/// Renders the table for one address family, without the elements that
+/// [`Places`](super::places::Places) manages. `services` and `ports` are the classes in use.
 pub(super) fn render<A: Address>(
     side: &Side<'_, A>,
     (services, ports): (&BTreeSet<Class>, &BTreeSet<Class>),
@@ -52,7 +50,7 @@ pub(super) fn render<A: Address>(
     ruleset
 }
 
-/// Who we are on the overlays: bridges and addresses.
+/// Adds the sets of this host's bridges and addresses on the overlays.
 fn add_inside<A: Address>(segments: &[Segment<A>], ruleset: &mut Ruleset) {
     let mut bridges = Collection::new("type ifname");
     let mut internal = Collection::new("type ifname");
@@ -78,9 +76,8 @@ fn add_inside<A: Address>(segments: &[Segment<A>], ruleset: &mut Ruleset) {
     declare(Set::VipAddresses, ruleset);
 }
 
-/// Draws a place for what is called by a service address. No rule belongs to
-/// one service, so that none has to change with it: the kernel looks at every
-/// rule of a table when one was changed.
+/// Adds the rules that pick a backend slot for a VIP. No rule belongs to one service, because the
+/// kernel validates every rule of a table when one changes.
 fn add_services(classes: &BTreeSet<Class>, ruleset: &mut Ruleset) {
     let ip = ruleset.family.word();
     let mut rules = Vec::new();
@@ -98,7 +95,7 @@ fn add_services(classes: &BTreeSet<Class>, ruleset: &mut Ruleset) {
     chains.insert("services".to_owned(), Chain::plain(rules));
 }
 
-/// The same for what is called by a published port.
+/// Adds the rules that pick a backend slot for a published port.
 fn add_ports(scope: Scope, classes: &BTreeSet<Class>, ruleset: &mut Ruleset) {
     let ip = ruleset.family.word();
     let key = scope.key(ip);
@@ -127,8 +124,8 @@ fn with_prepared(classes: &BTreeSet<Class>) -> BTreeSet<Class> {
     prepared.chain(classes.iter().copied()).collect()
 }
 
-/// Not in turn: callers of two services call them in turn themselves, and each
-/// would always get the same place of both.
+/// Returns the expression that picks a slot. It is not round robin, because a client that
+/// alternates between two services would always get the same slot of each.
 fn drawn(class: Class, ip: &str) -> String {
     let places = class.places;
     match class.sticky {
@@ -137,7 +134,7 @@ fn drawn(class: Class, ip: &str) -> String {
     }
 }
 
-/// What this host takes connections at for containers too.
+/// Adds the sets of ports that this host relays, which containers may connect to as well.
 fn add_relayed(relayed: &[PortBinding], ruleset: &mut Ruleset) {
     let mut everywhere = Collection::new("type inet_service");
     let mut at = Collection::new(&format!("type {} . inet_service", ruleset.family.kind()));
@@ -152,8 +149,8 @@ fn add_relayed(relayed: &[PortBinding], ruleset: &mut Ruleset) {
     collections.insert("relayed_at".to_owned(), at);
 }
 
-/// At which service addresses this host takes connections itself, each with the
-/// bridge of its network: what is relayed passes no filter between networks.
+/// Adds the set of VIPs on which this host accepts connections itself. Each is paired with its
+/// network's bridge, because relayed traffic bypasses the isolation rules.
 fn add_asleep<A: Address>(asleep: &[A], segments: &[Segment<A>], ruleset: &mut Ruleset) {
     let mut addresses = Collection::new(&format!("type ifname . {}", A::FAMILY.kind()));
     for address in asleep {
@@ -172,8 +169,8 @@ pub(super) fn declare(set: Set, ruleset: &mut Ruleset) {
     ruleset.collections.insert(set.to_string(), collection);
 }
 
-/// The chains that lead to a backend: for packets from elsewhere and for the
-/// host's own, which pass another hook.
+/// Adds the NAT chains that lead to a backend, for incoming packets and for the host's own, which
+/// use a different hook.
 fn add_balancing<A: Address>(segments: &[Segment<A>], ruleset: &mut Ruleset) {
     let ip = ruleset.family.word();
     let elsewhere = match ruleset.family {
@@ -188,8 +185,8 @@ fn add_balancing<A: Address>(segments: &[Segment<A>], ruleset: &mut Ruleset) {
             Set::Held(Scope::Address),
             Scope::Address
         ),
-        // Only the host's outside addresses: published port 53 must not take
-        // the resolver's place on a gateway.
+        // Only the host's external addresses: a published port 53 must not shadow the resolver on a
+        // gateway.
         format!(
             "meta l4proto . th dport @held fib daddr type local {ip} daddr != @gateways \
              {elsewhere}goto ports"
@@ -201,8 +198,8 @@ fn add_balancing<A: Address>(segments: &[Segment<A>], ruleset: &mut Ruleset) {
     });
     let member = resolver.clone().into_iter().chain([
         format!("{ip} daddr @vip_addresses jump balance"),
-        // Any port of a service that has no task. The host's own connections are
-        // refused instead, because the relay's would come back to it.
+        // Any port of a service that is scaled to zero. The host's own connections are refused
+        // instead, because the relay's connections would loop back to it.
         format!("iifname . {ip} daddr @asleep meta l4proto tcp dnat to :{DOOR}"),
     ]);
     let overlay = [
@@ -211,8 +208,8 @@ fn add_balancing<A: Address>(segments: &[Segment<A>], ruleset: &mut Ruleset) {
         // engine would otherwise serve its published ports at these addresses.
         format!("dnat to {ip} daddr"),
     ];
-    // A neighbour's packet to a loopback address, which the kernel would drop
-    // but for what the balancer makes of it.
+    // Do not balance another host's packet to a loopback address. The kernel drops it unless it is
+    // translated.
     let strange = (ruleset.family == Family::V4).then(|| "ip daddr 127.0.0.0/8 accept".to_owned());
     let prerouting = strange.into_iter().chain([
         format!("{ip} daddr @vip_addresses goto overlay_nat"),

@@ -1,6 +1,5 @@
-//! Tests of what wants are rendered to. `golden.nft` is the whole table of the
-//! example, `golden6.nft` that of its IPv6 side; set `UPDATE_GOLDEN=1` to write
-//! them anew and read the difference.
+//! Tests of rule rendering. `golden.nft` is the example's whole IPv4 table and `golden6.nft` its
+//! IPv6 table. Set `UPDATE_GOLDEN=1` to regenerate them, then review the diff.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;

@@ -1,12 +1,11 @@
-//! An nftables table as plain data, and the text that makes the kernel hold it.
-//! Pure.
+//! An nftables table as plain data, and the `nft` scripts that install it. Pure.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use super::family::Family;
 
-/// The name of our tables, one in each family.
+/// The name of swarmr's table in each address family.
 pub(super) const TABLE: &str = "swarmr";
 
 /// The whole table.
@@ -17,19 +16,19 @@ pub(super) struct Ruleset {
     pub(super) chains: BTreeMap<String, Chain>,
 }
 
-/// How one table becomes another.
+/// The way to turn one table into another.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Change {
     None,
     Script(String),
-    /// It must be replaced as a whole.
+    /// The table must be replaced as a whole.
     Anew,
 }
 
 /// A set, or a map where elements have values.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Collection {
-    /// As it is declared: `type ipv4_addr`, or `type mark : ipv4_addr` for a map.
+    /// The declaration, such as `type ipv4_addr`, or `type mark : ipv4_addr` for a map.
     pub(super) kind: String,
     /// Element and, in a map, its value.
     pub(super) elements: BTreeMap<String, Option<String>>,
@@ -38,7 +37,7 @@ pub(super) struct Collection {
 /// A chain of rules.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Chain {
-    /// As after `type`, for chains the kernel itself calls.
+    /// For a base chain, the declaration that follows `type`.
     pub(super) hook: Option<String>,
     pub(super) rules: Vec<String>,
 }
@@ -72,7 +71,7 @@ impl Collection {
 }
 
 impl Chain {
-    /// A chain that other chains jump to.
+    /// Creates a regular chain, which other chains jump to.
     pub(super) fn plain(rules: impl IntoIterator<Item = impl Into<String>>) -> Self {
         Self {
             hook: None,
@@ -80,7 +79,7 @@ impl Chain {
         }
     }
 
-    /// A chain that the kernel calls at `hook`.
+    /// Creates a base chain at `hook`.
     pub(super) fn hooked(hook: &str, rules: impl IntoIterator<Item = impl Into<String>>) -> Self {
         Self {
             hook: Some(hook.to_owned()),
@@ -95,12 +94,12 @@ impl Ruleset {
         self.chains.extend(named);
     }
 
-    /// Replaces whatever table of our name there is, in one transaction.
+    /// Returns a script that replaces any existing swarmr table in one transaction.
     pub(super) fn replacement(&self) -> String {
         let table = table(self.family);
         let mut script = removal(self.family);
         let _ = writeln!(script, "add table {table}");
-        // Chains before elements that lead to them, sets before rules that ask
+        // Declare chains before the elements that refer to them, and sets before the rules that use
         // them.
         for (name, collection) in &self.collections {
             declare_collection(&mut script, &table, name, collection);
@@ -117,8 +116,8 @@ impl Ruleset {
         script
     }
 
-    /// What turns `old` into this. A chain that differs is emptied and filled
-    /// in one transaction, so part of its rules is never seen.
+    /// Returns the change that turns `old` into this table. A modified chain is flushed and
+    /// refilled in one transaction, so packets never see part of its rules.
     pub(super) fn change_from(&self, old: &Self) -> Change {
         if self == old {
             return Change::None;
@@ -151,7 +150,7 @@ impl Ruleset {
         Change::Script(script)
     }
 
-    /// Whether something differs that cannot be changed in place.
+    /// Returns whether the tables differ in a way that cannot be changed in place.
     fn is_shaped_otherwise(&self, old: &Self) -> bool {
         let chains = self.chains.iter().any(|(name, chain)| {
             let before = old.chains.get(name);
@@ -184,7 +183,7 @@ impl Ruleset {
         let chains: Vec<_> = chains
             .filter(|name| !self.chains.contains_key(*name))
             .collect();
-        // Emptied first: they may lead to each other.
+        // Flush them all first, because they may refer to each other.
         for name in &chains {
             let _ = writeln!(script, "flush chain {table} {name}");
         }
@@ -200,13 +199,13 @@ impl Ruleset {
     }
 }
 
-/// Removes our table whether or not it exists.
+/// Returns a script that removes swarmr's table, whether or not it exists.
 pub(super) fn removal(family: Family) -> String {
     let table = table(family);
     format!("add table {table}\ndelete table {table}\n")
 }
 
-/// What names our table of that family.
+/// Returns the family and name that identify swarmr's table in `nft` commands.
 pub(super) fn table(family: Family) -> String {
     format!("{} {TABLE}", family.word())
 }

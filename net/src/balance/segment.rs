@@ -1,4 +1,4 @@
-//! The overlays as the table of one address family sees them. Pure.
+//! The desired state, projected onto one address family. Pure.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -18,7 +18,7 @@ pub(super) struct Segment<A> {
     pub(super) mtu: u32,
     /// This host's own address.
     pub(super) gateway: A,
-    /// The subnet: its first and last address, and as it is written.
+    /// The subnet's first address. The next fields hold its last address and its CIDR notation.
     pub(super) first: A,
     pub(super) last: A,
     pub(super) subnet: String,
@@ -29,24 +29,24 @@ pub(super) struct Segment<A> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Hop<A> {
     pub(super) mac: Mac,
-    /// What connections that came by this host are marked with.
+    /// The conntrack mark of connections that this peer forwarded.
     pub(super) mark: u32,
     pub(super) gateway: A,
 }
 
-/// Everything that one table is made from.
+/// All inputs to the table of one address family.
 #[derive(Debug)]
 pub(super) struct Side<'a, A: Address> {
     pub(super) segments: Vec<Segment<A>>,
-    /// Service addresses that bridges answer for.
+    /// VIPs that the bridges answer for.
     pub(super) shown: Vec<A>,
     pub(super) vips: Cow<'a, [VipWant<A>]>,
     pub(super) published: Cow<'a, [PublishedWant<A>]>,
-    /// Ports that this host itself takes connections at, for containers too.
+    /// Ports that this host relays, which containers may connect to as well.
     pub(super) relayed: Vec<PortBinding>,
-    /// Service addresses at which this host does.
+    /// VIPs of services that are scaled to zero, on which this host accepts connections itself.
     pub(super) asleep: Vec<A>,
-    /// The overlays whose tunnels pass this family's packets.
+    /// The overlays whose tunnel packets use this address family.
     pub(super) tunnels: &'a [NetworkWant],
     /// UDP ports of VXLAN and of the encrypted tunnel.
     pub(super) tunnel_ports: BTreeSet<u16>,
@@ -56,14 +56,14 @@ pub(super) struct Side<'a, A: Address> {
 }
 
 impl<A: Address> Side<'_, A> {
-    /// Whether there is nothing to balance, nor anybody among whom.
+    /// Returns whether there are no overlays and nothing to balance.
     pub(super) fn is_empty(&self) -> bool {
         self.segments.is_empty() && self.vips.is_empty() && self.published.is_empty()
     }
 }
 
 impl<'a> Side<'a, Ipv4Addr> {
-    /// IPv4, which all overlays have.
+    /// Returns the IPv4 side, which includes all overlays.
     pub(super) fn v4(overlay: &'a OverlayWant, balance: &'a BalanceWant) -> Self {
         let networks = &overlay.networks;
         let balanced = |port: &PublishedWant| is_balanced(balance, port, Family::V4);
@@ -97,8 +97,8 @@ impl<'a> Side<'a, Ipv4Addr> {
 }
 
 impl<'a> Side<'a, Ipv6Addr> {
-    /// IPv6: the twins of what is on overlays that have it. A published port is
-    /// none of it unless some container takes its connections.
+    /// Returns the IPv6 side, with derived addresses for the overlays that have IPv6. A published
+    /// port is included only if some container accepts IPv6 connections on it.
     pub(super) fn v6(overlay: &'a OverlayWant, balance: &'a BalanceWant) -> Self {
         let networks = || overlay.networks.iter().filter(|it| it.subnet6.is_some());
         let segments = networks().filter_map(|network| {
@@ -137,20 +137,19 @@ fn tunnel_ports(overlay: &OverlayWant, balance: &BalanceWant) -> BTreeSet<u16> {
     vxlan.chain(balance.tunnel_ports.iter().copied()).collect()
 }
 
-/// Whether the kernel balances a port's connections over that family.
+/// Returns whether the kernel balances a port's connections over `family`.
 fn is_balanced(balance: &BalanceWant, port: &PublishedWant, family: Family) -> bool {
     port.proxy.is_none() && !balance.is_asleep(port) && port.binding().speaks(family)
 }
 
-/// The service addresses that have no backends until somebody calls them.
+/// Returns the VIPs of services that are scaled to zero and wake on a connection.
 fn asleep(balance: &BalanceWant) -> impl Iterator<Item = Ipv4Addr> {
     let vips = balance.vips.iter().filter(|vip| vip.backends.is_empty());
     let addresses = vips.map(|vip| vip.address);
     addresses.filter(move |address| balance.waking.contains(address))
 }
 
-/// The ports of which this host itself passes connections on, with a header or
-/// after a while.
+/// Returns the ports that this host relays, to add a PROXY header or to wait for a task.
 fn relayed(balance: &BalanceWant, family: Family) -> Vec<PortBinding> {
     let published = balance.published.iter();
     let relayed = published.filter(|port| port.proxy.is_some() || balance.is_asleep(port));
@@ -184,7 +183,7 @@ fn segment<A>(
     })
 }
 
-/// The networks that have IPv6, by address.
+/// The networks that have IPv6, sorted by IPv4 subnet, for deriving IPv6 addresses.
 struct Twins<'a>(Vec<&'a NetworkWant>);
 
 impl<'a> Twins<'a> {
@@ -288,7 +287,7 @@ mod tests {
         };
         assert_eq!(text(&[vip.address]), ["fd00:1::64"]);
         assert_eq!(text(&vip.backends), ["fd00:1::b", "fd00:1::c"]);
-        // Nobody takes the second one's connections: they are left to the host.
+        // The second port has no IPv6 backend, so it is left to the relay.
         let [port] = &side.published[..] else {
             panic!("{:?}", side.published);
         };

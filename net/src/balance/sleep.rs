@@ -1,8 +1,9 @@
-//! Services that have no task while nobody calls them: whoever does, waits here until one serves.
+//! Holds connections to services that are scaled to zero until a task is serving.
 //!
-//! Callers come to the ports that this host holds, or to a service's own address, where the packet filter leads
-//! what containers say to a door of ours. Each is accepted and heard of, and is passed on when the kernel has a
-//! task to balance to. Datagrams are refused and wake nobody: there is nothing to hold them by.
+//! A connection arrives at a held port, or at the service's VIP, where nftables redirects
+//! containers' traffic to a local listener. It is accepted and reported, and is relayed once the
+//! kernel has a backend for it. UDP is refused and wakes nothing, because there is no connection to
+//! hold.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -18,34 +19,36 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::relay::dial;
 
-/// The port of doors. Calls of any port are led there.
+/// The port of the scale-to-zero listeners. Connections to any port of the VIP are redirected to
+/// it.
 pub(super) const DOOR: u16 = 1;
-/// Callers of one service that wait at one time. More are refused, so that one that never comes to have a task
-/// leaves room for those of others.
+/// Maximum number of waiting connections per service. More are refused, so that a service that
+/// never gets a task leaves capacity for the others.
 const WAITING: usize = 512;
-/// How long one waits for a task.
+/// Maximum time that a connection waits for a task.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// How long a service may refuse that was told to serve: what it is reached by changes in steps.
+/// Refused connections are retried for this long after a service wakes, because the path to it is
+/// updated in several steps.
 const SETTLE: Duration = Duration::from_secs(2);
 const RETRY: Duration = Duration::from_millis(50);
 
-/// Whose callers may have to wait on this host.
+/// The desired scale-to-zero state of this host.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SleepWant {
-    /// Addresses of this host that stand for services, each with the service's IPv4 address.
+    /// The local addresses to listen on, each with its service's IPv4 VIP.
     pub doors: BTreeMap<IpAddr, Ipv4Addr>,
-    /// Those that have no task now.
+    /// The VIPs of the services that currently have no task.
     pub asleep: BTreeSet<Ipv4Addr>,
 }
 
-/// Who sleeps, and who waits for them.
+/// Tracks the services that are scaled to zero and the connections that wait for them.
 #[derive(Debug, Clone)]
 pub(super) struct Sleepers {
     asleep: Arc<watch::Sender<BTreeSet<Ipv4Addr>>>,
     callers: Arc<Mutex<Callers>>,
 }
 
-/// Those that wait now, by service.
+/// The waiting connections, by service.
 type Callers = BTreeMap<Ipv4Addr, Queue>;
 
 #[derive(Debug)]
@@ -54,7 +57,7 @@ struct Queue {
     length: usize,
 }
 
-/// One who waits, until it is dropped.
+/// Counts one waiting connection until it is dropped.
 struct Caller<'a> {
     sleepers: &'a Sleepers,
     service: Ipv4Addr,
@@ -70,7 +73,7 @@ impl Default for Sleepers {
 }
 
 impl Sleepers {
-    /// These have no task from now on, and no others.
+    /// Replaces the set of services that have no task.
     pub(super) fn set_asleep(&self, asleep: &BTreeSet<Ipv4Addr>) {
         for (service, Queue { since, length }) in &*self.callers() {
             if !asleep.contains(service) {
@@ -87,12 +90,12 @@ impl Sleepers {
         });
     }
 
-    /// The services that somebody waits for.
+    /// Returns the services that have a waiting connection.
     pub(super) fn called(&self) -> BTreeSet<Ipv4Addr> {
         self.callers().keys().copied().collect()
     }
 
-    /// A connection to a service, as soon as it has a task.
+    /// Connects to a service as soon as it has a task.
     pub(super) async fn connect(&self, to: SocketAddrV4) -> io::Result<TcpStream> {
         let mut told_to_serve = Instant::now();
         loop {
@@ -120,13 +123,13 @@ impl Sleepers {
     }
 
     fn callers(&self) -> MutexGuard<'_, Callers> {
-        // Every change of it is a whole one.
+        // No update leaves the map inconsistent, so poisoning is harmless.
         self.callers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl<'a> Caller<'a> {
-    /// `None` where too many wait already.
+    /// Returns `None` if too many connections are already waiting.
     fn new(sleepers: &'a Sleepers, service: Ipv4Addr) -> Option<Self> {
         let mut callers = sleepers.callers();
         let queue = callers.entry(service).or_insert_with(|| Queue {
@@ -153,7 +156,7 @@ impl Drop for Caller<'_> {
     }
 }
 
-/// The port that a caller at a door had asked for.
+/// Returns the original destination port of a redirected connection.
 pub(super) fn asked_port(client: &TcpStream) -> io::Result<u16> {
     let port = match client.local_addr()? {
         SocketAddr::V4(_) => getsockopt(client, sockopt::OriginalDst)?.sin_port,

@@ -1,11 +1,11 @@
-//! Which network an address is on, found without looking at all of them.
+//! Finds the subnet of an address by binary search.
 
 use super::segment::Segment;
 
-/// The subnets of the networks that are in place.
+/// The subnets of the installed networks.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Subnets<A> {
-    /// First and last address of each, in order. They do not overlap.
+    /// The first and last address of each subnet, sorted. Subnets do not overlap.
     sorted: Vec<(A, A)>,
 }
 
@@ -15,12 +15,12 @@ impl<A: Copy + Ord> Subnets<A> {
         subnets.map(|it| (it.first, it.last)).collect()
     }
 
-    /// Whether `address` is on one of them.
+    /// Returns whether `address` is in one of the subnets.
     pub(super) fn have(&self, address: A) -> bool {
         self.find(address).is_some()
     }
 
-    /// Whether both are on the same one.
+    /// Returns whether both addresses are in the same subnet.
     pub(super) fn join(&self, one: A, other: A) -> bool {
         self.find(one)
             .is_some_and(|(first, last)| first <= other && other <= last)

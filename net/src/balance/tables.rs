@@ -7,7 +7,7 @@ use super::segment::Side;
 use super::{BalanceWant, Family};
 use crate::overlay::OverlayWant;
 
-/// Our tables in the kernel.
+/// swarmr's IPv4 and IPv6 nftables tables.
 #[derive(Debug, Default)]
 pub struct Tables {
     v4: Nft<Ipv4Addr>,
@@ -15,15 +15,14 @@ pub struct Tables {
 }
 
 impl Tables {
-    /// Makes both tables balance as `balance` says, each in one transaction. A
-    /// backend that is on no network of `overlay` is left out, so these must be
-    /// in place.
+    /// Updates both tables to match `balance`, each in one transaction. A backend that is on no
+    /// network of `overlay` is left out, so the networks must be installed first.
     pub async fn put(
         &mut self,
         overlay: &OverlayWant,
         balance: &BalanceWant,
     ) -> Result<Outcome, NftError> {
-        // Neither takes the other's change for a stranger's.
+        // Neither table must mistake the other's change for that of another program.
         let one = self.v4.put(&Side::v4(overlay, balance)).await?;
         self.v6.heed(one.edit);
         let other = self.v6.put(&Side::v6(overlay, balance)).await?;
@@ -34,8 +33,7 @@ impl Tables {
         })
     }
 
-    /// Where the kernel does not hold what was put there: what to do about it,
-    /// in words.
+    /// Compares the kernel's tables with the applied state and describes the repairs needed.
     pub async fn compare(&mut self) -> Vec<String> {
         let mut found = self.v4.compare().await;
         let more = self.v6.compare().await;
@@ -46,15 +44,14 @@ impl Tables {
         found
     }
 
-    /// Puts what was put there again if the kernel no longer holds it.
+    /// Rewrites each table that has drifted from the applied state.
     pub async fn repair(&mut self) -> Result<(), NftError> {
         self.v4.repair().await?;
         self.v6.repair().await
     }
 
-    /// Takes note of how the kernel prints the rules that were put there: for
-    /// idle times, once after each change of them. May be dropped before it is
-    /// done.
+    /// Records how `nft` prints the applied rules. Call it when idle, once after each change of the
+    /// rules. Cancel-safe.
     pub async fn look(&mut self) {
         if self.v4.is_unseen() {
             self.v4.look().await;
@@ -64,7 +61,7 @@ impl Tables {
         }
     }
 
-    /// Whether [`look`](Self::look) has anything to see.
+    /// Returns whether [`look`](Self::look) has work to do.
     pub fn is_unseen(&self) -> bool {
         self.v4.is_unseen() || self.v6.is_unseen()
     }

@@ -1,4 +1,4 @@
-//! What the balancer of one host should do: plain data.
+//! The desired state of one host's load balancer, as plain data.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -10,17 +10,18 @@ use super::subnets::Subnets;
 use super::{Addresses, PortBinding, ProxyProtocol, RelayWant, SleepWant};
 use crate::overlay::OverlayWant;
 
-/// Everything this host balances. What is not named here is removed.
+/// Everything that this host load-balances. Anything not listed is removed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BalanceWant {
     pub vips: Vec<VipWant>,
     pub published: Vec<PublishedWant>,
-    /// Containers that keep the connections they have, also while they take no
-    /// new ones because they start or are about to stop. What was balanced to
-    /// any other address of an overlay ends, unless it is a backend.
+    /// Containers that keep their existing connections even while they take no new ones, because
+    /// they are starting or about to stop. Connections that were balanced to any other overlay
+    /// address are deleted, unless that address is a backend.
     pub held: Addresses,
-    /// Addresses of services that callers wake: while one has no backends, whoever
-    /// connects to it waits. Elsewhere, and over UDP, connections are refused.
+    /// The VIPs of services that wake on a connection. While such a service has no backends, TCP
+    /// connections to it wait. UDP, and connections to other services without backends, are
+    /// refused.
     #[serde(default)]
     pub waking: BTreeSet<Ipv4Addr>,
     /// Containers on networks that are not internal may connect to this host's
@@ -36,48 +37,47 @@ pub struct BalanceWant {
     pub tunnel_ports: Vec<u16>,
 }
 
-/// A service address inside an overlay.
+/// A service's virtual IP on an overlay.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VipWant<A = Ipv4Addr> {
-    /// Shown beside the rule.
+    /// Shown as a comment in the nftables table.
     pub name: String,
     pub address: A,
-    /// Container addresses on the same overlay; one that stands there twice gets
-    /// twice as many. None: connections are refused.
+    /// Container addresses on the same overlay. An address that is listed twice gets twice as many
+    /// connections. If empty, connections are refused.
     pub backends: Vec<A>,
-    /// A caller comes to the same backend each time, as long as none comes or
-    /// goes.
+    /// A client always reaches the same backend, as long as the backends do not change.
     pub sticky: bool,
 }
 
-/// A port that every host serves, or those that have an address.
+/// A published port, served by every host or by those that have a given address.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PublishedWant<A = Ipv4Addr> {
-    /// Shown beside the rule.
+    /// Shown as a comment in the nftables table.
     pub name: String,
     pub protocol: Protocol,
-    /// On the host.
+    /// The port on the host.
     pub port: u16,
-    /// Where it is served alone, as of [`PortBinding`].
+    /// Restricts the port to this address. See [`PortBinding`].
     #[serde(default)]
     pub host_ip: Option<IpAddr>,
-    /// In the container.
+    /// The port in the container.
     pub target_port: u16,
-    /// Connections are passed on by this host and begin with a header that says
-    /// who the client is. `None`: the kernel balances them.
+    /// This host relays connections and prepends a PROXY protocol header. With `None`, the kernel
+    /// balances them.
     #[serde(default)]
     pub proxy: Option<ProxyProtocol>,
-    /// The service's own address on that overlay, by which this host passes on
-    /// what the kernel cannot balance.
+    /// The service's VIP on the backends' overlay. Connections that the kernel cannot balance are
+    /// relayed to it.
     pub service: Ipv4Addr,
-    /// Container addresses on an overlay; one that is listed twice gets twice as
-    /// many connections. None: connections are refused.
+    /// Container addresses on an overlay. An address that is listed twice gets twice as many
+    /// connections. If empty, connections are refused.
     pub backends: Vec<A>,
-    /// Those of them that connections over IPv6 go to, by their twins. None:
-    /// these are relayed over IPv4, so far as this host holds the port.
+    /// The backends that accept IPv6 connections on their derived addresses. If empty, IPv6
+    /// connections are relayed over IPv4, provided that this host holds the port.
     #[serde(default = "Vec::new")]
     pub backends6: Vec<A>,
-    /// A client comes to the same backend each time, by whichever host.
+    /// A client always reaches the same backend, through any host.
     pub sticky: bool,
     /// The entry node replaces the client's address with its gateway address. For
     /// backends whose replies to the client would leave by a node-local network.
@@ -85,7 +85,7 @@ pub struct PublishedWant<A = Ipv4Addr> {
     pub masquerade: bool,
 }
 
-/// What a published port speaks.
+/// The transport protocol of a published port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Protocol {
@@ -95,7 +95,7 @@ pub enum Protocol {
 }
 
 impl Protocol {
-    /// As packets say it.
+    /// Returns the IP protocol number.
     pub(super) const fn number(self) -> u8 {
         match self {
             Self::Tcp => 6,
@@ -106,7 +106,7 @@ impl Protocol {
 }
 
 impl<A> PublishedWant<A> {
-    /// Where hosts take its connections.
+    /// Returns the host address and port on which connections are accepted.
     pub(crate) const fn binding(&self) -> PortBinding {
         PortBinding {
             protocol: self.protocol,
@@ -117,14 +117,14 @@ impl<A> PublishedWant<A> {
 }
 
 impl BalanceWant {
-    /// Every port that hosts serve.
+    /// Returns all published ports.
     pub(crate) fn ports(&self) -> BTreeSet<(Protocol, u16)> {
         let published = self.published.iter();
         published.map(|port| (port.protocol, port.port)).collect()
     }
 
-    /// What this host has to hold. Nothing is relayed into networks that are not
-    /// in place.
+    /// Returns the ports that this host must hold, with their relay settings. Nothing is relayed
+    /// into a network that is not installed.
     pub(crate) fn holds(&self, overlay: &OverlayWant) -> BTreeMap<PortBinding, RelayWant> {
         let networks = overlay.networks.iter();
         let subnets: Subnets<Ipv4Addr> = networks
@@ -141,7 +141,7 @@ impl BalanceWant {
         holds.collect()
     }
 
-    /// Whose callers have to wait on this host, by the networks that are in place.
+    /// Returns the scale-to-zero state for the installed networks.
     pub(crate) fn sleep(&self, overlay: &OverlayWant) -> SleepWant {
         let mut want = SleepWant::default();
         let vips = self.vips.iter();
@@ -159,13 +159,13 @@ impl BalanceWant {
         want
     }
 
-    /// Whether who connects to a port waits until there is somebody to serve it.
+    /// Returns whether connections to `port` must wait for a task.
     pub(super) fn is_asleep(&self, port: &PublishedWant) -> bool {
         let is_empty = port.backends.is_empty() && port.protocol == Protocol::Tcp;
         is_empty && self.waking.contains(&port.service)
     }
 
-    /// Those of `addresses` that are a backend of anything.
+    /// Returns those of `addresses` that are a backend of some VIP or port.
     pub(crate) fn serving_among(&self, addresses: &BTreeSet<Ipv4Addr>) -> BTreeSet<Ipv4Addr> {
         if addresses.is_empty() {
             return BTreeSet::new();
@@ -176,7 +176,7 @@ impl BalanceWant {
         all.filter(|it| addresses.contains(it)).collect()
     }
 
-    /// Whether some address that kept its connections in `before` does not now.
+    /// Returns whether some address that was in `held` in `before` no longer is.
     pub(crate) fn holds_less(&self, before: &Self) -> bool {
         self.held != before.held && !before.held.is_subset(&self.held)
     }

@@ -1,15 +1,16 @@
-//! How answers find back, and what has to change on packets for that. Pure.
+//! The return path of replies, and the packet rewriting that it needs. Pure.
 
 use super::element::Set;
 use super::render::{declare, quoted};
 use super::segment::Segment;
 use super::{Address, Chain, Collection, Family, Protocol, PublishedWant, Ruleset};
 
-/// What encrypted networks have where hosts have 1,500 bytes; others have more.
+/// The MTU of an encrypted network when the hosts' MTU is 1,500 bytes. Unencrypted networks have a
+/// larger one.
 const USUAL_MTU: u32 = 1390;
 
-/// Sources that no answer would come back to: a container that was chosen for
-/// its own call, and addresses that mean something else on another host.
+/// Masquerades sources that replies could not return to: a container that was picked for its own
+/// connection (hairpin), and addresses that mean something else on another host.
 pub(super) fn add_self_calls(ruleset: &mut Ruleset) {
     declare(Set::OwnCalls, ruleset);
     let ip = ruleset.family.word();
@@ -28,8 +29,8 @@ pub(super) fn add_self_calls(ruleset: &mut Ruleset) {
     ruleset.chains.insert("postrouting".to_owned(), postrouting);
 }
 
-/// Masquerades connections to the published ports that ask for it. Extends the
-/// chain of [`add_self_calls`].
+/// Masquerades connections to the published ports that require it. Extends the chain of
+/// [`add_self_calls`].
 pub(super) fn add_masqueraded<A: Address>(published: &[PublishedWant<A>], ruleset: &mut Ruleset) {
     let (ip, kind) = (ruleset.family.word(), ruleset.family.kind());
     let mut everywhere = Collection::new("type inet_proto . inet_service");
@@ -68,8 +69,8 @@ pub(super) fn add_masqueraded<A: Address>(published: &[PublishedWant<A>], rulese
     collections.insert("masqueraded_at".to_owned(), at);
 }
 
-/// Replies go back by the host that forwarded the request, which alone can
-/// undo its rewriting.
+/// Sends replies back through the host that forwarded the request, because only that host can
+/// reverse its NAT.
 pub(super) fn add_return_path<A: Address>(segments: &[Segment<A>], ruleset: &mut Ruleset) {
     let mut marks = Collection::new("type ifname . ether_addr : mark");
     let mut zones = Collection::new("typeof iifname . ether saddr : ct zone");
@@ -96,8 +97,8 @@ pub(super) fn add_return_path<A: Address>(segments: &[Segment<A>], ruleset: &mut
     }
     let rules = [
         "ether daddr set iifname . ct mark map @peer_macs accept",
-        // A container on several networks answers by its default route, which
-        // may be another bridge: the reply is carried over to the right one.
+        // A container on several networks replies by its default route, which may be another
+        // bridge. Move the reply to the right one.
         "dup to ct mark map @peer_gateways drop",
     ];
     let rules = rules.map(str::to_owned);
@@ -113,17 +114,16 @@ pub(super) fn add_return_path<A: Address>(segments: &[Segment<A>], ruleset: &mut
         ],
     );
     chains.insert("mesh".to_owned(), mesh);
-    // A client may use one of its ports towards several hosts. Behind them these are the same
-    // addresses and ports: the kernel is told where each comes from, and gives the later one another
-    // source port.
+    // A client may use one source port towards several hosts, and after NAT those connections have
+    // identical tuples. With one conntrack zone per forwarding host, the kernel gives the later
+    // connection another source port.
     let apart = "ct original zone set iifname . ether saddr map @peer_zones";
     let origins = Chain::hooked("filter hook prerouting priority -290", [apart.to_owned()]);
     chains.insert("origins".to_owned(), origins);
 }
 
-/// Networks that carry less than usual: containers from before that was known
-/// believe in more. What both ends of a TCP connection tell each other is lowered
-/// on its way, so that neither sends what would be lost.
+/// Clamps the TCP MSS on networks with an unusually small MTU. Containers that were created before
+/// the path MTU was known have a larger MTU, and would send packets that get lost.
 pub(super) fn add_narrow<A: Address>(segments: &[Segment<A>], ruleset: &mut Ruleset) {
     let headers = match ruleset.family {
         Family::V4 => 40,

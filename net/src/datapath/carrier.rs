@@ -1,4 +1,4 @@
-//! Who encrypts on this host: the kernel where it can, else the data plane.
+//! Chooses the WireGuard implementation: the kernel if possible, otherwise the data plane.
 
 use std::fmt;
 
@@ -6,13 +6,13 @@ use crate::dataplane::{RemoteError, Services};
 use crate::in_words;
 use crate::tunnel::{KernelTunnel, Traffic, TunnelError, TunnelWant};
 
-/// Who carries the encrypted networks.
+/// The implementation that carries encrypted networks.
 #[derive(Debug, Default)]
 pub(super) enum Carrier {
-    /// It was not asked yet: there may be what a former daemon left.
+    /// Not determined yet. A previous daemon may have left a tunnel.
     #[default]
     Unknown,
-    /// Nothing is encrypted.
+    /// No network is encrypted.
     Nobody,
     Kernel(KernelTunnel),
     UserSpace,
@@ -26,7 +26,7 @@ pub enum Carried {
 }
 
 impl Carrier {
-    /// Makes the tunnel `want`.
+    /// Applies the desired tunnel configuration, or removes the tunnel for `None`.
     pub(super) async fn put(
         &mut self,
         want: Option<&TunnelWant>,
@@ -40,7 +40,7 @@ impl Carrier {
         }
         if let Self::Kernel(kernel) = self {
             match kernel.put(want).await {
-                // It has the protocol, and makes no device of it here.
+                // The kernel supports WireGuard but cannot create the device here.
                 Err(error @ TunnelError::Device(_)) => {
                     tracing::warn!("not by the kernel: {}", in_words(&error));
                     *self = Self::UserSpace;
@@ -68,7 +68,7 @@ impl Carrier {
         Ok(())
     }
 
-    /// Makes the next [`put`](Self::put) look whether the device is there still.
+    /// Makes the next [`put`](Self::put) check that the device still exists.
     pub(super) fn doubt(&mut self, services: &mut Services) {
         match self {
             Self::Kernel(kernel) => kernel.doubt(),
@@ -76,7 +76,7 @@ impl Carrier {
         }
     }
 
-    /// What has to be done about the device, in words; or why it was not seen.
+    /// Describes the repairs that the kernel device needs, or returns why it could not be read.
     pub(super) async fn compare(&self) -> Result<Vec<String>, String> {
         match self {
             Self::Kernel(kernel) => kernel.compare().await.map_err(|error| in_words(&error)),
@@ -84,7 +84,8 @@ impl Carrier {
         }
     }
 
-    /// What the kernel has carried; `None` where it does not, or does not say.
+    /// Returns the kernel tunnel's traffic counters, or `None` if it is not in use or cannot be
+    /// read.
     pub(super) async fn traffic(&self) -> Option<Traffic> {
         match self {
             Self::Kernel(kernel) => kernel.traffic().await.ok(),
@@ -92,7 +93,7 @@ impl Carrier {
         }
     }
 
-    /// `None` where nothing is encrypted.
+    /// Returns the implementation in use, or `None` if no network is encrypted.
     pub(super) fn carried(&self) -> Option<Carried> {
         match self {
             Self::Unknown | Self::Nobody => None,
@@ -102,7 +103,7 @@ impl Carrier {
     }
 }
 
-/// Finds out what there is, and makes room for it: there is one device and one port.
+/// Picks an implementation and stops the other one, because both use the same device name and port.
 async fn choose(want: &TunnelWant, services: &mut Services) -> Result<Carrier, RemoteError> {
     let kernel = match want.in_user_space {
         true => None,

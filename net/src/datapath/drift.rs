@@ -1,4 +1,4 @@
-//! Where a host differs from what was wanted of it.
+//! Differences between a host's actual and desired network state.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -6,29 +6,29 @@ use std::time::SystemTime;
 
 use super::Carried;
 
-/// Of what was mended without being asked, this much is remembered.
+/// Number of automatic repairs that are remembered.
 const REMEMBERED: usize = 64;
 
-/// What of a host has drifted.
+/// The component that has drifted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Part {
     /// Bridges, tunnels, forwarding entries and addresses.
     Overlay,
-    /// The device of the encrypted networks.
+    /// The WireGuard device.
     Tunnel,
-    /// The packet filter's table of ours.
+    /// swarmr's nftables table.
     Rules,
-    /// Our rules in the container engine's filter, and the engine's own.
+    /// swarmr's rules in the container engine's firewall, and the engine's own rules.
     Firewall,
-    /// What filters of others drop: only the operator can open them.
+    /// Drops by other firewalls, which only the operator can open.
     HostFirewall,
-    /// A published port that a program of the host has.
+    /// A published port that another program on the host uses.
     Port,
-    /// The process for names, held ports and the encrypted tunnel.
+    /// The process that serves DNS, held ports and the encrypted tunnel.
     DataPlane,
     /// Networks of the container engine.
     EngineNetwork,
-    /// What containers are connected to.
+    /// The network attachments of containers.
     Container,
 }
 
@@ -48,11 +48,11 @@ impl fmt::Display for Part {
     }
 }
 
-/// One difference, by what has to be done about it.
+/// One difference, described by the repair that it needs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Drift {
     pub part: Part,
-    /// An order: `forward MAC on DEVICE to ADDRESS`.
+    /// The repair in the imperative, such as `forward MAC on DEVICE to ADDRESS`.
     pub what: String,
 }
 
@@ -63,27 +63,27 @@ impl Drift {
     }
 }
 
-/// A difference that was mended without being asked.
+/// A difference that was repaired automatically.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Mended {
     pub at: SystemTime,
     pub drift: Drift,
 }
 
-/// How a host compares with what was wanted of it.
+/// The result of comparing a host with its desired state.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Comparison {
-    /// What is not as wanted now.
+    /// The current differences.
     pub found: Vec<Drift>,
-    /// What was not, lately; oldest first.
+    /// Recent automatic repairs, oldest first.
     pub mended: Vec<Mended>,
-    /// What could not be looked at, and why.
+    /// The checks that failed, with their reasons.
     pub problems: Vec<String>,
     /// How encrypted networks are carried, if there are any.
     pub carried: Option<Carried>,
 }
 
-/// The differences that were mended.
+/// The history of automatic repairs.
 #[derive(Debug, Default)]
 pub(super) struct Memory {
     latest: VecDeque<Mended>,
@@ -103,12 +103,12 @@ impl Memory {
         }
     }
 
-    /// Those of lately.
+    /// Returns the most recent repairs.
     pub(super) fn latest(&self) -> Vec<Mended> {
         self.latest.iter().cloned().collect()
     }
 
-    /// How many there were, by what they were of.
+    /// Returns the total number of repairs per component.
     pub(super) fn counts(&self) -> BTreeMap<Part, u64> {
         self.counts.clone()
     }

@@ -1,4 +1,4 @@
-//! What a data path holds and has done, in numbers.
+//! Metrics of the data path.
 
 use std::collections::BTreeMap;
 
@@ -6,18 +6,18 @@ use super::{Part, Want};
 use crate::dns::Answered;
 use crate::tunnel::Traffic;
 
-/// Since this process started, where it says nothing else.
+/// Data path metrics. Counters start with this process unless noted otherwise.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Figures {
-    /// Places that connections are balanced over now. One that serves several ports is several.
+    /// Current number of backend slots. A container that serves several ports counts once for each.
     pub backends: u64,
-    /// Wants that were put in force.
+    /// Number of times that a desired state was applied.
     pub changes: u64,
-    /// Differences that were mended without being asked, by what they were of.
+    /// Automatic repairs per component.
     pub mended: BTreeMap<Part, u64>,
-    /// Since the data plane's process started; `None` where no names are served.
+    /// DNS counters since the data plane process started. `None` if DNS is not served.
     pub answered: Option<Answered>,
-    /// `None` where nothing is encrypted.
+    /// Tunnel traffic. `None` if no network is encrypted.
     pub tunnel: Option<Traffic>,
 }
 

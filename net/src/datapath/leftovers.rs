@@ -1,5 +1,4 @@
-//! What a change leaves behind: connections to containers that serve no more,
-//! and of networks that are no more.
+//! Conntrack cleanup after a change: connections to removed backends and on removed networks.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -10,18 +9,18 @@ use super::Want;
 use crate::balance::{Balanced, ConntrackError, Flows, Outcome, Unanswered};
 use crate::overlay::Range;
 
-/// For how long the answer of a container that lives may be on its way. Clients
-/// try again after a second, and must find another container then.
+/// Time allowed for a live container's reply to arrive. Clients retransmit after one second, and
+/// must reach another backend by then.
 const ANSWER_WITHIN: Duration = Duration::from_millis(500);
 
-/// Connections that are looked at once more, in order.
+/// Unanswered connections that are due for a second check, in order.
 #[derive(Debug, Default)]
 pub(super) struct Leftovers {
     unanswered: VecDeque<(Instant, Unanswered)>,
 }
 
 impl Leftovers {
-    /// Ends what nobody serves since `before`, now that `want` is in force.
+    /// Deletes the connections that became stale in the change from `before` to `want`.
     pub(super) async fn end(&mut self, before: Option<&Want>, want: &Want, outcome: Outcome) {
         match end_stale(before, want, outcome).await {
             Ok(unanswered) if unanswered.is_empty() => {}
@@ -36,7 +35,7 @@ impl Leftovers {
         }
     }
 
-    /// Returns when there is something to look at once more.
+    /// Waits until a second check is due.
     pub(super) async fn due(&self) {
         match self.unanswered.front() {
             Some((due, _)) => sleep_until(*due).await,
@@ -44,7 +43,7 @@ impl Leftovers {
         }
     }
 
-    /// Ends what was due and has no answer still.
+    /// Deletes the due connections that are still unanswered.
     pub(super) async fn end_unanswered(&mut self) {
         let Some((_, unanswered)) = self.unanswered.pop_front() else {
             return;
@@ -55,9 +54,8 @@ impl Leftovers {
     }
 }
 
-/// Ends the connections to containers that serve no more. Without this a client
-/// that uses a port number again would meet the dead backend of its former
-/// connection.
+/// Deletes the connections to containers that no longer serve. Otherwise a client that reuses a
+/// source port would reach the dead backend of its previous connection.
 async fn end_stale(
     before: Option<&Want>,
     want: &Want,
@@ -77,8 +75,7 @@ async fn end_stale(
     found.forget_stale(&serving, &now.held).await
 }
 
-/// Forgets the connections of networks that were removed: nothing of theirs
-/// stays in the kernel.
+/// Deletes the conntrack entries of removed networks, so that nothing of them stays in the kernel.
 async fn end_removed(before: Option<&Want>, want: &Want) -> Result<(), ConntrackError> {
     let now: BTreeSet<Range> = want.overlay.networks.iter().map(|it| it.range()).collect();
     let before = before.iter().flat_map(|before| &before.overlay.networks);

@@ -1,4 +1,4 @@
-//! What stands between the data path and what was wanted of it.
+//! Problems that keep the data path from reaching its desired state.
 
 use thiserror::Error;
 
@@ -8,7 +8,7 @@ use crate::dns::ListenProblem;
 use crate::in_words;
 use crate::overlay::OverlayProblem;
 
-/// One thing that is not as wanted. The rest was done.
+/// One part of the desired state that could not be applied. The rest was applied.
 #[derive(Debug, Error)]
 pub enum Problem {
     #[error(transparent)]
@@ -17,7 +17,7 @@ pub enum Problem {
     Rules(#[from] NftError),
     #[error(transparent)]
     Firewall(#[from] FirewallError),
-    /// Containers cannot reach others, or the resolver.
+    /// Containers cannot reach each other or the resolver.
     #[error(transparent)]
     Obstruction(#[from] Obstruction),
     /// The port is not published on this host.
@@ -28,13 +28,13 @@ pub enum Problem {
     Reserved { binding: PortBinding },
     #[error(transparent)]
     Names(#[from] ListenProblem),
-    /// Names and published ports are as they were.
+    /// DNS and published ports keep their previous state.
     #[error(transparent)]
     Plane(#[from] RemoteError),
 }
 
 impl Problem {
-    /// The problem with its causes, in one line.
+    /// Formats the problem and its causes on one line.
     pub fn explain(&self) -> String {
         in_words(self)
     }

@@ -20,28 +20,28 @@ use crate::dataplane::Services;
 use crate::fence::FenceWant;
 use crate::overlay::{LinkEvents, Overlay};
 
-/// Between two comparisons with the kernel.
+/// Interval between drift checks.
 const COMPARE_EVERY: Duration = Duration::from_secs(30);
-/// Between two checks whether another program has changed the nftables ruleset.
+/// Interval between checks for changes to the nftables ruleset by other programs.
 const POLL_RULESET_EVERY: Duration = Duration::from_secs(5);
-/// Devices come in bursts: a container's port is several events.
+/// Debounce time for link events, which come in bursts. One container interface causes several.
 const EVENTS_SETTLE: Duration = Duration::from_millis(5);
 
-/// Without a change before the kernel is asked for all of the table: that takes
-/// long where it is large, and the next change breaks it off.
+/// Idle time before the whole table is listed. Listing a large table is slow, and the next change
+/// cancels it.
 const QUIET: Duration = Duration::from_millis(200);
 
-/// For whoever asked to go on: the kernel reads its connections without a pause, on a processor that
-/// they may need.
+/// Pause that lets the caller of an apply continue first. The conntrack dump does not yield, and
+/// may run on the CPU that the caller needs.
 const HEARD: Duration = Duration::from_millis(1);
 
-/// How often the services' door is listened at, while one of them sleeps.
+/// Interval for polling for waiting connections while a service is scaled to zero.
 const LISTEN_EVERY: Duration = Duration::from_millis(100);
 
-/// Before a process that has died is started again.
+/// Delay before a dead data plane process is restarted.
 const RESTART_PAUSE: Duration = Duration::from_millis(100);
 
-/// What the task is asked to do, and where the answer goes.
+/// A request to the task, with the channel for its response.
 pub(super) enum Request {
     Apply(Box<Want>, oneshot::Sender<Vec<Problem>>),
     Settle(oneshot::Sender<()>),
@@ -53,7 +53,7 @@ pub(super) enum Request {
     Remove(oneshot::Sender<Vec<Problem>>),
 }
 
-/// Everything the data path consists of.
+/// The state of the data path task.
 pub(super) struct Worker {
     overlay: Overlay,
     events: LinkEvents,
@@ -62,29 +62,29 @@ pub(super) struct Worker {
     engine_rules: EngineRules,
     /// [`Tables::foreign_generation`] before the first apply or the last reconcile.
     foreign_generation: Option<u32>,
-    /// Names and held ports.
+    /// DNS and held ports.
     services: Services,
     carrier: Carrier,
     leftovers: Leftovers,
-    /// The last want; nothing is touched before the first one.
+    /// The latest desired state. Nothing is touched before the first one.
     want: Option<Want>,
-    /// Whether any want was applied. `want` is empty while it is applied again.
+    /// Whether any desired state was applied. `want` is empty while it is reapplied.
     has_applied: bool,
     /// UDP ports that the balancer serves.
     balanced_udp: BTreeSet<u16>,
-    /// Why ports are not published that should be: somebody else has them.
+    /// The reasons why some ports could not be held, and so are not published.
     unheld: Vec<String>,
-    /// What was wrong last time, in words.
+    /// Descriptions of the problems of the last apply.
     problems: watch::Sender<Vec<String>>,
-    /// All of the overlays was done when they were applied last.
+    /// Whether the last apply of the overlays succeeded completely.
     whole: bool,
-    /// What was put there and did not stay.
+    /// The history of repaired drift.
     memory: Memory,
-    /// Wants that were put in force.
+    /// Number of desired states applied.
     changes: u64,
-    /// Services without a task that somebody waits for.
+    /// Scaled-to-zero services that have a waiting connection.
     called: watch::Sender<BTreeSet<Ipv4Addr>>,
-    /// Some may be.
+    /// Whether any service is scaled to zero.
     is_any_asleep: bool,
 }
 
@@ -126,10 +126,10 @@ impl Worker {
         listen.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut quiet = Instant::now() + QUIET;
         loop {
-            // Whoever listens meanwhile would break off the look at the table each time.
+            // Pause polling while the table is listed, because each poll would cancel the listing.
             let looks = self.tables.is_unseen() && Instant::now() + LISTEN_EVERY >= quiet;
             tokio::select! {
-                // What is asked goes before what we look after by ourselves.
+                // Requests take priority over background work.
                 biased;
                 request = inbox.recv() => match request {
                     Some(Request::Apply(want, answer)) => {
@@ -141,7 +141,7 @@ impl Worker {
                         self.settle(change).await;
                     }
                     Some(Request::Settle(answer)) => {
-                        // Whatever was asked before is done.
+                        // All earlier requests are complete.
                         let _ = answer.send(());
                     }
                     Some(Request::Fence(want, answer)) => {
@@ -188,7 +188,7 @@ impl Worker {
                     compare.reset();
                 }
                 () = self.services.gone() => {
-                    // One that dies at once is not started without a pause.
+                    // Avoid a tight restart loop if the process dies immediately.
                     tokio::time::sleep(RESTART_PAUSE).await;
                     self.reconcile().await;
                 }
@@ -220,7 +220,7 @@ impl Worker {
         });
     }
 
-    /// Compares everything with the kernel and repairs.
+    /// Checks everything for drift and repairs it.
     async fn reconcile(&mut self) -> Vec<Problem> {
         self.foreign_generation = self.tables.foreign_generation().await;
         let were_rules_damaged = self.note().await;
@@ -238,14 +238,14 @@ impl Worker {
         problems
     }
 
-    /// Makes the kernel follow `want`, and ends what that leaves behind.
+    /// Applies `want` and cleans up stale connections.
     async fn change(&mut self, want: Want) -> Vec<Problem> {
         let (problems, change) = self.apply(want).await;
         self.settle(change).await;
         problems
     }
 
-    /// Applies the last want once more.
+    /// Reapplies the latest desired state.
     async fn again(&mut self) -> Vec<Problem> {
         match self.want.take() {
             Some(want) => self.change(want).await,
@@ -265,7 +265,7 @@ impl Worker {
         problems
     }
 
-    /// Says what is wrong when it is not what was wrong before.
+    /// Publishes the problems if they changed, and logs the new ones.
     fn tell(&self, problems: &[Problem]) {
         let texts: Vec<String> = problems.iter().map(Problem::explain).collect();
         self.problems.send_if_modified(|before| {

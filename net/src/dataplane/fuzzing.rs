@@ -1,4 +1,5 @@
-//! What the daemon and the data plane's process say to each other, without the length before it.
+//! Fuzz targets for the messages between the daemon and the data plane process, without the length
+//! prefix.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;

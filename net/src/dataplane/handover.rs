@@ -1,8 +1,8 @@
-//! Passing listening sockets from one process to its successor, so that no
-//! connection is refused in between.
+//! Passes listening sockets from a process to its successor, so that no connection is refused in
+//! between.
 //!
-//! Each socket goes with a record of fixed length that says what it is; a
-//! record of zeros ends the list.
+//! Each socket is sent with a fixed-length record that describes it. A record of zeros ends the
+//! list.
 
 use std::io::{self, IoSlice, IoSliceMut, Write};
 use std::mem::MaybeUninit;
@@ -22,12 +22,12 @@ use socket2::SockRef;
 use super::message::{Ask, encode};
 use crate::balance::{HeldSocket, PortBinding, Protocol};
 
-/// What the other process may take for each socket.
+/// Deadline for transferring one socket.
 const DEADLINE: Duration = Duration::from_secs(5);
-/// More sockets than a process may have. Beyond it something is wrong.
+/// Sanity limit on the number of sockets, above what a process may have open.
 const MOST: usize = 200_000;
 const RECORD: usize = 4;
-/// In the place of a family: the port is served at the socket's address alone.
+/// Replaces the address family in a record if the port is served only on the socket's own address.
 const OWN_ADDRESS: u8 = 1;
 
 /// Sends all of `sockets`. Blocks.
@@ -53,7 +53,7 @@ pub(super) fn give(stream: &UnixStream, sockets: &[(HeldSocket, OwnedFd)]) -> io
     stream.write_all(&[0; RECORD])
 }
 
-/// Asks the process that listens at `path` for its sockets. Blocks.
+/// Requests the sockets of the process that listens at `path`. Blocks.
 pub(super) fn take(path: &Path) -> io::Result<Vec<(HeldSocket, OwnedFd)>> {
     let mut stream = UnixStream::connect(path)?;
     stream.set_read_timeout(Some(DEADLINE))?;
@@ -64,8 +64,7 @@ pub(super) fn take(path: &Path) -> io::Result<Vec<(HeldSocket, OwnedFd)>> {
         match take_one(&stream)? {
             (Some(socket), Some(descriptor)) => sockets.push((socket, descriptor)),
             (None, _) => return Ok(sockets),
-            // A kind of a newer generation, or a descriptor that did not fit
-            // into our table of open files.
+            // The descriptor did not fit into this process's table of open files.
             (Some(_), None) => {}
         }
     }
@@ -120,7 +119,7 @@ fn address_of(socket: &OwnedFd) -> Option<IpAddr> {
     address.as_socket().map(|address| address.ip())
 }
 
-/// What a record says of a socket that is bound to `address`.
+/// Decodes the record of a socket that is bound to `address`.
 fn socket_of(
     [protocol, place, high, low]: [u8; RECORD],
     address: Option<IpAddr>,

@@ -1,5 +1,5 @@
-//! What the daemon and the process of the data plane say to each other:
-//! a length and one MessagePack value, a question and its answer.
+//! The request and response protocol between the daemon and the data plane process. Each message is
+//! a length followed by one MessagePack value.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -14,47 +14,47 @@ use crate::dns::{Answered, ListenProblem, Table};
 use crate::fence::FenceWant;
 use crate::tunnel::{Traffic, TunnelWant};
 
-/// What this program's data plane does, as a number: raised with each change
-/// of it that is worth replacing a running one, and with each change of the
-/// messages. A process of another generation is replaced.
+/// The version of this program's data plane. Raise it with every change of the messages, and with
+/// every change that is worth replacing a running process. A process of another generation is
+/// replaced.
 pub(super) const GENERATION: u32 = 5;
-/// Of one message, in bytes: the names of a large cluster.
+/// Maximum size of a message in bytes, enough for the DNS table of a large cluster.
 const LARGEST: u32 = 64 << 20;
 
-/// What the daemon wants. Each is the whole truth on its subject.
+/// A request from the daemon. Each carries the complete desired state of its subject.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) enum Ask {
-    /// The first word of each connection.
+    /// The first request on each connection.
     Hello,
-    /// Hold these ports too, and relay what comes to the host itself.
+    /// Holds these ports too, and relays the connections that reach them.
     Hold(BTreeMap<PortBinding, RelayWant>),
-    /// Hold no ports but these.
+    /// Releases all ports except these.
     Release(BTreeSet<PortBinding>),
     Name {
         upstreams: Vec<SocketAddr>,
         table: Table,
     },
-    /// Carry encrypted networks; `None`: none.
+    /// Configures the tunnel for encrypted networks. `None` removes it.
     Tunnel(Option<Box<TunnelWant>>),
-    /// End these containers when nobody has moved the end on; none: guard none.
+    /// Kills these containers if the lease expires. An empty set removes the fence.
     Fence(FenceWant),
-    /// A successor asks for the sockets. They go on being served here too.
+    /// Requests the sockets for a successor. This process keeps serving them too.
     HandOver,
-    /// A successor serves all of it: serve nothing new, end when what runs
-    /// through here has ended.
+    /// A successor has taken over. The process accepts nothing new, and exits when its relayed
+    /// connections have closed.
     Retire,
-    /// There is nothing left to serve: end, unless there are containers to be
-    /// guarded, of which a daemon that has just started may not know.
+    /// Nothing is left to serve. The process exits unless it is fencing containers, which a daemon
+    /// that has just started may not know about.
     End,
-    /// What has been served so far?
+    /// Requests the metrics.
     Count,
-    /// Let callers wait for services that have no task.
+    /// Updates the scale-to-zero state.
     Sleep(SleepWant),
-    /// Which of them does somebody wait for?
+    /// Requests the scaled-to-zero services that have a waiting connection.
     Callers,
 }
 
-/// What the process counts. What it does not serve is missing.
+/// Metrics of the data plane process. A component that is not running is `None`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PlaneFigures {
     pub(crate) answered: Option<Answered>,
@@ -66,7 +66,7 @@ pub(super) enum Answer {
     Hello {
         generation: u32,
     },
-    /// All ports that are held now, and what stands in the way of others.
+    /// All ports that are now held, and the problems with the others.
     Held {
         held: BTreeSet<PortBinding>,
         problems: Vec<HoldProblem>,
@@ -74,15 +74,15 @@ pub(super) enum Answer {
     Named {
         problems: Vec<ListenProblem>,
     },
-    /// What stands in the way of the tunnel, if anything does.
+    /// The error from configuring the tunnel, if any.
     Tunneled {
         problem: Option<String>,
     },
     Done,
     Counted(PlaneFigures),
-    /// The addresses of services.
+    /// The VIPs of the services that have a waiting connection.
     Called(BTreeSet<Ipv4Addr>),
-    /// The question could not be done.
+    /// The request failed.
     Failed(String),
 }
 
@@ -109,14 +109,14 @@ pub(super) async fn send(
     stream.write_all(&encode(message)?).await
 }
 
-/// The next message; an error of the kind `UnexpectedEof` at the end.
+/// Reads the next message. Fails with `UnexpectedEof` at the end of the stream.
 pub(super) async fn receive<T: DeserializeOwned>(
     stream: &mut (impl AsyncReadExt + Unpin),
 ) -> io::Result<T> {
     let length = stream.read_u32().await?;
     check(length)?;
     let mut bytes = Vec::new();
-    // Not reserved before it comes.
+    // Allocate only as the data arrives.
     let taken = stream
         .take(u64::from(length))
         .read_to_end(&mut bytes)
@@ -206,7 +206,7 @@ mod tests {
         }
     }
 
-    /// A process of one release and the daemon of another have no more to say to each other.
+    /// Pins the messages that a daemon exchanges with the data plane process of another release.
     #[test]
     fn what_processes_of_two_releases_say_to_each_other_stays_as_it_is() {
         let mut group = golden::Group::open("dataplane", golden::Form::Exact);

@@ -1,13 +1,11 @@
-//! What must not stop when the daemon does: names, held ports with their relay
-//! and whoever waits there, the encrypting tunnel, and the fence around containers
-//! that must not run twice.
+//! The services that must keep running when the daemon stops: DNS, held ports with their relays and
+//! waiting connections, the encrypted tunnel, and the fence for containers that must not run twice.
 //!
-//! Bridges, forwarding entries and nft rules live in the kernel and need
-//! nobody. The rest needs a process: a small one of its own, which the daemon
-//! starts, finds again by a unix socket, and tells whole wants. It keeps what
-//! it was told last. [`Plane`] is what it holds, [`serve`] the process around
-//! it, [`Remote`] the daemon's end; [`Services`] is either, for a data path
-//! that may as well hold all of it itself.
+//! Bridges, forwarding entries and nftables rules live in the kernel and need no process. The rest
+//! runs in a small separate process. The daemon starts it, finds it again through a Unix socket,
+//! and sends it the complete desired state, which the process keeps. [`Plane`] holds the services,
+//! [`serve`] runs the process, and [`Remote`] is the daemon's client. [`Services`] abstracts over
+//! running them in that process or in the daemon.
 
 pub(crate) mod fuzzing;
 mod handover;

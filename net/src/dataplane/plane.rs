@@ -1,4 +1,4 @@
-//! What the data plane holds, in whichever process.
+//! The services of the data plane, independent of the process that runs them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -11,7 +11,7 @@ use crate::dns::{DnsError, DnsServer, ListenProblem, Table};
 use crate::fence::{Fence, FenceWant};
 use crate::tunnel::{Tunnel, TunnelError, TunnelWant};
 
-/// Names, ports, the encrypting tunnel and the fence. Dropping it closes its sockets.
+/// DNS, held ports, the encrypted tunnel and the fence. Dropping it closes its sockets.
 #[derive(Debug, Default)]
 pub struct Plane {
     holds: Holds,
@@ -23,8 +23,8 @@ pub struct Plane {
 }
 
 impl Plane {
-    /// Takes the ports of `wanted` that are not held yet, and relays as it says.
-    /// Lets go of none.
+    /// Binds the ports in `wanted` that are not held yet and updates their relay settings. Does not
+    /// release ports that are no longer wanted.
     pub(super) fn hold(&mut self, wanted: &BTreeMap<PortBinding, RelayWant>) -> Vec<HoldProblem> {
         self.holds.take(wanted)
     }
@@ -37,12 +37,12 @@ impl Plane {
         self.holds.release(wanted);
     }
 
-    /// Lets callers wait for services that have no task.
+    /// Updates the scale-to-zero state.
     pub(super) fn sleep(&mut self, want: &SleepWant) {
         self.holds.sleep(want);
     }
 
-    /// The services that somebody waits for.
+    /// Returns the services that have a waiting connection.
     pub(super) fn called(&self) -> BTreeSet<Ipv4Addr> {
         self.holds.called()
     }
@@ -67,8 +67,8 @@ impl Plane {
         Ok(problems)
     }
 
-    /// Makes the tunnel `want`. Sessions with peers that stay go on, unless the
-    /// tunnel has to be made anew.
+    /// Applies the desired tunnel configuration. Sessions with remaining peers continue unless the
+    /// tunnel has to be recreated.
     pub(super) async fn tunnel(&mut self, want: Option<&TunnelWant>) -> Result<(), TunnelError> {
         let Some(want) = want else {
             self.tunnel = None;
@@ -82,13 +82,13 @@ impl Plane {
                 Err(error) => tracing::warn!(%error, "the tunnel is made anew"),
             }
         }
-        // Its device and its port are needed by the next one.
+        // Drop the old tunnel first, because the new one needs its device and port.
         self.tunnel = None;
         self.tunnel = Some(Tunnel::start(want).await?);
         Ok(())
     }
 
-    /// Guards these containers and no others.
+    /// Fences exactly these containers.
     pub(super) fn fence(&mut self, want: FenceWant) {
         match &self.fence {
             _ if want.containers.is_empty() => self.fence = None,
@@ -108,7 +108,7 @@ impl Plane {
         }
     }
 
-    /// Copies of the held sockets, for a successor.
+    /// Duplicates the held sockets for a successor.
     pub(super) fn share(&self) -> Vec<(HeldSocket, OwnedFd)> {
         self.holds.share()
     }
@@ -120,19 +120,19 @@ impl Plane {
         }
     }
 
-    /// Holds what a predecessor held.
+    /// Takes over a predecessor's sockets.
     pub(super) fn adopt(&mut self, sockets: Vec<(HeldSocket, OwnedFd)>) {
         self.holds.adopt(sockets);
     }
 
-    /// Lets running answers finish, for a while, and stops answering.
+    /// Stops the DNS server after a short wait for queries in progress.
     pub(super) async fn close_names(&mut self) {
         if let Some(names) = self.names.take() {
             names.close().await;
         }
     }
 
-    /// Serves nothing new. Returns when nobody is served any more.
+    /// Stops accepting new work, and returns when all existing clients are done.
     pub(super) async fn retire(&mut self, successor_binds_port_53: bool) {
         self.tunnel = None;
         self.fence = None;
@@ -146,7 +146,7 @@ impl Plane {
             names.retire().await;
         };
         self.holds.release(&BTreeSet::new());
-        // Nobody says any more who sleeps: who waits here tries at once.
+        // This process gets no more wake-ups, so let waiting connections try now.
         self.holds.sleep(&SleepWant::default());
         tokio::join!(retire_names, self.holds.idle());
     }

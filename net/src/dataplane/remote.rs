@@ -1,4 +1,5 @@
-//! The daemon's end: starts the process, finds it again, tells it everything.
+//! The daemon's client for the data plane process: starts it, reconnects to it, and sends it the
+//! desired state.
 
 mod process;
 
@@ -20,18 +21,18 @@ use crate::dns::{ListenProblem, Table};
 use crate::fence::FenceWant;
 use crate::tunnel::TunnelWant;
 
-/// How the process is started.
+/// The command that starts the data plane process.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Launch {
     /// The program and its arguments: it must call [`serve`](super::serve)
     /// with `folder`.
     pub program: PathBuf,
     pub arguments: Vec<OsString>,
-    /// Where its socket is.
+    /// The directory of the process's socket.
     pub folder: PathBuf,
 }
 
-/// The process of the data plane did not do what it was asked.
+/// A request to the data plane process failed.
 #[derive(Debug, Error)]
 pub enum RemoteError {
     #[error("{} cannot be started for names and published ports", program.display())]
@@ -44,31 +45,31 @@ pub enum RemoteError {
     Silent(#[source] io::Error),
     #[error("the process for names and published ports says: {0}")]
     Refused(String),
-    /// Nothing of encrypted networks leaves or enters this host.
+    /// No traffic of encrypted networks can leave or enter this host.
     #[error("encrypted networks are cut off: {0}")]
     Tunnel(String),
 }
 
-/// The process of the data plane, there or not. It runs while it has anything
-/// to serve.
+/// A handle to the data plane process, which runs only while it has something to serve.
 #[derive(Debug)]
 pub struct Remote {
     launch: Launch,
     upstreams: Vec<SocketAddr>,
     stream: Option<UnixStream>,
     wanted: Wanted,
-    /// Sockets of processes of other generations that still serve what was not said yet.
+    /// Sockets of processes of other generations, which keep serving what this daemon has not
+    /// configured yet.
     former: Vec<PathBuf>,
     /// Whether the daemon has sent its ports, which it does just before it writes its rules.
     has_sent_ports: bool,
-    /// Whether it answers from the desired table, without problems.
+    /// Whether the process serves the desired DNS table without problems.
     named: bool,
-    /// Whether its tunnel is as wanted.
+    /// Whether the process's tunnel has the desired configuration.
     tunneled: bool,
 }
 
 impl Remote {
-    /// Nothing is started before there is something to serve.
+    /// Creates the handle. The process is not started until there is something to serve.
     pub fn new(launch: Launch, upstreams: Vec<SocketAddr>) -> Self {
         Self {
             launch,
@@ -205,7 +206,7 @@ impl Remote {
         }
     }
 
-    /// What the process counts. None is started to tell it.
+    /// Returns the process's metrics, without starting a process for that.
     pub(super) async fn figures(&mut self) -> Result<PlaneFigures, RemoteError> {
         if !self.wanted.needs_process() || self.stream.is_none() {
             return Ok(PlaneFigures::default());
@@ -216,8 +217,8 @@ impl Remote {
         }
     }
 
-    /// Tells every process that runs, a former daemon's too. None is started, and
-    /// none ended: what else they serve goes on.
+    /// Makes every running process, including a previous daemon's, remove its tunnel. No process is
+    /// started or stopped, and their other services continue.
     pub(super) async fn yield_tunnel(&mut self) {
         self.wanted.tunnel = Some(None);
         self.tunneled = false;
@@ -232,8 +233,7 @@ impl Remote {
         self.tunneled = false;
     }
 
-    /// Finds out whether the process is there; if not, starts it and tells it
-    /// everything.
+    /// Checks that the process is running. If not, starts it and sends it the desired state.
     pub(super) async fn reconcile(&mut self) -> Result<(), RemoteError> {
         if !self.wanted.needs_process() {
             return Ok(());
@@ -243,7 +243,7 @@ impl Remote {
         self.ask(Ask::Hello).await.map(drop)
     }
 
-    /// Whether the process answers, or none is needed.
+    /// Returns whether the process responds, or none is needed.
     pub(super) async fn is_there(&mut self) -> bool {
         if !self.wanted.needs_process() {
             return true;
@@ -254,7 +254,7 @@ impl Remote {
         match talk(stream, &Ask::Hello).await {
             Ok(_) => true,
             Err(error) => {
-                // What comes late would be taken for the next answer.
+                // A late response would be mistaken for the next one.
                 if error.kind() == io::ErrorKind::TimedOut {
                     self.give_up();
                 }
@@ -263,13 +263,13 @@ impl Remote {
         }
     }
 
-    /// Returns when the process has died; never while there is none.
+    /// Waits until the process dies. Never completes while there is none.
     pub(super) async fn gone(&self) {
         let Some(stream) = &self.stream else {
             return std::future::pending().await;
         };
         loop {
-            // Nothing is said unasked: what can be read is the end.
+            // The process sends nothing unsolicited, so a readable socket means that it has closed.
             let ready = stream.readable().await;
             match ready.and_then(|()| stream.try_read(&mut [0])) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}

@@ -1,4 +1,4 @@
-//! The process of the data plane: what listens on its socket.
+//! The control socket server of the data plane process.
 
 use std::fs;
 use std::io;
@@ -18,14 +18,14 @@ use super::{Plane, handover, port_53};
 use crate::balance::HeldSocket;
 use crate::in_words;
 
-/// Connections of daemons and successors at one time.
+/// Maximum number of concurrent connections from daemons and successors.
 const AT_ONCE: usize = 16;
 /// How long to wait after a failed accept.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// How long what runs through a process that has a successor may go on.
+/// Maximum time that a retired process keeps relaying its existing connections.
 const LAST_WORDS: Duration = Duration::from_secs(24 * 3600);
 
-/// The process cannot serve.
+/// The data plane process cannot start serving.
 #[derive(Debug, Error)]
 pub enum ServeError {
     #[error("cannot listen at {}", path.display())]
@@ -36,12 +36,12 @@ pub enum ServeError {
     },
 }
 
-/// Where a generation listens.
+/// Returns the socket path of a generation.
 pub(super) fn socket_in(folder: &Path, generation: u32) -> PathBuf {
     folder.join(format!("{generation}.sock"))
 }
 
-/// The sockets of other generations.
+/// Returns the socket paths of other generations.
 pub(super) fn others_in(folder: &Path, generation: u32) -> Vec<PathBuf> {
     let own = socket_in(folder, generation);
     let entries = fs::read_dir(folder).into_iter().flatten().flatten();
@@ -51,9 +51,8 @@ pub(super) fn others_in(folder: &Path, generation: u32) -> Vec<PathBuf> {
         .collect()
 }
 
-/// Serves on a socket in `folder` until it is told to end, or until `stop`.
-/// Takes over from a process of another generation that it finds there. Must
-/// be called in a tokio runtime.
+/// Serves on a socket in `folder` until the daemon requests an exit or `stop` is cancelled. Takes
+/// over from any process of another generation in that folder. Must be called in a tokio runtime.
 pub async fn serve(folder: &Path, stop: CancellationToken) -> Result<(), ServeError> {
     serve_as(GENERATION, folder, stop).await
 }
@@ -84,7 +83,7 @@ pub(super) async fn serve_as(
     Ok(())
 }
 
-/// What the process at `path` holds; nothing where there is none.
+/// Returns the sockets of the process at `path`, or none if the handover fails.
 async fn take_over(path: PathBuf) -> Vec<(HeldSocket, OwnedFd)> {
     let shown = path.display().to_string();
     let taken = tokio::task::spawn_blocking(move || handover::take(&path)).await;
@@ -118,7 +117,7 @@ struct Server {
     path: PathBuf,
 }
 
-/// Whether a connection goes on.
+/// Whether to keep a connection open.
 enum Next {
     Listen,
     Close,
@@ -147,7 +146,7 @@ impl Server {
         }
     }
 
-    /// One connection, until its end.
+    /// Serves one connection until it closes.
     async fn attend(&self, mut stream: UnixStream) {
         loop {
             let ask = tokio::select! {
@@ -161,7 +160,7 @@ impl Server {
                 Err(error) => {
                     tracing::warn!(%error, "a message cannot be read");
                     let answer = Answer::Failed(error.to_string());
-                    // Whoever sent it may be gone.
+                    // The sender may have disconnected.
                     let _ = send(&mut stream, &answer).await;
                     return;
                 }
@@ -267,7 +266,7 @@ impl Server {
     }
 
     fn forget_socket(&self) {
-        // Whoever looks for it finds the successor, or nobody.
+        // From now on, a daemon finds only the successor's socket, if there is one.
         let _ = fs::remove_file(&self.path);
     }
 }

@@ -1,4 +1,4 @@
-//! The data plane as the data path uses it: in this process or in its own.
+//! The data path's interface to the data plane, in this process or in a separate one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -11,7 +11,7 @@ use crate::fence::FenceWant;
 use crate::in_words;
 use crate::tunnel::TunnelWant;
 
-/// Where names, ports and the tunnel are served.
+/// The process that serves DNS, ports and the tunnel.
 #[derive(Debug)]
 pub(crate) enum Services {
     Here {
@@ -22,7 +22,7 @@ pub(crate) enum Services {
 }
 
 impl Services {
-    /// Holds the ports of `wanted` too. Returns all that are held.
+    /// Holds the ports in `wanted` in addition to the current ones, and returns all held ports.
     pub(crate) async fn hold(
         &mut self,
         wanted: &BTreeMap<PortBinding, RelayWant>,
@@ -36,7 +36,7 @@ impl Services {
         }
     }
 
-    /// Lets go of all ports but these.
+    /// Releases all ports except these.
     pub(crate) async fn release(
         &mut self,
         wanted: &BTreeSet<PortBinding>,
@@ -50,7 +50,7 @@ impl Services {
         }
     }
 
-    /// Lets callers wait for services that have no task.
+    /// Updates the scale-to-zero state.
     pub(crate) async fn sleep(&mut self, want: &SleepWant) -> Result<(), RemoteError> {
         match self {
             Self::Here { plane, .. } => {
@@ -61,7 +61,7 @@ impl Services {
         }
     }
 
-    /// The services that somebody waits for.
+    /// Returns the services that have a waiting connection.
     pub(crate) async fn called(&mut self) -> Result<BTreeSet<Ipv4Addr>, RemoteError> {
         match self {
             Self::Here { plane, .. } => Ok(plane.called()),
@@ -69,7 +69,7 @@ impl Services {
         }
     }
 
-    /// Answers from `table`.
+    /// Serves DNS from `table`.
     pub(crate) async fn name(&mut self, table: &Table) -> Result<Vec<ListenProblem>, RemoteError> {
         match self {
             Self::Here { plane, upstreams } => plane
@@ -80,7 +80,7 @@ impl Services {
         }
     }
 
-    /// Makes the encrypting tunnel `want`.
+    /// Applies the desired tunnel configuration.
     pub(crate) async fn tunnel(&mut self, want: Option<&TunnelWant>) -> Result<(), RemoteError> {
         match self {
             Self::Here { plane, .. } => plane
@@ -91,7 +91,7 @@ impl Services {
         }
     }
 
-    /// Ends these containers when that moment has come.
+    /// Arranges for these containers to be killed when the lease expires.
     pub(crate) async fn fence(&mut self, want: FenceWant) -> Result<(), RemoteError> {
         match self {
             Self::Here { plane, .. } => {
@@ -109,7 +109,7 @@ impl Services {
         }
     }
 
-    /// Ends a tunnel that is served here or by any process, for the kernel's.
+    /// Removes the user-space tunnel from every process, so that the kernel's can replace it.
     pub(crate) async fn yield_tunnel(&mut self) -> Result<(), RemoteError> {
         match self {
             Self::Here { .. } => self.tunnel(None).await,
@@ -120,14 +120,14 @@ impl Services {
         }
     }
 
-    /// Makes the next [`tunnel`](Self::tunnel) look whether it is there still.
+    /// Makes the next [`tunnel`](Self::tunnel) check that the tunnel still exists.
     pub(crate) fn doubt_tunnel(&mut self) {
         if let Self::There(remote) = self {
             remote.doubt_tunnel();
         }
     }
 
-    /// Looks whether all of it is there still.
+    /// Checks that the process is running, and restarts it if not.
     pub(crate) async fn reconcile(&mut self) -> Result<(), RemoteError> {
         match self {
             Self::Here { .. } => Ok(()),
@@ -135,7 +135,7 @@ impl Services {
         }
     }
 
-    /// Whether the process answers, if one is needed.
+    /// Returns whether the process responds, or none is needed.
     pub(crate) async fn are_there(&mut self) -> bool {
         match self {
             Self::Here { .. } => true,
@@ -143,7 +143,7 @@ impl Services {
         }
     }
 
-    /// Returns when the process has died.
+    /// Waits until the process dies.
     pub(crate) async fn gone(&self) {
         match self {
             Self::Here { .. } => std::future::pending().await,
@@ -151,7 +151,7 @@ impl Services {
         }
     }
 
-    /// Stops using it. A process of its own goes on.
+    /// Stops using the data plane. A separate process keeps running.
     pub(crate) async fn close(&mut self) {
         if let Self::Here { plane, .. } = self {
             plane.close_names().await;

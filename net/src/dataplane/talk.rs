@@ -1,4 +1,4 @@
-//! Asking a process of the data plane, which may be gone or hang.
+//! Requests to a data plane process, which may be dead or hung.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -9,8 +9,7 @@ use tokio::time::timeout;
 
 use super::message::{Answer, Ask, GENERATION, receive, send};
 
-/// What the process may take for one answer. One that takes longer is hung,
-/// and replaced.
+/// Deadline for one response. A process that misses it counts as hung and is replaced.
 const DEADLINE: Duration = Duration::from_secs(10);
 
 pub(super) async fn greet(path: &Path) -> io::Result<UnixStream> {
@@ -21,14 +20,14 @@ pub(super) async fn greet(path: &Path) -> io::Result<UnixStream> {
     }
 }
 
-/// Has processes end their tunnels: there is one device and one port for them.
+/// Makes these processes remove their tunnels, because all tunnels use the same device and port.
 pub(super) async fn yield_all(sockets: &[PathBuf]) {
     for socket in sockets {
         tell(socket, &Ask::Tunnel(None)).await;
     }
 }
 
-/// To a process of another generation.
+/// Sends one request to a process of another generation.
 pub(super) async fn tell(path: &Path, ask: &Ask) {
     let told = async {
         let mut stream = UnixStream::connect(path).await?;
@@ -36,7 +35,7 @@ pub(super) async fn tell(path: &Path, ask: &Ask) {
     };
     if let Err(error) = told.await {
         tracing::debug!(%error, socket = %path.display(), "nobody to tell");
-        // A dead process's: nothing else uses the folder.
+        // The socket belongs to a dead process. Nothing else uses the directory.
         let _ = std::fs::remove_file(path);
     }
 }

@@ -1,4 +1,4 @@
-//! The daemon's end and the process, in one process.
+//! Tests of the daemon's client against an in-process data plane server.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -42,7 +42,7 @@ pub(super) async fn listens(generation: u32, folder: &Path) {
     until("the process listens", || path.exists()).await;
 }
 
-/// A daemon's end that can start nothing.
+/// Returns a client that cannot start a process.
 pub(super) fn remote(folder: &Path) -> Remote {
     let launch = Launch {
         program: "/nonexistent/swarmr".into(),
@@ -57,7 +57,7 @@ fn some_port() -> u16 {
     listener.local_addr().unwrap().port()
 }
 
-/// Ports to hold, with somebody to relay to.
+/// Returns ports to hold, and a server to relay to.
 fn holds(ports: &[(Protocol, u16)]) -> (BTreeMap<PortBinding, RelayWant>, TcpListener) {
     let server = TcpListener::bind("127.0.0.1:0").unwrap();
     let SocketAddr::V4(to) = server.local_addr().unwrap() else {
@@ -75,7 +75,7 @@ fn holds(ports: &[(Protocol, u16)]) -> (BTreeMap<PortBinding, RelayWant>, TcpLis
     (ports.collect(), server)
 }
 
-/// A loopback address that no other test has.
+/// Returns a random loopback address, so that tests do not collide.
 fn some_gateway() -> Ipv4Addr {
     let [_, _, a, b] = rand::random::<u32>().to_be_bytes();
     Ipv4Addr::new(127, 77, a, b.clamp(1, 254))
@@ -99,7 +99,7 @@ pub(super) fn names(gateway: Ipv4Addr, address: Ipv4Addr) -> Table {
     }
 }
 
-/// The address that the resolver at `gateway` says `web` has.
+/// Resolves `web` through the resolver at `gateway`.
 async fn resolve(gateway: Ipv4Addr) -> Ipv4Addr {
     resolve_at(gateway, LISTEN_PORT).await
 }
@@ -138,7 +138,7 @@ async fn what_was_told_stays_when_the_daemon_goes() {
     assert_eq!(resolve(gateway).await, Ipv4Addr::new(10, 0, 0, 1));
     assert!(TcpListener::bind(("0.0.0.0", port)).is_err());
 
-    // What the next daemon has not spoken of yet goes on, whatever it says first.
+    // Whatever the next daemon sends first, the parts that it has not configured yet keep running.
     let mut daemon = remote(folder.path());
     daemon.fence(FenceWant::default()).await.unwrap();
     daemon.release(&BTreeSet::new()).await.unwrap();
@@ -146,7 +146,7 @@ async fn what_was_told_stays_when_the_daemon_goes() {
     assert_eq!(resolve(gateway).await, Ipv4Addr::new(10, 0, 0, 1));
     drop(daemon);
 
-    // One that has nothing to serve ends it.
+    // A daemon with nothing to serve stops the process.
     let mut daemon = remote(folder.path());
     let table = names(gateway, Ipv4Addr::new(10, 0, 0, 2));
     assert!(daemon.name(&table).await.unwrap().is_empty());
@@ -212,7 +212,7 @@ async fn a_process_of_another_generation_hands_over() {
     listens(older, folder.path()).await;
     let port = some_port();
     let (wanted, _server) = holds(&[(Protocol::Tcp, port), (Protocol::Udp, port)]);
-    // As its own daemon would have told it.
+    // Configure it as its own daemon would have.
     let path = socket_in(folder.path(), older);
     let mut stream = tokio::net::UnixStream::connect(path).await.unwrap();
     let ask = super::message::Ask::Hold(wanted.clone());
@@ -230,10 +230,10 @@ async fn a_process_of_another_generation_hands_over() {
     let mut daemon = remote(folder.path());
     let (held, problems) = daemon.hold(&wanted).await.unwrap();
     assert!(held.iter().eq(wanted.keys()) && problems.is_empty());
-    // Names were not spoken of yet: the old one may serve some.
+    // No DNS table has been sent yet, so the old process may still be serving names.
     assert!(socket_in(folder.path(), older).exists());
     daemon.name(&Table::default()).await.unwrap();
-    // The old one is told to retire, and waits for its last connection.
+    // The old process is retired, and waits for its last connection.
     until("the old one is out of sight", || {
         !socket_in(folder.path(), older).exists()
     })

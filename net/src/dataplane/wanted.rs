@@ -1,4 +1,4 @@
-//! What the daemon has said, for processes that come later.
+//! The desired state of the data plane, kept for replay to a new process.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -9,12 +9,12 @@ use crate::dns::Table;
 use crate::fence::FenceWant;
 use crate::tunnel::TunnelWant;
 
-/// What the process should serve: told again whenever the process is another one. `None` is what
-/// was not said since this daemon began: what a former one said of it holds.
+/// The desired state, sent again whenever the process changes. `None` means that this daemon has
+/// not set that part, so a previous daemon's setting stays in effect.
 #[derive(Debug, Default)]
 pub(super) struct Wanted {
     pub(super) ports: BTreeMap<PortBinding, RelayWant>,
-    /// All other ports are let go of.
+    /// All other ports are released.
     pub(super) only: Option<BTreeSet<PortBinding>>,
     pub(super) table: Option<Table>,
     pub(super) tunnel: Option<Option<Box<TunnelWant>>>,
@@ -23,7 +23,7 @@ pub(super) struct Wanted {
 }
 
 impl Wanted {
-    /// Whether there is anything to serve, as far as was said.
+    /// Returns whether the parts set so far include anything to serve.
     pub(super) fn needs_process(&self) -> bool {
         let fence = self.fence.as_ref();
         !self.ports.is_empty()
@@ -40,7 +40,8 @@ impl Wanted {
             .is_some_and(|it| !it.networks.is_empty())
     }
 
-    /// Whether everything was said, and it is nothing.
+    /// Returns whether the ports, DNS and the tunnel have all been set, and there is nothing to
+    /// serve.
     pub(super) fn is_nothing(&self) -> bool {
         self.only.is_some()
             && self.table.is_some()
@@ -48,7 +49,7 @@ impl Wanted {
             && !self.needs_process()
     }
 
-    /// All of it, in the order in which a process is told.
+    /// Returns the requests that replay the desired state, in order.
     pub(super) fn asks(&self, upstreams: &[SocketAddr]) -> Vec<Ask> {
         let asks = [
             Some(Ask::Hold(self.ports.clone())),

@@ -1,7 +1,7 @@
-//! Questions over UDP: many are taken and answered with one call each.
+//! DNS over UDP, with batched receives and sends.
 //!
-//! Under load nearly all of a resolver's time is the kernel's, so what counts
-//! is how often it is called.
+//! Under load, a resolver spends nearly all of its time in the kernel, so the number of system
+//! calls matters most.
 
 use std::cell::RefCell;
 use std::io::{self, IoSlice, IoSliceMut};
@@ -13,23 +13,23 @@ use nix::sys::socket::{MsgFlags, MultiHeaders, SockaddrIn, recvmmsg, sendmmsg};
 use tokio::io::Interest;
 use tokio::net::UdpSocket;
 
-/// Questions taken at one time.
+/// Maximum number of queries per batch.
 const BATCH: usize = 32;
-/// No question that we understand is longer: a name, and EDNS with a cookie.
+/// Maximum query size, enough for one name and EDNS with a cookie.
 const QUESTION_BYTES: usize = 512;
-/// The longest answer.
+/// Maximum response size.
 pub(super) const ANSWER_BYTES: usize = super::LARGEST_UDP as usize;
 
-/// What is made of a question.
+/// The result of handling a query.
 pub(super) enum Reply {
-    /// So many bytes of the buffer are the answer.
+    /// The response is in the buffer and has this length.
     Written(usize),
-    /// It is answered later, or never.
+    /// The query is answered later, or not at all.
     None,
 }
 
-/// Takes questions from `socket` and sends what `answer` writes. Ends only when
-/// the socket fails.
+/// Receives queries from `socket` and sends the responses that `answer` writes. Returns only if the
+/// socket fails.
 pub(super) async fn serve(
     socket: &UdpSocket,
     mut answer: impl FnMut(SocketAddrV4, &[u8], &mut [u8]) -> Reply,
@@ -40,7 +40,7 @@ pub(super) async fn serve(
         let again = socket.try_io(Interest::READABLE, || {
             turn = BATCH_OF_THREAD.with_borrow_mut(|batch| batch.turn(socket, &mut answer));
             match turn {
-                // The queue is empty: the next call would only say so.
+                // The queue is empty, so save the system call that would report that.
                 Ok(received) if received < BATCH => Err(io::ErrorKind::WouldBlock.into()),
                 Err(Errno::EAGAIN) => Err(io::ErrorKind::WouldBlock.into()),
                 _ => Ok(()),
@@ -48,14 +48,14 @@ pub(super) async fn serve(
         });
         match turn {
             Err(error) if !is_passing(error) => return Err(error.into()),
-            // Not asked at all: another thread emptied the queue.
+            // The closure may not have run, if another thread emptied the queue.
             _ => drop(again),
         }
     }
 }
 
-/// Whether it is about an answer that could not be delivered, while the socket
-/// is well.
+/// Returns whether the error is transient or concerns one undeliverable response, so the socket is
+/// still usable.
 const fn is_passing(error: Errno) -> bool {
     matches!(
         error,
@@ -71,8 +71,7 @@ const fn is_passing(error: Errno) -> bool {
 }
 
 thread_local! {
-    /// All sockets of a thread share one: none is in the middle of a turn while
-    /// another has its own.
+    /// All sockets of a thread share one batch, because a turn never yields.
     static BATCH_OF_THREAD: RefCell<Batch> = RefCell::new(Batch::new());
 }
 
@@ -81,9 +80,9 @@ struct Batch {
     answers: Vec<[u8; ANSWER_BYTES]>,
     incoming: MultiHeaders<SockaddrIn>,
     outgoing: MultiHeaders<SockaddrIn>,
-    /// Who asked, and the length of the question, in order.
+    /// The sender and length of each query, in order.
     asked: Vec<(SockaddrIn, usize)>,
-    /// Position and length of each answer, and where it goes.
+    /// The buffer index and length of each response. `destinations` has its address.
     answered: Vec<(usize, usize)>,
     destinations: Vec<Option<SockaddrIn>>,
 }
@@ -101,7 +100,7 @@ impl Batch {
         }
     }
 
-    /// Takes what is there and answers it; returns how many there were.
+    /// Receives and answers one batch, and returns the number of queries.
     fn turn(
         &mut self,
         socket: &UdpSocket,
@@ -124,7 +123,7 @@ impl Batch {
             socket.as_raw_fd(),
             &mut self.incoming,
             slices.iter_mut(),
-            // With TRUNC the kernel says how long a cut question was.
+            // With `MSG_TRUNC`, the kernel reports the full length of a truncated query.
             MsgFlags::MSG_DONTWAIT | MsgFlags::MSG_TRUNC,
             None,
         )?;
@@ -145,7 +144,7 @@ impl Batch {
                 continue;
             };
             let address = SocketAddrV4::new(from.ip(), from.port());
-            // Nobody can be answered there.
+            // No response can be sent to such a source.
             if address.port() == 0 || address.ip().is_broadcast() || address.ip().is_multicast() {
                 continue;
             }
@@ -175,7 +174,7 @@ impl Batch {
             first += match sent {
                 Ok(sent) => sent.count(),
                 Err(Errno::EINTR) => 0,
-                // The first one cannot be sent; who asked will ask again.
+                // Skip the response that cannot be sent. Its client will retry.
                 Err(error) => {
                     tracing::debug!(%error, "a resolver's answer was not sent");
                     1

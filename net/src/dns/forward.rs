@@ -18,9 +18,9 @@ use tokio::net::{TcpSocket, UdpSocket};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
-/// Queries in flight at one time. Further ones fail.
+/// Maximum number of concurrent queries. Further ones fail.
 const MAX_IN_FLIGHT: usize = 512;
-/// For one query, over all servers.
+/// Deadline for one query, across all servers.
 const DEADLINE: Duration = Duration::from_secs(8);
 /// How long a server may take before the next one is tried as well.
 const FAILOVER_DELAY: Duration = Duration::from_secs(2);
@@ -46,7 +46,7 @@ pub(super) struct ForwardedQuery<'a> {
     pub(super) source: Option<IpAddr>,
 }
 
-/// Relays queries, up to a limit at one time.
+/// Relays queries, with a limit on concurrency.
 pub(super) struct Forwarder {
     in_flight: Semaphore,
 }

@@ -1,4 +1,4 @@
-//! Questions of containers, and both ways to their answers.
+//! Fuzz target for DNS queries, on both the fast and the slow path.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
@@ -16,7 +16,7 @@ use crate::overlay::Subnet;
 const GATEWAY: Ipv4Addr = Ipv4Addr::new(10, 0, 1, 1);
 const CALLER: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(10, 0, 1, 9), 4000);
 
-/// `web` and its tasks, and nobody to ask for other names.
+/// A handler that knows `web` and its tasks, and has no upstream servers.
 static HANDLER: LazyLock<Handler> = LazyLock::new(|| {
     let v4 = |last: u8| IpAddr::from([10, 0, 1, last]);
     let names = [
@@ -53,7 +53,7 @@ static HANDLER: LazyLock<Handler> = LazyLock::new(|| {
     }
 });
 
-/// Any message. What is answered can be read, and the short way says as much as the long one.
+/// Handles any message. If the fast path responds, checks that both responses parse and agree.
 pub fn question(bytes: &[u8]) -> Option<()> {
     let answering = HANDLER.answer(bytes.to_vec(), CALLER, Protocol::Udp);
     let long = answering.now_or_never().expect("nobody else is asked");

@@ -1,4 +1,4 @@
-//! One question, through hickory: whatever is asked, however it is asked.
+//! The DNS query handler, including the slow path that handles any query through hickory.
 
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::sync::Arc;
@@ -38,14 +38,13 @@ pub(super) struct Handler {
     pub(super) shared: Arc<Shared>,
 }
 
-/// What all gateways answer from.
+/// State shared by the handlers of all gateways.
 pub(super) struct Shared {
     pub(super) index: ArcSwap<Index>,
     /// The upstream servers if the table specifies none.
     pub(super) fallback_upstreams: ArcSwap<Vec<SocketAddr>>,
     forwarder: Forwarder,
-    /// Moves on with each answer, so that all addresses of a name come first
-    /// in turn.
+    /// Incremented with each response, to rotate the addresses of a name.
     turn: AtomicUsize,
     pub(super) tally: Tally,
     /// UDP queries on the slow path.
@@ -68,7 +67,7 @@ impl Shared {
     }
 }
 
-/// A code, the records that go with it, and others that help.
+/// A response code with its answer and additional records.
 #[derive(Default)]
 struct Records {
     code: ResponseCode,
@@ -90,7 +89,7 @@ impl Handler {
         }
     }
 
-    /// Answers a plain question at once, if it is one and about a name of ours.
+    /// The fast path: answers a plain query for a cluster name in place.
     pub(super) fn at_once(&self, from: SocketAddrV4, message: &[u8], buffer: &mut [u8]) -> Reply {
         let Some(question) = Question::read(message) else {
             return Reply::None;
@@ -106,7 +105,7 @@ impl Handler {
         }
     }
 
-    /// The answer to any message; `None` where none is due.
+    /// The slow path: returns the response to any message, or `None` if it needs no response.
     pub(super) async fn answer(
         &self,
         message: Vec<u8>,
@@ -289,8 +288,7 @@ fn encode(request: &Request, records: &Records, protocol: Protocol) -> Option<Ve
     }
 }
 
-/// What a query that cannot be read is told (format error), if its header says
-/// that it is one.
+/// Returns a FORMERR response to an unparsable message, if its header marks it as a query.
 fn malformed(message: &[u8]) -> Option<Vec<u8>> {
     let header = message.first_chunk::<12>()?;
     let is_query = header[2] & 0x80 == 0;

@@ -1,4 +1,4 @@
-//! What the resolver answers. Pure.
+//! The resolver's name lookup. Pure.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::{ClientConfig, DnsNetwork, Served, Table, reverse};
 use crate::overlay::Subnet;
 
-/// A [`Table`], made ready for lookups.
+/// A [`Table`] indexed for lookups.
 #[derive(Debug, Default)]
 pub struct Index {
     networks: Vec<Network>,
@@ -39,7 +39,7 @@ struct Network {
     pointers: HashMap<IpAddr, Box<str>>,
 }
 
-/// Everything about one name.
+/// All records of one name.
 #[derive(Debug, Default)]
 struct Entry {
     v4: Vec<Ipv4Addr>,
@@ -47,41 +47,40 @@ struct Entry {
     served: Vec<Served>,
 }
 
-/// What is asked about a name.
+/// The type of a query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// Its IPv4 addresses.
+    /// IPv4 addresses (A).
     V4,
-    /// Its IPv6 addresses.
+    /// IPv6 addresses (AAAA).
     V6,
-    /// The name of an address.
+    /// The name of an address (PTR).
     Pointer,
-    /// Where a service is served.
+    /// The targets and ports of a service (SRV).
     Served,
-    /// Anything else.
+    /// Any other type.
     Other,
 }
 
-/// What to say.
+/// The result of a lookup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Answer<'a> {
     V4(&'a [Ipv4Addr]),
     V6(&'a [Ipv6Addr]),
     Pointer(&'a str),
     Served(&'a [Served]),
-    /// The name exists but has nothing of this kind.
+    /// The name exists but has no records of this type.
     Empty,
     /// There is no such name.
     NotFound,
     /// Relay the query to the upstream servers.
     Forward,
-    /// The caller is none of ours.
+    /// The client is on none of the overlays.
     Refused,
 }
 
 impl Index {
-    /// Prepares `table`. Network ids that callers name and no network has are
-    /// left out.
+    /// Indexes `table`. Unknown network IDs in `callers` are ignored.
     pub fn new(table: &Table) -> Self {
         let positions: HashMap<&str, usize> = table
             .networks
@@ -114,8 +113,8 @@ impl Index {
         own.or(self.upstreams.as_ref()).cloned()
     }
 
-    /// The answer for the container at `caller`, which asked the resolver at
-    /// `gateway` for `name`: lower case, without the dot at the end.
+    /// Looks up `name` for the container at `caller`, which queried the resolver at `gateway`.
+    /// `name` must be in lower case, without a trailing dot.
     pub fn lookup(
         &self,
         caller: Ipv4Addr,
@@ -153,7 +152,7 @@ impl Index {
         Answer::Forward
     }
 
-    /// The networks of a caller; the one it asked on first.
+    /// Returns the caller's networks, starting with the one on which it sent the query.
     fn networks_of<'a>(
         &'a self,
         caller: Ipv4Addr,
@@ -175,9 +174,8 @@ impl Index {
         listed.into_iter().flatten().chain(by_subnet)
     }
 
-    /// Whether nobody outside can know the name of an address: what is unknown
-    /// here is unknown to everybody, and is none of the host's resolvers'
-    /// business (RFC 6303 says so of the private addresses of IPv6).
+    /// Returns whether no upstream server can know the name of `address`, so that a reverse lookup
+    /// must not be forwarded. RFC 6303 specifies this for IPv6 unique local addresses.
     fn is_ours(&self, address: IpAddr) -> bool {
         match address {
             IpAddr::V4(address) => self.networks.iter().any(|it| it.subnet.contains(address)),
@@ -259,7 +257,7 @@ impl Entry {
     }
 }
 
-/// A name as lookups want it.
+/// Converts a name to lower case and strips the trailing dot.
 pub(super) fn canonical(name: &str) -> Box<str> {
     name.trim_end_matches('.').to_ascii_lowercase().into()
 }

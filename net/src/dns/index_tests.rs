@@ -64,7 +64,7 @@ fn table() -> Table {
     }
 }
 
-/// What the caller is told, as text.
+/// Returns the result of a lookup, as text.
 fn ask(caller: Ipv4Addr, gateway: Ipv4Addr, name: &str, kind: Kind) -> String {
     let index = Index::new(&table());
     format!(

@@ -1,18 +1,16 @@
-//! Names of services and tasks, for the containers of this host.
+//! The DNS server that resolves service and task names for this host's containers.
 //!
-//! A resolver answers on each overlay's gateway address. It knows which
-//! container asks by the source address and answers only for the networks that
-//! this container is on; other queries are relayed to upstream servers ([`forward`]).
-//! [`Table`] is what it knows, [`Index::lookup`] what it answers (pure), and
-//! [`DnsServer`] the sockets around that.
+//! It listens on each overlay's gateway address, identifies the container by its source address,
+//! and answers only for the networks that the container is on. Other queries are relayed to
+//! upstream servers ([`forward`]). [`Table`] holds the names, [`Index::lookup`] resolves them
+//! (pure), and [`DnsServer`] owns the sockets.
 //!
-//! There are two ways to an answer. Plain questions over UDP for names of ours,
-//! which are nearly all, are read and answered in place, many with one call of
-//! the kernel ([`question`], [`wire`], [`datagrams`]). Everything else takes
-//! the long way through hickory ([`handler`]), and gives the same answers.
+//! Nearly all queries are plain UDP queries for cluster names. They take a fast path that parses
+//! and answers them in place, with batched system calls ([`question`], [`wire`], [`datagrams`]).
+//! Everything else takes the slow path through hickory ([`handler`]), which gives the same answers.
 //!
-//! Containers whose name servers do not include a gateway are served inside
-//! their own network namespace ([`intercept`]).
+//! Containers whose name servers do not include a gateway are served inside their own network
+//! namespace ([`intercept`]).
 
 mod datagrams;
 mod forward;
@@ -41,13 +39,12 @@ pub const LISTEN_PORT: u16 = 61053;
 /// The port that clients send their queries to.
 pub(crate) const DNS_PORT: u16 = 53;
 
-/// How long our own names may be kept, in seconds.
+/// TTL of cluster names, in seconds.
 const TTL_S: u32 = 1;
-/// The largest answer over UDP, in bytes: fits an unfragmented packet on any
-/// overlay.
+/// Maximum size of a UDP response, in bytes. It fits in an unfragmented packet on any overlay.
 const LARGEST_UDP: u16 = 1232;
 
-/// The longest answer over UDP to somebody whose EDNS says `asked`, in bytes.
+/// Returns the maximum UDP response size, in bytes, for a client that advertises `asked` with EDNS.
 fn largest_payload(asked: u16) -> u16 {
     asked.clamp(512, LARGEST_UDP)
 }

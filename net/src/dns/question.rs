@@ -1,14 +1,13 @@
-//! Questions as nearly all are asked, read where they lie. Pure.
+//! In-place parser for plain DNS queries, on the fast path. Pure.
 //!
-//! What is asked in any other way (several questions, unusual letters, updates)
-//! is no [`Question`] and goes to hickory, which knows all of DNS. So this
-//! reads only what it fully understands.
+//! It accepts only what it fully understands. Anything else, such as several questions, unusual
+//! characters or updates, is not a [`Question`] and goes to hickory.
 
 use super::{Kind, largest_payload};
 
-/// Bytes before the question.
+/// Size of the DNS header.
 const HEADER: usize = 12;
-/// Answers without EDNS are no longer than this (RFC 1035, 4.2.1).
+/// Maximum response size without EDNS (RFC 1035, 4.2.1).
 const PLAIN_BYTES: usize = 512;
 /// The longest name in a message (RFC 1035, 2.3.4).
 const NAME_BYTES: usize = 255;
@@ -19,23 +18,22 @@ const OPT: [u8; 3] = [0, 0, 41];
 /// An OPT record without options.
 const OPT_BYTES: usize = 11;
 
-/// One name, class IN, and nothing beside it but what EDNS says.
+/// A query with one question of class IN and at most an EDNS record.
 pub(super) struct Question<'a> {
-    /// The message from its beginning to the end of the question: what an
-    /// answer repeats.
+    /// The message up to the end of the question, which the response repeats.
     pub(super) asked: &'a [u8],
     pub(super) kind: Kind,
-    /// The most that the asker takes, in bytes; `None` without EDNS.
+    /// The client's maximum response size in bytes, or `None` without EDNS.
     pub(super) payload: Option<u16>,
     name: [u8; NAME_BYTES],
     name_length: usize,
 }
 
 impl<'a> Question<'a> {
-    /// The question in `message`; `None` if it is anything else.
+    /// Parses `message`, or returns `None` if it is not a plain query.
     pub(super) fn read(message: &'a [u8]) -> Option<Self> {
         let header = message.first_chunk::<HEADER>()?;
-        // A query, of the standard kind, whole; AD and CD say nothing to us.
+        // A standard query that is not truncated. The AD and CD bits are ignored.
         let is_query = header[2] & 0b1111_1110 == 0 && header[3] & 0b1100_1111 == 0;
         let additional = match header[4..] {
             [0, 1, 0, 0, 0, 0, 0, additional] if additional <= 1 => additional,
@@ -64,21 +62,21 @@ impl<'a> Question<'a> {
         })
     }
 
-    /// The name in lower case, without the dot at its end.
+    /// Returns the name in lower case, without a trailing dot.
     pub(super) fn name(&self) -> &str {
-        // Only ASCII was taken in.
+        // The parser accepts only ASCII.
         std::str::from_utf8(&self.name[..self.name_length]).unwrap_or_default()
     }
 
-    /// The longest answer, in bytes.
+    /// Returns the maximum response size, in bytes.
     pub(super) fn limit(&self) -> usize {
         self.payload
             .map_or(PLAIN_BYTES, |payload| usize::from(largest_payload(payload)))
     }
 }
 
-/// A1, AAAA, … by their numbers (RFC 1035, 3.2.2; RFC 3596; RFC 2782). Of ANY
-/// the addresses are enough (RFC 8482).
+/// Maps a record type number to its kind (RFC 1035, 3.2.2; RFC 3596; RFC 2782). ANY is answered
+/// with addresses only (RFC 8482).
 fn kind_of(number: [u8; 2]) -> Kind {
     match u16::from_be_bytes(number) {
         1 | 255 => Kind::V4,
@@ -89,8 +87,8 @@ fn kind_of(number: [u8; 2]) -> Kind {
     }
 }
 
-/// Writes the name that follows the header into `name`, with dots and in lower
-/// case. Returns its length and where the message goes on.
+/// Copies the name that follows the header into `name`, with dots and in lower case. Returns its
+/// length and the offset after it in `message`.
 fn read_name(message: &[u8], name: &mut [u8; NAME_BYTES]) -> Option<(usize, usize)> {
     let mut at = HEADER;
     let mut length = 0;
@@ -100,7 +98,7 @@ fn read_name(message: &[u8], name: &mut [u8; NAME_BYTES]) -> Option<(usize, usiz
         if label == 0 {
             return Some((length, at));
         }
-        // Longer means a pointer or something newer.
+        // A larger value is a compression pointer or an extended label type.
         if label > 63 {
             return None;
         }
@@ -109,7 +107,7 @@ fn read_name(message: &[u8], name: &mut [u8; NAME_BYTES]) -> Option<(usize, usiz
             length += 1;
         }
         let letters = message.get(at..at + label)?;
-        // No host is called so, and hickory would write it in another way.
+        // No host name starts like this, and hickory would format it differently.
         if letters.starts_with(b"-") {
             return None;
         }
@@ -118,7 +116,7 @@ fn read_name(message: &[u8], name: &mut [u8; NAME_BYTES]) -> Option<(usize, usiz
             if !is_plain {
                 return None;
             }
-            // Two bytes of the limit are the first length and the root.
+            // The limit includes the first length byte and the root label.
             if length + 2 >= NAME_BYTES {
                 return None;
             }
@@ -129,7 +127,7 @@ fn read_name(message: &[u8], name: &mut [u8; NAME_BYTES]) -> Option<(usize, usiz
     }
 }
 
-/// What the OPT record that `rest` consists of says of the asker's buffer.
+/// Returns the client's UDP payload size, if `rest` is exactly one OPT record.
 fn read_payload(rest: &[u8]) -> Option<u16> {
     let record = rest.first_chunk::<OPT_BYTES>()?;
     let (kind, fields) = record.split_first_chunk::<3>()?;
@@ -231,7 +229,7 @@ mod tests {
             prop_assert_eq!(read, labels.join(".").to_ascii_lowercase());
             let at = at.index(bytes.len());
             bytes[at] = value;
-            // What is read is what hickory reads.
+            // Whatever this parser accepts, hickory must parse the same way.
             if let Some(question) = Question::read(&bytes) {
                 let read = Message::from_vec(&bytes).unwrap();
                 let name = read.queries[0].name().to_ascii().to_ascii_lowercase();

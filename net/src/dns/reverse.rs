@@ -1,10 +1,10 @@
-//! Names that ask for the name of an address. Pure.
+//! Parses the names of reverse lookups. Pure.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-/// `11.1.0.10.in-addr.arpa` is 10.0.1.11 (RFC 1035, 3.5), and 32 digits before
-/// `.ip6.arpa` are an IPv6 address (RFC 3596, 2.5). `name` is lower case and
-/// has no dot at its end.
+/// Returns the address in a reverse name. `11.1.0.10.in-addr.arpa` is 10.0.1.11 (RFC 1035, 3.5),
+/// and 32 digits before `.ip6.arpa` are an IPv6 address (RFC 3596, 2.5). `name` must be in lower
+/// case, without a trailing dot.
 pub(super) fn address_of(name: &str) -> Option<IpAddr> {
     if let Some(reversed) = name.strip_suffix(".in-addr.arpa") {
         let address: Ipv4Addr = reversed.parse().ok()?;

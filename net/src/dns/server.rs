@@ -22,7 +22,7 @@ use super::{Answered, DNS_PORT, Index, LISTEN_PORT, Table};
 #[error("the resolver cannot be started: {0}")]
 pub struct DnsError(String);
 
-/// The resolver does not answer at an address.
+/// The resolver cannot listen on an address.
 #[derive(Debug, Clone, PartialEq, Eq, Error, Serialize, Deserialize)]
 #[error("the resolver cannot listen at {address}:{LISTEN_PORT}: {reason}")]
 pub struct ListenProblem {
@@ -72,7 +72,7 @@ impl DnsServer {
         self.interceptors.reconcile(table, &self.shared).await;
     }
 
-    /// What was asked so far.
+    /// Returns the query counters.
     pub fn answered(&self) -> Answered {
         self.shared.tally.read()
     }
@@ -80,7 +80,7 @@ impl DnsServer {
     /// Listens on [`LISTEN_PORT`] at exactly these addresses, UDP and TCP, whether
     /// or not the host has them yet. Where it cannot, the next call tries again.
     pub fn set_listeners(&mut self, wanted: &BTreeSet<Ipv4Addr>) -> Vec<ListenProblem> {
-        // One whose socket failed is opened again.
+        // Reopen listeners whose socket has failed.
         self.listeners
             .retain(|address, listener| wanted.contains(address) && !listener.has_failed());
         let mut problems = Vec::new();
@@ -119,8 +119,8 @@ impl DnsServer {
         })));
     }
 
-    /// Lets running answers finish, for a while, and closes. Interception rules
-    /// stay in place for the next resolver.
+    /// Closes the server after a short wait for queries in progress. Interception rules stay in
+    /// place for the next resolver.
     pub async fn close(self) {
         self.closing.cancel();
         join_all(self.listeners.into_values().map(Listener::close)).await;

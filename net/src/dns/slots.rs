@@ -1,17 +1,16 @@
-//! How much may be under way at one time, and how much of it for one caller:
-//! what one container asks for must not keep the others waiting.
+//! Concurrency limits, in total and per client, so that one container cannot starve the others.
 
 use std::collections::HashMap;
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// A number of places. Clones share them.
+/// A pool of slots. Clones share it.
 #[derive(Debug, Clone)]
 pub(super) struct Slots {
     taken: Arc<Mutex<Taken>>,
-    /// For all callers together.
+    /// The limit across all clients.
     most: usize,
-    /// For one caller.
+    /// The limit per client.
     most_each: usize,
 }
 
@@ -21,7 +20,7 @@ struct Taken {
     by_caller: HashMap<Ipv4Addr, usize>,
 }
 
-/// One place. Dropping it gives it back.
+/// One slot. Dropping it returns it to the pool.
 #[derive(Debug)]
 pub(super) struct Slot {
     slots: Slots,
@@ -37,7 +36,7 @@ impl Slots {
         }
     }
 
-    /// A place for `caller`, if there is one.
+    /// Takes a slot for `caller`, if one is available.
     pub(super) fn take(&self, caller: Ipv4Addr) -> Option<Slot> {
         let mut taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner);
         let of_caller = taken.by_caller.get(&caller).copied().unwrap_or(0);

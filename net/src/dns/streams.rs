@@ -1,4 +1,4 @@
-//! Questions over TCP: for answers that are too long for a datagram.
+//! DNS over TCP, for responses that do not fit in a datagram.
 
 use std::io;
 use std::net::{SocketAddr, SocketAddrV4};
@@ -13,14 +13,14 @@ use tokio_util::task::TaskTracker;
 
 use super::handler::Handler;
 
-/// For a question to arrive, and for an answer to be taken.
+/// Deadline for reading a query, and for writing a response.
 const DEADLINE: Duration = Duration::from_secs(5);
-/// The longest question that is read, in bytes.
+/// Maximum query size, in bytes.
 const QUESTION_BYTES: usize = 4096;
-/// How long to wait after the host ran out of descriptors.
+/// Pause after a failed accept, such as when file descriptors run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Answers on all connections to `listener` until `closing`.
+/// Serves all connections to `listener` until `closing` is cancelled.
 pub(super) async fn serve(
     listener: TcpListener,
     handler: Handler,
@@ -41,7 +41,7 @@ pub(super) async fn serve(
                 continue;
             }
         };
-        // Who has too many connections already loses this one.
+        // Drop the connection if the connection limit is reached.
         let Some(slot) = handler.shared.connections.take(handler.caller(from)) else {
             continue;
         };
@@ -58,7 +58,7 @@ pub(super) async fn serve(
     }
 }
 
-/// Answers one question after the other, until there is none for a while.
+/// Answers queries in sequence until the connection is idle for too long.
 async fn converse(mut stream: TcpStream, from: SocketAddrV4, handler: &Handler) -> io::Result<()> {
     loop {
         let question = timeout(DEADLINE, read(&mut stream)).await??;

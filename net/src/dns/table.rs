@@ -1,4 +1,4 @@
-//! What the resolver knows: plain data, replaced as a whole.
+//! The resolver's table: plain data that is replaced as a whole.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -11,10 +11,9 @@ use crate::overlay::Subnet;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Table {
     pub networks: Vec<DnsNetwork>,
-    /// Address of each container of this host (one entry for each of its
-    /// addresses) and the ids of all networks that the container is on. A
-    /// container that is not listed yet is taken to be on the network that its
-    /// address lies in.
+    /// For each address of each local container, the IDs of all networks that the container is on.
+    /// A container that is not listed yet is assumed to be on the network whose subnet contains its
+    /// address.
     pub callers: BTreeMap<Ipv4Addr, Vec<String>>,
     /// The node's default upstream servers, in order. `None` keeps those that
     /// the resolver was started with.
@@ -51,16 +50,16 @@ pub struct DnsNetwork {
     #[serde(default)]
     pub name: String,
     pub subnet: Subnet,
-    /// Where this network's containers reach the resolver.
+    /// The address at which this network's containers reach the resolver.
     pub gateway: Ipv4Addr,
-    /// Containers that are on internal networks only get no outside names.
+    /// Containers that are only on internal networks cannot resolve external names.
     pub internal: bool,
-    /// Name, in any case, and the addresses it stands for. A name without
-    /// addresses is known and answered as empty.
+    /// Case-insensitive names and their addresses. A name without addresses exists and gets an
+    /// empty answer.
     pub names: BTreeMap<String, Vec<IpAddr>>,
-    /// The name that an address is shown by.
+    /// The name that a reverse lookup returns for each address.
     pub pointers: BTreeMap<IpAddr, String>,
-    /// Names such as `_8080._tcp.web` and where that is served (SRV, RFC 2782).
+    /// SRV records (RFC 2782), by names such as `_8080._tcp.web`.
     #[serde(default)]
     pub served: BTreeMap<String, Vec<Served>>,
     /// Names that take precedence for the containers of a stack, by stack name.
@@ -76,10 +75,10 @@ pub struct StackNames {
     pub served: BTreeMap<String, Vec<Served>>,
 }
 
-/// One place where a service is served.
+/// The target of an SRV record.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Served {
-    /// A name with an address.
+    /// A name that has an address record.
     pub target: String,
     pub port: u16,
 }

@@ -1,4 +1,4 @@
-//! What became of questions, counted.
+//! Counters of DNS queries by result.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -6,15 +6,15 @@ use serde::{Deserialize, Serialize};
 
 use super::Answer;
 
-/// Questions since the resolver started.
+/// Query counts since the resolver started.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Answered {
-    /// With what the name or address of ours has.
+    /// Answered with records from the table.
     pub found: u64,
-    /// The name is ours, and has nothing of that kind.
+    /// The name exists but has no records of the requested type.
     pub empty: u64,
     pub not_found: u64,
-    /// Of callers that are none of ours.
+    /// Refused because the client is on none of the overlays.
     pub refused: u64,
     /// Relayed to upstream servers.
     pub forwarded: u64,

@@ -1,4 +1,4 @@
-//! The short way to an answer and the long one say the same.
+//! Tests that the fast path and the slow path give the same answers.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
@@ -68,7 +68,7 @@ fn question(name: &str, kind: RecordType, payload: Option<u16>) -> Vec<u8> {
     message.to_vec().unwrap()
 }
 
-/// The short way, where it takes the question.
+/// Returns the fast path's response, if it handles the query.
 fn at_once(handler: &Handler, from: SocketAddrV4, question: &[u8]) -> Option<Vec<u8>> {
     let mut buffer = [0xff; ANSWER_BYTES];
     match handler.at_once(from, question, &mut buffer) {
@@ -95,7 +95,7 @@ fn ask(name: &str, kind: RecordType) -> Message {
     Message::from_vec(&answer.unwrap()).unwrap()
 }
 
-/// What an answer says, whatever the turn.
+/// Formats a response independently of the order of its answers.
 fn meaning(answer: &[u8]) -> String {
     let mut message = Message::from_vec(answer).unwrap();
     message.answers.sort_by_key(ToString::to_string);
@@ -140,7 +140,7 @@ fn both_ways_give_the_same_answer() {
             }
         }
     }
-    // All but the long name without room for all of it.
+    // The fast path handles all but the large answer when it does not fit.
     let too_long = 2 * 4;
     assert_eq!(taken, names.len() * kinds.len() * 4 * 2 - too_long);
 }

@@ -1,22 +1,21 @@
-//! Answers to plain questions, written where they are sent from. Pure.
+//! Writes fast-path responses directly into the send buffer. Pure.
 
 use super::question::Question;
 use super::{Answer, TTL_S, largest_payload};
 
-/// A name that begins where the question's does (RFC 1035, 4.1.4).
+/// A compression pointer to the name in the question (RFC 1035, 4.1.4).
 const SAME_NAME: [u8; 2] = [0xc0, 12];
-/// Type numbers.
+/// Record types.
 const A: u16 = 1;
 const AAAA: u16 = 28;
 const PTR: u16 = 12;
-/// Codes of answers.
+/// Response codes.
 const NO_ERROR: u8 = 0;
 const NAME_ERROR: u8 = 3;
 const REFUSED: u8 = 5;
 
-/// Writes the answer to `question` into `buffer` and returns its length; `None`
-/// if it does not fit or is of a kind that is left to hickory. `turn` says
-/// which address comes first.
+/// Writes the response to `question` into `buffer` and returns its length. Returns `None` if it
+/// does not fit or needs the slow path. `turn` selects the first address.
 pub(super) fn write(
     question: &Question<'_>,
     answer: Answer<'_>,
@@ -51,7 +50,7 @@ pub(super) fn write(
     }
     let additional = u8::from(question.payload.is_some());
     let length = message.length;
-    // An answer; who asked keeps its wish for recursion and against checks.
+    // Set QR and RA, and keep the client's RD and CD bits.
     buffer[2] = 0x80 | (buffer[2] & 0x01);
     buffer[3] = 0x80 | (buffer[3] & 0x10) | code;
     let records = records.to_be_bytes();
@@ -59,7 +58,7 @@ pub(super) fn write(
     Some(length)
 }
 
-/// All of them, beginning with another one each turn.
+/// Iterates over all items, starting at a different one each turn.
 fn rotated<T>(all: &[T], turn: usize) -> impl Iterator<Item = &T> {
     let (later, first) = all.split_at(turn % all.len().max(1));
     first.iter().chain(later)
@@ -80,7 +79,7 @@ impl Writer<'_> {
         Some(())
     }
 
-    /// The head of a record about the name that was asked for.
+    /// Writes the header of a record for the queried name.
     fn record(&mut self, kind: u16, data_bytes: u16) -> Option<()> {
         self.put(&SAME_NAME)?;
         self.put(&kind.to_be_bytes())?;

@@ -1,4 +1,4 @@
-//! Bytes that may be sent now: so many a second in the long run, so many at once.
+//! A token bucket that limits the rate and burst size of sent bytes.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ pub(super) struct Budget {
     filled: Time,
 }
 
-/// After it has run dry, it is looked at again so much later.
+/// Delay before an exhausted budget is checked again.
 pub(super) const REFILL: Duration = Duration::from_millis(10);
 
 impl Budget {
@@ -25,7 +25,7 @@ impl Budget {
         }
     }
 
-    /// Whether something may be sent; what it costs is only known afterwards.
+    /// Returns whether sending is allowed. The cost is charged afterwards, when it is known.
     pub(super) fn allows(&mut self, now: Time) -> bool {
         let elapsed = now.since(self.filled).as_micros().min(60_000_000) as i64;
         let gained = elapsed * i64::from(self.per_second) / 1_000_000;

@@ -1,4 +1,5 @@
-//! Two nodes that believe different things find out which, and mend it; and the dead are looked for.
+//! Anti-entropy: two nodes whose views differ find and repair the differences. Also probes dead
+//! nodes.
 
 use super::few::Few;
 use super::message::{Brief, Kernel, Message};
@@ -7,17 +8,17 @@ use super::roster::Seat;
 use super::state::Gossip;
 use super::time::Time;
 
-/// Briefs in one message: they fit a datagram whatever the numbers are.
+/// Node summaries per message. This many always fit in a datagram.
 const BRIEFS: usize = 24;
-/// Briefs in one answer; what does not fit is found by the next comparison.
+/// Node summaries per response. The next comparison finds the rest.
 const MOST_BRIEFS: usize = 4 * BRIEFS;
-/// Knocks that a dead node gets in a pause between knocks, from all together.
+/// Expected number of probes that a dead node receives per interval, from all nodes together.
 const KNOCKS: u64 = 8;
-/// One in so many knocks does not ask the kernel first, which a firewall may hide.
+/// One in this many probes of a dead node skips the kernel probe, which a firewall may block.
 const BLIND: u64 = 6;
 
 impl Gossip {
-    /// A neighbour has told the hash of its beliefs.
+    /// Records a neighbour's view hash, and schedules a comparison if it differs.
     pub(super) fn compare_later(&mut self, from: Seat, view: u64) {
         let own = self.table.view();
         let due = self.clock.now() + self.timing.settle;
@@ -28,7 +29,7 @@ impl Gossip {
         link.differs = (view != own).then_some((since, view));
     }
 
-    /// Where a difference was no news under way, this side begins to compare.
+    /// Starts a comparison if a difference has outlasted the updates in flight.
     pub(super) fn compare_if_due(&mut self, at: usize, now: Time) {
         let Some((due, view)) = self.links[at].differs else {
             return;
@@ -51,7 +52,7 @@ impl Gossip {
         }
     }
 
-    /// Answers with what is believed of all whose bucket differs.
+    /// Responds with a summary of each node in a bucket that differs.
     pub(super) fn compare_buckets(&mut self, from: Seat, theirs: &[[u8; 4]]) {
         if let Some(link) = self.link(from) {
             link.differs = None;
@@ -61,7 +62,7 @@ impl Gossip {
         if differing.is_empty() || !self.budget.allows(now) {
             return;
         }
-        // It begins somewhere else each time, so that all are told of in the end.
+        // Start at a random position, so that every node is eventually covered.
         let count = self.table.roster.len() as u64;
         let start = self.dice.below(count);
         let seats = (start..count).chain(0..start).map(|seat| seat as Seat);
@@ -76,7 +77,8 @@ impl Gossip {
         }
     }
 
-    /// What `from` believes of a node: what is newer is taken, what is older is told better.
+    /// Handles `from`'s summary of a node: adopts it if it is newer, and corrects the sender if it
+    /// is older.
     pub(super) fn compare_brief(&mut self, from: Seat, seat: Seat, theirs: &Brief) {
         if Some(seat) == self.me {
             self.compare_myself(theirs.life, theirs.version);
@@ -84,7 +86,7 @@ impl Gossip {
                 self.suspect(seat, theirs.life, from, Kernel::Unknown, Some(from));
             }
         } else if theirs.dead {
-            // Perhaps it was dead to one side of a network that was divided.
+            // The node may have been dead only to one side of a partition.
             self.buried(seat, theirs.life, from);
         } else {
             self.meet(seat, theirs.life, Some(from));
@@ -112,7 +114,7 @@ impl Gossip {
         }
     }
 
-    /// Whoever knows of a later life of the node answers.
+    /// Sends all neighbours a summary of the node. Any that knows a later incarnation responds.
     pub(super) fn ask_all_about(&mut self, seat: Seat) {
         for at in 0..self.links.len() {
             let to = self.links[at].seat;
@@ -121,8 +123,8 @@ impl Gossip {
         }
     }
 
-    /// A question of a few bytes may ask for all that a node ever said: more than there is to spend is
-    /// found by the next comparison.
+    /// Handles a request for a node's facts. A request of a few bytes can ask for all of them, so
+    /// it is dropped when the budget is exhausted. The next comparison catches up.
     pub(super) fn wanted(&mut self, from: Seat, seat: Seat, start: u64, since: u64) {
         if !self.budget.allows(self.clock.now()) {
             return;
@@ -132,7 +134,7 @@ impl Gossip {
         if record.dead.is_none() {
             self.say_news(from, seat, since);
         } else if record.version > since {
-            // Of the dead, what they have said last.
+            // For a dead node, send its last known facts.
             let pieces = record.news(self.table.roster.id(seat), since);
             for news in pieces {
                 self.say(from, &Message::News(news));
@@ -140,10 +142,10 @@ impl Gossip {
         }
     }
 
-    /// Looks for one of the dead: so that the halves of a divided network find each other again.
+    /// Probes a random dead node, so that the sides of a partition find each other again.
     pub(super) fn knock_somewhere(&mut self) {
         let (dead, up) = (self.table.dead() as u64, self.table.up() as u64);
-        // All together, so that nobody is knocked at more often in larger clusters.
+        // Scale the probability, so that a dead node is not probed more often in a larger cluster.
         if dead == 0 || self.dice.below(up) >= KNOCKS * dead {
             return;
         }
@@ -216,7 +218,7 @@ mod tests {
             let mut packet = Packet::new();
             let whole = said.iter().all(|it| packet.push(it).is_none());
             assert!(whole, "it is one datagram");
-            // What was spent comes again in this time.
+            // The budget refills within this time.
             let until = now + Duration::from_secs(1);
             while gossip.wake_at() < until {
                 now = gossip.wake_at();
@@ -232,7 +234,7 @@ mod tests {
                     _ => 0,
                 })
                 .sum();
-            // The last answer that is begun is told to its end.
+            // A response that has been started is sent completely.
             assert!(
                 sent > 1_000 && sent < 2 * timing.burst_bytes as usize,
                 "{sent}"
@@ -242,7 +244,8 @@ mod tests {
 
     #[test]
     fn a_summary_fits_a_datagram() {
-        // A node, two words, a count and a flag, each as long as it gets.
+        // A node ID, the two parts of its incarnation, a flag and a version, each at its maximum
+        // size.
         const { assert!(BRIEFS * (17 + 9 + 5 + 1 + 9) < DATAGRAM_BYTES) };
     }
 }

@@ -1,4 +1,5 @@
-//! The rules that our bridges need, beside those that are there. Pure.
+//! The iptables rules that swarmr's bridges need, and their comparison with the installed ones.
+//! Pure.
 
 use std::collections::BTreeSet;
 
@@ -6,24 +7,24 @@ use crate::balance::Family;
 use crate::balance::marks::OWN_SERVICE;
 use crate::overlay::{NetworkWant, OverlayWant};
 
-/// The engine's chain for others.
+/// The engine's chain for third-party rules.
 pub(super) const ENGINES: &str = "DOCKER-USER";
-/// Where rules of ours may be.
+/// The chains that may contain swarmr's rules.
 pub(super) const CHAINS: [&str; 3] = ["INPUT", "FORWARD", ENGINES];
-/// How our rules are told from others in a chain.
+/// The comment that identifies swarmr's rules in a chain.
 pub(super) const COMMENT: &str = "swarmr";
 
-/// The names of our bridges.
+/// The names of swarmr's bridges.
 pub(super) type Bridges = BTreeSet<String>;
 
-/// What the filter of one family holds.
+/// The current iptables state of one address family.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Standing {
-    /// Rules of ours, each after the name of its chain.
+    /// swarmr's rules, each prefixed with the name of its chain.
     pub(super) own: Vec<String>,
-    /// Where forwarded packets are judged first, if they are.
+    /// The first chain that filters forwarded packets, if any does.
     forward: Option<&'static str>,
-    /// Something filters what is for the host itself.
+    /// Whether packets for the host itself are filtered.
     input: bool,
 }
 
@@ -33,31 +34,29 @@ pub(super) fn bridges(family: Family, overlay: &OverlayWant) -> Bridges {
     networks.map(|network| network.bridge.clone()).collect()
 }
 
-/// The rules for `bridges`, each after the name of its chain, in the order in
-/// which they stand there and in the words that iptables lists them in.
+/// Returns the rules for `bridges`, each prefixed with the name of its chain, in the order and
+/// syntax in which iptables lists them.
 pub(super) fn rules(bridges: &Bridges, standing: &Standing) -> Vec<String> {
     let end = format!("-m comment --comment {COMMENT} -j ACCEPT");
     let mut rules = Vec::new();
     let all = || bridges.iter();
     if standing.input {
-        // Only what our own table has marked. The host's firewall decides about
-        // the rest.
+        // Accept only what swarmr's table has marked. The host's firewall handles the rest.
         let marked = format!("-m mark --mark {OWN_SERVICE:#x}/{OWN_SERVICE:#x}");
         rules.extend(all().map(|bridge| format!("INPUT -i {bridge} {marked} {end}")));
     }
     if standing.forward == Some(ENGINES) {
-        // Between containers of one network, here or on another host.
+        // Traffic between containers of one network, on this host or another.
         rules.extend(all().map(|bridge| format!("{ENGINES} -i {bridge} -o {bridge} {end}")));
         for bridge in all() {
-            // What was balanced, and the replies to it. The engine judges the
-            // rest.
+            // Load-balanced packets and their replies. The engine filters the rest.
             for way in ["-o", "-i"] {
                 let state = "-m conntrack --ctstate DNAT";
                 rules.push(format!("{ENGINES} {way} {bridge} {state} {end}"));
             }
         }
     } else if let Some(chain) = standing.forward {
-        // Nobody else knows our bridges. Our own table is their fence.
+        // No other firewall knows these bridges. swarmr's own table protects them.
         for bridge in all() {
             rules.push(format!("{chain} -i {bridge} {end}"));
             rules.push(format!("{chain} -o {bridge} {end}"));
@@ -82,7 +81,7 @@ pub(super) fn differences(have: &[String], want: &[String]) -> Vec<String> {
     found
 }
 
-/// What the listings of `CHAINS` say.
+/// Parses the listings of `CHAINS`.
 pub(super) fn read(listings: [&str; 3]) -> Standing {
     let own = |line: &str| {
         let rule = line.strip_prefix("-A ")?;
@@ -113,7 +112,7 @@ pub(super) fn read(listings: [&str; 3]) -> Standing {
     }
 }
 
-/// Input for `iptables-restore`: all or nothing.
+/// Returns the `iptables-restore` input that atomically replaces `have` with `want`.
 pub(super) fn change(have: &[String], want: &[String]) -> String {
     let mut script = String::from("*filter\n");
     for rule in have {

@@ -11,7 +11,7 @@ use crate::balance::sleep::DOOR;
 use crate::balance::{PortBinding, Protocol};
 use crate::dns::LISTEN_PORT;
 
-/// What has to be bound so that nobody else takes connections there.
+/// Returns the addresses to bind so that no other process can accept connections for `binding`.
 pub(super) fn addresses(binding: PortBinding) -> Vec<IpAddr> {
     match (binding.host_ip, binding.protocol) {
         (Some(ip), _) => vec![ip],
@@ -28,7 +28,7 @@ pub(super) fn bind(protocol: Protocol, address: SocketAddr) -> io::Result<Socket
     let number = Some(i32::from(protocol.number()).into());
     let socket = Socket::new(Domain::for_address(address), kind, number)?;
     socket.set_nonblocking(true)?;
-    // An address that this host does not have may come to it, with its port.
+    // Allow binding an address that the host does not have yet, such as a floating IP.
     match address {
         SocketAddr::V4(_) => socket.set_freebind_v4(true)?,
         SocketAddr::V6(_) => {
@@ -37,27 +37,26 @@ pub(super) fn bind(protocol: Protocol, address: SocketAddr) -> io::Result<Socket
         }
     }
     if protocol == Protocol::Tcp {
-        // Connections of a former owner may linger; a listening one still
-        // counts.
+        // Ignore lingering connections of a previous owner. A listening socket still conflicts.
         socket.set_reuse_address(true)?;
     }
-    // The resolver has its port at the gateways, beside which a service may be
-    // published, and the previous data plane process keeps the scale-to-zero
-    // listeners for a while. Any other port would not be held if it were shared.
+    // The DNS server uses its port on the gateways, and a service may publish the same port. The
+    // previous data plane process keeps the scale-to-zero listeners for a while. Sharing any other
+    // port would defeat holding it.
     if matches!(address.port(), LISTEN_PORT | DOOR) {
         setsockopt(&socket, sockopt::ReusePort, &true)?;
     }
     socket.bind(&address.into())?;
     match protocol {
         Protocol::Tcp | Protocol::Sctp => socket.listen(128)?,
-        // Nothing is read from it. What comes in regardless is not kept.
+        // The socket is never read, so buffer as little as possible.
         Protocol::Udp => socket.set_recv_buffer_size(1)?,
     }
     Ok(socket)
 }
 
-/// Whether nobody on this host could bind it: the kernel has no such protocol,
-/// or no IPv6.
+/// Returns whether no process on this host could bind the port, because the kernel lacks the
+/// protocol or IPv6.
 pub(super) fn is_impossible(error: &io::Error, ip: IpAddr) -> bool {
     let code = error.raw_os_error().map(Errno::from_raw);
     let no_protocol = matches!(code, Some(Errno::EPROTONOSUPPORT | Errno::ESOCKTNOSUPPORT));

@@ -1,4 +1,4 @@
-//! How the kernel is made to follow a want, and what that leaves to be done.
+//! Applies a desired state to the kernel, and cleans up afterwards.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -8,7 +8,7 @@ use crate::balance::{BalanceWant, Flows, Outcome, PortBinding, Protocol, SleepWa
 use crate::datapath::{Problem, Want};
 use crate::overlay::{OverlayWant, Plan};
 
-/// What a change of wants leaves to be done once it is in force.
+/// The cleanup that remains after a desired state has been applied.
 #[must_use]
 pub(super) struct Change {
     before: Option<Want>,
@@ -16,7 +16,7 @@ pub(super) struct Change {
 }
 
 impl Worker {
-    /// Makes the kernel follow `want`.
+    /// Applies `want`, and returns the problems and the remaining cleanup.
     pub(super) async fn apply(&mut self, want: Want) -> (Vec<Problem>, Change) {
         let mut problems = Vec::new();
         let is_first = !std::mem::replace(&mut self.has_applied, true);
@@ -58,10 +58,9 @@ impl Worker {
         (problems, Change { before, outcome })
     }
 
-    /// Applies the last want once more because devices came or went, as they do
-    /// several times while a container starts. Who serves is the same, so no
-    /// connection has to end, and the kernel's are not read: that would take a
-    /// processor from the container.
+    /// Reapplies the latest desired state after devices appeared or disappeared, which happens
+    /// several times while a container starts. The backends are unchanged, so this skips the
+    /// conntrack dump, which would take a CPU from the container.
     pub(super) async fn follow_devices(&mut self) {
         if let Some(want) = self.want.take() {
             drop(self.apply(want).await);
@@ -69,15 +68,15 @@ impl Worker {
         }
     }
 
-    /// Ends what the change left behind. Reading the kernel's connections takes
-    /// longer than all of the change did.
+    /// Deletes the connections that the change made stale. The conntrack dump takes longer than the
+    /// whole change did.
     pub(super) async fn settle(&mut self, change: Change) {
         let Some(want) = &self.want else {
             return;
         };
         let before = change.before.as_ref();
         self.leftovers.end(before, want, change.outcome).await;
-        // Letting go of a large one takes a while, for which nobody waits.
+        // Dropping a large state is slow, so do it in the background.
         drop(tokio::task::spawn_blocking(|| drop(change.before)));
         self.copy_engine_rules().await;
     }
@@ -90,13 +89,13 @@ impl Worker {
         problems.extend(obstructions.map(Problem::from));
     }
 
-    /// The growing half of the overlays.
+    /// Applies the additive half of the overlay changes.
     async fn build(&mut self, want: &OverlayWant, problems: &mut Vec<Problem>) -> Option<Plan> {
         let mut found = Vec::new();
         let mut plan = self.overlay.plan(want, &mut found).await?;
         let mut failed = self.overlay.grow(want, &plan).await;
         if !failed.is_empty() {
-            // The devices may have changed since we looked: look again, once.
+            // The devices may have changed since they were read. Retry once.
             found.clear();
             plan = self.overlay.plan(want, &mut found).await?;
             failed = self.overlay.grow(want, &plan).await;
@@ -133,7 +132,7 @@ impl Worker {
                 problems.extend(unheld.into_iter().map(Problem::from));
                 publish_only(&mut balance, |binding| held.contains(&binding));
             }
-            // What was published before is held still, as far as we know.
+            // Assume that the previously published ports are still held.
             Err(error) => problems.push(error.into()),
         }
         match self.tables.put(ready, &balance).await {
@@ -153,7 +152,8 @@ impl Worker {
         }
     }
 
-    /// Told last: until then callers are led where they were.
+    /// Updates the scale-to-zero state. This comes last, so that waiting connections are not
+    /// released before the rules are in place.
     async fn sleep(&mut self, want: &SleepWant, problems: &mut Vec<Problem>) {
         if let Err(error) = self.services.sleep(want).await {
             problems.push(error.into());
@@ -164,8 +164,8 @@ impl Worker {
         }
     }
 
-    /// A UDP sender that never pauses has a connection from before its port was
-    /// published; forgetting it lets the next packet be balanced.
+    /// Deletes conntrack entries that predate a newly published UDP port, so that the next packet
+    /// is balanced even if the sender never pauses.
     async fn take_over_udp(&mut self, balance: &BalanceWant) {
         let served: BTreeSet<u16> = balance
             .published
@@ -196,8 +196,7 @@ impl Worker {
     }
 }
 
-/// Leaves out the published ports that are not `kept`. Nothing is copied where
-/// all of them are.
+/// Removes the published ports that `kept` rejects. Copies nothing if it accepts all.
 fn publish_only(balance: &mut Cow<'_, BalanceWant>, mut kept: impl FnMut(PortBinding) -> bool) {
     let published = balance.published.iter();
     let kept: Vec<bool> = published.map(|port| kept(port.binding())).collect();
@@ -209,7 +208,7 @@ fn publish_only(balance: &mut Cow<'_, BalanceWant>, mut kept: impl FnMut(PortBin
     published.retain(|_| kept.next().unwrap_or(true));
 }
 
-/// `want` without the networks that wait for their bridge.
+/// Returns `want` without the networks whose bridge does not exist yet.
 pub(super) fn in_place<'a>(want: &'a OverlayWant, plan: Option<&Plan>) -> Cow<'a, OverlayWant> {
     let missing = plan.map_or(&[][..], |plan| &plan.missing);
     if missing.is_empty() {

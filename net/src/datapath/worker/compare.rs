@@ -1,4 +1,4 @@
-//! How the kernel compares with what was wanted last, and what of it did not stay as it was left.
+//! Drift detection: compares the kernel with the latest desired state.
 
 use super::Worker;
 use super::apply::in_place;
@@ -9,7 +9,7 @@ use crate::overlay::{OverlayProblem, Plan};
 use crate::tunnel;
 
 impl Worker {
-    /// How things compare with the last want.
+    /// Compares the host with the latest desired state.
     pub(super) async fn compare(&mut self) -> Comparison {
         let mut comparison = Comparison {
             mended: self.memory.latest(),
@@ -47,7 +47,7 @@ impl Worker {
         let mut told = Vec::new();
         let compared = self.overlay.compare(&want.overlay, &mut told).await;
         let (plan, switches) = compared.unzip();
-        // Bridges are the container engine's.
+        // The container engine is responsible for bridges.
         told.retain(|it| !matches!(it, OverlayProblem::BridgeMissing { .. }));
         comparison
             .problems
@@ -68,7 +68,7 @@ impl Worker {
     }
 
     pub(super) async fn count(&mut self) -> Figures {
-        // What cannot be asked now is left out.
+        // Metrics that are unavailable are left out.
         let plane = self.services.figures().await.unwrap_or_default();
         Figures {
             backends: self.want.as_ref().map_or(0, backends),
@@ -79,7 +79,7 @@ impl Worker {
         }
     }
 
-    /// Takes note of what of the overlays is not as it was left.
+    /// Records drift of the overlays.
     pub(super) async fn note_overlay(&mut self) {
         let mut comparison = Comparison::default();
         self.compare_overlay(&mut comparison).await;
@@ -88,8 +88,8 @@ impl Worker {
         }
     }
 
-    /// Takes note of everything that is not as it was left. What was never done
-    /// is none of it. Returns whether our nftables tables were damaged.
+    /// Records all drift, ignoring parts that were never applied successfully. Returns whether
+    /// swarmr's nftables tables were damaged.
     pub(super) async fn note(&mut self) -> bool {
         let known = self.firewall.is_known();
         let mut found = self.compare().await.found;

@@ -1,4 +1,5 @@
-//! The process itself: it is started, found again, asked, given up and ended.
+//! Lifecycle of the data plane process: starting, reconnecting, sending requests, killing and
+//! stopping.
 
 use std::io;
 use std::path::Path;
@@ -17,12 +18,12 @@ use crate::dataplane::port_53;
 use crate::dataplane::server::{others_in, socket_in};
 use crate::dataplane::talk::{greet, talk, tell, yield_all};
 
-/// From the start of the process to its first answer.
+/// Deadline for the first response of a newly started process.
 const START_DEADLINE: Duration = Duration::from_secs(10);
 const START_POLL: Duration = Duration::from_millis(5);
 
 impl Remote {
-    /// Asks; a process that has died is started again and asked once more.
+    /// Sends a request. If the process has died, restarts it and retries once.
     pub(super) async fn ask(&mut self, ask: Ask) -> Result<Answer, RemoteError> {
         if let Some(stream) = &mut self.stream {
             match talk(stream, &ask).await {
@@ -45,7 +46,7 @@ impl Remote {
         }
     }
 
-    /// A process that knows everything that was said.
+    /// Connects to the process, starting it if necessary, and sends it the whole desired state.
     async fn open(&mut self) -> Result<UnixStream, RemoteError> {
         let path = socket_in(&self.launch.folder, GENERATION);
         let mut stream = match greet(&path).await {
@@ -92,7 +93,7 @@ impl Remote {
         }
     }
 
-    /// One that does not answer holds what its successor needs.
+    /// Kills the process, because an unresponsive one holds resources that its successor needs.
     pub(super) fn give_up(&mut self) {
         self.named = false;
         self.tunneled = false;
@@ -108,9 +109,9 @@ impl Remote {
         }
     }
 
-    /// Retires the processes of other generations once this one has the names and the ports.
-    /// A daemon sends its first names before it writes the rules that lead queries to the new
-    /// resolver, and the predecessor has to answer until then.
+    /// Retires the processes of other generations once the current one has the DNS table and the
+    /// ports. A daemon sends its first table before it writes the rules that redirect queries to
+    /// the new resolver, and the predecessor has to answer until then.
     pub(super) async fn retire_former(&mut self) {
         let Some(table) = self.wanted.table.as_ref().filter(|_| self.has_sent_ports) else {
             return;
@@ -123,7 +124,8 @@ impl Remote {
         }
     }
 
-    /// Ends the process if nothing is left to serve. What was not said yet may be served still.
+    /// Stops the process if nothing is left to serve. It keeps running until this daemon has
+    /// configured every part, because it may still serve the others.
     pub(super) async fn end_if_nothing(&mut self) -> Result<(), RemoteError> {
         if !self.wanted.is_nothing() {
             return Ok(());
@@ -132,7 +134,7 @@ impl Remote {
         self.tunneled = false;
         let stream = match self.stream.take() {
             Some(stream) => Ok(stream),
-            // A former daemon's.
+            // The process of a previous daemon.
             None => greet(&socket_in(&self.launch.folder, GENERATION)).await,
         };
         match stream {
@@ -149,7 +151,7 @@ impl Remote {
     }
 }
 
-/// Whether a process is one of ours, and not another that got its number.
+/// Returns whether `pid` is a data plane process, and not another one that reused the PID.
 fn is_launched(launch: &Launch, pid: i32) -> bool {
     let line = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
     let mut words = line.split(|byte| *byte == 0).skip(1);
