@@ -1,5 +1,5 @@
-//! Threads and connections inside the network namespace of a process, which also reach what listens on its
-//! loopback only.
+//! Threads and connections inside the network namespace of a process. They can also reach servers
+//! that listen only on its loopback interface.
 
 use std::fs::File;
 use std::io;
@@ -12,7 +12,7 @@ use nix::ifaddrs::getifaddrs;
 use nix::sched::{CloneFlags, setns};
 use tokio::sync::oneshot;
 
-/// A process's network. It stays the same one also when the process's id is given to another.
+/// A handle to a process's network namespace. It stays valid even if the PID is reused.
 #[derive(Debug)]
 pub struct Inside {
     namespace: File,
@@ -56,8 +56,8 @@ impl Inside {
         thread.spawn(move || work(enter())).map(drop)
     }
 
-    /// Connects to a TCP port there: on the loopback, else on an address of its own. Each is given up after
-    /// `limit`.
+    /// Connects to a TCP port in the namespace, trying loopback first and then its other addresses.
+    /// Each attempt times out after `limit`.
     pub async fn connect(self, port: u16, limit: Duration) -> io::Result<tokio::net::TcpStream> {
         let (sender, connected) = oneshot::channel();
         self.spawn("inside", move |entered| {
@@ -77,7 +77,7 @@ fn connect(port: u16, limit: Duration) -> io::Result<TcpStream> {
     for address in addresses() {
         match TcpStream::connect_timeout(&SocketAddr::new(address, port), limit) {
             Ok(stream) => return Ok(stream),
-            // The first one says best what is wrong.
+            // The first error is the most informative.
             Err(error) => refused = refused.or(Some(error)),
         }
     }
@@ -89,7 +89,8 @@ pub(crate) fn has_address(address: IpAddr) -> bool {
     addresses().contains(&address)
 }
 
-/// The loopback's addresses, then all others of the calling thread's network.
+/// Returns the loopback addresses, followed by the other addresses of the calling thread's
+/// namespace.
 fn addresses() -> Vec<IpAddr> {
     let mut addresses = vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
     for interface in getifaddrs().into_iter().flatten() {
@@ -98,7 +99,7 @@ fn addresses() -> Vec<IpAddr> {
         let ipv6 = address.and_then(|address| address.as_sockaddr_in6());
         let address = ipv4.map(|it| IpAddr::from(it.ip()));
         let address = address.or_else(|| ipv6.map(|it| it.ip().into()));
-        // One of a link only would need that link's name too.
+        // A link-local address would also need an interface name.
         let is_usable = |address: &IpAddr| match address {
             IpAddr::V4(address) => !address.is_loopback(),
             IpAddr::V6(address) => !address.is_loopback() && !address.is_unicast_link_local(),
@@ -151,7 +152,7 @@ mod tests {
         io::Read::read_exact(other.stdout.as_mut().unwrap(), &mut ready).unwrap();
         let pid = i64::from(other.id());
         let refused = Inside::of_process(pid).unwrap().connect(port, LIMIT).await;
-        // It ends with its input.
+        // The child exits when its input closes.
         drop(other.stdin.take());
         other.wait().unwrap();
         assert_eq!(

@@ -1,8 +1,9 @@
-//! Who is at the other end, one door per node, and the packets between containers.
+//! Node identity, transport between nodes, and container networking.
 //!
-//! Two halves that know nothing of each other, and nothing of what a cluster runs: `identity` and
-//! `quic` carry what nodes say to each other, `tls` what people's clients say to managers, `gossip` (driven by `membership`) is who of them lives; `overlay`, `balance` and `dns`, driven through
-//! `datapath`, carry what containers say to each other.
+//! The crate has two independent halves, and neither knows about workloads:
+//! - `identity` and `quic` carry traffic between nodes, and `tls` from clients to managers.
+//!   `gossip`, driven by `membership`, detects node failures.
+//! - `overlay`, `balance` and `dns`, driven by `datapath`, carry traffic between containers.
 
 pub mod balance;
 pub mod datapath;

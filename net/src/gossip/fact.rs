@@ -1,34 +1,34 @@
-//! What a node says of itself.
+//! Facts that a node announces about itself.
 
 use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
-/// One thing a node says of itself. It holds one fact of each [`FactKey`].
+/// One fact that a node announces about itself. It has at most one per [`FactKey`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Fact {
-    /// Where it is dialled.
+    /// The address at which the node is dialled.
     Address(SocketAddr),
-    /// The public key of its end of the encrypted tunnels.
+    /// The public key of the node's encrypted tunnel.
     TunnelKey([u8; 32]),
-    /// How busy it is, 0 to 255. Told seldom and without haste.
+    /// The node's load, from 0 to 255. Sent infrequently and at low priority.
     Load(u8),
     Task(TaskId, Phase),
 }
 
-/// A task that runs on the node: 128 bits that the caller chose.
+/// The ID of a task on the node: 128 bits chosen by the caller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct TaskId(pub u128);
 
-/// Whether a task takes connections. One that is not named takes none.
+/// Whether a task accepts connections. A task that is not announced accepts none.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Phase {
     Serving,
-    /// It keeps what it has and takes nothing new.
+    /// The task keeps its existing connections and accepts no new ones.
     Draining,
 }
 
-/// Which fact.
+/// The key of a fact.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum FactKey {
     Address,
@@ -37,7 +37,7 @@ pub enum FactKey {
     Task(TaskId),
 }
 
-/// A fact that is so from now on, or one that is no more.
+/// An update or a removal of a fact.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
     Set(Fact),

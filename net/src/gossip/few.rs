@@ -1,4 +1,5 @@
-//! A list out of a datagram: no length that somebody claims makes room for more than has come.
+//! A list that is safe to deserialize from a datagram: it allocates for the elements received, not
+//! for the claimed length.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -10,7 +11,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Few<T>(pub(super) Vec<T>);
 
-/// Room that is made before the elements have been seen.
+/// Maximum capacity that is reserved before the elements have been read.
 const AHEAD: usize = 16;
 
 impl<T> Default for Few<T> {

@@ -1,9 +1,9 @@
-//! How far this node's own judgement can be trusted (Lifeguard's local health).
+//! Lifeguard's local health score, which measures how reliable this node's own observations are.
 
 use std::time::Duration;
 
-/// 0 is well. Whoever was late, was missed by others or cannot reach those who could help gives
-/// others more time.
+/// The score is 0 when healthy. A node that was stalled, was suspected by others, or cannot reach
+/// its relays uses longer timeouts.
 #[derive(Debug, Default)]
 pub(super) struct Health {
     score: u32,
@@ -20,7 +20,7 @@ impl Health {
         self.score = self.score.saturating_sub(1);
     }
 
-    /// A time to wait for others' answers.
+    /// Scales a timeout by the score.
     pub(super) fn stretch(&self, time: Duration) -> Duration {
         time + time.mul_f64(0.25) * self.score
     }

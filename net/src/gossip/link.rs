@@ -1,4 +1,4 @@
-//! A neighbour: when it was heard, what is asked of it, what it has still to be told.
+//! Per-neighbour state: last contact, probes in progress and queued updates.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,38 +10,40 @@ use super::time::Time;
 #[derive(Debug)]
 pub(super) struct Link {
     pub(super) seat: Seat,
-    /// News goes to it at once.
+    /// The neighbour is adjacent on a ring, so updates are pushed to it immediately.
     pub(super) adjacent: bool,
     pub(super) heard: Time,
     pub(super) beat: Time,
     pub(super) close_look: Option<CloseLook>,
     pub(super) kernel: KnownKernel,
     pub(super) queue: Queue,
-    /// It believes something else, and when that can no longer be news under way.
+    /// If the neighbour's view differs: the time when updates in flight no longer explain that, and
+    /// its view hash.
     pub(super) differs: Option<(Time, u64)>,
     ping: (u32, Option<Time>),
     round_trip: Duration,
-    /// Round trips that were measured, as far as they are counted.
+    /// Number of round-trip samples, capped at `FIRST_SAMPLES`.
     samples: u32,
 }
 
-/// Of the first round trips the shortest counts: they may have waited for the connection to be made.
+/// The minimum of this many initial samples is used, because they may include connection setup.
 const FIRST_SAMPLES: u32 = 3;
 
-/// What is done about a neighbour's silence.
+/// An active probe of a silent neighbour.
 #[derive(Debug)]
 pub(super) struct CloseLook {
     pub(super) round: u32,
     pub(super) next: Time,
-    /// Neighbours of both who are asked.
+    /// Common neighbours that are asked to probe indirectly.
     pub(super) relays: Vec<Seat>,
     pub(super) relay_answered: bool,
     pub(super) kernel_answered: bool,
-    /// It led to a suspicion.
+    /// The probe has led to a suspicion.
     pub(super) accused: bool,
 }
 
-/// A silent kernel means something only when it has answered before.
+/// Tracks whether a neighbour's kernel answers probes. Its silence is evidence only if it has
+/// answered before.
 #[derive(Debug)]
 pub(super) struct KnownKernel {
     pub(super) answers: bool,
@@ -49,22 +51,22 @@ pub(super) struct KnownKernel {
     pub(super) next: Time,
 }
 
-/// Times that a new neighbour's kernel is asked, until it has answered once.
+/// Maximum number of initial probes of a new neighbour's kernel. They stop at the first answer.
 const KERNEL_ASKS: u32 = 5;
 pub(super) const KERNEL_PAUSE: Duration = Duration::from_secs(2);
 
-/// What a neighbour has still to be told, by the node that it is about. What is told is what is believed
-/// when it is sent, so nothing is ever told twice that has changed meanwhile.
+/// Pending updates for a neighbour, keyed by the node that they concern. The content is read at
+/// send time, so superseded state is never sent.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
     about: BTreeMap<Seat, Rumour>,
-    /// It does not wait for the next heartbeat.
+    /// The updates must not wait for the next heartbeat.
     pub(super) urgent: bool,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Rumour {
-    /// Whether it lives, and all that it said after this version.
+    /// Send the node's liveness, and all its facts after this version.
     pub(super) news_since: Option<u64>,
     pub(super) suspicions: Vec<(Seat, Kernel)>,
 }
@@ -90,9 +92,10 @@ impl Link {
         }
     }
 
-    /// Members have other seats now. False: it is none any more.
+    /// Remaps seats after a membership change. Returns `false` if the neighbour is no longer a
+    /// member.
     pub(super) fn move_to(&mut self, moved: impl Fn(Seat) -> Option<Seat>) -> bool {
-        // What was not told yet is found by comparing.
+        // Anti-entropy recovers the updates that were not sent.
         self.queue = Queue::default();
         if let Some(look) = &mut self.close_look {
             let relays = look.relays.iter();
@@ -103,14 +106,15 @@ impl Link {
         seat.is_some()
     }
 
-    /// The number of the next ping, which is sent now.
+    /// Records that a ping is sent now, and returns its sequence number.
     pub(super) fn ping(&mut self, now: Time) -> u32 {
         let number = self.ping.0.wrapping_add(1);
         self.ping = (number, Some(now));
         number
     }
 
-    /// Whether another ping should follow, to know the round trip better.
+    /// Records an acknowledgement. Returns whether another ping is needed to estimate the
+    /// round-trip time.
     pub(super) fn pong(&mut self, number: u32, now: Time) -> bool {
         let (last, Some(sent)) = self.ping else {
             return false;
@@ -129,12 +133,12 @@ impl Link {
         self.samples < FIRST_SAMPLES
     }
 
-    /// How long to wait for an answer before asking again.
+    /// Returns the time to wait for a response before the next ping.
     pub(super) fn round(&self, least: Duration) -> Duration {
         least.max(2 * self.round_trip)
     }
 
-    /// What to say of its kernel when it is silent itself.
+    /// Returns the kernel state to report when this neighbour is suspected.
     pub(super) fn evidence(&self, look_answered: bool) -> Kernel {
         match (look_answered, self.kernel.answers) {
             (true, _) => Kernel::Answers,

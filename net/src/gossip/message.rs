@@ -1,4 +1,4 @@
-//! What nodes say to each other in datagrams.
+//! The messages of the gossip protocol.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,52 +8,53 @@ use super::node::{Life, NodeId};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Message {
-    /// I am here, and this is the hash of all that I believe.
+    /// A sign of life, with the hash of the sender's view.
     Heartbeat {
         view: [u8; 8],
     },
-    /// Say something at once.
+    /// Requests an immediate `Ack`.
     Ping {
         number: u32,
     },
     Ack {
         number: u32,
     },
-    /// Do you hear it? Try now.
+    /// Requests an indirect probe of a node.
     Ask {
         about: NodeId,
     },
-    /// It has just said something to me.
+    /// Reports that the sender has just heard from the node.
     Heard {
         about: NodeId,
     },
-    /// I am trying. (Lifeguard's nack: the one asked is there, whatever the other is.)
+    /// Reports that an indirect probe is in progress. This is Lifeguard's nack: it shows that the
+    /// relay is alive, whatever the target's state.
     Trying {
         about: NodeId,
     },
-    /// `by` does not hear the node in this life of it.
+    /// `by` suspects this incarnation of the node.
     Suspect {
         node: NodeId,
         life: Life,
         by: NodeId,
         kernel: Kernel,
     },
-    /// The node has been given up in this life of it.
+    /// This incarnation of the node has been declared dead.
     Dead {
         node: NodeId,
         life: Life,
         reason: Reason,
     },
     News(News),
-    /// The hashes of what I believe, nodes put into as many buckets.
+    /// The bucket hashes of the sender's view.
     Buckets {
         hashes: Few<[u8; 4]>,
     },
-    /// What I believe of these.
+    /// The sender's summaries of some nodes.
     Summary {
         briefs: Few<Brief>,
     },
-    /// Tell me what the node has said of itself since, in the life that began so.
+    /// Requests the node's facts after version `since`, for the process that started at `start`.
     Want {
         node: NodeId,
         start: u64,
@@ -62,7 +63,7 @@ pub(super) enum Message {
 }
 
 impl Message {
-    /// The life of a node that it speaks of.
+    /// Returns the incarnation that the message refers to, if any.
     pub(super) const fn life(&self) -> Option<Life> {
         match self {
             Self::Suspect { life, .. } | Self::Dead { life, .. } => Some(*life),
@@ -72,18 +73,18 @@ impl Message {
     }
 }
 
-/// What a node has said of itself: it lives, and all that it has changed in a range of versions and
-/// that has not changed again since.
+/// An update about a node: it is alive, and these are its changes in a range of versions, except
+/// those that were superseded since.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct News {
     pub(super) node: NodeId,
     pub(super) life: Life,
-    /// It begins at the beginning, for what has gone since the version asked for is forgotten: also what
-    /// was known of older versions has gone where it is not named.
+    /// The update is part of a full resend from version 0, because removals since the requested
+    /// version have been forgotten. Older facts that it does not list are removed.
     pub(super) whole: bool,
-    /// Changes after this version
+    /// Exclusive start of the version range.
     pub(super) from: u64,
-    /// up to this one. The same: there are none.
+    /// Inclusive end of the version range. Equal to `from` if there are no changes.
     pub(super) to: u64,
     pub(super) changes: Few<Stamped>,
 }
@@ -102,22 +103,22 @@ pub(super) struct Brief {
     pub(super) version: u64,
 }
 
-/// What a node's kernel says while its process is silent.
+/// The result of probing a node's kernel while its daemon is silent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Kernel {
-    /// Nothing, though it did answer before.
+    /// The kernel does not answer, although it did before.
     Silent,
-    /// It answers: the process is stopped, restarting or gone.
+    /// The kernel answers, so the daemon is stopped, restarting or gone.
     Answers,
-    /// It never did: a firewall may drop what is asked.
+    /// The kernel has never answered. A firewall may drop the probes.
     Unknown,
 }
 
-/// Why a node was given up.
+/// The reason why a node was declared dead.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reason {
-    /// Several neighbours agree that neither it nor its kernel answers.
+    /// Several neighbours agree that neither its daemon nor its kernel answers.
     Silent,
-    /// It has said nothing for as long as a suspected node is given.
+    /// It stayed silent until its suspicion timed out.
     Unresponsive,
 }

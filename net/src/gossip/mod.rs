@@ -1,24 +1,26 @@
-//! Which nodes live and what they say of themselves, agreed upon by rumour: SWIM's membership with
-//! Lifeguard's corrections.
+//! Failure detection and dissemination of node facts: SWIM membership with Lifeguard's corrections.
 //!
-//! [`Gossip`] is plain data. It is given the time with every input, a seed instead of randomness, and
-//! datagrams from nodes whose identity the connection has proved; [`Gossip::take`] gives what is to be
-//! done. Who belongs to the cluster is Raft's to say ([`Roster`]): of anybody else nothing is believed.
-//! And it only ever hints: what follows from a node's death, a manager proposes and Raft decides.
+//! [`Gossip`] is a pure state machine. It gets the time with every input, a seed in place of
+//! randomness, and datagrams from peers that the connection has authenticated. [`Gossip::take`]
+//! returns the actions to perform. Raft decides who is a member ([`Roster`]), and claims about
+//! non-members are ignored. Gossip is only a hint: a manager proposes the consequences of a node's
+//! death, and Raft commits them.
 //!
-//! How it goes:
-//! - Everybody has eight neighbours ([`roster`]), whatever the size of the cluster, and sends each a
-//!   heartbeat every half second over a standing connection (`probe.rs`).
-//! - A neighbour that was silent for a second is looked at closely, for a third of a second: it is pinged
-//!   eight times, its kernel is asked, and those who watch it too are asked to try. What was lost on the
-//!   way is found out here, before anybody else hears of it.
-//! - Who still hears nothing tells all. When three neighbours agree that process and kernel are silent,
-//!   the node is dead at once; else it has five seconds, ten while nobody agrees (`suspicion.rs`). It is
-//!   told too, and refutes by beginning a new [`Life`].
-//! - News goes along both rings the moment it is written (`rumour.rs`). Heartbeats carry a hash of all
-//!   beliefs; where it stays different for 50 ms, two nodes compare and mend (`compare.rs`).
-//! - A process that was stopped does not count the time ([`time`]), and one that was late, or missed
-//!   without reason, trusts itself less for a while (`health.rs`).
+//! The protocol:
+//! - Each node has eight neighbours ([`roster`]), whatever the size of the cluster, and sends each
+//!   a heartbeat every 500 ms over a persistent connection (`probe.rs`).
+//! - A neighbour that has been silent for a second is probed for a third of a second: the node
+//!   pings it eight times, probes its kernel, and requests indirect probes from common neighbours.
+//!   This rules out packet loss before any suspicion is spread.
+//! - If there is still no response, the node spreads a suspicion. When three neighbours agree that
+//!   both daemon and kernel are silent, the suspect is dead at once. Otherwise it has five seconds,
+//!   or ten while no other neighbour agrees (`suspicion.rs`). The suspect is notified too, and
+//!   refutes by starting a new incarnation ([`Life`]).
+//! - Updates are pushed along both rings as they occur (`rumour.rs`). Heartbeats carry a hash of
+//!   the sender's view. If two hashes still differ after 50 ms, the nodes compare and repair their
+//!   views (`compare.rs`).
+//! - A process that was paused does not count that time ([`time`]). One that was late or wrongly
+//!   suspected uses longer timeouts for a while (`health.rs`).
 
 mod budget;
 mod compare;

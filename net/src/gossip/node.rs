@@ -1,10 +1,10 @@
-//! Who is meant, in which of its lives.
+//! Node IDs and incarnations.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// A node of the cluster: 128 bits that the caller chose and that never pass to another.
+/// The ID of a node: 128 bits that the caller chooses and never reuses.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct NodeId(pub u128);
 
@@ -14,19 +14,19 @@ impl fmt::Debug for NodeId {
     }
 }
 
-/// How far ahead of this node's clock others may begin their lives, in milliseconds: 200 years. No clock that
-/// is merely wrong is further ahead.
+/// Maximum lead of an incarnation's start time over this node's clock, in milliseconds: 200 years.
+/// No clock that is merely wrong is further ahead.
 const AHEAD: u64 = 200 * 365 * 24 * 3_600_000;
 
-/// Which life of a node something is said of. What is said of a later life wins, and only the node
-/// itself begins one.
+/// An incarnation of a node. Claims about a later incarnation win, and only the node itself starts
+/// one.
 #[derive(
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct Life {
-    /// Grows with every start of the process: the time of it, in milliseconds.
+    /// The start time of the process in milliseconds. It increases with every start.
     pub start: u64,
-    /// Grows when the node hears that others miss it (SWIM's incarnation).
+    /// Incremented when the node refutes a suspicion (SWIM's incarnation number).
     pub refutations: u32,
 }
 
@@ -38,13 +38,13 @@ impl Life {
         }
     }
 
-    /// Whether that can have begun by now. If anything were believed, somebody could say of another that it has
-    /// died in the last life that there is, and it could never refute that.
+    /// Returns whether the start time is plausible at `now`. Without this check, a peer could
+    /// declare a node dead in the highest possible incarnation, which the node could never refute.
     pub(super) const fn can_have_begun(self, now: u64) -> bool {
         self.start <= now.saturating_add(AHEAD)
     }
 
-    /// One that outdoes `other` and does not fall behind `self`.
+    /// Returns an incarnation later than both `other` and `self`.
     pub(super) fn beyond(self, other: Self) -> Self {
         let base = self.max(other);
         match base.refutations.checked_add(1) {

@@ -1,4 +1,4 @@
-//! What the state machine wants done, and what it tells.
+//! The actions and events that the state machine emits.
 
 use super::fact::Change;
 use super::message::Reason;
@@ -6,32 +6,33 @@ use super::node::NodeId;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Output {
-    /// At most [`DATAGRAM_BYTES`](super::DATAGRAM_BYTES), over a connection that proves both ends.
+    /// Send a datagram of at most [`DATAGRAM_BYTES`](super::DATAGRAM_BYTES) over a mutually
+    /// authenticated connection.
     Send {
         to: NodeId,
         datagram: Vec<u8>,
     },
-    /// Ask the node's kernel for anything that it answers by itself: a connection to a TCP port, whose
-    /// refusal is an answer too. If it answers, [`Gossip::kernel_answered`](super::Gossip::kernel_answered)
-    /// is called; if not, nothing.
+    /// Probe the node's kernel with a TCP connection attempt. A refusal counts as an answer. If the
+    /// kernel answers, call [`Gossip::kernel_answered`](super::Gossip::kernel_answered). Otherwise
+    /// do nothing.
     AskKernel {
         node: NodeId,
     },
     Event(Event),
 }
 
-/// Something is believed that was not before. Of what this node says of itself it hears nothing.
+/// A change in this node's view. Its own facts cause no events.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Event {
-    /// It may be dead: no new traffic for it.
+    /// The node may be dead and should get no new traffic.
     Suspect(NodeId),
     Dead {
         node: NodeId,
         reason: Reason,
     },
-    /// It lives after all, or again.
+    /// The node refuted a suspicion or came back.
     Alive(NodeId),
-    /// It said so of itself.
+    /// The node changed one of its facts.
     Changed {
         node: NodeId,
         change: Change,

@@ -1,4 +1,4 @@
-//! Hearing neighbours, and looking closely at those that are silent.
+//! Heartbeats, and probes of silent neighbours.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use super::roster::Seat;
 use super::state::Gossip;
 use super::time::Time;
 
-/// Somebody wants to know whether a node is heard.
+/// A pending request for an indirect probe.
 #[derive(Debug)]
 pub(super) struct Asked {
     by: Seat,
@@ -16,20 +16,20 @@ pub(super) struct Asked {
     until: Time,
 }
 
-/// Questions that are kept for an answer.
+/// Maximum number of pending requests for indirect probes.
 const MOST_ASKED: usize = 32;
 const ASKED_FOR: Duration = Duration::from_secs(1);
-/// Whoever said something so short a time ago need not be asked again.
+/// A node that was heard from this recently needs no probe.
 const FRESH: Duration = Duration::from_millis(50);
-/// How late a neighbour's heartbeat may be before this node's own no longer waits for it.
+/// How late a neighbour's heartbeat may be before this node stops waiting for it and sends its own.
 const FOLLOWING: Duration = Duration::from_millis(30);
-/// Neighbours of both that are asked about a silent one.
+/// Number of common neighbours that are asked to probe indirectly.
 const RELAYS: usize = 3;
-/// After so much time without trouble, a node trusts itself a bit more.
+/// Interval at which the local health score improves by one.
 const HEALING: Duration = Duration::from_secs(2);
 
 impl Gossip {
-    /// Somebody has said something, whatever it was.
+    /// Records that a datagram of any kind arrived from `from`.
     pub(super) fn heard(&mut self, from: Seat) {
         let now = self.clock.now();
         let mut was_looked_at = false;
@@ -63,7 +63,7 @@ impl Gossip {
         }
     }
 
-    /// Whoever watches `about` too wants to know.
+    /// Handles a request for an indirect probe from another neighbour of `about`.
     pub(super) fn asked(&mut self, by: Seat, about: Seat) {
         let now = self.clock.now();
         let id = self.table.roster.id(about);
@@ -82,7 +82,7 @@ impl Gossip {
         }
     }
 
-    /// `by`, which was asked, has heard the node, or tries to.
+    /// Handles a relay's response: `by` has heard from the node, or is still trying.
     pub(super) fn relayed(&mut self, by: Seat, about: Seat, heard: bool) {
         let now = self.clock.now();
         let Some(link) = self.link(about) else {
@@ -102,7 +102,7 @@ impl Gossip {
         }
     }
 
-    /// Looks closely, or asks some of those who can.
+    /// Probes the node if it is a neighbour. Otherwise asks some of its neighbours to.
     pub(super) fn doubted(&mut self, seat: Seat) {
         if self.link(seat).is_some() {
             return self.look_closely(seat);
@@ -115,7 +115,7 @@ impl Gossip {
         }
     }
 
-    /// Begins, unless it was heard just now or has begun.
+    /// Starts a probe, unless one is running or the node was just heard from.
     pub(super) fn look_closely(&mut self, seat: Seat) {
         let now = self.clock.now();
         let shared = self.shared_with(seat);
@@ -127,7 +127,7 @@ impl Gossip {
         }
     }
 
-    /// All that is due.
+    /// Runs everything that is due.
     pub(super) fn tick(&mut self) {
         let now = self.clock.now();
         for at in 0..self.links.len() {
@@ -169,7 +169,7 @@ impl Gossip {
         next.unwrap_or(Time::NEVER)
     }
 
-    /// The process was stopped, and others may have missed it: they hear of it at once.
+    /// Handles a pause of this process. Others may suspect it, so heartbeats are sent immediately.
     pub(super) fn was_stopped(&mut self) {
         let now = self.clock.now();
         self.health.worse();
@@ -178,7 +178,7 @@ impl Gossip {
         }
     }
 
-    /// Neighbours may be others than before.
+    /// Recomputes the neighbours.
     pub(super) fn relink(&mut self) {
         let now = self.clock.now();
         let around = match self.me {
@@ -215,8 +215,8 @@ impl Gossip {
         }
         link.beat += self.timing.beat;
         if link.beat <= now {
-            // What is late is late for all, and they are not to hear this node at the same moments ever
-            // after: the one that heard it longest ago is the first to miss it.
+            // A delay affects all links. Add jitter so that heartbeats stay staggered: the
+            // neighbour with the oldest heartbeat is then the first to notice a failure.
             let sooner = self.dice.below(half.as_micros() as u64);
             link.beat = now + half + Duration::from_micros(sooner);
         }
@@ -224,9 +224,9 @@ impl Gossip {
         self.say(to, &Message::Heartbeat { view });
     }
 
-    /// A heartbeat is answered with this node's own, if that is due soon: it takes the acknowledgement
-    /// along, which would else be a packet as large. The one who answers then waits a little longer than
-    /// the other one, so that it goes on answering.
+    /// Answers a heartbeat with this node's own, if that is due soon. It carries the QUIC
+    /// acknowledgement, which would otherwise need an equally large packet. The responder then
+    /// waits slightly longer than its peer, so that it remains the responder.
     pub(super) fn beat_back(&mut self, from: Seat) {
         let now = self.clock.now();
         let view = self.table.view().to_le_bytes();
@@ -279,7 +279,7 @@ impl Gossip {
             }
             return;
         }
-        // It goes on, slowly: whoever comes back is to be met.
+        // Keep pinging slowly, to notice if the node comes back.
         look.next = now + self.timing.beat;
         let first = !std::mem::replace(&mut look.accused, true);
         let alone = !look.relays.is_empty() && !look.relay_answered;
@@ -296,7 +296,7 @@ impl Gossip {
         }
     }
 
-    /// Neighbours of this node that watch `seat` too.
+    /// Returns this node's neighbours that also monitor `seat`.
     fn shared_with(&self, seat: Seat) -> Vec<Seat> {
         let around = self
             .table

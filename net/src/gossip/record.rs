@@ -1,4 +1,4 @@
-//! What is believed of one node.
+//! This node's record of one member.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,11 +9,12 @@ use super::message::{News, Reason, Stamped};
 use super::node::{Life, NodeId};
 use super::time::Time;
 
-/// There is one of each member on each member, so it is small while there is nothing to say.
+/// The state of one member. Every node has one per member, so it stays small while there are no
+/// facts.
 #[derive(Debug, Default)]
 pub(super) struct Record {
     pub(super) life: Life,
-    /// Up to which version of what the node says of itself all is known.
+    /// The version up to which all of the node's facts are known.
     pub(super) version: u64,
     pub(super) dead: Option<Reason>,
     facts: Option<Box<Facts>>,
@@ -22,7 +23,7 @@ pub(super) struct Record {
 #[derive(Debug, Default)]
 struct Facts {
     by_key: BTreeMap<FactKey, Held>,
-    /// Up to which version it is no longer known what has gone.
+    /// The version up to which tombstones have been discarded.
     forgotten: u64,
 }
 
@@ -33,17 +34,17 @@ struct Held {
     since: Time,
 }
 
-/// Facts that one node may say of itself; more are not kept.
+/// Maximum number of facts per node. Further ones are dropped.
 pub const MOST_FACTS: usize = 4_096;
 
-/// Changes in one piece of news: even the longest fit a datagram.
+/// Changes per update message. This many fit in a datagram even at their maximum size.
 const PIECE: usize = 16;
 
-/// What became of news.
+/// The result of applying an update.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Taken {
     Known,
-    /// Something between what is known and this is missing.
+    /// Changes between the known version and this update are missing.
     Gap,
     New(Vec<Change>),
 }
@@ -58,7 +59,8 @@ impl Record {
         self.facts.as_ref()?.by_key.get(&key)?.change.fact()
     }
 
-    /// The node's own change, under a new version. Not kept when there are too many.
+    /// Applies the local node's own change under a new version. Returns `false` if there are too
+    /// many facts.
     pub(super) fn set(&mut self, change: Change, now: Time, remember: Duration) -> bool {
         let facts = self.facts.get_or_insert_default();
         facts.forget(now, remember);
@@ -70,7 +72,8 @@ impl Record {
         true
     }
 
-    /// A later life of the node: of another start nothing is known yet. Gives what is gone with it.
+    /// Moves to a later incarnation. A new start time discards all facts, and their removals are
+    /// returned.
     pub(super) fn begin(&mut self, life: Life) -> Vec<Change> {
         let mut gone = Vec::new();
         if life.start != self.life.start {
@@ -82,7 +85,7 @@ impl Record {
         gone
     }
 
-    /// The node's own later life, in which it says all again that it has said.
+    /// Moves the local node to a later incarnation and announces all its facts again.
     pub(super) fn begin_again(&mut self, life: Life, now: Time) {
         let said: Vec<Fact> = self.facts().copied().collect();
         self.begin(life);
@@ -93,7 +96,7 @@ impl Record {
         }
     }
 
-    /// Takes news of this start of the node.
+    /// Applies an update that has the same start time as this record.
     pub(super) fn take(&mut self, news: &News, now: Time, remember: Duration) -> Taken {
         if news.to <= self.version && !news.whole {
             return Taken::Known;
@@ -123,7 +126,7 @@ impl Record {
         Taken::New(changed)
     }
 
-    /// All that changed since a version, in pieces that follow on each other.
+    /// Returns all changes after version `since`, split into consecutive messages.
     pub(super) fn news(&self, node: NodeId, since: u64) -> Vec<News> {
         let forgotten = self.facts.as_ref().map_or(0, |facts| facts.forgotten);
         let whole = since < forgotten;
@@ -174,8 +177,8 @@ impl Facts {
         })
     }
 
-    /// News names all that has changed in its range and still stands: what else is held of that range
-    /// has gone meanwhile.
+    /// Removes the entries in the update's version range that it does not list. An update lists
+    /// everything in its range that is still current.
     fn drop_unnamed(&mut self, news: &News) -> Vec<Change> {
         let mut gone = Vec::new();
         self.by_key.retain(|key, held| {
@@ -190,7 +193,7 @@ impl Facts {
         gone
     }
 
-    /// Of what has gone long ago, that it ever was.
+    /// Discards tombstones that are older than `remember`.
     fn forget(&mut self, now: Time, remember: Duration) {
         let forgotten = &mut self.forgotten;
         self.by_key.retain(|_, held| {
@@ -227,8 +230,8 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever is lost and however long nothing is heard, whoever asks again ends up the same, and
-        /// what it was told on the way is what became of its facts.
+        /// Whatever is lost and however long the gaps are, a copy that requests updates again
+        /// converges, and the changes that it reported add up to its facts.
         #[test]
         fn copies_follow(
             steps in prop::collection::vec((change(), 0..20u64, 0..4u8), 0..200)

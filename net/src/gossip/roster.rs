@@ -1,18 +1,18 @@
-//! Who belongs to the cluster, and who watches whom.
+//! The cluster's members and the probe topology.
 //!
-//! All nodes stand on two rings, on each in an order of its own that follows from their ids. A node's
-//! neighbours are the two before and the two after it on both, so everybody has eight, whatever the
-//! size of the cluster; two random rings together are as good as a random graph: news crosses 5,000
-//! nodes in a dozen hops. Those who watch one node stand side by side, so each has a neighbour that
-//! watches it too and can be asked without a new connection. The dead are stepped over, so that
-//! nobody is left unwatched; one node more or less moves a handful of neighbourhoods.
+//! All nodes are placed on two rings, each ordered by a different hash of their IDs. A node's
+//! neighbours are the two before and the two after it on each ring, so it has eight whatever the
+//! size of the cluster. Two random rings together behave like a random graph: an update crosses
+//! 5,000 nodes in a dozen hops. The nodes that monitor one node are next to each other, so each can
+//! request an indirect probe without a new connection. Dead nodes are skipped, so that no node is
+//! left unmonitored. Adding or removing a node changes only a few neighbourhoods.
 
 use std::collections::BTreeSet;
 
 use super::dice;
 use super::node::NodeId;
 
-/// The members of the cluster, as Raft has them. The same list makes the same roster everywhere.
+/// The members of the cluster according to Raft. The same list gives the same roster on every node.
 #[derive(Debug)]
 pub struct Roster {
     /// Sorted.
@@ -24,22 +24,22 @@ pub struct Roster {
 struct Ring {
     /// Members in the ring's order.
     order: Vec<Seat>,
-    /// Where each member is in it.
+    /// Each member's position in `order`.
     place: Vec<u32>,
 }
 
-/// A member by its place in the roster's list.
+/// A member's index in the roster's sorted list.
 pub(super) type Seat = u32;
 
-/// Somebody who stands beside a node.
+/// A neighbour of a node on one of the rings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Neighbour {
     pub(super) seat: Seat,
-    /// It stands right beside it: news goes this way at once.
+    /// The neighbour is directly next to the node, so updates are pushed to it immediately.
     pub(super) adjacent: bool,
 }
 
-/// How far neighbours may stand from each other.
+/// Maximum distance between neighbours on a ring.
 const REACH: usize = 2;
 
 impl Roster {
@@ -66,7 +66,8 @@ impl Roster {
         self.ids[seat as usize]
     }
 
-    /// Who watches `seat`, and is watched by it, as long as `up` holds of the same ones everywhere.
+    /// Returns the neighbours of `seat`. The relation is symmetric as long as all nodes agree on
+    /// `up`.
     pub(super) fn neighbours(&self, seat: Seat, up: impl Fn(Seat) -> bool) -> Vec<Neighbour> {
         let mut found: Vec<Neighbour> = Vec::with_capacity(4 * REACH);
         for ring in &self.rings {
@@ -105,7 +106,7 @@ impl Ring {
         Self { order, place }
     }
 
-    /// Everybody else, beginning beside `seat`.
+    /// Iterates over all other members, starting next to `seat`.
     fn walk(&self, seat: Seat, forward: bool) -> impl Iterator<Item = Seat> + '_ {
         let count = self.order.len();
         let start = self.place[seat as usize] as usize;

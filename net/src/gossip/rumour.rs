@@ -1,4 +1,4 @@
-//! What is believed of others changes here, and goes on to neighbours.
+//! Applies updates about other nodes and disseminates them to neighbours.
 
 use std::time::Duration;
 
@@ -12,12 +12,12 @@ use super::state::Gossip;
 use super::suspicion::Suspicion;
 use super::time::Time;
 
-/// Accusers of one node that others are told of.
+/// Number of accusers per suspect that are disseminated.
 const ACCUSERS_TOLD: usize = 4;
-/// Who is missed is told so again after this.
+/// Minimum interval between notifications to a node that it is suspected or dead.
 const TELL_AGAIN: Duration = Duration::from_millis(50);
 
-/// Before a node is given up that was only slow to be heard of, neighbours have so long to know better.
+/// Time that neighbours have to report a refutation before an unresponsive node is declared dead.
 const LAST_QUESTION: Duration = Duration::from_millis(200);
 
 impl Gossip {
@@ -76,14 +76,14 @@ impl Gossip {
         }
     }
 
-    /// Of a member; of anybody else nothing is believed.
+    /// Runs `what` if `node` is a member. Claims about non-members are ignored.
     fn about(&mut self, node: super::NodeId, what: impl FnOnce(&mut Self, Seat)) {
         if let Some(seat) = self.seat(node) {
             what(self, seat);
         }
     }
 
-    /// This node itself has looked, and heard nothing.
+    /// Raises a suspicion based on this node's own probe.
     pub(super) fn suspect_myself(&mut self, seat: Seat, life: Life, kernel: Kernel) {
         if let Some(me) = self.me {
             self.suspect(seat, life, me, kernel, None);
@@ -117,7 +117,8 @@ impl Gossip {
         self.suspicions.keep(seat, suspicion, end);
         if new {
             self.event(Event::Suspect(self.table.roster.id(seat)));
-            // Whoever watches it too does not wait for its own second of silence to pass.
+            // The suspect's other neighbours probe it now, without waiting for their own silence
+            // timeout.
             self.look_closely(seat);
         }
         if counts && told {
@@ -129,7 +130,8 @@ impl Gossip {
         }
     }
 
-    /// `from` has given the node up: here it can still refute that, but need not be given all the time.
+    /// Handles the claim that `from` has declared the node dead. Here it becomes a suspicion with a
+    /// shorter timeout, which the node can still refute.
     pub(super) fn buried(&mut self, seat: Seat, life: Life, from: Seat) {
         self.suspect(seat, life, from, Kernel::Unknown, Some(from));
         let Some(mut suspicion) = self.suspicions.end(seat) else {
@@ -140,7 +142,8 @@ impl Gossip {
         self.suspicions.keep(seat, suspicion, end);
     }
 
-    /// Neighbours who have to agree on a node's death: few enough that those who can do.
+    /// Returns how many neighbours must confirm the node's death, limited to the number that are
+    /// able to.
     fn confirmers(&self, seat: Seat) -> usize {
         let up = |seat: Seat| self.table.is_up(seat);
         let around = self.table.roster.neighbours(seat, up);
@@ -162,7 +165,7 @@ impl Gossip {
             let (_, reason) = suspicion.verdict(confirmers, &self.timing);
             let life = suspicion.life;
             if reason == Reason::Unresponsive && suspicion.asked_until.is_none() {
-                // It may have refuted long ago, and this node was stopped or overrun when that came by.
+                // The node may have refuted long ago, while this node was paused or overloaded.
                 let until = now + LAST_QUESTION;
                 suspicion.asked_until = Some(until);
                 self.suspicions.keep(seat, suspicion, until);
@@ -190,7 +193,7 @@ impl Gossip {
         self.spread_news(seat, since, from, true);
     }
 
-    /// A later life of the node than the one that was known: it lived to begin that.
+    /// Records a later incarnation of the node, which shows that it was alive to start it.
     pub(super) fn meet(&mut self, seat: Seat, life: Life, from: Option<Seat>) {
         let record = self.table.get(seat);
         if life <= record.life {
@@ -219,7 +222,7 @@ impl Gossip {
         self.spread_news(seat, since, from, true);
     }
 
-    /// News of a node, by `from`.
+    /// Applies an update about a node, received from `from`.
     fn learn(&mut self, seat: Seat, news: &News, from: Seat) {
         if Some(seat) == self.me {
             return self.compare_myself(news.life, news.to);
@@ -253,7 +256,8 @@ impl Gossip {
         }
     }
 
-    /// Somebody believes of this node what it has not said, in this life or in one before.
+    /// Refutes a peer's view of this node if it has a later incarnation or version than this node's
+    /// own.
     pub(super) fn compare_myself(&mut self, life: Life, version: u64) {
         let Some(me) = self.me else { return };
         let own = self.table.get(me);
@@ -263,22 +267,24 @@ impl Gossip {
         }
     }
 
-    /// Somebody misses this node, in this life or a later one.
+    /// Handles a claim that this node is suspected or dead, refuting it unless it concerns an
+    /// earlier incarnation.
     fn refute(&mut self, life: Life, from: Option<Seat>) {
         let Some(me) = self.me else { return };
         if life >= self.table.get(me).life {
             self.health.worse();
             self.refute_beyond(life, false);
         }
-        // Whoever said so may be no neighbour: on the other side of a network that was divided.
+        // Reply directly, because the sender may not be a neighbour, for example across a healed
+        // partition.
         if let Some(from) = from {
             let since = self.table.get(me).version;
             self.say_news(from, me, since);
         }
     }
 
-    /// Begins a life that outdoes what others believe of this node. With a new start it says again all
-    /// that it has said: others believe what a process of before has said.
+    /// Starts an incarnation later than `life`. With a new start time, all facts are announced
+    /// again, because peers still have those of a previous process.
     fn refute_beyond(&mut self, life: Life, mut new_start: bool) {
         let Some(me) = self.me else { return };
         let own = self.table.get(me).life;
@@ -301,7 +307,7 @@ impl Gossip {
         }
     }
 
-    /// Queues what is believed of `seat` for those beside this node, except who said so.
+    /// Queues an update about `seat` for the adjacent neighbours, except the one that it came from.
     pub(super) fn spread_news(&mut self, seat: Seat, since: u64, from: Option<Seat>, urgent: bool) {
         for link in self.links.iter_mut().filter(|it| it.adjacent) {
             if Some(link.seat) != from {
@@ -310,7 +316,7 @@ impl Gossip {
         }
     }
 
-    /// What is to be told is what is believed now.
+    /// Sends a queued update, using the current state.
     pub(super) fn say_rumour(&mut self, to: Seat, about: Seat, rumour: &Rumour) {
         let node = self.table.roster.id(about);
         if let Some(since) = rumour.news_since {
@@ -344,7 +350,7 @@ impl Gossip {
         }
     }
 
-    /// Who is believed dead or silent and says something is told, for only it can refute that.
+    /// Notifies a sender that is suspected or considered dead, because only it can refute that.
     pub(super) fn tell_the_missed(&mut self, from: Seat) {
         let record = self.table.get(from);
         let suspicion = self.suspicions.get(from);

@@ -1,4 +1,4 @@
-//! The state machine: its inputs, and what every one of them ends with.
+//! The gossip state machine: its inputs, and the processing that follows each of them.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -19,17 +19,17 @@ use super::time::{AwakeClock, Time};
 use super::timing::Timing;
 use super::wire::{self, Packet};
 
-/// What one node knows of all, and what it does about it. After each input, [`Self::take`] until it
-/// gives nothing more, and call [`Self::wake`] at [`Self::wake_at`].
+/// One node's view of the cluster and its protocol state. After each input, call [`Self::take`]
+/// until it returns `None`, and call [`Self::wake`] at [`Self::wake_at`].
 #[derive(Debug)]
 pub struct Gossip {
     pub(super) timing: Timing,
     pub(super) clock: AwakeClock,
     pub(super) dice: Dice,
     pub(super) id: NodeId,
-    /// When this process started, by the clock of lives and by its own.
+    /// The start time of this process, in incarnation time and on its own clock.
     born: (u64, Time),
-    /// Its own place in the roster; none when it does not belong to the cluster (any more).
+    /// This node's seat in the roster, or `None` if it is not a member.
     pub(super) me: Option<Seat>,
     pub(super) table: Table,
     pub(super) links: Vec<Link>,
@@ -40,18 +40,18 @@ pub struct Gossip {
     pub(super) budget: Budget,
     pub(super) compared: Time,
     pub(super) knock: Time,
-    /// When nodes that are believed dead or silent were told so.
+    /// When suspected or dead nodes were last notified of that.
     pub(super) told: BTreeMap<Seat, Time>,
-    /// Somebody died or came back, so neighbours may be others.
+    /// A node died or came back, so the neighbours must be recomputed.
     pub(super) neighbours_moved: bool,
-    /// A load that it is too soon to tell, and when it no longer is.
+    /// A load value that is being held back, and the earliest time to announce it.
     load: (Option<u8>, Time),
     packets: Vec<(Seat, Packet)>,
     outputs: VecDeque<Output>,
     wake_at: Time,
 }
 
-/// What is believed of a node's life.
+/// The liveness state of a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Standing {
     Alive,
@@ -59,12 +59,13 @@ pub enum Standing {
     Dead,
 }
 
-/// Steps of the load that are worth telling.
+/// Minimum change of the load that is announced.
 const LOAD_STEP: u8 = 16;
 const LOAD_PAUSE_LEAST: std::time::Duration = std::time::Duration::from_secs(5);
 
 impl Gossip {
-    /// `start` grows with every start of this node's process: milliseconds. `seed` is this node's own.
+    /// Creates the state machine. `start` is in milliseconds and must increase with every start of
+    /// this node's process. `seed` seeds this node's random generator.
     pub fn new(id: NodeId, start: u64, seed: u64, timing: Timing, now: Time) -> Self {
         let alone = Arc::new(Roster::new([id]));
         let mut table = Table::new(alone);
@@ -94,12 +95,12 @@ impl Gossip {
         }
     }
 
-    /// Who belongs to the cluster from now on.
+    /// Replaces the list of members.
     pub fn set_members(&mut self, now: Time, roster: Arc<Roster>) {
         self.turn(now, |gossip| gossip.move_to(roster));
     }
 
-    /// A datagram that `from`, and nobody else, has sent.
+    /// Handles a datagram. The caller must have authenticated `from` as its sender.
     pub fn receive(&mut self, now: Time, from: NodeId, datagram: &[u8]) {
         self.turn(now, |gossip| {
             let Some(from) = gossip.seat(from).filter(|it| Some(*it) != gossip.me) else {
@@ -112,7 +113,7 @@ impl Gossip {
         });
     }
 
-    /// The node's kernel answered what [`Output::AskKernel`] asked of it.
+    /// Reports that the node's kernel answered the probe requested by [`Output::AskKernel`].
     pub fn kernel_answered(&mut self, now: Time, node: NodeId) {
         self.turn(now, |gossip| {
             if let Some(seat) = gossip.seat(node) {
@@ -121,8 +122,8 @@ impl Gossip {
         });
     }
 
-    /// Something else than gossip says that the node may be gone: it is looked at now, not after the
-    /// silence that would raise doubts here.
+    /// Reports outside evidence that the node may have failed. It is probed now, without waiting
+    /// for the silence timeout.
     pub fn doubt(&mut self, now: Time, node: NodeId) {
         self.turn(now, |gossip| {
             if let Some(seat) = gossip.seat(node).filter(|it| Some(*it) != gossip.me) {
@@ -131,12 +132,12 @@ impl Gossip {
         });
     }
 
-    /// Time has passed.
+    /// Runs the timers that are due.
     pub fn wake(&mut self, now: Time) {
         self.turn(now, |_| {});
     }
 
-    /// This node says so of itself from now on. Not when it says too much already.
+    /// Announces a fact about this node. Fails if the node already has too many.
     pub fn set(&mut self, now: Time, fact: Fact) -> Result<(), TooManyFacts> {
         self.turn(now, |gossip| match fact {
             Fact::Load(load) => {
@@ -147,35 +148,35 @@ impl Gossip {
         })
     }
 
-    /// This node no longer says so of itself.
+    /// Withdraws a fact about this node.
     pub fn unset(&mut self, now: Time, key: FactKey) {
         self.turn(now, |gossip| {
             let Some(me) = gossip.me else { return };
             if gossip.table.get(me).fact(key).is_some() {
-                // What is there can always go.
+                // Removing an existing fact cannot exceed the limit.
                 let _ = gossip.say_of_myself(Change::Gone(key), true);
             }
         });
     }
 
-    /// What is to be done now.
+    /// Returns the next action or event.
     pub fn take(&mut self) -> Option<Output> {
         self.outputs.pop_front()
     }
 
-    /// When to call [`Self::wake`].
+    /// Returns the time at which to call [`Self::wake`].
     pub const fn wake_at(&self) -> Time {
         self.wake_at
     }
 
-    /// With whom connections should stand.
+    /// Returns the nodes to which connections should be kept open.
     pub fn neighbours(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.links
             .iter()
             .map(|link| self.table.roster.id(link.seat))
     }
 
-    /// What is believed of a member.
+    /// Returns the state of a member.
     pub fn standing(&self, node: NodeId) -> Option<Standing> {
         let seat = self.seat(node)?;
         Some(match self.table.is_up(seat) {
@@ -185,14 +186,14 @@ impl Gossip {
         })
     }
 
-    /// What a member says of itself.
+    /// Returns the facts that a member has announced.
     pub fn facts(&self, node: NodeId) -> impl Iterator<Item = &Fact> {
         let seat = self.seat(node);
         seat.into_iter()
             .flat_map(|seat| self.table.get(seat).facts())
     }
 
-    /// The same on all nodes that believe the same.
+    /// Returns a hash that is equal on all nodes with the same view.
     pub fn view(&self) -> u64 {
         self.table.view()
     }
@@ -225,7 +226,7 @@ impl Gossip {
         self.told.clear();
         self.me = roster.seat(self.id);
         self.relink();
-        // Who has just come is not known to anybody; all others are.
+        // A node that has just joined is unknown to the others, so it announces itself.
         if let Some(me) = self.me
             && old.len() <= 1
         {
@@ -253,7 +254,8 @@ impl Gossip {
         Ok(())
     }
 
-    /// Loads change all the time, so they are told in steps, seldom, and with the heartbeats.
+    /// Announces a pending load value. Load changes constantly, so it is sent in coarse steps,
+    /// infrequently, and with the heartbeats.
     fn tell_load(&mut self) {
         let (Some(load), due) = self.load else { return };
         let Some(me) = self.me else { return };
@@ -270,17 +272,17 @@ impl Gossip {
             let size = u32::try_from(self.table.roster.len()).unwrap_or(u32::MAX);
             let pause = self.timing.load.saturating_mul(size);
             self.load.1 = now + pause.max(LOAD_PAUSE_LEAST);
-            // There is always room for one of four facts that are not tasks, or it is not told.
+            // If the limit on facts is reached, the load is not announced.
             let _ = self.say_of_myself(Change::Set(Fact::Load(load)), false);
         }
     }
 
-    /// Puts what is to be said into datagrams.
+    /// Packs the pending messages into datagrams.
     fn flush(&mut self) {
         let now = self.clock.now();
         for at in 0..self.links.len() {
             let to = self.links[at].seat;
-            // What is not urgent goes with whatever else goes there.
+            // Non-urgent updates piggyback on other messages to the same neighbour.
             let sending = self.packets.iter().any(|(seat, _)| *seat == to);
             while (sending || self.links[at].queue.urgent) && self.budget.allows(now) {
                 let Some((about, rumour)) = self.links[at].queue.pop() else {
@@ -311,7 +313,7 @@ impl Gossip {
         };
     }
 
-    /// Now, by the clock of lives.
+    /// Returns the current time on the clock of incarnation start times, in milliseconds.
     pub(super) fn date(&self) -> u64 {
         let (start, at) = self.born;
         let since = self.clock.now().since(at).as_millis();
@@ -335,7 +337,7 @@ impl Gossip {
         self.outputs.push_back(Output::AskKernel { node });
     }
 
-    /// Into the datagram that goes to `to` at the end of this turn.
+    /// Adds a message to the datagram that is sent to `to` at the end of this turn.
     pub(super) fn say(&mut self, to: Seat, message: &Message) {
         let at = match self.packets.iter().position(|(seat, _)| *seat == to) {
             Some(at) => at,
@@ -359,7 +361,7 @@ impl Gossip {
     }
 }
 
-/// The node says as many things of itself as others keep of it.
+/// The node already has the maximum number of facts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("a node says at most {} things of itself", super::MOST_FACTS)]
 pub struct TooManyFacts;

@@ -1,4 +1,4 @@
-//! Who says that a node is silent, and how long it has to be heard of.
+//! Suspicions: their accusers and their timeouts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,16 +14,17 @@ pub(super) struct Suspicion {
     pub(super) life: Life,
     since: Time,
     accusers: Vec<(Seat, Kernel)>,
-    /// Until when neighbours may say that they know better.
+    /// Deadline for neighbours to report a refutation.
     pub(super) asked_until: Option<Time>,
-    /// Since when it is known that others have given the node up.
+    /// When this node learned that others have declared the node dead.
     pub(super) buried_since: Option<Time>,
 }
 
-/// Who was given up elsewhere has had its time there; this is to refute that here.
+/// Time to refute for a node that was declared dead elsewhere. It has already had the full timeout
+/// there.
 const BURIED_FOR: Duration = Duration::from_secs(2);
 
-/// More than would change anything are not counted.
+/// Maximum number of accusers recorded. More would change nothing.
 const MOST_ACCUSERS: usize = 8;
 
 impl Suspicion {
@@ -41,7 +42,8 @@ impl Suspicion {
         &self.accusers
     }
 
-    /// Whether that is new. That a kernel answered outweighs that it did not.
+    /// Records an accusation and returns whether it is new. A report that the kernel answered
+    /// overrides an earlier one that it did not.
     pub(super) fn accuse(&mut self, by: Seat, kernel: Kernel) -> bool {
         if let Some((_, before)) = self.accusers.iter_mut().find(|(seat, _)| *seat == by) {
             let better = kernel == Kernel::Answers && *before != Kernel::Answers;
@@ -57,14 +59,15 @@ impl Suspicion {
         room
     }
 
-    /// Members have other seats now.
+    /// Remaps seats after a membership change.
     pub(super) fn move_to(&mut self, moved: impl Fn(Seat) -> Option<Seat>) {
         let known = self.accusers.iter();
         let still = known.filter_map(|(seat, kernel)| Some((moved(*seat)?, *kernel)));
         self.accusers = still.collect();
     }
 
-    /// When the node is to be given up, if nothing changes, and why. `confirmers` have to agree.
+    /// Returns when and why the node will be declared dead if nothing changes. `confirmers` is the
+    /// number of neighbours that must agree.
     pub(super) fn verdict(&self, confirmers: usize, timing: &Timing) -> (Time, Reason) {
         let silent = self
             .accusers
@@ -74,7 +77,8 @@ impl Suspicion {
         if silent >= confirmers {
             return (self.since, Reason::Silent);
         }
-        // Lifeguard: the more agree independently, the sooner, each counting less than the one before.
+        // Lifeguard: each independent confirmation shortens the timeout, by less than the previous
+        // one.
         let wanted = confirmers.saturating_sub(1);
         let agreeing = self.accusers.len().saturating_sub(1).min(wanted);
         let share = match wanted {
@@ -90,7 +94,7 @@ impl Suspicion {
     }
 }
 
-/// All suspicions, and when each ends.
+/// All suspicions and their deadlines.
 #[derive(Debug, Default)]
 pub(super) struct Suspicions {
     about: BTreeMap<Seat, (Suspicion, Time)>,
@@ -106,7 +110,7 @@ impl Suspicions {
         self.ends.first().map(|(end, _)| *end)
     }
 
-    /// Members have other seats now.
+    /// Remaps seats after a membership change.
     pub(super) fn move_to(&mut self, moved: impl Fn(Seat) -> Option<Seat>) {
         for (seat, (mut suspicion, end)) in std::mem::take(self).about {
             suspicion.move_to(&moved);

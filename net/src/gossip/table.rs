@@ -1,4 +1,4 @@
-//! What is believed of all members, with hashes by which two nodes find out where they differ.
+//! The records of all members, with bucket hashes that let two nodes find where they differ.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,12 +12,12 @@ use super::roster::{Roster, Seat};
 pub(super) struct Table {
     pub(super) roster: Arc<Roster>,
     records: Vec<Record>,
-    /// Of each bucket the sum of its records' hashes.
+    /// The XOR of the record hashes in each bucket.
     buckets: Vec<u64>,
     dead: usize,
 }
 
-/// Most buckets: their hashes fit a datagram.
+/// Maximum number of buckets. Their hashes must fit in a datagram.
 const MOST_BUCKETS: usize = 256;
 
 impl Table {
@@ -25,7 +25,7 @@ impl Table {
         Self::holding(roster, BTreeMap::new())
     }
 
-    /// The same beliefs of whoever is still a member.
+    /// Switches to a new roster, keeping the records of the remaining members.
     pub(super) fn move_to(&mut self, roster: Arc<Roster>) {
         let ids = self.roster.members().iter().copied();
         let known = ids.zip(self.records.drain(..)).collect();
@@ -66,7 +66,7 @@ impl Table {
         self.records.len() - self.dead
     }
 
-    /// The only way to change what is believed.
+    /// Modifies a record and updates the hashes. All changes must go through this method.
     pub(super) fn change<T>(&mut self, seat: Seat, how: impl FnOnce(&mut Record) -> T) -> T {
         self.flip(seat);
         let record = &mut self.records[seat as usize];
@@ -77,7 +77,7 @@ impl Table {
         result
     }
 
-    /// The hash of everything.
+    /// Returns the hash of the whole table.
     pub(super) fn view(&self) -> u64 {
         self.buckets.iter().fold(0, |view, bucket| view ^ bucket)
     }
@@ -86,13 +86,13 @@ impl Table {
         self.buckets.iter().map(|it| (*it as u32).to_le_bytes())
     }
 
-    /// Which of somebody's buckets differ from these. Nothing where the number makes no sense.
+    /// Returns the buckets that differ from a peer's, or none if its bucket count is invalid.
     pub(super) fn differing(&self, theirs: &[[u8; 4]]) -> Buckets {
         let count = theirs.len().min(self.buckets.len());
         if !theirs.len().is_power_of_two() || theirs.len() > MOST_BUCKETS {
             return Buckets { differ: Vec::new() };
         }
-        // Who has more members may have more buckets; many fold into few.
+        // A node with more members may have more buckets. Fold the larger set into the smaller.
         let mut differ = vec![0u32; count];
         for (at, hash) in self.buckets().chain(theirs.iter().copied()).enumerate() {
             let own = at < self.buckets.len();
@@ -104,7 +104,7 @@ impl Table {
         }
     }
 
-    /// Puts a record's hash into its bucket, or takes it out.
+    /// Toggles a record's hash in its bucket.
     fn flip(&mut self, seat: Seat) {
         let record = &self.records[seat as usize];
         let id = self.roster.id(seat);
@@ -121,7 +121,7 @@ impl Table {
     }
 }
 
-/// Some of the buckets.
+/// A subset of the buckets.
 #[derive(Debug)]
 pub(super) struct Buckets {
     differ: Vec<bool>,

@@ -1,15 +1,16 @@
-//! Time as the state machine sees it: given with every input, never read.
+//! Time for the state machine, which gets it with every input and never reads a clock.
 
 use std::ops::{Add, AddAssign, Sub};
 use std::time::Duration;
 
-/// Microseconds since some moment, the same moment for all inputs of one [`Gossip`](super::Gossip).
+/// Microseconds since an arbitrary epoch, which must be the same for all inputs of one
+/// [`Gossip`](super::Gossip).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Time(u64);
 
 impl Time {
     pub const ZERO: Self = Self(0);
-    /// Later than everything.
+    /// Later than any other time.
     pub const NEVER: Self = Self(u64::MAX);
 
     pub const fn from_micros(micros: u64) -> Self {
@@ -20,7 +21,7 @@ impl Time {
         self.0
     }
 
-    /// How long ago `earlier` was; nothing if it is still to come.
+    /// Returns the time elapsed since `earlier`, or zero if that is in the future.
     pub const fn since(self, earlier: Self) -> Duration {
         Duration::from_micros(self.0.saturating_sub(earlier.0))
     }
@@ -52,18 +53,18 @@ fn micros(duration: Duration) -> u64 {
     u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }
 
-/// A clock that stands still while this process does. Whoever was stopped and goes on would else
-/// take its own absence for the silence of all others.
+/// A clock that stops while this process is paused. Otherwise a resumed process would mistake its
+/// own absence for the silence of all others.
 #[derive(Debug)]
 pub(super) struct AwakeClock {
-    /// In awake time.
+    /// The current time, excluding pauses.
     now: Time,
     asleep: Duration,
-    /// When this side asked to be woken, in the caller's time.
+    /// The requested wake-up time, on the caller's clock.
     promised: Time,
 }
 
-/// Being woken so much too late is being busy; more is having been stopped.
+/// A wake-up that is at most this late is attributed to load. A later one counts as a pause.
 const TOLERANCE: Duration = Duration::from_millis(100);
 
 impl AwakeClock {
@@ -79,18 +80,18 @@ impl AwakeClock {
         self.now
     }
 
-    /// Takes the caller's time; gives how long this side was stopped, if it was.
+    /// Advances to the caller's time, and returns the length of the pause if there was one.
     pub(super) fn advance(&mut self, real: Time) -> Option<Duration> {
         let late = real.since(self.promised);
         let stopped = (late > TOLERANCE).then_some(late);
         self.asleep += stopped.unwrap_or_default();
         self.now = self.now.max(real - self.asleep);
-        // Until the next promise nothing can be late.
+        // Nothing can be late until the next wake-up is requested.
         self.promised = Time::NEVER;
         stopped
     }
 
-    /// `wake` is in awake time; gives the caller's.
+    /// Records a wake-up at `wake` on this clock, and returns that time on the caller's clock.
     pub(super) fn promise(&mut self, wake: Time) -> Time {
         self.promised = wake.max(self.now) + self.asleep;
         self.promised

@@ -1,39 +1,39 @@
-//! How fast everything goes. The defaults are for networks in which packets take milliseconds.
+//! Intervals and timeouts of gossip. The defaults suit networks with latencies of milliseconds.
 
 use std::time::Duration;
 
 /// Settings that all nodes of a cluster share.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timing {
-    /// Between two heartbeats to one neighbour.
+    /// Interval between heartbeats to one neighbour.
     pub beat: Duration,
-    /// A neighbour that said nothing for so long is looked at closely.
+    /// Silence after which a neighbour is probed.
     pub silence: Duration,
-    /// Between two pings while it is; longer where the round trip is.
+    /// Interval between the pings of a probe. A long round-trip time increases it.
     pub round: Duration,
-    /// Pings without an answer that make a suspicion, each beside a question to the kernel.
+    /// Number of unanswered pings that raise a suspicion. Each is accompanied by a kernel probe.
     pub rounds: u32,
     /// Neighbours that must agree that a node and its kernel are silent.
     pub confirmers: usize,
-    /// A suspected node whose kernel answers (or never did) has so long, counted from the suspicion,
-    /// once enough neighbours agree that it is silent itself;
+    /// Suspicion timeout once enough neighbours agree, for a node whose kernel answers or has never
+    /// answered.
     pub patience: Duration,
-    /// and so long while nobody agrees.
+    /// Suspicion timeout while no other neighbour agrees.
     pub lone_patience: Duration,
-    /// Between two attempts to find dead nodes again.
+    /// Interval between attempts to reach dead nodes.
     pub knock: Duration,
-    /// How long somebody else's other view may be news under way.
+    /// Time during which a neighbour's different view is attributed to updates in flight.
     pub settle: Duration,
-    /// Between two comparisons of views that this node begins.
+    /// Minimum interval between view comparisons that this node starts.
     pub compare: Duration,
-    /// How long it is remembered that a fact is gone, for those who missed it.
+    /// Lifetime of the tombstone of a removed fact, for nodes that missed the removal.
     pub remember: Duration,
-    /// The load of a node is told at most once in this time for each node of the cluster, and at
-    /// most every five seconds.
+    /// Multiplied by the cluster size, this gives the minimum interval between a node's load
+    /// announcements. The interval is at least five seconds.
     pub load: Duration,
-    /// Bytes a second that news and comparisons may take in the long run,
+    /// Sustained rate limit for updates and comparisons, in bytes per second.
     pub bytes_per_second: u32,
-    /// and at once.
+    /// Burst size of that limit, in bytes.
     pub burst_bytes: u32,
 }
 

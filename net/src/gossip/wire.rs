@@ -1,9 +1,9 @@
-//! The bytes of a datagram: a version, then messages until it ends.
+//! The datagram format: a version byte, then messages until the end.
 //!
-//! bincode, as for Raft's calls: datagrams live no longer than a connection, whose ALPN says which
-//! version both sides speak, and every byte is paid sixteen times a second by every node (a heartbeat
-//! has ten). Named MessagePack, which outlives releases, would take three times as many. Messages stand
-//! one behind the other rather than in a list, so that a sender can fill a datagram to its end.
+//! The encoding is bincode, as for Raft's calls. Datagrams do not outlive a connection, whose ALPN
+//! fixes the version, and every node sends sixteen heartbeats of ten bytes each second. MessagePack
+//! with field names, used for data that outlives a release, would triple that. Messages are
+//! concatenated instead of listed, so that a sender can fill a datagram completely.
 
 use bincode::config::{Configuration, Limit, LittleEndian, Varint};
 
@@ -12,7 +12,7 @@ use super::message::Message;
 /// Raised with every change of the layout, together with the ALPN.
 const VERSION: u8 = 1;
 
-/// Largest datagram: what every path takes in one QUIC packet.
+/// Maximum datagram size, which fits in one QUIC packet on any path.
 pub const DATAGRAM_BYTES: usize = 1_100;
 
 type Settings = Configuration<LittleEndian, Varint, Limit<DATAGRAM_BYTES>>;
@@ -30,10 +30,11 @@ impl Packet {
         Self(bytes)
     }
 
-    /// Adds a message. What had no room for it is given back, full.
+    /// Appends a message. If it does not fit, returns the full datagram and starts a new one with
+    /// the message.
     pub(super) fn push(&mut self, message: &Message) -> Option<Vec<u8>> {
         let end = self.0.len();
-        // Writing to memory fails for no message that there is: none has a map or an unknown length.
+        // Encoding to memory cannot fail, because no message has a map or an unknown length.
         if bincode::serde::encode_into_std_write(message, &mut self.0, SETTINGS).is_err() {
             self.0.truncate(end);
             return None;
@@ -56,8 +57,8 @@ impl Packet {
     }
 }
 
-/// The messages of a datagram, up to the first thing that is none. Nothing of a version that is not
-/// ours, nothing of one that is too long.
+/// Decodes the messages of a datagram up to the first invalid one. Yields nothing if the datagram
+/// has another version or is too long.
 pub(super) fn messages(datagram: &[u8]) -> impl Iterator<Item = Message> + '_ {
     let mut rest = match datagram.split_first() {
         Some((&VERSION, rest)) if datagram.len() <= DATAGRAM_BYTES => rest,
@@ -292,7 +293,7 @@ mod tests {
 
     #[test]
     fn a_claimed_length_takes_no_room() {
-        // Buckets, 2^63 of them, and then nothing.
+        // A `Buckets` message that claims 2^63 hashes and contains none.
         let lie = [VERSION, 9, 253, 0, 0, 0, 0, 0, 0, 0, 128];
         assert_eq!(messages(&lie).count(), 0);
     }

@@ -1,23 +1,23 @@
-//! Base 36 (0-9, a-z) of fixed width, as Docker writes ids and tokens.
+//! Fixed-width base 36 (0-9, a-z), as Docker uses for IDs and tokens.
 
 use std::fmt;
 
-/// Characters that hold 16 bytes.
+/// Digits needed for 16 bytes.
 pub(crate) const WIDTH_16: usize = 25;
-/// Characters that hold 32 bytes.
+/// Digits needed for 32 bytes.
 pub(crate) const WIDTH_32: usize = 50;
 
 const DIGITS: &[u8; 36] = b"0123456789abcdefghijklmnopqrstuvwxyz";
 
-/// A new id of 25 characters [a-z0-9] with 127 random bits, of the kind Docker
-/// gives to every object. The highest bit is set, so that none begins with a zero.
+/// Generates an ID like those of Docker's objects: 25 base-36 digits with 127 random bits. The
+/// highest bit is set, so that no ID starts with a zero.
 pub fn random_id() -> String {
     let mut bytes: [u8; 16] = rand::random();
     bytes[0] |= 0x80;
     encode(&bytes, WIDTH_16)
 }
 
-/// Big-endian `bytes` as exactly `width` digits, padded with zeros on the left.
+/// Encodes big-endian `bytes` as exactly `width` digits, padded with zeros on the left.
 pub(crate) fn encode(bytes: &[u8], width: usize) -> String {
     let mut number = bytes.to_vec();
     let mut digits = vec![b'0'; width];
@@ -28,7 +28,7 @@ pub(crate) fn encode(bytes: &[u8], width: usize) -> String {
     digits.iter().copied().map(char::from).collect()
 }
 
-/// The `N` big-endian bytes that `text` stands for.
+/// Decodes `text` into `N` big-endian bytes.
 pub(crate) fn decode<const N: usize>(text: &str) -> Result<[u8; N], DecodeError> {
     let mut number = [0_u8; N];
     for (position, character) in text.chars().enumerate() {
@@ -45,7 +45,7 @@ pub(crate) fn decode<const N: usize>(text: &str) -> Result<[u8; N], DecodeError>
 pub(crate) enum DecodeError {
     /// Position counts characters from 0.
     Character { position: usize, got: char },
-    /// More than `N` bytes can hold.
+    /// The number does not fit in `N` bytes.
     TooLarge,
 }
 

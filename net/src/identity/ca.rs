@@ -1,6 +1,6 @@
 //! The cluster's certificate authority.
 //!
-//! Managers hold it; `issue` is how a node gets and renews its certificate.
+//! Managers hold it, and use it to issue and renew node certificates.
 
 use std::fmt;
 use std::time::{Duration, SystemTime};
@@ -28,7 +28,7 @@ pub struct Ca {
     key: KeyPair,
 }
 
-/// Why a certificate authority could not be made or read.
+/// A certificate authority could not be created or loaded.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum CaError {
     #[error(transparent)]
@@ -41,7 +41,7 @@ pub enum CaError {
     KeyOfAnother,
 }
 
-/// Why a certificate was not issued.
+/// A certificate could not be issued.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum IssueError {
     #[error(transparent)]
@@ -52,7 +52,7 @@ pub enum IssueError {
     Sign { reason: String },
 }
 
-/// Until when a root certificate is valid; `None` where the text is none.
+/// Returns the expiry time of a root certificate, or `None` if the PEM cannot be parsed.
 pub fn root_ends(root_pem: &str) -> Option<SystemTime> {
     let root = CertificateDer::from_pem_slice(root_pem.as_bytes()).ok()?;
     let parsed = peer::parse(&root).ok()?;
@@ -60,7 +60,7 @@ pub fn root_ends(root_pem: &str) -> Option<SystemTime> {
 }
 
 impl Ca {
-    /// A new root on P-256, named swarm-ca, valid from an hour before `now` for 20 years.
+    /// Creates a P-256 root named `swarm-ca`, valid from an hour before `now` for 20 years.
     pub fn create(cluster_id: &str, now: SystemTime) -> Result<Self, CaError> {
         check("cluster id", cluster_id)?;
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(|error| CaError::Key {
@@ -77,7 +77,7 @@ impl Ca {
         params.not_before = (now - BACKDATE).into();
         params.not_after = (now + ROOT_VALIDITY).into();
         params.serial_number = Some(random_serial());
-        // One level below it, so that it can cross-sign its successor.
+        // Allow one intermediate level, so that the root can cross-sign its successor.
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(1));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let root = params.self_signed(&key).map_err(|error| CaError::Root {
@@ -86,8 +86,8 @@ impl Ca {
         Self::from_pem(&root.pem(), &key.serialize_pem())
     }
 
-    /// From what `root_pem` and `key_pem` gave. Of the first text only its first certificate is kept: everybody
-    /// is shown the root, and trusts it.
+    /// Loads an authority from the output of `root_pem` and `key_pem`. Only the first certificate
+    /// in `root_pem` is kept, because that text is distributed to all nodes and trusted by them.
     pub fn from_pem(root_pem: &str, key_pem: &str) -> Result<Self, CaError> {
         let unusable = |reason: String| CaError::Root { reason };
         let root = CertificateDer::from_pem_slice(root_pem.as_bytes())
@@ -117,21 +117,21 @@ impl Ca {
         &self.root_pem
     }
 
-    /// The root's private key. Whoever has it can be any node.
+    /// Returns the root's private key. Its holder can impersonate any node.
     pub fn key_pem(&self) -> String {
         self.key.serialize_pem()
     }
 
-    /// SHA-256 of the root's DER, as it stands in join tokens.
+    /// Returns the SHA-256 of the root's DER, as used in join tokens.
     pub fn digest(&self) -> [u8; 32] {
         sha256(&self.root)
     }
 
-    /// Signs the public key in `csr_pem` as that of `node_id`, valid from an hour
-    /// before `now` until `validity` after it, but not longer than the root.
+    /// Issues a certificate for `node_id` with the public key in `csr_pem`. It is valid from an
+    /// hour before `now` until `validity` after it, but not beyond the root's expiry.
     ///
-    /// Of the request only the key is used. Gives the chain in PEM, the node's
-    /// certificate first and the root last: one who joins needs to see the root.
+    /// Only the key of the request is used. Returns the chain in PEM, with the node's certificate
+    /// first and the root last, because a joining node needs to see the root.
     pub fn issue(
         &self,
         csr_pem: &str,
@@ -150,7 +150,8 @@ impl Ca {
         self.certify(csr_pem, &subject, validity, now)
     }
 
-    /// The same for a member: the certificate tells as of when it is what it is.
+    /// Like [`issue`](Self::issue), for a member. The certificate records the log index at which
+    /// `subject` had its role.
     pub fn certify(
         &self,
         csr_pem: &str,
@@ -167,8 +168,8 @@ impl Ca {
         Ok(format!("{}{}", certificate.pem(), self.root_pem))
     }
 
-    /// Signs what `params` describe, valid from an hour before `now` until `end`, but not longer than
-    /// the root.
+    /// Signs a certificate with `params`, valid from an hour before `now` until `end`, but not
+    /// beyond the root's expiry.
     pub(super) fn sign(
         &self,
         mut params: CertificateParams,
@@ -239,7 +240,8 @@ fn leaf_params(subject: &PeerIdentity) -> Result<CertificateParams, IssueError> 
     Ok(params)
 }
 
-/// Positive, at most 20 bytes and not to be guessed, as RFC 5280 and common sense ask.
+/// Generates an unpredictable serial number that is positive and at most 20 bytes long, as RFC 5280
+/// requires.
 pub(super) fn random_serial() -> SerialNumber {
     let mut bytes: [u8; 16] = rand::random();
     bytes[0] = (bytes[0] & 0x7f) | 0x40;

@@ -1,7 +1,7 @@
-//! Certificates of people's clients, and of the managers that answer them over TCP.
+//! Certificates for API clients, and for the managers that serve them over TCP.
 //!
-//! Neither is a node's: their organizational units are no role, so the door between nodes does not
-//! let them in.
+//! Neither is a node certificate. Their organizational units are not roles, so the QUIC endpoint
+//! between nodes rejects them.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -20,13 +20,13 @@ use super::sha256;
 const CLIENT_UNIT: &str = "swarmr-client";
 const SERVER_UNIT: &str = "swarmr-api";
 
-/// What a person needs to be known by managers. `Debug` hides the key.
+/// The credentials with which a client authenticates to managers. `Debug` hides the key.
 #[derive(Clone)]
 pub struct ClientCertificate {
     pub certificate_pem: String,
-    /// PKCS #8. It is kept nowhere else.
+    /// The private key in PKCS #8. No other copy is kept.
     pub key_pem: String,
-    /// By which managers know the certificate again.
+    /// The fingerprint by which managers recognize the certificate.
     pub fingerprint: [u8; 32],
 }
 
@@ -38,13 +38,13 @@ impl fmt::Debug for ClientCertificate {
     }
 }
 
-/// SHA-256 of a certificate's DER.
+/// Returns the SHA-256 of a certificate's DER.
 pub fn fingerprint(certificate: &CertificateDer<'_>) -> [u8; 32] {
     sha256(certificate)
 }
 
 impl Ca {
-    /// A fresh key and its certificate, valid until `end`.
+    /// Generates a key and issues a client certificate for it, valid until `end`.
     pub fn issue_client(
         &self,
         name: &str,
@@ -64,7 +64,7 @@ impl Ca {
         })
     }
 
-    /// The certificate of a manager that is called by these addresses and DNS names.
+    /// Issues a manager's server certificate for these IP addresses and DNS names.
     pub(crate) fn issue_server(
         &self,
         key: &KeyPair,

@@ -1,7 +1,7 @@
-//! The one cryptography provider, named explicitly everywhere.
+//! The single cryptography provider, which is always passed explicitly.
 //!
-//! rustls panics when two providers are compiled in and none is chosen for the
-//! process, so nothing in this crate asks for the process default.
+//! rustls panics if two providers are compiled in and the process has no default, so nothing in
+//! this crate uses the process default.
 
 use std::sync::{Arc, LazyLock};
 
@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256};
 static PROVIDER: LazyLock<Arc<CryptoProvider>> =
     LazyLock::new(|| Arc::new(aws_lc_rs::default_provider()));
 
-/// aws-lc-rs, with the post-quantum key exchange first.
+/// Returns aws-lc-rs, with the post-quantum key exchange preferred.
 pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::clone(&PROVIDER)
 }

@@ -1,13 +1,14 @@
-//! Files that are either the old ones or the new ones, whole.
+//! Atomic file replacement.
 //!
-//! Blocking; an identity is written a few times in a node's life.
+//! The I/O is blocking, because a node writes its identity only a few times.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-/// Writes beside the target, syncs, renames over it, syncs the directory.
+/// Writes a temporary file next to the target, syncs it, renames it over the target, and syncs the
+/// directory.
 pub(crate) fn write_atomically(
     directory: &Path,
     name: &str,
@@ -15,7 +16,7 @@ pub(crate) fn write_atomically(
     contents: &str,
 ) -> io::Result<()> {
     let temporary = directory.join(format!(".{name}.new"));
-    // One left behind by a crash may have another mode.
+    // A temporary file left by a crash may have another mode.
     match fs::remove_file(&temporary) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
@@ -31,7 +32,7 @@ pub(crate) fn write_atomically(
     File::open(directory)?.sync_all()
 }
 
-/// `None` when there is no such file.
+/// Reads a file, or returns `None` if it does not exist.
 pub(crate) fn read_if_present(path: &Path) -> io::Result<Option<String>> {
     match fs::read_to_string(path) {
         Ok(text) => Ok(Some(text)),

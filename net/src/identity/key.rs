@@ -1,4 +1,4 @@
-//! A node's private key, which it makes itself and never sends.
+//! A node's private key, which the node generates and never transmits.
 
 use std::fmt;
 use std::sync::Arc;
@@ -9,14 +9,14 @@ use thiserror::Error;
 
 use super::sha256;
 
-/// Why a key could not be made, read or used.
+/// A key could not be generated, parsed or used.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("node key: {reason}; expected a P-256 private key in PKCS #8 PEM")]
 pub struct KeyError {
     pub reason: String,
 }
 
-/// A P-256 key pair. Cheap to clone; `Debug` shows nothing of it.
+/// A P-256 key pair. Cheap to clone. `Debug` hides the key.
 #[derive(Clone)]
 pub struct NodeKey {
     pair: Arc<KeyPair>,
@@ -29,7 +29,7 @@ impl NodeKey {
             .map_err(key_error)
     }
 
-    /// From PKCS #8 PEM, as `to_pem` gives it.
+    /// Parses PKCS #8 PEM, as produced by `to_pem`.
     pub fn from_pem(pem: &str) -> Result<Self, KeyError> {
         let pair = KeyPair::from_pem(pem).map_err(key_error)?;
         if !pair.is_compatible(&PKCS_ECDSA_P256_SHA256) {
@@ -40,13 +40,13 @@ impl NodeKey {
         Ok(Self::from_pair(pair))
     }
 
-    /// The private key as PKCS #8 PEM.
+    /// Returns the private key as PKCS #8 PEM.
     pub fn to_pem(&self) -> String {
         self.pair.serialize_pem()
     }
 
-    /// A signing request in PEM: the public key and a proof that we hold the
-    /// private one. It names nobody, since the signer decides who we are.
+    /// Creates a signing request in PEM, with the public key and a proof of possession. Its subject
+    /// is empty, because the signer decides the node's identity.
     pub fn csr(&self) -> Result<String, KeyError> {
         let mut params = CertificateParams::default();
         params.distinguished_name = rcgen::DistinguishedName::new();
@@ -56,7 +56,7 @@ impl NodeKey {
             .map_err(key_error)
     }
 
-    /// SHA-256 of the public half, by which others know this key again.
+    /// Returns the SHA-256 of the public key, by which other nodes recognize it.
     pub fn digest(&self) -> [u8; 32] {
         sha256(&self.pair.subject_public_key_info())
     }

@@ -1,12 +1,12 @@
-//! Who a node is, and how others can be sure of it.
+//! Node identity and authentication.
 //!
-//! One certificate authority per cluster ([`Ca`]) signs one certificate per node.
-//! The node makes its own key ([`NodeKey`]) and sends a signing request; everything
-//! else in the certificate comes from the manager that signs. A node that has no
-//! certificate yet trusts the cluster by the digest inside its join [`Token`].
+//! One certificate authority per cluster ([`Ca`]) signs one certificate per node. The node
+//! generates its own key ([`NodeKey`]) and sends a signing request. Everything else in the
+//! certificate comes from the signing manager. A node without a certificate authenticates the
+//! cluster by the digest in its join [`Token`].
 //!
-//! Called by `quic` (handshakes) and by whoever creates, joins or renews. Nothing
-//! here knows what a cluster runs.
+//! This module is used by `quic` for handshakes, and by the code that creates a cluster, joins one
+//! or renews a certificate. It knows nothing about workloads.
 
 mod base36;
 mod ca;
@@ -38,6 +38,6 @@ pub use token::{Token, TokenError};
 pub(crate) use crypto::{provider, sha256};
 pub(crate) use peer::shown_key;
 
-/// How far before the moment of signing a certificate begins to be valid, so that
-/// a node whose clock is a little behind accepts it.
+/// Certificates are valid from this long before they are signed, so that a node with a slow clock
+/// accepts them.
 pub const BACKDATE: std::time::Duration = std::time::Duration::from_secs(3600);

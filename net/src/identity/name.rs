@@ -1,4 +1,4 @@
-//! Names that may stand in a certificate, and the names derived from them.
+//! Validation of the IDs in a certificate, and the names derived from them.
 
 use thiserror::Error;
 
@@ -13,7 +13,7 @@ pub struct NameError {
     pub got: String,
 }
 
-/// The DNS name under which the node is dialled and that its certificate carries.
+/// Returns the DNS name that is in the node's certificate and is used to dial it.
 pub fn server_name(node_id: &str) -> String {
     format!("{node_id}.swarmr")
 }
@@ -22,8 +22,8 @@ pub(crate) fn spiffe_id(cluster_id: &str, node_id: &str) -> String {
     format!("spiffe://{cluster_id}/node/{node_id}")
 }
 
-/// Both ids become a DNS label, a URI part and a subject field: only what is safe
-/// in all three, so that no id can be read as two different ones.
+/// Validates a node or cluster ID. Each becomes a DNS label, a URI component and a subject field,
+/// so only characters that are unambiguous in all three are allowed.
 pub(crate) fn check(what: &'static str, name: &str) -> Result<(), NameError> {
     let allowed = |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-');
     let fits = (1..=63).contains(&name.len())

@@ -1,4 +1,4 @@
-//! What a node needs to be itself: certificate, key, and the roots it trusts.
+//! A node's identity: its certificate, its key and its trusted roots.
 
 mod saved;
 
@@ -32,7 +32,7 @@ pub struct NodeIdentity {
     not_after: SystemTime,
 }
 
-/// Why an identity could not be put together, read or written.
+/// An identity could not be assembled, loaded or saved.
 #[derive(Debug, Error)]
 pub enum IdentityError {
     #[error("{what} holds no certificate")]
@@ -59,10 +59,10 @@ pub enum IdentityError {
 }
 
 impl NodeIdentity {
-    /// Checks that key, chain and roots belong together. Whether the certificate
-    /// is still valid is not checked: see `not_after`.
+    /// Creates an identity, checking that the key, the chain and the roots belong together. Expiry
+    /// is not checked: see `not_after`.
     ///
-    /// `chain_pem`: the node's certificate first. `roots_pem`: one or more roots.
+    /// `chain_pem` starts with the node's certificate. `roots_pem` has one or more roots.
     pub fn from_pem(chain_pem: &str, key: NodeKey, roots_pem: &str) -> Result<Self, IdentityError> {
         let chain = certificates("the certificate chain", chain_pem)?;
         let roots = certificates("the list of roots", roots_pem)?;
@@ -97,7 +97,8 @@ impl NodeIdentity {
         &self.subject.cluster
     }
 
-    /// The log index as of which managers said so; `None` where it was no member yet.
+    /// Returns the log index at which the managers confirmed this identity, or `None` if the node
+    /// was not a member yet.
     pub fn as_of(&self) -> Option<u64> {
         self.subject.as_of
     }
@@ -114,31 +115,31 @@ impl NodeIdentity {
         &self.roots_pem
     }
 
-    /// Whether a root with this SHA-256 is among those trusted. One who joins
-    /// asks this with the digest of its token before it keeps what it was sent.
+    /// Returns whether a root with this SHA-256 is trusted. A joining node checks its token's
+    /// digest with this before it saves the identity that it received.
     pub fn trusts(&self, digest: &[u8; 32]) -> bool {
         self.roots.iter().any(|root| sha256(root) == *digest)
     }
 
-    /// The moment from which others refuse the certificate.
+    /// Returns the time at which the certificate expires.
     pub fn not_after(&self) -> SystemTime {
         self.not_after
     }
 
-    /// When it was signed, by the clock of the manager that did.
+    /// Returns the signing time, by the clock of the signing manager.
     pub fn signed_at(&self) -> SystemTime {
         self.not_before + BACKDATE
     }
 
-    /// SHA-256 of each root that is trusted, in the order in which they were given.
+    /// Returns the SHA-256 of each trusted root, in the order given.
     pub fn trusted(&self) -> Vec<[u8; 32]> {
         self.roots.iter().map(|root| sha256(root)).collect()
     }
 
-    /// When to renew: at 50 to 80 % of the time from signing to expiry. Each certificate has a time of
-    /// its own, so that nodes that joined together do not renew together.
+    /// Returns the renewal time, at 50 to 80% of the time from signing to expiry. It varies per
+    /// certificate, so that nodes that joined together do not renew together.
     pub fn renew_at(&self) -> SystemTime {
-        // Serial numbers are random, so this is.
+        // The serial number is random, so the hash is too.
         let drawn = sha256(&self.chain[0])[0];
         self.renew_at_fraction(f64::from(drawn) / 255.0)
     }
@@ -164,20 +165,20 @@ impl NodeIdentity {
         Ok(Arc::new(store))
     }
 
-    /// The chain with its key, as the handshake wants it.
+    /// Returns the chain and its key in the form that rustls needs.
     pub(crate) fn certified_key(&self) -> Result<CertifiedKey, IdentityError> {
         CertifiedKey::from_der(self.chain.clone(), self.key.private_der(), &provider())
             .map_err(|_| IdentityError::KeyOfAnother)
     }
 
-    /// As of the certificate's first second: an expired one still loads, so that
-    /// whoever loads it can say so.
+    /// Verifies the chain at the start of the certificate's validity. An expired certificate thus
+    /// still loads, and the caller can report the expiry.
     fn check_issuer(&self) -> Result<(), IdentityError> {
         let roots = self.root_store()?;
         verify(&self.chain, &roots, self.not_before).map_err(untrusted)
     }
 
-    /// Whether what another node has shown hangs on a root that is trusted. It may have expired since.
+    /// Returns whether a peer's chain leads to a trusted root. Expiry is ignored.
     pub(crate) fn trusts_chain(&self, chain: &[CertificateDer<'_>]) -> bool {
         let leaf = chain.first().and_then(|leaf| peer::parse(leaf).ok());
         let (Some(leaf), Ok(roots)) = (leaf, self.root_store()) else {
@@ -188,7 +189,7 @@ impl NodeIdentity {
     }
 }
 
-/// As of a moment that may be long ago. The chain has a first certificate.
+/// Verifies a chain at time `at`, which may be long ago. The chain must not be empty.
 fn verify(
     chain: &[CertificateDer<'_>],
     roots: &RootCertStore,

@@ -1,4 +1,4 @@
-//! Who a certificate says its holder is.
+//! The identity that a certificate asserts.
 
 use rustls::pki_types::CertificateDer;
 use thiserror::Error;
@@ -9,19 +9,20 @@ use super::name::{check, server_name, spiffe_id};
 use super::role::Role;
 use super::{serial, sha256};
 
-/// The identity in a certificate that was verified before. Reading it proves
-/// nothing by itself.
+/// The identity in a certificate. Parsing it proves nothing, so the certificate must have been
+/// verified first.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct PeerIdentity {
     pub node_id: String,
     pub role: Role,
-    /// The id of the cluster whose root signed.
+    /// The ID of the cluster whose root signed the certificate.
     pub cluster: String,
-    /// The log index as of which managers said so; `None` where the node was no member yet.
+    /// The log index at which the managers confirmed this identity, or `None` if the node was not a
+    /// member yet.
     pub as_of: Option<u64>,
 }
 
-/// Why a certificate names no node.
+/// A certificate does not identify a node.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum CertificateError {
     #[error("no certificate was shown")]
@@ -37,8 +38,8 @@ pub enum CertificateError {
 }
 
 impl PeerIdentity {
-    /// Reads the first certificate of `chain`. Subject and alternative names
-    /// must agree, so that no two readers see two different nodes.
+    /// Parses the first certificate of `chain`. Its subject and alternative names must agree, so
+    /// that different verifiers cannot see different nodes.
     pub fn from_chain(chain: &[CertificateDer<'_>]) -> Result<Self, CertificateError> {
         let leaf = chain.first().ok_or(CertificateError::Missing)?;
         Self::from_certificate(&parse(leaf)?)
@@ -82,7 +83,8 @@ impl PeerIdentity {
     }
 }
 
-/// SHA-256 of the public key in a chain's first certificate: the same as [`super::NodeKey::digest`].
+/// Returns the SHA-256 of the public key in a chain's first certificate, as
+/// [`super::NodeKey::digest`] does.
 pub(crate) fn shown_key(chain: &[CertificateDer<'_>]) -> Option<[u8; 32]> {
     let certificate = parse(chain.first()?).ok()?;
     Some(sha256(certificate.public_key().raw))
@@ -103,8 +105,7 @@ pub(crate) fn parse<'a>(
     Ok(certificate)
 }
 
-/// The one value of a subject field: a field that stands twice could be read
-/// as either.
+/// Returns the single value of a subject field. A repeated field is rejected as ambiguous.
 fn only<'a>(
     mut values: impl Iterator<Item = &'a AttributeTypeAndValue<'a>>,
     field: &'static str,

@@ -1,21 +1,21 @@
-//! Signing requests, by which nodes ask for certificates.
+//! Certificate signing requests from nodes.
 
 use rcgen::{CertificateSigningRequestParams, PKCS_ECDSA_P256_SHA256, PublicKeyData as _};
 
 use super::ca::IssueError;
 use super::sha256;
 
-/// Longest signing request that is looked at, bytes of PEM.
+/// Maximum size of a signing request, in bytes of PEM.
 pub(super) const MAX_CSR: usize = 16 * 1024;
 
-/// SHA-256 of the key in a signing request, whose maker holds its private half: the same as
-/// [`super::NodeKey::digest`].
+/// Verifies a signing request and returns the SHA-256 of its public key, as
+/// [`super::NodeKey::digest`] does.
 pub fn requested_key(csr_pem: &str) -> Result<[u8; 32], IssueError> {
     let request = read_request(csr_pem)?;
     Ok(sha256(&request.public_key.subject_public_key_info()))
 }
 
-/// Checks that whoever made the request holds the key in it.
+/// Parses a signing request and verifies its proof of possession.
 pub(super) fn read_request(csr_pem: &str) -> Result<CertificateSigningRequestParams, IssueError> {
     let unusable = |reason: String| IssueError::Request { reason };
     if csr_pem.len() > MAX_CSR {

@@ -1,21 +1,21 @@
-//! The two kinds of node.
+//! Node roles.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// What a node's certificate entitles it to.
+/// The role that a node's certificate grants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
-    /// Takes part in consensus, signs certificates, tells workers what to run.
+    /// Takes part in consensus, signs certificates and assigns tasks.
     Manager,
-    /// Runs what it is told to.
+    /// Runs the tasks assigned to it.
     Worker,
 }
 
 impl Role {
-    /// The organizational unit that stands for this role in a certificate.
+    /// Returns the organizational unit that encodes this role in a certificate.
     pub(crate) fn unit(self) -> &'static str {
         match self {
             Self::Manager => "swarm-manager",

@@ -1,14 +1,14 @@
-//! Serial numbers of certificates that tell the log index as of which a manager signed: who has heard
-//! more of the holder since goes by that.
+//! Serial numbers that encode the log index at which a manager signed the certificate. A node with
+//! newer information about the holder uses that instead.
 
 use rcgen::SerialNumber;
 
-/// No other serial number begins so.
+/// The first byte of these serial numbers. No other serial number starts with it.
 const TELLS: u8 = 1;
-/// As long as one may be, in bytes.
+/// The maximum length of a serial number, in bytes.
 const LENGTH: usize = 20;
 
-/// Not to be guessed beyond what it tells.
+/// Generates a serial number that encodes `as_of` and is otherwise random.
 pub(super) fn telling(as_of: u64) -> SerialNumber {
     let mut bytes: [u8; LENGTH] = rand::random();
     bytes[0] = TELLS;
@@ -16,7 +16,7 @@ pub(super) fn telling(as_of: u64) -> SerialNumber {
     SerialNumber::from_slice(&bytes)
 }
 
-/// What [`telling`] was given; `None` of a number that tells nothing.
+/// Returns the index given to [`telling`], or `None` for any other serial number.
 pub(super) fn as_of(serial: &[u8]) -> Option<u64> {
     let told = serial.strip_prefix(&[TELLS])?;
     let index = told.first_chunk().filter(|_| serial.len() == LENGTH)?;

@@ -1,7 +1,7 @@
-//! One root taking over from another.
+//! Cross-signing for root rotation.
 //!
-//! The new root is signed by the former one too. Whoever trusts only the former then understands
-//! certificates under the new one, as long as that signature is shown with them.
+//! The previous root signs the new one. A node that trusts only the previous root then accepts
+//! certificates under the new one, as long as their chain includes the cross-signed certificate.
 
 use std::time::{Duration, SystemTime};
 
@@ -18,12 +18,13 @@ use super::ca::{Ca, IssueError, random_serial, sign_error};
 use super::node::{IdentityError, NodeIdentity};
 use super::{BACKDATE, NodeKey, Role, peer};
 
-/// Of the certificate with which a succession is tried before anything rests on it.
+/// Lifetime of the trial certificate that tests a rotation before anything depends on it.
 const TRIAL: Duration = Duration::from_secs(3600);
-/// No certificate outlives its root, so everybody is locked out when that ends.
+/// Minimum remaining lifetime of a new root. No certificate outlives its root, so its expiry locks
+/// out every node.
 const SHORTEST_LIFE: Duration = Duration::from_secs(30 * 24 * 3600);
 
-/// Why a root cannot take over from another.
+/// A root cannot replace another.
 #[derive(Debug, Error)]
 pub enum SuccessionError {
     #[error(
@@ -38,7 +39,7 @@ pub enum SuccessionError {
     Subject { reason: String },
     #[error(transparent)]
     Sign(#[from] IssueError),
-    /// Some roots allow less than others.
+    /// The trial certificate was rejected. Some roots have stricter constraints than others.
     #[error("certificates under the new root are not accepted by those who trust {whom} root")]
     Refused {
         whom: &'static str,
@@ -48,8 +49,8 @@ pub enum SuccessionError {
 }
 
 impl Ca {
-    /// The root of `next`, signed by this authority, in PEM. Both ways to trust certificates of
-    /// `next` were tried when this returns.
+    /// Signs the root of `next` with this authority and returns the result in PEM. Before
+    /// returning, verifies that a certificate from `next` is accepted under both roots.
     pub fn cross_sign(&self, next: &Self, now: SystemTime) -> Result<String, SuccessionError> {
         let root = peer::parse(next.root()).map_err(|error| SuccessionError::Subject {
             reason: error.to_string(),
@@ -63,7 +64,7 @@ impl Ca {
         }
         let mut params = CertificateParams::default();
         params.distinguished_name = name(root.subject())?;
-        // Earlier than any certificate that hangs on it, also where another manager's clock is behind.
+        // Earlier than any certificate issued under it, even if another manager's clock is behind.
         params.not_before = (now - 2 * BACKDATE).into();
         params.not_after = self.root_ends().min(next.root_ends()).into();
         params.serial_number = Some(random_serial());
@@ -97,7 +98,7 @@ impl Ca {
     }
 }
 
-/// The same name, text for text and kind for kind: it is compared byte by byte.
+/// Copies a name with the same values and string types, because names are compared byte by byte.
 fn name(name: &X509Name<'_>) -> Result<DistinguishedName, SuccessionError> {
     let unusable = |reason: String| SuccessionError::Subject { reason };
     let mut copy = DistinguishedName::new();
@@ -136,7 +137,7 @@ mod tests {
         Ca::create("c1", SystemTime::now()).unwrap()
     }
 
-    /// A root as somebody else may make it.
+    /// Creates a root as an external tool might.
     fn foreign(constraints: BasicConstraints, life: Duration) -> Ca {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P384_SHA384).unwrap();
         let mut params = CertificateParams::default();

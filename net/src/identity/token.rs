@@ -1,9 +1,9 @@
-//! The join token: which cluster, and the right to join it.
+//! The join token, which identifies a cluster and authorizes a node to join it.
 //!
-//! Docker's format: `SWMTKN-1-<digest>-<secret>`, where the digest is the SHA-256
-//! of the root certificate's DER as 50 base-36 digits and the secret 16 bytes as 25.
-//! The joiner pins the root by the digest; a manager compares the secret and so
-//! learns the role that the token grants.
+//! It has Docker's format, `SWMTKN-1-<digest>-<secret>`. The digest is the SHA-256 of the root
+//! certificate's DER as 50 base-36 digits, and the secret is 16 bytes as 25 digits. The joining
+//! node pins the root by the digest. A manager compares the secret, which determines the role that
+//! the token grants.
 
 use std::fmt;
 use std::str::FromStr;
@@ -15,19 +15,19 @@ use super::base36::{self, DecodeError};
 use super::sha256;
 
 const PREFIX: &str = "SWMTKN-1-";
-/// Bytes of a secret that are drawn. The others follow from them, so that a slip of the finger can be told from a token
-/// that is over.
+/// Number of random bytes in a secret. The rest is a checksum, which distinguishes a mistyped token
+/// from one that is no longer valid.
 const DRAWN: usize = 14;
 
-/// A join token. Comparison takes the same time whether or not tokens differ;
-/// `Debug` hides the secret, `Display` is the token itself.
+/// A join token. Comparison takes constant time. `Debug` hides the secret, and `Display` prints the
+/// whole token.
 #[derive(Clone, Eq)]
 pub struct Token {
     digest: [u8; 32],
     secret: [u8; 16],
 }
 
-/// Why a text is no join token. No variant repeats the secret.
+/// A string is not a join token. No variant includes the secret.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum TokenError {
     #[error("a join token begins with \"SWMTKN-1-\", this one with {got:?}")]
@@ -56,7 +56,7 @@ pub enum TokenError {
 }
 
 impl Token {
-    /// A new token for the cluster whose root has this digest ([`super::Ca::digest`]).
+    /// Generates a token for the cluster whose root has this digest ([`super::Ca::digest`]).
     pub fn generate(digest: [u8; 32]) -> Self {
         let mut secret: [u8; 16] = rand::random();
         let check = check(&secret);
@@ -64,13 +64,13 @@ impl Token {
         Self { digest, secret }
     }
 
-    /// Whether the secret is as one is made. A mistyped one hardly ever is; nor are those of releases that drew all of it,
-    /// which are good all the same.
+    /// Returns whether the secret's checksum is correct. It almost never is for a mistyped token,
+    /// nor for the valid tokens of releases whose secrets were entirely random.
     pub fn is_sound(&self) -> bool {
         self.secret[DRAWN..] == check(&self.secret)
     }
 
-    /// Reads a token; white space around it is allowed.
+    /// Parses a token, ignoring surrounding whitespace.
     pub fn parse(text: &str) -> Result<Self, TokenError> {
         let text = text.trim();
         let Some(rest) = text.strip_prefix(PREFIX) else {
@@ -83,23 +83,23 @@ impl Token {
         })
     }
 
-    /// A root's digest as it stands in tokens.
+    /// Formats a root's digest as it appears in tokens.
     pub fn digest_text(digest: &[u8; 32]) -> String {
         base36::encode(digest, base36::WIDTH_32)
     }
 
-    /// SHA-256 of the root certificate's DER.
+    /// Returns the SHA-256 of the root certificate's DER.
     pub fn digest(&self) -> &[u8; 32] {
         &self.digest
     }
 
-    /// Whether both carry the same secret, in constant time. The digests may
-    /// differ: they do while the root is being rotated.
+    /// Returns whether both tokens have the same secret, in constant time. The digests may differ,
+    /// as they do during a root rotation.
     pub fn same_secret(&self, other: &Self) -> bool {
         self.secret.ct_eq(&other.secret).into()
     }
 
-    /// The same secret for another root, for when the root is rotated.
+    /// Returns a token with the same secret and another root's digest, for a root rotation.
     #[must_use]
     pub fn with_digest(&self, digest: [u8; 32]) -> Self {
         Self {

@@ -1,4 +1,5 @@
-//! The task: inputs in, datagrams and questions out, the view published.
+//! The task that feeds inputs to the state machine, sends its datagrams and probes, and publishes
+//! the view.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,16 +38,16 @@ pub(super) struct Driver {
     view: View,
     published: watch::Sender<Arc<View>>,
     began: Instant,
-    /// When it was last logged what gossip costs.
+    /// When the gossip traffic counters were last logged.
     counted: Instant,
     stop: CancellationToken,
 }
 
-/// Inputs that are taken in one breath.
+/// Number of queued inputs that are processed in one batch.
 const BREATH: usize = 64;
-/// Between two log lines of what gossip costs, for whoever logs at that level.
+/// Interval between debug log lines with the gossip traffic counters.
 const COUNT_EVERY: Duration = Duration::from_secs(5);
-/// Where nothing is due, it is looked again all the same.
+/// Maximum sleep when nothing is due.
 const LONGEST: Duration = Duration::from_secs(3_600);
 
 impl Driver {
@@ -139,8 +140,8 @@ impl Driver {
                 let name = connection.peer().node_id().unwrap_or_default();
                 match self.members.id(name) {
                     Some(node) => self.links.connected(node, connection),
-                    // It may be a node that this one has not heard of yet: it is read all the same,
-                    // and answered over a connection of our own once it is known.
+                    // The node may be too new to be known here. Its connection is still read, and
+                    // once it is known, replies use a connection that this node opens.
                     None => tracing::debug!(name, "gossip from a node that is not known here"),
                 }
             }
@@ -176,7 +177,7 @@ impl Driver {
         self.publish();
     }
 
-    /// What this node says of its tasks from now on.
+    /// Replaces the announced phases of this node's tasks.
     fn say(&mut self, told: Arc<Told>) {
         let now = self.now();
         for task in self.told.keys().filter(|task| !told.contains_key(task)) {
@@ -194,7 +195,7 @@ impl Driver {
         self.told = told;
     }
 
-    /// Does what is to be done.
+    /// Performs the state machine's pending actions.
     fn act(&mut self) {
         let mut news = false;
         while let Some(output) = self.gossip.take() {

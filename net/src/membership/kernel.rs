@@ -1,4 +1,4 @@
-//! Whether a machine answers though its daemon does not.
+//! Probes whether a host's kernel answers when its daemon does not.
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -13,12 +13,12 @@ use tokio_util::task::TaskTracker;
 use super::driver::Input;
 use crate::gossip::NodeId;
 
-/// How long a kernel may take to refuse a connection.
+/// Deadline for a kernel to refuse a connection.
 const DEADLINE: Duration = Duration::from_millis(250);
-/// Questions under way at once; more are not asked.
+/// Maximum number of concurrent probes. Further ones are skipped.
 const MOST: usize = 64;
 
-/// Asks kernels for a connection to a port where nobody listens: the refusal is an answer.
+/// Probes kernels by connecting to a TCP port without a listener. A refusal counts as an answer.
 #[derive(Debug)]
 pub(super) struct Kernels {
     places: Arc<Semaphore>,
@@ -53,7 +53,7 @@ impl Kernels {
             };
             drop(place);
             if answered {
-                // One that finds no room is asked again.
+                // If the queue is full, the kernel is probed again later.
                 let _ = inputs.try_send(Input::KernelAnswered(node));
             }
         });

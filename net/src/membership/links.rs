@@ -1,4 +1,5 @@
-//! Connections with other nodes: whichever stands is used, and one is opened where none does.
+//! Gossip connections. An existing connection in either direction is reused, and one is opened if
+//! there is none.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -13,13 +14,14 @@ use crate::gossip::NodeId;
 use crate::quic::{Connection, Pool, Sent};
 
 const DIAL_DEADLINE: Duration = Duration::from_millis(1_000);
-/// Of two nodes that want each other at once, one waits for the other's connection first.
+/// Delay before the node with the higher ID dials, so that two nodes do not dial each other at
+/// once.
 const YIELD: Duration = Duration::from_millis(60);
-/// Datagrams that wait for a connection; the oldest go.
+/// Maximum number of datagrams that wait for a connection. The oldest are dropped.
 const WAITING: usize = 8;
-/// Dials under way at once.
+/// Maximum number of concurrent dials.
 const DIALS: usize = 64;
-/// A connection on which nothing came for so long is closed: neighbours say something each half second.
+/// Idle timeout of a connection. Neighbours send a heartbeat every half second.
 const IDLE: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
@@ -27,10 +29,10 @@ pub(super) struct Links {
     me: NodeId,
     alpn: &'static str,
     pool: Pool,
-    /// The newest last.
+    /// The open connections to each node, newest last.
     up: BTreeMap<NodeId, Vec<Connection>>,
     waiting: BTreeMap<NodeId, VecDeque<Bytes>>,
-    /// On connections that are over.
+    /// Traffic sent on connections that have closed.
     sent: Sent,
     inputs: mpsc::Sender<Input>,
     tracker: TaskTracker,
@@ -59,13 +61,14 @@ impl Links {
         }
     }
 
-    /// `name` is the node as its certificate calls it.
+    /// Sends a datagram, dialling first if necessary. `name` is the node's ID in its certificate.
     pub(super) fn send(&mut self, to: NodeId, name: &str, datagram: Vec<u8>) {
         let datagram = Bytes::from(datagram);
         if let Some(standing) = self.up.get_mut(&to) {
             forget_lost(standing, &mut self.sent);
             if let Some(connection) = standing.last() {
-                // Too large for the path just now, or lost this moment: lost as any datagram may be.
+                // The datagram is too large for the path, or the connection has just closed. Treat
+                // it as packet loss.
                 if let Err(error) = connection.send_datagram(datagram) {
                     tracing::trace!(%name, %error, "a gossip datagram was not sent");
                 }
@@ -84,7 +87,7 @@ impl Links {
         }
     }
 
-    /// Whoever opened it.
+    /// Registers a connection, whichever side opened it.
     pub(super) fn connected(&mut self, node: NodeId, connection: Connection) {
         for datagram in self.waiting.remove(&node).unwrap_or_default() {
             let _ = connection.send_datagram(datagram);
@@ -94,7 +97,7 @@ impl Links {
         standing.push(connection);
     }
 
-    /// All that this node has sent for gossip.
+    /// Returns the total gossip traffic that this node has sent.
     pub(super) fn sent(&self) -> Sent {
         let standing = self.up.values().flatten();
         standing.fold(self.sent, |all, it| add(all, it.sent()))
@@ -104,7 +107,7 @@ impl Links {
         self.waiting.remove(&node);
     }
 
-    /// Closes what leads to nodes that are no members any more.
+    /// Closes the connections to nodes that are no longer members.
     pub(super) fn keep(&mut self, is_member: impl Fn(NodeId) -> bool) {
         self.waiting.retain(|node, _| is_member(*node));
         self.up.retain(|node, standing| {
@@ -162,7 +165,7 @@ fn add(one: Sent, other: Sent) -> Sent {
     }
 }
 
-/// Hands on what comes until the connection is lost or idle.
+/// Forwards received datagrams to the driver until the connection is lost or idle.
 pub(super) async fn read(connection: Connection, inputs: mpsc::Sender<Input>) {
     let here = Input::Connected(connection.clone());
     if inputs.send(here).await.is_err() {
@@ -173,7 +176,7 @@ pub(super) async fn read(connection: Connection, inputs: mpsc::Sender<Input>) {
             from: connection.peer().clone(),
             datagram,
         };
-        // What finds no room is lost, as on a network that is too busy.
+        // If the queue is full, drop the datagram, as a congested network would.
         if let Err(mpsc::error::TrySendError::Closed(_)) = inputs.try_send(datagram) {
             return;
         }

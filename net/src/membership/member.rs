@@ -1,4 +1,4 @@
-//! Who belongs to the cluster.
+//! The list of cluster members.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -10,13 +10,14 @@ use crate::gossip::{NodeId, Roster};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
     pub id: NodeId,
-    /// As its certificate says it.
+    /// The node's ID in its certificate.
     pub name: String,
-    /// Where it is dialled; `None`: nowhere, it can only be met.
+    /// The address to dial. With `None`, the node can be reached only over connections that it
+    /// opens.
     pub address: Option<SocketAddr>,
 }
 
-/// All nodes of the cluster, this one too. Every node must have the same list.
+/// All nodes of the cluster, including this one. Every node must have the same list.
 #[derive(Debug)]
 pub struct Members {
     pub(super) roster: Arc<Roster>,

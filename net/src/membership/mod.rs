@@ -1,12 +1,13 @@
-//! Gossip over the one door: the task that drives [`gossip`](crate::gossip) with real time, real
-//! connections and the kernels of real nodes.
+//! The I/O driver that runs [`gossip`](crate::gossip) with a real clock, QUIC connections and
+//! kernel probes.
 //!
-//! It is told by whoever has the cluster's list who belongs to it ([`Members`]) and what this node
-//! says of its tasks ([`Told`]); it publishes whom nobody should send traffic to ([`View`]). All three
-//! are whole values in watches: a slow reader misses steps and never the outcome, and nothing queues.
+//! The caller supplies the member list ([`Members`]) and the phases of this node's tasks
+//! ([`Told`]). The driver publishes which nodes and tasks should get no traffic ([`View`]). All
+//! three are complete values in watch channels, so nothing queues, and a slow reader skips
+//! intermediate states but always sees the latest.
 //!
-//! `driver` is the task; `links` are its connections; `kernel` asks whether a machine still answers
-//! when its daemon does not.
+//! `driver` is the task, `links` manages its connections, and `kernel` probes whether a host still
+//! answers when its daemon does not.
 
 mod driver;
 mod hosts;
@@ -31,26 +32,28 @@ use crate::quic::{Connection, Pool};
 pub use member::{Member, Members};
 pub use view::{Absence, View};
 
-/// Datagrams and answers that may wait for the task; what comes on top is lost, as on any network.
+/// Capacity of the task's input queue. Further datagrams and probe results are dropped, as on any
+/// network.
 const INPUTS: usize = 1_024;
 
-/// What this node says of tasks of its own.
+/// The phases that this node announces for its own tasks.
 pub type Told = BTreeMap<TaskId, Phase>;
 
-/// How a node takes part.
+/// A node's gossip settings.
 #[derive(Debug, Clone, Copy)]
 pub struct Settings {
     pub me: NodeId,
-    /// Grows with every start of the process.
+    /// Must increase with every start of the process.
     pub start: u64,
-    /// Of this node's dice.
+    /// Seed of this node's random generator.
     pub seed: u64,
-    /// The protocol that both sides of a connection speak.
+    /// The ALPN protocol of gossip connections.
     pub alpn: &'static str,
     pub timing: Timing,
 }
 
-/// This node's part in the gossip. It ends with `stop`, or when it is dropped.
+/// A handle to this node's gossip task, which stops when `stop` is cancelled or the handle is
+/// dropped.
 #[derive(Debug)]
 pub struct Membership {
     inputs: mpsc::Sender<Input>,
@@ -59,7 +62,7 @@ pub struct Membership {
 }
 
 impl Membership {
-    /// Must be called in a tokio runtime. Its tasks are `tracker`'s.
+    /// Starts gossip, with its tasks spawned on `tracker`. Must be called in a tokio runtime.
     pub fn start(
         settings: Settings,
         pool: Pool,
@@ -87,18 +90,18 @@ impl Membership {
         }
     }
 
-    /// Who is absent, and what nodes say of their tasks.
+    /// Subscribes to the absent nodes and the announced task phases.
     pub fn view(&self) -> watch::Receiver<Arc<View>> {
         self.view.clone()
     }
 
-    /// There is a reason of another kind to think that a node is gone: those who watch it look now.
+    /// Reports outside evidence that a node has failed, so that its neighbours probe it now.
     pub fn doubt(&self, node: NodeId) {
-        // One that finds no room only comes sooner than gossip by itself.
+        // Dropping the hint only delays detection until gossip notices by itself.
         let _ = self.inputs.try_send(Input::Doubted(node));
     }
 
-    /// Serves a connection that another node has opened; the router's handler.
+    /// Serves a connection that another node has opened. Use it as the router's handler.
     pub fn serve(&self, connection: Connection) -> impl Future<Output = ()> + Send + use<> {
         links::read(connection, self.inputs.clone())
     }

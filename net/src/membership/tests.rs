@@ -1,4 +1,4 @@
-//! Real nodes in one process, on the loopback.
+//! Tests with real nodes in one process, over loopback.
 
 use std::net::SocketAddr;
 use std::time::SystemTime;
@@ -9,7 +9,7 @@ use crate::identity::{Ca, NodeIdentity, NodeKey, Role};
 use crate::quic::{Access, Credentials, Door, Limits, PoolOptions, Router};
 
 const ALPN: &str = "test-gossip/1";
-/// Long, for loaded machines: nothing waits for it to pass when all is well.
+/// A generous timeout for loaded hosts. Passing tests never wait for it.
 const PATIENCE: std::time::Duration = std::time::Duration::from_secs(60);
 
 struct Node {
@@ -142,7 +142,7 @@ async fn what_a_node_says_of_its_tasks_reaches_all_and_goes_again() {
         let gone = |view: &View| view.tasks.is_empty();
         node.believes("nothing is said any more", gone).await;
     }
-    // Before the first ends, for the others soon miss it.
+    // Check before the first node stops, because the others would soon suspect it.
     for node in &nodes {
         node.believes("all are there", |view| view.absent.is_empty())
             .await;
@@ -169,7 +169,7 @@ async fn who_ends_is_suspected_then_given_up_and_met_again_when_it_comes_back() 
         let mut seen = Vec::new();
         node.believes("it has ended", |view| {
             seen.extend(absence(view));
-            // The kernel of this machine refuses connections to its port, which is an answer.
+            // This host's kernel refuses connections to the node's port, which counts as an answer.
             absence(view) == Some(Absence::Unresponsive)
         })
         .await;

@@ -1,34 +1,34 @@
-//! What this node believes of the others, as far as somebody acts on it.
+//! The part of this node's gossip state that other components act on.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Members;
 use crate::gossip::{Change, Event, Fact, FactKey, NodeId, Phase, Reason, TaskId};
 
-/// Why no new traffic should go to a node.
+/// The reason why a node should get no new traffic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Absence {
-    /// It was silent for longer than it should be. It may refute that.
+    /// It has been silent for too long, and may still refute the suspicion.
     Suspected,
-    /// Several of its neighbours agree that neither it nor its kernel answers.
+    /// Several of its neighbours agree that neither its daemon nor its kernel answers.
     Silent,
-    /// It has said nothing for as long as a suspected node is given; its kernel may answer.
+    /// It stayed silent until its suspicion timed out. Its kernel may still answer.
     Unresponsive,
 }
 
-/// Small while all is well, whatever the size of the cluster.
+/// The published gossip view. It is small while the cluster is healthy, whatever its size.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct View {
-    /// Who is not there; all other members are.
+    /// The suspected and dead nodes. All other members are alive.
     pub absent: BTreeMap<NodeId, Absence>,
     /// The absent nodes whose kernels have answered throughout their absence. Only their daemons are
     /// missing, so their containers keep running.
     pub live_hosts: BTreeSet<NodeId>,
-    /// What nodes say of their tasks.
+    /// The task phases that nodes have announced.
     pub tasks: BTreeMap<(NodeId, TaskId), Phase>,
-    /// All nodes of the cluster, this one too.
+    /// Number of nodes in the cluster, including this one.
     pub members: usize,
-    /// How many times a node was suspected that answered after all, since this one started.
+    /// Number of suspicions that were refuted since this node started.
     pub false_alarms: u64,
 }
 
@@ -61,7 +61,7 @@ impl View {
         }
     }
 
-    /// Of whoever has left nothing is believed.
+    /// Removes the entries of nodes that have left the cluster.
     pub(super) fn keep(&mut self, members: &Members) {
         self.members = members.iter().count();
         self.absent.retain(|node, _| members.get(*node).is_some());

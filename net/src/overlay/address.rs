@@ -1,4 +1,4 @@
-//! Addresses of an overlay: the subnet, and the MAC that follows from each IP.
+//! Overlay addresses: subnets, and the MAC address derived from each IP address.
 
 use std::fmt;
 use std::net::Ipv4Addr;
@@ -12,15 +12,14 @@ use thiserror::Error;
 pub struct Mac(pub [u8; 6]);
 
 impl Mac {
-    /// The entry that stands for every address without one of its own.
+    /// The all-zero address, whose forwarding entry applies to every address without its own.
     pub const UNKNOWN: Self = Self([0; 6]);
 }
 
-/// The MAC of `address` on an overlay: 02:42 and the four bytes.
+/// Returns the MAC address of `address` on an overlay: 02:42 followed by its four bytes.
 ///
-/// Container engines derive the same one, so every host knows the MAC of every
-/// address without asking. Gateways follow the rule too, which is how a host
-/// recognises frames that another host forwarded.
+/// Container engines derive the same one, so every host knows every MAC address without ARP.
+/// Gateways follow the rule too, which lets a host recognise frames that another host forwarded.
 pub fn mac_of(address: Ipv4Addr) -> Mac {
     let [a, b, c, d] = address.octets();
     Mac([0x02, 0x42, a, b, c, d])
@@ -47,13 +46,13 @@ pub struct Subnet {
     prefix: u8,
 }
 
-/// Text or numbers that are no subnet.
+/// The input is not a valid IPv4 subnet.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("{0:?} is not an IPv4 subnet such as 10.0.1.0/24")]
 pub struct SubnetError(String);
 
 impl Subnet {
-    /// The subnet of `prefix` bits that `address` lies in.
+    /// Creates the subnet of `prefix` bits that contains `address`. Fails if `prefix` exceeds 32.
     pub fn new(address: Ipv4Addr, prefix: u8) -> Result<Self, SubnetError> {
         if prefix > 32 {
             return Err(SubnetError(format!("{address}/{prefix}")));
@@ -62,22 +61,22 @@ impl Subnet {
         Ok(Self { network, prefix })
     }
 
-    /// The first address, with all host bits clear.
+    /// Returns the first address, with all host bits clear.
     pub fn network(self) -> Ipv4Addr {
         self.network
     }
 
-    /// The last address, with all host bits set.
+    /// Returns the last address, with all host bits set.
     pub fn last(self) -> Ipv4Addr {
         Ipv4Addr::from_bits(self.network.to_bits() | !mask(self.prefix))
     }
 
-    /// How many leading bits all members share.
+    /// Returns the prefix length in bits.
     pub fn prefix(self) -> u8 {
         self.prefix
     }
 
-    /// Whether `address` is a member.
+    /// Returns whether the subnet contains `address`.
     pub fn contains(self, address: Ipv4Addr) -> bool {
         address.to_bits() & mask(self.prefix) == self.network.to_bits()
     }

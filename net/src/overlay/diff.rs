@@ -1,4 +1,4 @@
-//! What to do so that the kernel holds what is wanted. Pure.
+//! Computes the steps from the kernel's observed overlay state to the desired one. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -6,10 +6,10 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use super::{BridgeHave, Have, Mac, NetworkWant, OverlayWant, TunnelHave, mac_of};
 
-/// How our tunnel devices are told from others.
+/// The name prefix that identifies swarmr's VXLAN devices.
 pub(super) const TUNNEL_PREFIX: &str = "swx-";
 
-/// The tunnel device of a network.
+/// Returns the name of a network's VXLAN device.
 pub fn tunnel_name(vni: u32) -> String {
     format!("{TUNNEL_PREFIX}{vni}")
 }
@@ -17,7 +17,7 @@ pub fn tunnel_name(vni: u32) -> String {
 /// One change in the kernel.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
-    /// Makes the device `name` like `tunnel`, as a port of `bridge`.
+    /// Creates the VXLAN device `name` with the settings of `tunnel`, as a port of `bridge`.
     AddTunnel {
         name: String,
         bridge: String,
@@ -29,8 +29,8 @@ pub enum Step {
     /// Sets MAC and MTU, and brings the bridge up.
     SetBridge {
         bridge: String,
-        /// `None`: it has the right one. When one is set, be it the same, the
-        /// kernel forgets the bridge's neighbours.
+        /// `None` if the address is already correct. Setting it, even to the same value, flushes
+        /// the bridge's neighbour entries.
         mac: Option<Mac>,
         mtu: u32,
     },
@@ -86,25 +86,24 @@ pub enum Step {
     },
 }
 
-/// Steps in two halves, so that the caller can change the balancer between
-/// them: a path exists before the first packet takes it and goes away after the
-/// last.
+/// Steps in two halves, so that the caller can update the load balancer between them. A path then
+/// exists before its first packet and is removed after its last.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Plan {
     pub grow: Vec<Step>,
     pub shrink: Vec<Step>,
-    /// Wanted networks whose bridge is not made yet, by position in the want.
+    /// Indexes of the desired networks whose bridge does not exist yet.
     pub missing: Vec<usize>,
 }
 
 impl Plan {
-    /// Whether there is nothing to do.
+    /// Returns whether there is nothing to do.
     pub fn is_empty(&self) -> bool {
         self.grow.is_empty() && self.shrink.is_empty()
     }
 
-    /// What is to be done about what was there and is not, in words. A
-    /// container's port that is just coming is none of it.
+    /// Describes the steps that repair drift. Setting hairpin mode on a new container's port does
+    /// not count.
     pub(crate) fn repairs(&self) -> impl Iterator<Item = String> {
         let steps = self.grow.iter().chain(&self.shrink);
         steps
@@ -113,10 +112,10 @@ impl Plan {
     }
 }
 
-/// The steps from `have` to `want`.
+/// Returns the steps from `have` to `want`.
 ///
-/// A bridge in `have` that no network wants is one that we used before: what we
-/// put on it is taken off.
+/// A bridge in `have` that no network needs was used by swarmr earlier, so swarmr's configuration
+/// is removed from it.
 pub fn diff(want: &OverlayWant, have: &Have) -> Plan {
     let mut plan = Plan::default();
     let mut wanted_bridges = BTreeSet::new();
@@ -145,8 +144,8 @@ pub fn diff(want: &OverlayWant, have: &Have) -> Plan {
     plan
 }
 
-/// Whether the engine is done with the bridge. It gives it the gateway address
-/// last, and fails if somebody was faster.
+/// Returns whether the engine has finished creating the bridge. It adds the gateway address last,
+/// and fails if another process gets there first.
 pub(super) fn is_made(want: &NetworkWant, have: &BridgeHave) -> bool {
     let gateway = (want.gateway.into(), want.subnet.prefix());
     let twin = want.twin(want.gateway).zip(want.subnet6);
@@ -174,7 +173,7 @@ fn diff_bridge(want: &NetworkWant, have: &BridgeHave, plan: &mut Plan) {
             prefix,
         });
     }
-    // Wider addresses are the engine's.
+    // Addresses with a shorter prefix belong to the engine.
     for &(address, prefix) in have.addresses.difference(&addresses) {
         if prefix == whole(address) {
             plan.shrink.push(Step::DeleteAddress {
@@ -245,7 +244,7 @@ fn diff_tunnel(want: &NetworkWant, have: &Have, plan: &mut Plan) {
     diff_entries(want, &name, kept.unwrap_or(&fresh), plan);
 }
 
-/// Whether the device itself needs no change, its entries aside.
+/// Returns whether the device's settings match, ignoring its entries.
 fn is_like(have: &TunnelHave, fresh: &TunnelHave) -> bool {
     let bare = TunnelHave {
         floods: BTreeSet::new(),
@@ -306,7 +305,7 @@ fn diff_entries(want: &NetworkWant, name: &str, have: &TunnelHave, plan: &mut Pl
     }
 }
 
-/// The length of a prefix that holds `address` alone.
+/// Returns the prefix length of a single address.
 const fn whole(address: IpAddr) -> u8 {
     match address {
         IpAddr::V4(_) => 32,
@@ -314,7 +313,7 @@ const fn whole(address: IpAddr) -> u8 {
     }
 }
 
-/// Takes off what we put on a bridge that is no longer ours.
+/// Removes swarmr's configuration from a bridge that it no longer uses.
 fn clear_bridge(name: &str, have: &BridgeHave, plan: &mut Plan) {
     let ours = |(address, prefix): &&(IpAddr, u8)| *prefix == whole(*address);
     for &(address, prefix) in have.addresses.iter().filter(ours) {

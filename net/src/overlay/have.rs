@@ -1,16 +1,16 @@
-//! What the kernel holds, as plain data, and what a step makes of it.
+//! The kernel's observed overlay state as plain data, and the effect of each step on it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
 use super::{Mac, Step};
 
-/// The devices that concern us, by name.
+/// The relevant devices, by name.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Have {
-    /// The bridges asked about that exist.
+    /// Those of the requested bridges that exist.
     pub bridges: BTreeMap<String, BridgeHave>,
-    /// Every tunnel device of ours, wanted or not.
+    /// All of swarmr's VXLAN devices, desired or not.
     pub tunnels: BTreeMap<String, TunnelHave>,
 }
 
@@ -21,13 +21,13 @@ pub struct BridgeHave {
     pub mtu: u32,
     pub up: bool,
     pub addresses: BTreeSet<(IpAddr, u8)>,
-    /// Ports other than our tunnel: name and whether hairpin mode is on.
+    /// The ports other than the VXLAN device, each with whether hairpin mode is on.
     pub ports: BTreeMap<String, bool>,
     /// Permanent neighbour entries.
     pub neighbours: BTreeMap<IpAddr, Mac>,
 }
 
-/// A tunnel device of ours.
+/// One of swarmr's VXLAN devices.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TunnelHave {
     pub vni: u32,
@@ -38,19 +38,18 @@ pub struct TunnelHave {
     pub learning: bool,
     /// The bridge it is a port of.
     pub bridge: Option<String>,
-    /// The bridge answers ARP for what is behind the tunnel.
+    /// ARP suppression: the bridge answers for the addresses behind the tunnel.
     pub suppresses: bool,
-    /// Where frames for unknown addresses go.
+    /// The VTEPs to which frames for unknown addresses are flooded.
     pub floods: BTreeSet<Ipv4Addr>,
-    /// Which tunnel end an address is behind.
+    /// The VTEP of each remote MAC address.
     pub forwards: BTreeMap<Mac, Ipv4Addr>,
-    /// Addresses that the bridge knows to be behind the tunnel.
+    /// The MAC addresses that the bridge forwards to this device.
     pub entries: BTreeSet<Mac>,
 }
 
 impl Have {
-    /// What is there after `step` succeeded. A step on something unknown
-    /// changes nothing.
+    /// Applies the effect of a successful `step`. A step on an unknown device changes nothing.
     pub fn take(&mut self, step: &Step) {
         match step {
             Step::AddTunnel { name, tunnel, .. } => {

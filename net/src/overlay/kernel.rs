@@ -1,5 +1,5 @@
-//! Doing one step through rtnetlink, in the network namespace of the thread
-//! that opened the connection.
+//! Executes steps through rtnetlink, in the network namespace of the thread that opened the
+//! connection.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -18,25 +18,25 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::{Step, TunnelHave, messages, sysctl};
 
-/// What the kernel may take for one request.
+/// Deadline for one netlink request.
 const DEADLINE: Duration = Duration::from_secs(5);
 
-/// The kernel did not do what it was asked over netlink.
+/// A netlink request failed.
 #[derive(Debug, Error)]
 pub enum NetlinkError {
-    /// It refused.
+    /// The kernel rejected the request.
     #[error("{}", .0.desc())]
     Refused(Errno),
     /// A device that the step names does not exist.
     #[error("no device {0}")]
     NoDevice(String),
-    /// It did not answer.
+    /// The kernel did not respond.
     #[error("the kernel gave no answer within {} s", DEADLINE.as_secs())]
     TimedOut,
     /// The netlink socket cannot be opened.
     #[error("cannot open a netlink socket")]
     Socket(#[source] io::Error),
-    /// Talking to it failed.
+    /// Communication with the kernel failed.
     #[error("netlink: {0}")]
     Broken(String),
 }
@@ -56,8 +56,7 @@ impl NetlinkError {
     }
 }
 
-/// A connection to the kernel's routing tables, with the device indexes that
-/// were last seen.
+/// An rtnetlink connection, with the device indexes that were last seen.
 #[derive(Debug)]
 pub(super) struct Kernel {
     pub(super) handle: Handle,
@@ -75,7 +74,7 @@ impl Kernel {
         })
     }
 
-    /// Does `step`. What is there already, or gone already, is no error.
+    /// Executes `step`. It is not an error if the object already exists or is already gone.
     pub(super) async fn execute(&mut self, step: &Step) -> Result<(), NetlinkError> {
         let result = tokio::time::timeout(DEADLINE, self.dispatch(step)).await;
         match result.map_err(|_| NetlinkError::TimedOut)? {
@@ -146,7 +145,7 @@ impl Kernel {
             Step::AddFlood { tunnel, vtep } => {
                 let index = self.index(tunnel)?;
                 let entry = messages::forward(index, super::Mac::UNKNOWN, *vtep);
-                // One entry with many ends: replacing would keep the last only.
+                // The flood entry has many VTEPs, and replacing it would keep only the last.
                 (NewNeighbour(entry), NLM_F_CREATE | NLM_F_APPEND)
             }
             Step::DeleteFlood { tunnel, vtep } => {
@@ -193,8 +192,8 @@ impl Kernel {
         self.handle.link().add(link.build()).execute().await?;
         let index = self.find(name).await?;
         self.indexes.insert(name.to_owned(), index);
-        // Only the host's bridge speaks IPv6, if anyone: a tunnel device with
-        // an address of its own would announce itself to every host.
+        // Only the bridge may use IPv6. A VXLAN device with its own address would announce itself
+        // to every host.
         sysctl::quiet(name);
         let port = LinkBridgePort::new(index).neigh_suppress(tunnel.suppresses);
         self.handle.link().change(port.build()).execute().await?;
@@ -203,8 +202,8 @@ impl Kernel {
     }
 
     async fn set_hairpin(&self, bridge: &str, port: &str, on: bool) -> Result<(), NetlinkError> {
-        // The bridge is in the message so that a port that has left it
-        // meanwhile is refused and not changed elsewhere.
+        // Naming the bridge makes the request fail if the port has left it, instead of changing the
+        // port elsewhere.
         let message = LinkMessageBuilder::<LinkBridgePort>::default()
             .index(self.index(port)?)
             .set_port_kind(rtnetlink::packet_route::link::InfoPortKind::Bridge)
@@ -258,7 +257,7 @@ fn is_removal(step: &Step) -> bool {
     )
 }
 
-/// Whether the refusal says that the step was done before.
+/// Returns whether `errno` means that the step has already been done.
 fn is_settled(step: &Step, errno: Errno) -> bool {
     match errno {
         Errno::ENOENT | Errno::ENODEV | Errno::EADDRNOTAVAIL => is_removal(step),

@@ -13,8 +13,8 @@ use rtnetlink::packet_route::neighbour::{
 
 use super::Mac;
 
-/// `ip` is at `mac`: an entry of the bridge device, so that neither the host nor
-/// its containers need to ask.
+/// Builds a permanent neighbour entry on the bridge, so that neither the host nor its containers
+/// need to resolve `ip`.
 pub(super) fn neighbour(bridge: u32, ip: IpAddr, mac: Mac) -> NeighbourMessage {
     let mut message = neighbour_key(bridge, ip);
     message.header.state = NeighbourState::Permanent;
@@ -22,7 +22,7 @@ pub(super) fn neighbour(bridge: u32, ip: IpAddr, mac: Mac) -> NeighbourMessage {
     message
 }
 
-/// The entry for `ip`, whatever it says.
+/// Builds the key that identifies the neighbour entry for `ip`.
 pub(super) fn neighbour_key(bridge: u32, ip: IpAddr) -> NeighbourMessage {
     let (family, address) = match ip {
         IpAddr::V4(ip) => (AddressFamily::Inet, NeighbourAddress::Inet(ip)),
@@ -37,9 +37,9 @@ pub(super) fn neighbour_key(bridge: u32, ip: IpAddr) -> NeighbourMessage {
     message
 }
 
-/// An address of a bridge that is the host's to answer for, but not to call
-/// from: with several to choose from, IPv6 calls from none that is deprecated.
-/// Every host of the network has it, so nobody is asked whether it is free.
+/// Builds a bridge address that the host answers on but does not use as a source. For IPv6 it is
+/// marked deprecated, so that source selection avoids it. Duplicate address detection is off,
+/// because every host on the network has the address.
 pub(super) fn address(bridge: u32, address: IpAddr, prefix: u8) -> AddressMessage {
     match address {
         IpAddr::V4(address) => AddressMessageBuilder::<Ipv4Addr>::new()
@@ -63,7 +63,7 @@ pub(super) fn address(bridge: u32, address: IpAddr, prefix: u8) -> AddressMessag
     }
 }
 
-/// `mac` is behind the tunnel end `vtep`: an entry of the tunnel device.
+/// Builds the VXLAN device's forwarding entry that sends `mac` to `vtep`.
 pub(super) fn forward(tunnel: u32, mac: Mac, vtep: Ipv4Addr) -> NeighbourMessage {
     let mut message = bridge_message(tunnel, mac, NeighbourFlags::Own);
     message.header.state = NeighbourState::Permanent;
@@ -75,8 +75,8 @@ pub(super) fn forward(tunnel: u32, mac: Mac, vtep: Ipv4Addr) -> NeighbourMessage
     message
 }
 
-/// `mac` is behind the tunnel: an entry of the bridge, static but overruled by
-/// the container itself when it turns up at another port.
+/// Builds the bridge's forwarding entry that sends `mac` to the VXLAN device. It is static, but
+/// moves if the container appears on another port.
 pub(super) fn entry(tunnel: u32, mac: Mac) -> NeighbourMessage {
     let mut message = bridge_message(tunnel, mac, NeighbourFlags::Controller);
     message.header.state = NeighbourState::Noarp;

@@ -1,14 +1,13 @@
-//! One layer-2 network over many hosts.
+//! Overlay networks: one layer-2 network across many hosts.
 //!
-//! The container engine makes a bridge on every host and plumbs containers
-//! into it. This module joins those bridges by VXLAN: it adds a tunnel device to
-//! each, says which address is behind which host, and gives the bridge the
-//! addresses that the balancer answers on. The managers know every address
-//! before a packet is sent, so nothing is learnt from traffic and nothing needs
-//! flooding; flooding stays as the fallback for what the managers do not know.
+//! The container engine creates a bridge on every host and attaches containers to it. This module
+//! joins those bridges with VXLAN. It adds a VXLAN device to each, programs which address is on
+//! which host, and gives the bridge the load balancer's VIPs. The managers know every address
+//! before a packet is sent, so nothing is learned from traffic. Flooding is only a fallback for
+//! addresses that the managers do not know.
 //!
-//! [`OverlayWant`] says what should be, [`Have`] what was observed, [`diff`]
-//! what to do about it (pure), and [`Overlay`] does it through netlink.
+//! [`OverlayWant`] is the desired state and [`Have`] the observed state. [`diff`] computes the
+//! steps between them (pure), and [`Overlay`] executes them through netlink.
 
 mod address;
 mod diff;

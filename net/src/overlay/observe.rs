@@ -1,4 +1,4 @@
-//! Reading the kernel's tables into [`Have`].
+//! Reads the kernel's tables into [`Have`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
@@ -19,10 +19,10 @@ use super::diff::TUNNEL_PREFIX;
 use super::kernel::{Kernel, NetlinkError};
 use super::{BridgeHave, Have, Mac, TunnelHave};
 
-/// What the kernel may take for all tables.
+/// Deadline for reading all tables.
 const DEADLINE: Duration = Duration::from_secs(10);
 
-/// The kernel's tables as they came.
+/// The kernel's tables as raw netlink messages.
 struct Tables {
     links: Vec<LinkMessage>,
     addresses: Vec<AddressMessage>,
@@ -31,8 +31,8 @@ struct Tables {
     forwards: Vec<NeighbourMessage>,
 }
 
-/// Reads what concerns `bridges` and our tunnels, and remembers the indexes of
-/// all devices.
+/// Reads the state of `bridges` and of swarmr's VXLAN devices, and caches the indexes of all
+/// devices.
 pub(super) async fn observe(
     kernel: &mut Kernel,
     bridges: &BTreeSet<String>,
@@ -206,8 +206,7 @@ fn read_addresses(tables: &Tables, names: &BTreeMap<u32, &str>, have: &mut Have)
             continue;
         };
         for attribute in &message.attributes {
-            // The kernel tells an IPv6 address as nothing but an address, and
-            // that of IPv4 as local.
+            // The kernel reports an IPv4 address as `Local`, and an IPv6 address only as `Address`.
             if let AddressAttribute::Local(address)
             | AddressAttribute::Address(address @ IpAddr::V6(_)) = attribute
             {

@@ -1,4 +1,4 @@
-//! Making the kernel hold what is wanted.
+//! Reconciles the kernel's overlay state with the desired state.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -12,24 +12,23 @@ use super::observe::observe;
 use super::sysctl::{self, Switch};
 use super::{Have, OverlayWant, Plan, Step, diff};
 
-/// What stands between an overlay and what was wanted of it.
+/// A problem that keeps an overlay from reaching its desired state.
 #[derive(Debug, Error)]
 pub enum OverlayProblem {
-    /// The container engine has not made the bridge yet, or not with this
-    /// gateway address.
+    /// The container engine has not created the bridge yet, or not with this gateway address.
     #[error("network {network} waits for its bridge {bridge}")]
     BridgeMissing { network: String, bridge: String },
     /// The kernel's tables cannot be read.
     #[error("cannot read the kernel's network tables")]
     Observe(#[source] NetlinkError),
-    /// One step failed; the others were done.
+    /// One step failed. The others were executed.
     #[error("cannot {step}")]
     Step {
         step: String,
         #[source]
         source: NetlinkError,
     },
-    /// A kernel switch cannot be set.
+    /// A sysctl cannot be set.
     #[error("cannot set {} to {value}", path.display())]
     Switch {
         path: PathBuf,
@@ -43,15 +42,15 @@ pub enum OverlayProblem {
 #[derive(Debug)]
 pub struct Overlay {
     kernel: Kernel,
-    /// What we believe to be there: observed once, then kept up by what we did.
-    /// `None` after anything that makes it doubtful.
+    /// The cached kernel state: observed once, then updated with each step. `None` when it may be
+    /// stale.
     have: Option<Have>,
-    /// What `have` was made to follow, if all of it was done.
+    /// The desired state that was last applied completely.
     done: Option<OverlayWant>,
-    /// Whether every switch could be set when we looked. If not, each plan looks
-    /// again, so that the problem is told until it is solved.
+    /// Whether every sysctl could be set at the last check. If not, each plan checks again, so that
+    /// the problem is reported until it is solved.
     prepared: bool,
-    /// Bridges that carry something of ours.
+    /// The bridges that swarmr has configured.
     used: BTreeSet<String>,
 }
 
@@ -68,24 +67,24 @@ impl Overlay {
         })
     }
 
-    /// Makes the next plan look at the kernel's tables first.
+    /// Makes the next plan read the kernel's tables first.
     pub fn doubt(&mut self) {
         self.have = None;
         self.done = None;
     }
 
-    /// Whether all of `want` was done, as far as we know.
+    /// Returns whether `want` is known to have been applied completely.
     pub(crate) fn has_done(&self, want: &OverlayWant) -> bool {
         self.done.as_ref() == Some(want)
     }
 
-    /// Whether a device was there when the kernel's tables were read last.
+    /// Returns whether a device existed when the kernel's tables were last read.
     pub(crate) fn knows_device(&self, name: &str) -> bool {
         self.kernel.indexes.contains_key(name)
     }
 
-    /// What to do so that the kernel holds `want`; nothing if its tables cannot
-    /// be read. What is wrong is added to `problems`.
+    /// Returns the steps to reach `want`, or `None` if the kernel's tables cannot be read. Appends
+    /// any problems to `problems`.
     pub async fn plan(
         &mut self,
         want: &OverlayWant,
@@ -97,7 +96,7 @@ impl Overlay {
         self.done = None;
         let believed = self.have.take();
         let believed = believed.filter(|_| self.prepared).filter(|have| {
-            // A bridge that was not made when we looked may be made now.
+            // A bridge that was missing from the cached state may exist by now.
             want.networks.iter().all(|network| {
                 let bridge = have.bridges.get(&network.bridge);
                 bridge.is_some_and(|bridge| is_made(network, bridge))
@@ -114,8 +113,8 @@ impl Overlay {
         Some(self.follow(want, have, problems))
     }
 
-    /// What is not as `want` says, by the kernel's own tables, and which of its
-    /// switches are not set. Changes nothing.
+    /// Reads the kernel's tables, and returns the steps to reach `want` and the sysctls that are
+    /// not set. Changes nothing.
     pub(crate) async fn compare(
         &mut self,
         want: &OverlayWant,
@@ -147,14 +146,14 @@ impl Overlay {
         plan
     }
 
-    /// Does the first half of `plan`.
+    /// Executes the first half of `plan`.
     pub async fn grow(&mut self, want: &OverlayWant, plan: &Plan) -> Vec<OverlayProblem> {
         let wanted = want.networks.iter().map(|network| network.bridge.clone());
         self.used.extend(wanted);
         self.execute(&plan.grow).await
     }
 
-    /// Does the second half of `plan`.
+    /// Executes the second half of `plan`.
     pub async fn shrink(&mut self, want: &OverlayWant, plan: &Plan) -> Vec<OverlayProblem> {
         let problems = self.execute(&plan.shrink).await;
         let wanted: BTreeSet<String> = want
@@ -192,7 +191,7 @@ impl Overlay {
                 return None;
             }
         };
-        // A tunnel of a former life names a bridge we did not ask for.
+        // A VXLAN device left by a previous process may lead to a bridge that was not requested.
         self.used.extend(have.bridges.keys().cloned());
         Some(have)
     }
@@ -234,7 +233,7 @@ impl Overlay {
     }
 }
 
-/// The kernel's switches that `want` stands on.
+/// Returns the sysctls that `want` requires.
 fn switches(want: &OverlayWant, have: &Have) -> Vec<Switch> {
     let mut switches = Vec::new();
     if !want.networks.is_empty() {

@@ -1,6 +1,5 @@
-//! IPv6 beside IPv4: on a network with both, every IPv4 address has a twin with
-//! the same host number, so that one follows from the other and nobody has to
-//! hand out, tell or remember two.
+//! Derived IPv6 addresses. On a dual-stack network, each IPv4 address has an IPv6 address with the
+//! same host number, so only one has to be allocated, sent and stored.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -19,12 +18,12 @@ pub struct Subnet6 {
     prefix: u8,
 }
 
-/// Text or numbers that are no IPv6 subnet.
+/// The input is not a valid IPv6 subnet.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("{0:?} is not an IPv6 subnet such as fd00:1::/64")]
 pub struct Subnet6Error(String);
 
-/// The addresses of one network: all of IPv4, and their twins where it has any.
+/// The subnets of one network: IPv4, and IPv6 if it has one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Range {
     pub v4: Subnet,
@@ -32,7 +31,7 @@ pub struct Range {
 }
 
 impl Subnet6 {
-    /// The subnet of `prefix` bits that `address` lies in.
+    /// Creates the subnet of `prefix` bits that contains `address`. Fails if `prefix` exceeds 128.
     pub fn new(address: Ipv6Addr, prefix: u8) -> Result<Self, Subnet6Error> {
         if prefix > 128 {
             return Err(Subnet6Error(format!("{address}/{prefix}")));
@@ -41,27 +40,27 @@ impl Subnet6 {
         Ok(Self { network, prefix })
     }
 
-    /// The first address, with all host bits clear.
+    /// Returns the first address, with all host bits clear.
     pub fn network(self) -> Ipv6Addr {
         self.network
     }
 
-    /// The last address, with all host bits set.
+    /// Returns the last address, with all host bits set.
     pub fn last(self) -> Ipv6Addr {
         Ipv6Addr::from_bits(self.network.to_bits() | !mask(self.prefix))
     }
 
-    /// How many leading bits all members share.
+    /// Returns the prefix length in bits.
     pub fn prefix(self) -> u8 {
         self.prefix
     }
 
-    /// Whether `address` is a member.
+    /// Returns whether the subnet contains `address`.
     pub fn contains(self, address: Ipv6Addr) -> bool {
         address.to_bits() & mask(self.prefix) == self.network.to_bits()
     }
 
-    /// The address here with the host number that `address` has in `subnet`.
+    /// Returns the address in this subnet with the host number that `address` has in `subnet`.
     pub fn twin(self, subnet: Subnet, address: Ipv4Addr) -> Ipv6Addr {
         let number = address.to_bits().wrapping_sub(subnet.network().to_bits());
         Ipv6Addr::from_bits(self.network.to_bits() | u128::from(number))
@@ -69,7 +68,7 @@ impl Subnet6 {
 }
 
 impl Range {
-    /// The address of the network that `address` is, or is the twin of.
+    /// Returns the network's IPv4 address that `address` is, or is derived from.
     pub fn origin(self, address: IpAddr) -> Option<Ipv4Addr> {
         match address {
             IpAddr::V4(address) => self.v4.contains(address).then_some(address),

@@ -1,5 +1,5 @@
-//! The kernel switches that the data path stands on. They belong to the network
-//! namespace of the thread that writes them.
+//! The sysctls that the data path requires. They apply to the network namespace of the thread that
+//! writes them.
 
 use std::fmt;
 use std::fs;
@@ -15,7 +15,7 @@ const BRIDGED_FRAMES6: &str = "/proc/sys/net/bridge/bridge-nf-call-ip6tables";
 const FORWARDING6: &str = "/proc/sys/net/ipv6/conf/all/forwarding";
 const DEVICES6: &str = "/proc/sys/net/ipv6/conf";
 
-/// A switch, and what the data path needs it to be.
+/// A sysctl and its required value.
 #[derive(Debug)]
 pub(super) struct Switch {
     path: PathBuf,
@@ -50,8 +50,8 @@ impl fmt::Display for Switch {
     }
 }
 
-/// Engines from 27.3 on no longer load it. Where it cannot be loaded its switches
-/// cannot be set and say so.
+/// Loads `br_netfilter`, which engines from 27.3 on do not load. If that fails, setting its sysctls
+/// reports the problem.
 pub(super) async fn load_bridge_filter() {
     if !Path::new(BRIDGED_FRAMES).exists() {
         let deadline = Duration::from_secs(10);
@@ -61,8 +61,8 @@ pub(super) async fn load_bridge_filter() {
     }
 }
 
-/// Switches of the host as a whole: bridged frames pass the packet filter, and
-/// packets are forwarded.
+/// Returns the host-wide sysctls, which enable forwarding and make bridged frames traverse
+/// netfilter.
 pub(super) fn of_host() -> Vec<Switch> {
     vec![
         Switch::new(BRIDGED_FRAMES, "1"),
@@ -70,8 +70,8 @@ pub(super) fn of_host() -> Vec<Switch> {
     ]
 }
 
-/// The same for IPv6. A host that forwards takes no more routes from its routers
-/// unless it is told that it shall: those that did until now go on.
+/// Returns the host-wide sysctls for IPv6. Forwarding disables router advertisements unless
+/// `accept_ra` is 2, so devices that currently accept them are set to 2.
 pub(super) fn of_ipv6() -> Vec<Switch> {
     let mut switches = vec![Switch::new(BRIDGED_FRAMES6, "1")];
     if fs::read_to_string(FORWARDING6).is_ok_and(|now| now.trim() == "0") {
@@ -85,22 +85,22 @@ pub(super) fn of_ipv6() -> Vec<Switch> {
     switches
 }
 
-/// Makes the host ready to forward IPv6.
+/// Prepares the host to forward IPv6.
 pub fn prepare_ipv6() -> Vec<OverlayProblem> {
     let switches = of_ipv6();
     switches.iter().filter_map(|it| it.set().err()).collect()
 }
 
-/// Whether this host speaks IPv6 at all.
+/// Returns whether IPv6 is enabled on this host.
 pub fn has_ipv6() -> bool {
     fs::read_to_string(format!("{DEVICES6}/all/disable_ipv6")).is_ok_and(|now| now.trim() == "0")
 }
 
-/// Switches of one bridge of ours.
+/// Returns the sysctls of one swarmr bridge.
 ///
-/// `route_localnet` lets the host's own `127.0.0.1:PORT` reach a container (and
-/// is why the balancer drops loopback addresses that come in by the bridge). A
-/// loose `rp_filter` on the bridge wins over a strict one for all devices.
+/// `route_localnet` lets the host's own `127.0.0.1:PORT` reach a container, and is why the load
+/// balancer drops loopback addresses that arrive on the bridge. A loose `rp_filter` on the bridge
+/// overrides a strict global one.
 pub(super) fn of_bridge(bridge: &str) -> Vec<Switch> {
     [("route_localnet", "1"), ("rp_filter", "2")]
         .into_iter()
@@ -108,7 +108,7 @@ pub(super) fn of_bridge(bridge: &str) -> Vec<Switch> {
         .collect()
 }
 
-/// Takes back what is dangerous to leave on a bridge that is no longer ours.
+/// Resets the sysctl that is unsafe to leave on a bridge that swarmr no longer uses.
 pub(super) fn release_bridge(bridge: &str) {
     let switch = Switch::new(of_device(bridge, "route_localnet"), "0");
     if switch.path.exists()
@@ -118,7 +118,7 @@ pub(super) fn release_bridge(bridge: &str) {
     }
 }
 
-/// Keeps a device from speaking IPv6 by itself. Absent where IPv6 is.
+/// Disables IPv6 on a device. Does nothing if the kernel has no IPv6.
 pub(crate) fn quiet(device: &str) {
     let switch = Switch::new(format!("{DEVICES6}/{device}/disable_ipv6"), "1");
     if switch.path.exists()

@@ -1,5 +1,5 @@
-//! What the overlays of one host should be: plain data, made by the caller from
-//! what the managers assigned.
+//! The desired state of one host's overlays: plain data that the caller derives from the node's
+//! assignment.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Mac, Range, Subnet, Subnet6, mac_of};
 
-/// Every overlay this host takes part in. What is not named here is removed.
+/// Every overlay that this host is on. Anything not listed is removed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OverlayWant {
     pub networks: Vec<NetworkWant>,
@@ -18,24 +18,23 @@ pub struct OverlayWant {
 pub struct NetworkWant {
     /// For messages only.
     pub id: String,
-    /// The bridge that the container engine made. While it does not exist the
-    /// network is left out and reported.
+    /// The bridge that the container engine creates. Until it exists, the network is skipped and
+    /// reported.
     pub bridge: String,
     /// 1 to 2^24 - 1, the same on every host.
     pub vni: u32,
     /// UDP port of the tunnel, the same on every host.
     pub port: u16,
-    /// This host's end of the tunnels. `0.0.0.0` lets the route to each peer
-    /// choose the source address, for a host whose advertised address is on none
-    /// of its interfaces.
+    /// This host's VTEP address. `0.0.0.0` lets the route to each peer choose the source address,
+    /// for a host whose advertised address is on none of its interfaces.
     pub local_vtep: Ipv4Addr,
-    /// The device that this network's packets must come in by, such as the
-    /// encrypting one. What comes in by another is dropped. `None`: any device.
+    /// The device on which this network's VXLAN packets must arrive, such as the encrypted tunnel.
+    /// Packets from other devices are dropped. `None` allows any device.
     pub underlay: Option<String>,
-    /// Of the tunnel and the bridge, in bytes: 50 less than the underlay's.
+    /// MTU of the VXLAN device and the bridge, in bytes: 50 less than the underlay's.
     pub mtu: u32,
     pub subnet: Subnet,
-    /// Where the network speaks IPv6 too: every address has its twin there.
+    /// The IPv6 subnet of a dual-stack network. Each IPv4 address has a derived address in it.
     #[serde(default)]
     pub subnet6: Option<Subnet6>,
     /// This host's own address on the bridge.
@@ -48,7 +47,7 @@ pub struct NetworkWant {
     pub peer_sources: Vec<Ipv4Addr>,
     /// The containers on other hosts.
     pub remotes: Vec<RemoteWant>,
-    /// Service addresses that the bridge answers for.
+    /// The VIPs that the bridge answers for.
     pub vips: Vec<Ipv4Addr>,
     /// No connection leaves the network, and none enters it except through a
     /// published port.
@@ -58,9 +57,9 @@ pub struct NetworkWant {
 /// Another host on the network.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct PeerWant {
-    /// Its end of the tunnels.
+    /// The peer's VTEP address.
     pub vtep: Ipv4Addr,
-    /// Its address on its own bridge.
+    /// The peer's address on its own bridge.
     pub gateway: Ipv4Addr,
 }
 
@@ -69,12 +68,12 @@ pub struct PeerWant {
 pub struct RemoteWant {
     pub ip: Ipv4Addr,
     pub mac: Mac,
-    /// The tunnel end of the host it runs on.
+    /// The VTEP address of the container's host.
     pub vtep: Ipv4Addr,
 }
 
 impl RemoteWant {
-    /// A container with the MAC that follows from its address.
+    /// Creates an entry with the MAC address derived from `ip`.
     pub fn new(ip: Ipv4Addr, vtep: Ipv4Addr) -> Self {
         Self {
             ip,
@@ -85,7 +84,7 @@ impl RemoteWant {
 }
 
 impl NetworkWant {
-    /// The addresses of the network.
+    /// Returns the network's subnets.
     pub(crate) fn range(&self) -> Range {
         Range {
             v4: self.subnet,
@@ -93,20 +92,20 @@ impl NetworkWant {
         }
     }
 
-    /// The IPv6 address beside an IPv4 address of the network.
+    /// Returns the IPv6 address derived from an IPv4 address of the network.
     pub(crate) fn twin(&self, address: Ipv4Addr) -> Option<Ipv6Addr> {
         let subnet = self.subnet6?;
         let is_ours = self.subnet.contains(address);
         is_ours.then(|| subnet.twin(self.subnet, address))
     }
 
-    /// An address of the network, and its twin.
+    /// Returns an IPv4 address of the network and its derived IPv6 address, if any.
     pub(crate) fn both(&self, address: Ipv4Addr) -> impl Iterator<Item = IpAddr> {
         let twin = self.twin(address).map(IpAddr::from);
         std::iter::once(address.into()).chain(twin)
     }
 
-    /// Every station behind a tunnel: the peers' gateways and the containers.
+    /// Returns all remote endpoints: the peers' gateways and their containers.
     pub(super) fn stations(&self) -> impl Iterator<Item = RemoteWant> + '_ {
         let gateways = self
             .peers

@@ -1,5 +1,5 @@
-//! Hearing of devices that come, go and change, so that a new bridge or a new
-//! container's port is prepared at once and not at the next look.
+//! Watches link and address events, so that a new bridge or container port is configured
+//! immediately instead of at the next periodic check.
 
 use rtnetlink::packet_core::{NetlinkMessage, NetlinkPayload};
 use rtnetlink::packet_route::RouteNetlinkMessage;
@@ -10,8 +10,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::NetlinkError;
 
-/// Tells that devices changed since it was last asked. Events are merged: only
-/// the newest count is kept.
+/// Signals that devices have changed. Events are coalesced into one counter.
 #[derive(Debug)]
 pub(crate) struct LinkEvents {
     changes: watch::Receiver<u64>,
@@ -45,22 +44,22 @@ impl LinkEvents {
         })
     }
 
-    /// Returns once something changed since the last call. Never returns when
-    /// the kernel's socket is gone.
+    /// Waits until something has changed since the last call. Never completes if the netlink socket
+    /// has closed.
     pub(crate) async fn changed(&mut self) {
         if self.changes.changed().await.is_err() {
             std::future::pending::<()>().await;
         }
     }
 
-    /// Takes what changed until now as heard of.
+    /// Marks all changes so far as seen.
     pub(crate) fn settle(&mut self) {
         self.changes.mark_unchanged();
     }
 }
 
-/// An address came or went, a link is gone, or is a bridge port that cannot
-/// hairpin yet, or is no port: a bridge among others.
+/// Returns whether an event matters: an address was added or removed, a link was removed, or a link
+/// is either a bridge port without hairpin mode or not a port at all, such as a bridge.
 fn matters(message: &NetlinkMessage<RouteNetlinkMessage>) -> bool {
     let NetlinkPayload::InnerMessage(message) = &message.payload else {
         return false;

@@ -1,4 +1,4 @@
-//! The listening half of the door: from a first packet to a running handler.
+//! The server side of the QUIC endpoint, from a first packet to a running handler.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use super::refusal::{Refusal, RefusalCode};
 use super::router::{Access, Route, check_access};
 use crate::identity::{PeerIdentity, shown_key};
 
-/// Runs until the door closes.
+/// Accepts connections until the endpoint shuts down.
 pub(crate) async fn accept_loop(shared: Arc<Shared>) {
     loop {
         let incoming = tokio::select! {
@@ -33,7 +33,7 @@ pub(crate) async fn accept_loop(shared: Arc<Shared>) {
     }
 }
 
-/// Decides about a first packet without waiting for anything.
+/// Admits or refuses an incoming connection, or requests address validation, without blocking.
 fn greet(shared: &Arc<Shared>, incoming: Incoming) {
     let address = incoming.remote_address().ip();
     match shared
@@ -69,7 +69,7 @@ async fn serve(shared: Arc<Shared>, incoming: Incoming, pass: Pass) {
         shared.counters.refused.fetch_add(1, Ordering::Relaxed);
         return;
     };
-    // Up now, so the place in the doorway is free again.
+    // The connection is established, so release its handshake permit.
     drop(pass);
     let handler = (route.handler)(connection.clone());
     if connection.peer().identity.is_some() {
@@ -88,7 +88,7 @@ async fn serve(shared: Arc<Shared>, incoming: Incoming, pass: Pass) {
     ));
 }
 
-/// Handshake, decision and hello, all within one deadline.
+/// Runs the handshake, the admission check and the hello, all within one deadline.
 async fn welcome(shared: &Arc<Shared>, incoming: Incoming) -> Option<(Connection, Route)> {
     let address = incoming.remote_address();
     let until = Instant::now() + shared.limits.handshake_timeout;
@@ -126,8 +126,8 @@ async fn welcome(shared: &Arc<Shared>, incoming: Incoming) -> Option<(Connection
     }
 }
 
-/// Registers before it asks the admission hook, so that a node removed at this
-/// very moment is refused here or disconnected there.
+/// Registers the connection before calling the admission hook, so that a node that is removed
+/// concurrently is either refused here or disconnected by the removal.
 fn admit(shared: &Arc<Shared>, quic: &quinn::Connection) -> Result<(Connection, Route), Refusal> {
     let (alpn, route) = protocol(quic)
         .and_then(|alpn| shared.router.load().find(&alpn))
@@ -148,7 +148,7 @@ fn admit(shared: &Arc<Shared>, quic: &quinn::Connection) -> Result<(Connection, 
         &shared.registry,
     );
     if let Err(refusal) = shared.check_admission(&connection) {
-        // Now, or dropping the connection would say that all is well.
+        // Refuse explicitly, because dropping the connection would signal a normal close.
         connection.refuse(&refusal);
         return Err(refusal);
     }
@@ -174,7 +174,7 @@ fn take_place(shared: &Shared, peer: &Peer, access: Access) -> Result<Option<Pas
     Ok(None)
 }
 
-/// Until now the peer could not open a single stream.
+/// Raises the stream limits. Until now the peer could not open any stream.
 fn open_up(shared: &Shared, quic: &quinn::Connection, connection: &Connection) {
     let limits = &shared.limits;
     if connection.peer().identity.is_none() {
@@ -193,7 +193,7 @@ fn protocol(quic: &quinn::Connection) -> Option<Vec<u8>> {
         .protocol
 }
 
-/// TLS has verified the certificate, if there is one; here it is only read.
+/// Parses the peer's certificate, if there is one. TLS has already verified it.
 fn peer(quic: &quinn::Connection) -> Result<Peer, Refusal> {
     let chain = certificates(quic);
     let identity =
@@ -210,7 +210,7 @@ fn peer(quic: &quinn::Connection) -> Result<Peer, Refusal> {
     })
 }
 
-/// An IPv4 peer on a socket that serves both families shows as IPv4.
+/// Converts an IPv4-mapped address from a dual-stack socket to IPv4.
 pub(crate) fn canonical(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(address.ip().to_canonical(), address.port())
 }

@@ -1,4 +1,4 @@
-//! Where a node is dialled: an address, or a name to be resolved each time.
+//! A node's dial address: an IP address, or a name that is resolved on each dial.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -13,7 +13,7 @@ impl Address {
         &self.0
     }
 
-    /// All addresses that it stands for; names are looked up by the system.
+    /// Resolves the address, using the system resolver for names.
     pub(crate) async fn resolve(&self) -> Result<Vec<SocketAddr>, String> {
         if let Ok(address) = self.0.parse() {
             return Ok(vec![address]);

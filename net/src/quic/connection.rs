@@ -17,20 +17,21 @@ use super::registry::{Registration, Registry};
 use super::router::Access;
 use crate::identity::PeerIdentity;
 
-/// Who is at the other end.
+/// The remote side of a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
-    /// `None`: it showed no certificate. Only handlers of
-    /// [`Access::Anonymous`] meet such peers.
+    /// `None` if the peer presented no certificate. Only handlers with [`Access::Anonymous`] see
+    /// such peers.
     pub identity: Option<PeerIdentity>,
-    /// Where its packets come from.
+    /// The source address of the peer's packets.
     pub addr: SocketAddr,
-    /// SHA-256 of its public key, as [`NodeKey::digest`](crate::identity::NodeKey::digest) has it.
+    /// SHA-256 of the peer's public key, as [`NodeKey::digest`](crate::identity::NodeKey::digest)
+    /// computes it.
     pub key: Option<[u8; 32]>,
 }
 
-/// Cheap to clone. Dropping the last clone closes the connection, also under
-/// streams that are still open.
+/// An established connection. Cheap to clone. Dropping the last clone closes it, even if streams
+/// are still open.
 #[derive(Clone)]
 pub struct Connection {
     inner: Arc<Inner>,
@@ -45,16 +46,16 @@ pub(crate) struct Inner {
     _pass: Option<Pass>,
 }
 
-/// What one side of a connection has sent, everything counted: the handshake, acknowledgements, what was
-/// sent again.
+/// The traffic that one side of a connection has sent, including the handshake, acknowledgements
+/// and retransmissions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Sent {
     pub packets: u64,
-    /// In UDP's payload.
+    /// Bytes of UDP payload.
     pub bytes: u64,
 }
 
-/// Why a connection is over.
+/// The reason why a connection closed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ConnectionLost {
     #[error("closed by the peer: {0}")]
@@ -69,7 +70,7 @@ pub enum ConnectionLost {
     Broken { reason: String },
 }
 
-/// Why a datagram was not sent.
+/// A datagram could not be sent.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum DatagramError {
     #[error("the datagram has {got} bytes, at most {allowed} fit now")]
@@ -87,7 +88,7 @@ impl Peer {
 }
 
 impl Connection {
-    /// Makes it known to `registry`, under the peer's node.
+    /// Creates the connection and adds it to `registry` under the peer's node ID.
     pub(crate) fn register(
         quic: quinn::Connection,
         peer: Peer,
@@ -119,23 +120,23 @@ impl Connection {
         &self.inner.peer
     }
 
-    /// The protocol that both sides speak on it.
+    /// Returns the negotiated ALPN protocol.
     pub fn alpn(&self) -> &'static str {
         self.inner.alpn
     }
 
-    /// As what the peer was let in.
+    /// Returns the access level at which the peer was admitted.
     pub fn access(&self) -> Access {
         self.inner.access
     }
 
-    /// A new stream. Waits while the peer has as many open as it allows. The
-    /// peer notices the stream with its first byte.
+    /// Opens a stream, waiting while the peer's stream limit is reached. The peer sees the stream
+    /// only once data is sent on it.
     pub async fn open_bi(&self) -> Result<(SendStream, RecvStream), ConnectionLost> {
         Ok(self.inner.quic.open_bi().await?)
     }
 
-    /// The next stream that the peer opens. Dropping the future loses none.
+    /// Accepts the next stream from the peer. Cancel-safe.
     pub async fn accept_bi(&self) -> Result<(SendStream, RecvStream), ConnectionLost> {
         Ok(self.inner.quic.accept_bi().await?)
     }
@@ -148,26 +149,26 @@ impl Connection {
         Ok(self.inner.quic.accept_uni().await?)
     }
 
-    /// A new stream of frames of at most `max_frame` bytes.
+    /// Opens a stream of frames of at most `max_frame` bytes.
     pub async fn open_framed(&self, max_frame: usize) -> Result<FramedStream, ConnectionLost> {
         let (send, receive) = self.open_bi().await?;
         Ok(FramedStream::new(self.clone(), send, receive, max_frame))
     }
 
-    /// The next stream that the peer opens, as frames of at most `max_frame` bytes.
+    /// Accepts the next stream from the peer, as frames of at most `max_frame` bytes.
     pub async fn accept_framed(&self, max_frame: usize) -> Result<FramedStream, ConnectionLost> {
         let (send, receive) = self.accept_bi().await?;
         Ok(FramedStream::new(self.clone(), send, receive, max_frame))
     }
 
-    /// Bytes that all streams of the peer's together may be ahead of their readers from now on. With as
-    /// much as each alone may be, no reader that has stopped holds up the others.
+    /// Sets the connection's receive window, in bytes. If it covers the windows of all streams, a
+    /// stalled reader cannot block the others.
     pub fn set_window(&self, bytes: u32) {
         self.inner.quic.set_receive_window(bytes.into());
     }
 
-    /// Unreliable and unordered. When the buffer is full the oldest unsent one
-    /// is dropped.
+    /// Sends an unreliable, unordered datagram. If the buffer is full, the oldest unsent one is
+    /// dropped.
     pub fn send_datagram(&self, datagram: Bytes) -> Result<(), DatagramError> {
         let got = datagram.len();
         self.inner
@@ -185,27 +186,27 @@ impl Connection {
             })
     }
 
-    /// The next datagram. Dropping the future loses none.
+    /// Receives the next datagram. Cancel-safe.
     pub async fn read_datagram(&self) -> Result<Bytes, ConnectionLost> {
         Ok(self.inner.quic.read_datagram().await?)
     }
 
-    /// Bytes, as the path allows now; at least 1,100 in practice.
+    /// Returns the maximum datagram size in bytes for the current path, at least 1,100 in practice.
     pub fn max_datagram_size(&self) -> Option<usize> {
         self.inner.quic.max_datagram_size()
     }
 
-    /// What the transport knows of the way to the peer.
+    /// Returns the transport's statistics for the path to the peer.
     pub(super) fn path(&self) -> PathStats {
         self.inner.quic.stats().path
     }
 
-    /// Smoothed round trip.
+    /// Returns the smoothed round-trip time.
     pub fn rtt(&self) -> Duration {
         self.inner.quic.rtt()
     }
 
-    /// What this side has sent until now.
+    /// Returns the traffic that this side has sent.
     pub fn sent(&self) -> Sent {
         let udp = self.inner.quic.stats().udp_tx;
         Sent {
@@ -214,17 +215,17 @@ impl Connection {
         }
     }
 
-    /// Why it is over, or `None` while it is up as far as this side knows.
+    /// Returns why the connection closed, or `None` while this side considers it open.
     pub fn lost(&self) -> Option<ConnectionLost> {
         self.inner.quic.close_reason().map(Into::into)
     }
 
-    /// Waits until it is over.
+    /// Waits until the connection closes.
     pub async fn closed(&self) -> ConnectionLost {
         self.inner.quic.closed().await.into()
     }
 
-    /// At once; what was sent and not yet acknowledged may be lost.
+    /// Closes the connection immediately. Unacknowledged data may be lost.
     pub fn close(&self, reason: &str) {
         self.refuse(&Refusal::new(RefusalCode::Done, reason));
     }
@@ -234,12 +235,12 @@ impl Connection {
         self.inner.quic.close(code, text);
     }
 
-    /// The certificates that the peer showed, its own first.
+    /// Returns the peer's certificate chain, leaf first.
     pub(crate) fn shown(&self) -> Vec<CertificateDer<'static>> {
         super::dial::certificates(&self.inner.quic)
     }
 
-    /// The first certificate that the peer showed, as DER.
+    /// Returns the peer's leaf certificate as DER.
     #[cfg(test)]
     pub(crate) fn peer_certificate(&self) -> Vec<u8> {
         self.shown()[0].to_vec()
@@ -248,8 +249,8 @@ impl Connection {
 
 impl Drop for Inner {
     fn drop(&mut self) {
-        // Streams keep the transport alive; without this, one left behind would
-        // hold a connection that no registry knows.
+        // Streams keep the transport alive. Without this, a leaked stream would hold a connection
+        // that is in no registry.
         self.quic.close(RefusalCode::Done.number(), b"");
     }
 }

@@ -1,4 +1,4 @@
-//! What this node shows of itself and whom it trusts, replaceable while in use.
+//! This node's certificate and trusted roots, replaceable at run time.
 
 use std::fmt;
 use std::sync::Arc;
@@ -11,14 +11,14 @@ use rustls::sign::CertifiedKey;
 
 use crate::identity::{IdentityError, NodeIdentity, provider};
 
-/// A shared cell with the node's identity, or none yet. Handshakes that begin
-/// after `replace` show the new certificate; connections that are up stay.
+/// A shared cell with the node's identity, if it has one. Handshakes that start after `replace`
+/// present the new certificate. Established connections stay open.
 #[derive(Clone)]
 pub struct Credentials {
     material: Arc<ArcSwapOption<Material>>,
 }
 
-/// An identity and what handshakes need of it, made once.
+/// An identity with the TLS objects derived from it, built once.
 pub(crate) struct Material {
     pub(crate) identity: Arc<NodeIdentity>,
     pub(crate) certified: Arc<CertifiedKey>,
@@ -33,15 +33,15 @@ impl Credentials {
         Ok(credentials)
     }
 
-    /// Of a node that has no certificate yet: it can dial to join, and refuses
-    /// to be dialled.
+    /// Creates credentials for a node that has no certificate yet. It can dial to join, and refuses
+    /// incoming connections.
     pub fn anonymous() -> Self {
         Self {
             material: Arc::new(ArcSwapOption::empty()),
         }
     }
 
-    /// A renewed certificate, a new role, more or fewer roots.
+    /// Replaces the identity after a renewal, a role change or a change of the roots.
     pub fn replace(&self, identity: NodeIdentity) -> Result<(), IdentityError> {
         let material = Material::new(identity)?;
         self.material.store(Some(Arc::new(material)));

@@ -1,4 +1,4 @@
-//! The calling half of the door.
+//! The client side of the QUIC endpoint.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use super::tls;
 use super::verify::{Expect, Finding, PeerVerifier, Trust};
 use crate::identity::{PeerIdentity, shown_key};
 
-/// Why there is no connection.
+/// A connection could not be established.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum DialError {
     #[error("{address} cannot be reached: {reason}")]
@@ -61,14 +61,14 @@ pub enum DialError {
     Closed,
 }
 
-/// One dial: whom, where, for what.
+/// The parameters of one dial.
 pub(crate) struct Call {
     pub(crate) expect: Expect,
     pub(crate) alpn: &'static str,
     pub(crate) deadline: Duration,
 }
 
-/// Tries each address that `address` stands for, until one answers.
+/// Tries each address that `address` resolves to, until one responds.
 pub(crate) async fn dial(
     shared: &Arc<Shared>,
     address: &Address,
@@ -169,7 +169,7 @@ async fn attempt(
     register(shared, quic, address, call)
 }
 
-/// As with those who dial us: registered first, then checked.
+/// Registers the connection before the admission check, as for incoming connections.
 fn register(
     shared: &Shared,
     quic: quinn::Connection,
@@ -214,7 +214,7 @@ fn verifier(shared: &Shared, expect: &Expect) -> Result<Arc<PeerVerifier>, DialE
     Ok(PeerVerifier::new(expect.clone(), trust))
 }
 
-/// The chain that the peer showed; empty when it showed none.
+/// Returns the peer's certificate chain, which is empty if it presented none.
 pub(crate) fn certificates(quic: &quinn::Connection) -> Vec<CertificateDer<'static>> {
     quic.peer_identity()
         .and_then(|identity| identity.downcast().ok())
@@ -222,7 +222,8 @@ pub(crate) fn certificates(quic: &quinn::Connection) -> Vec<CertificateDer<'stat
         .unwrap_or_default()
 }
 
-/// What a failed handshake means: our own finding, a refusal, an alert, silence.
+/// Classifies a failed handshake as a local verification failure, a refusal, a TLS alert or a
+/// timeout.
 fn explain(
     error: ConnectionError,
     address: SocketAddr,
@@ -275,8 +276,8 @@ fn found(finding: &Finding, address: String, expect: &Expect) -> DialError {
     }
 }
 
-/// The peer's transport or TLS gave up: the low byte of a code from 0x100 on is
-/// the TLS alert (RFC 8446, section 6).
+/// Classifies a close by the peer's transport or TLS layer. For codes from 0x100 on, the low byte
+/// is the TLS alert (RFC 8446, section 6).
 fn alert(
     code: TransportErrorCode,
     address: String,

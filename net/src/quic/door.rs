@@ -1,4 +1,4 @@
-//! One UDP socket, server and client at once, and everything that runs on it.
+//! The node's QUIC endpoint: one UDP socket that is both server and client.
 
 use std::fmt;
 use std::future::Future;
@@ -31,8 +31,8 @@ use super::tls;
 use super::verify::Expect;
 use crate::identity::{IdentityError, NodeIdentity, PeerIdentity};
 
-/// Cheap to clone. Dropping the last clone closes everything at once; `close`
-/// does it with a grace period.
+/// The node's QUIC endpoint. Cheap to clone. Dropping the last clone closes everything immediately,
+/// and `close` does so with a grace period.
 #[derive(Clone)]
 pub struct Door {
     owner: Arc<Owner>,
@@ -42,8 +42,7 @@ struct Owner {
     shared: Arc<Shared>,
 }
 
-/// What the door's own tasks use. They hold no `Owner`, so they do not keep the
-/// door open.
+/// State shared with the endpoint's own tasks. They hold no `Owner`, so they do not keep it open.
 pub(crate) struct Shared {
     pub(crate) endpoint: Endpoint,
     pub(crate) limits: Limits,
@@ -53,9 +52,9 @@ pub(crate) struct Shared {
     pub(crate) gate: SharedGate,
     pub(crate) registry: Arc<Registry>,
     pub(crate) tracker: TaskTracker,
-    /// No new connections, in or out.
+    /// Cancelled to stop new connections in both directions.
     pub(crate) stopping: CancellationToken,
-    /// Handlers that are still running are dropped.
+    /// Cancelled to drop the handlers that are still running.
     pub(crate) killed: CancellationToken,
     pub(crate) counters: Counters,
     admission: ArcSwapOption<Hook>,
@@ -70,18 +69,18 @@ pub(crate) struct Counters {
     pub(crate) refused: AtomicU64,
 }
 
-/// A look at the door.
+/// Statistics of the endpoint.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DoorStats {
-    /// Connections in both directions that are in use.
+    /// Open connections, in both directions.
     pub connections: usize,
-    /// Of these, incoming ones without a certificate.
+    /// Open incoming connections without a certificate.
     pub anonymous: usize,
-    /// Incoming handshakes under way.
+    /// Incoming handshakes in progress.
     pub pending: usize,
-    /// First packets that were answered with a demand to prove the address, ever.
+    /// Total number of first packets that were answered with a Retry for address validation.
     pub validated: u64,
-    /// Incoming connections that were refused or failed, ever.
+    /// Total number of incoming connections that were refused or failed.
     pub refused: u64,
 }
 
@@ -93,7 +92,7 @@ pub struct BindError {
     pub source: io::Error,
 }
 
-/// The protocols could not be put to use.
+/// The server's TLS configuration could not be built.
 #[derive(Debug, Error)]
 #[error("the TLS settings are not usable: {reason}")]
 pub struct ServeError {
@@ -101,13 +100,14 @@ pub struct ServeError {
 }
 
 impl Door {
-    /// Binds `listen`, wildcard or not. Nobody is let in before `serve`. Needs a
-    /// tokio runtime.
+    /// Binds `listen`, which may be a wildcard address. No connection is accepted before `serve`.
+    /// Must be called in a tokio runtime.
     pub fn bind(listen: SocketAddr, credentials: Credentials) -> Result<Self, BindError> {
         Self::bind_with(listen, credentials, Limits::default())
     }
 
-    /// For a node that is about to join: `adopt` makes it a member later.
+    /// Binds without a certificate, for a node that is about to join. `adopt` sets its identity
+    /// later.
     pub fn bind_anonymous(listen: SocketAddr) -> Result<Self, BindError> {
         Self::bind(listen, Credentials::anonymous())
     }
@@ -151,8 +151,8 @@ impl Door {
         })
     }
 
-    /// Speaks these protocols from now on, instead of those before. Connections
-    /// that are up stay; call `recheck` to have them judged anew.
+    /// Serves the protocols of `router`, replacing the previous ones. Established connections stay
+    /// open. Call `recheck` to authorize them again.
     pub fn serve(&self, router: Router) -> Result<(), ServeError> {
         let shared = self.shared();
         let mut config =
@@ -170,8 +170,7 @@ impl Door {
         Ok(())
     }
 
-    /// Shows and trusts this from the next handshake on: a first, renewed or
-    /// changed identity.
+    /// Uses a first, renewed or changed identity from the next handshake on.
     pub fn adopt(&self, identity: NodeIdentity) -> Result<(), IdentityError> {
         self.credentials().replace(identity)
     }
@@ -180,8 +179,8 @@ impl Door {
         &self.shared().credentials
     }
 
-    /// Asked about every node that comes in or is dialled, after its certificate
-    /// was verified. It must not block.
+    /// Sets the hook that authorizes every incoming or dialled node after its certificate has been
+    /// verified. The hook must not block.
     pub fn set_admission<A>(&self, admission: A)
     where
         A: Fn(&PeerIdentity, Access, &'static str) -> Result<(), Refusal> + Send + Sync + 'static,
@@ -190,8 +189,8 @@ impl Door {
         self.shared().admission.store(Some(Arc::new(hook)));
     }
 
-    /// Judges all live connections anew, by certificate and admission hook, and
-    /// closes those that would not be let in now. Gives their number.
+    /// Authorizes all open connections again, by certificate and admission hook. Closes those that
+    /// fail and returns their number.
     pub fn recheck(&self) -> usize {
         let shared = self.shared();
         let mut closed = 0;
@@ -204,8 +203,8 @@ impl Door {
         closed
     }
 
-    /// Closes the connections with nodes whose certificate hangs on no root that is trusted now. Gives their
-    /// number.
+    /// Closes the connections whose certificate no longer leads to a trusted root, and returns
+    /// their number.
     pub fn end_untrusted(&self) -> usize {
         let Some(identity) = self.credentials().identity() else {
             return 0;
@@ -225,8 +224,8 @@ impl Door {
         closed
     }
 
-    /// Closes all live connections with this node, in both directions. Gives
-    /// their number. It may come back unless the admission hook refuses it.
+    /// Closes all connections with this node, in both directions, and returns their number. The
+    /// node can reconnect unless the admission hook refuses it.
     pub fn disconnect(&self, node_id: &str) -> usize {
         let connections = self.shared().registry.of_node(node_id);
         let refusal = Refusal::new(RefusalCode::Disconnected, "disconnected by the cluster");
@@ -236,8 +235,8 @@ impl Door {
         connections.len()
     }
 
-    /// Dials `expect`, a node id, and speaks `alpn` with it. The node at the
-    /// other end is that one, and it has let us in, when this returns.
+    /// Connects to the node with the ID `expect`, using `alpn`. On success, the peer's identity is
+    /// verified and it has admitted this node.
     pub async fn connect(
         &self,
         address: impl Into<Address>,
@@ -249,7 +248,7 @@ impl Door {
         self.dial(address.into(), expect, alpn, deadline).await
     }
 
-    /// The same when only the address of a manager of our cluster is known.
+    /// Connects to any manager of this cluster, when only its address is known.
     pub async fn connect_any_manager(
         &self,
         address: impl Into<Address>,
@@ -260,8 +259,8 @@ impl Door {
         self.dial(address.into(), expect, alpn, deadline).await
     }
 
-    /// For joining: shows no certificate, and the other end must be a manager
-    /// under the root whose SHA-256 is `digest`.
+    /// Connects without a certificate, in order to join. The peer must be a manager under the root
+    /// whose SHA-256 is `digest`.
     pub async fn connect_pinned(
         &self,
         address: impl Into<Address>,
@@ -292,9 +291,9 @@ impl Door {
         }
     }
 
-    /// Closes all connections, gives handlers until `deadline` to end and then
-    /// drops them, and waits, within the same time, for peers to have been told.
-    /// Afterwards the port is free once all clones are gone.
+    /// Closes all connections. Handlers have until `deadline` to finish and are then dropped.
+    /// Within the same deadline, waits for peers to be notified. The port is released once all
+    /// clones are dropped.
     pub async fn close(&self, deadline: Duration) {
         let until = Instant::now() + deadline;
         let shared = self.shared();
@@ -310,12 +309,12 @@ impl Door {
         {
             tracing::debug!("closed before all peers were told");
         }
-        // Handlers may have clones of this door, which would hold the port for ever.
+        // Handlers may own clones of this endpoint, which would hold the port forever.
         shared.router.store(Arc::default());
         shared.admission.store(None);
     }
 
-    /// A task that ends with the door: it is dropped when the door closes.
+    /// Spawns a task that is dropped when the endpoint closes.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let stopping = self.shared().stopping.clone();
         self.shared().tracker.spawn(async move {
@@ -347,7 +346,8 @@ impl Door {
 }
 
 impl Shared {
-    /// What the certificate allows, and what has become of the node since.
+    /// Authorizes a connection by its certificate and by the admission hook, which knows the node's
+    /// current status.
     pub(crate) fn check_admission(&self, connection: &Connection) -> Result<(), Refusal> {
         let Some(peer) = &connection.peer().identity else {
             return Ok(());

@@ -1,4 +1,4 @@
-//! One stream as a plain connection of bytes: for protocols that were made for TCP.
+//! A QUIC stream as a plain byte stream, for protocols designed for TCP.
 
 use std::io;
 use std::pin::Pin;
@@ -9,25 +9,25 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::connection::{Connection, ConnectionLost};
 
-/// Reads what the peer writes and the other way round; each side may end its half first. Keeps its
-/// connection. What was not ended is when this is dropped.
+/// A bidirectional byte stream that either side can half-close. It keeps its connection open.
+/// Dropping it closes whatever is still open.
 #[derive(Debug)]
 pub struct Duplex {
     send: SendStream,
     receive: RecvStream,
-    /// Its half was ended: doing so again is no error.
+    /// The sending half was shut down. Shutting it down again is not an error.
     ended: bool,
     _connection: Connection,
 }
 
 impl Connection {
-    /// A new stream. The peer notices it with its first byte.
+    /// Opens a stream. The peer sees it only once data is sent on it.
     pub async fn open_duplex(&self) -> Result<Duplex, ConnectionLost> {
         let streams = self.open_bi().await?;
         Ok(Duplex::new(self, streams))
     }
 
-    /// The next stream that the peer opens. Dropping the future loses none.
+    /// Accepts the next stream from the peer. Cancel-safe.
     pub async fn accept_duplex(&self) -> Result<Duplex, ConnectionLost> {
         let streams = self.accept_bi().await?;
         Ok(Duplex::new(self, streams))

@@ -1,26 +1,27 @@
-//! How a message is cut out of a stream: its length as four bytes, big-endian, and so many bytes. Pure.
+//! Message framing: a four-byte big-endian length, followed by that many bytes. Pure.
 //!
-//! The length is there because a stream whose sender goes away ends as if it were finished: half a message must
-//! not pass for a whole one.
+//! The length is needed because a stream whose sender disappears ends as if it were finished, and a
+//! partial message must not pass for a complete one.
 
 use bytes::{Buf, Bytes, BytesMut};
 
 const HEADER: usize = 4;
 
-/// A message of so many bytes is more than is taken.
+/// A message exceeds the size limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct TooLarge {
     pub(super) got: usize,
 }
 
-/// What stands before a message of that length; `None` where four bytes cannot say it.
+/// Encodes the header for a message of `length` bytes, or returns `None` if the length does not fit
+/// in four bytes.
 pub(super) fn header(length: usize) -> Option<Bytes> {
     let length = u32::try_from(length).ok()?;
     Some(Bytes::copy_from_slice(&length.to_be_bytes()))
 }
 
-/// Takes a message off the front of what has come, once all of it has. Memory grows with that, not with what was
-/// announced.
+/// Removes the first message from `buffer` once it is complete. Memory grows with the data
+/// received, not with the announced length.
 pub(super) fn take(buffer: &mut BytesMut, max: usize) -> Result<Option<Bytes>, TooLarge> {
     let Some(header) = buffer.first_chunk::<HEADER>() else {
         return Ok(None);

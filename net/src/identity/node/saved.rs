@@ -1,4 +1,4 @@
-//! An identity in a directory.
+//! Storage of an identity in a directory.
 
 use std::path::Path;
 
@@ -7,16 +7,17 @@ use crate::identity::files;
 use crate::identity::key::NodeKey;
 use crate::identity::peer::{self, PeerIdentity};
 
-/// Key and chain together, so that a crash cannot leave one without the other.
+/// The key and the chain share a file, so that a crash cannot leave one without the other.
 const NODE_FILE: &str = "node.pem";
 const ROOTS_FILE: &str = "ca.pem";
 
 impl NodeIdentity {
-    /// Writes two files into `directory`, which must exist: the key with the
-    /// chain, readable by the owner only, and the roots. Each is replaced whole
-    /// and is on disk when this returns. Blocks.
+    /// Writes two files into `directory`, which must exist: the key with the chain, readable only
+    /// by the owner, and the roots. Each is replaced atomically and is durable when this returns.
+    /// Blocks.
     ///
-    /// `written_key` is what stands for the private key: its PEM, or that sealed, in lines of text.
+    /// `written_key` is the stored form of the private key: its PEM, or the encrypted PEM as lines
+    /// of text.
     pub fn save(&self, directory: &Path, written_key: &str) -> Result<(), IdentityError> {
         let write = |name: &str, mode, contents: &str| {
             files::write_atomically(directory, name, mode, contents).map_err(|source| {
@@ -33,8 +34,8 @@ impl NodeIdentity {
         write(NODE_FILE, 0o600, &node)
     }
 
-    /// What `save` wrote, or `None` when nothing was saved there. `open` makes PEM of what stands
-    /// for the private key, or says why it cannot. Blocks.
+    /// Loads what `save` wrote, or returns `None` if nothing is saved there. `open` converts the
+    /// stored form of the private key to PEM, or returns the reason why it cannot. Blocks.
     pub fn load(
         directory: &Path,
         open: impl FnOnce(&str) -> Result<String, String>,
@@ -48,7 +49,7 @@ impl NodeIdentity {
         Self::from_pem(chain, NodeKey::from_pem(&key)?, &roots).map(Some)
     }
 
-    /// Who the node saved there is, for which its private key is not needed. Blocks.
+    /// Returns the subject of the saved certificate, without needing the private key. Blocks.
     pub fn saved_subject(directory: &Path) -> Result<Option<PeerIdentity>, IdentityError> {
         let Some(node) = read(directory, NODE_FILE)? else {
             return Ok(None);
@@ -68,7 +69,7 @@ fn read(directory: &Path, name: &str) -> Result<Option<String>, IdentityError> {
     })
 }
 
-/// What stands for the key, and the chain.
+/// Splits the file into the stored key and the chain.
 fn split(node: &str) -> (&str, &str) {
     node.split_at(node.find("-----BEGIN CERTIFICATE").unwrap_or(node.len()))
 }
