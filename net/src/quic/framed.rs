@@ -1,4 +1,4 @@
-//! A long-lived stream of messages, each in a `frame`: sessions, logs, replication.
+//! A long-lived stream of framed messages, for sessions, logs and replication.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -12,12 +12,12 @@ use tokio::time::timeout;
 use super::connection::{Connection, ConnectionLost};
 use super::frame::{self, TooLarge};
 
-/// How long a peer may take no byte at all before sending gives up.
+/// A send fails if the peer accepts no data for this long.
 const STALL: Duration = Duration::from_secs(10);
 
 const READ_AT_MOST: usize = 64 << 10;
 
-/// Tells the other side that its frame was too large.
+/// Stream error code for a frame that is too large.
 const TOO_LARGE: VarInt = VarInt::from_u32(1);
 
 /// Both directions of a stream.
@@ -27,14 +27,14 @@ pub struct FramedStream {
     receiver: FramedReceiver,
 }
 
-/// Dropping it without `finish` after a cancelled `send` leaves the peer with a
-/// torn frame, which it reports as such.
+/// The sending half of a framed stream. Dropping it without `finish` after a cancelled `send`
+/// leaves a partial frame, which the peer reports as torn.
 pub struct FramedSender {
     stream: SendStream,
     max_frame: usize,
-    /// Parts of frames that are not with the transport yet.
+    /// Parts of frames that have not been passed to the transport yet.
     pending: VecDeque<Bytes>,
-    /// Keeps the connection up as long as the stream is in use.
+    /// Keeps the connection open as long as the stream is in use.
     connection: Connection,
 }
 
@@ -96,15 +96,15 @@ impl FramedStream {
         self.receiver.recv().await
     }
 
-    /// For two tasks, one per direction.
+    /// Splits the stream, so that each direction can have its own task.
     pub fn split(self) -> (FramedSender, FramedReceiver) {
         (self.sender, self.receiver)
     }
 }
 
 impl FramedSender {
-    /// Returns when the transport has the frame; waits while the peer is behind.
-    /// If the future is dropped, the frame goes out with the next `send`, whole.
+    /// Sends a frame and returns once the transport has accepted it, waiting under backpressure. If
+    /// the future is dropped, the next `send` completes the frame.
     pub async fn send(&mut self, frame: Bytes) -> Result<(), FrameError> {
         let too_large = FrameError::TooLarge {
             got: frame.len(),
@@ -119,10 +119,10 @@ impl FramedSender {
         self.flush().await
     }
 
-    /// Sends what a dropped `send` left and ends this direction.
+    /// Flushes what a cancelled `send` left, and closes this direction.
     pub async fn finish(mut self) -> Result<(), FrameError> {
         self.flush().await?;
-        // It fails only when the peer has ended the stream already.
+        // This fails only if the peer has already closed the stream.
         let _ = self.stream.finish();
         Ok(())
     }
@@ -140,8 +140,8 @@ impl FramedSender {
 }
 
 impl FramedReceiver {
-    /// The next frame, or `None` when the peer has ended the stream between two.
-    /// Dropping the future loses nothing.
+    /// Receives the next frame, or `None` if the peer closed the stream between frames.
+    /// Cancel-safe.
     pub async fn recv(&mut self) -> Result<Option<Bytes>, FrameError> {
         loop {
             if let Some(frame) = self.take_frame()? {
@@ -161,7 +161,7 @@ impl FramedReceiver {
 
     fn take_frame(&mut self) -> Result<Option<Bytes>, FrameError> {
         frame::take(&mut self.buffer, self.max_frame).map_err(|TooLarge { got }| {
-            // It fails only when the stream is over already.
+            // This fails only if the stream is already closed.
             let _ = self.stream.stop(TOO_LARGE);
             FrameError::TooLarge {
                 got,

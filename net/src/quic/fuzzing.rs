@@ -1,4 +1,4 @@
-//! Messages cut out of a stream that comes in pieces.
+//! Fuzz target for message framing on a stream that arrives in chunks.
 
 use bytes::BytesMut;
 
@@ -6,7 +6,7 @@ use super::frame;
 
 const MOST: usize = 1 << 20;
 
-/// The first byte is the length of the pieces. Whatever it is, the messages are what stands in the stream.
+/// The first byte is the chunk size. Whatever it is, the decoded messages must match the stream.
 pub fn frames(bytes: &[u8]) -> Option<()> {
     let (pieces, stream) = bytes.split_first()?;
     let mut buffer = BytesMut::new();

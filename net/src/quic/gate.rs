@@ -1,8 +1,8 @@
-//! How many strangers may stand in the doorway.
+//! Limits the number of concurrent handshakes from unauthenticated peers.
 //!
-//! A handshake costs this side memory and a signature before it knows who is
-//! there. `Gate` counts those under way and decides about the next one; it is
-//! plain data, `SharedGate` puts it behind a lock with guards that count down.
+//! A handshake costs this side memory and a signature before it knows the peer's identity. `Gate`
+//! is plain data that counts the handshakes in progress and decides about the next one.
+//! `SharedGate` puts it behind a lock and hands out permits that are released on drop.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
@@ -10,20 +10,20 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::limits::Limits;
 
-/// What to do with a peer's first packet.
+/// The decision about a peer's first packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Admit,
-    /// Make it prove its address first.
+    /// Require address validation first.
     Validate,
     Refuse,
 }
 
-/// As what a place is taken.
+/// The category that a permit counts against.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Place {
-    /// A handshake whose source address may be forged. Not counted by address,
-    /// or a forger could use up somebody else's places.
+    /// A handshake whose source address may be spoofed. It is not counted per address, because a
+    /// spoofer could use up another host's quota.
     Unproven,
     Proven,
     Anonymous,
@@ -53,7 +53,7 @@ impl Gate {
         }
     }
 
-    /// About a first packet from `address`.
+    /// Decides about a first packet from `address`.
     pub(crate) fn judge(&self, address: IpAddr, proven: bool) -> Verdict {
         let limits = &self.limits;
         if !proven {
@@ -71,7 +71,7 @@ impl Gate {
         }
     }
 
-    /// Whether one more peer without a certificate may stay.
+    /// Returns whether one more connection without a certificate is allowed.
     pub(crate) fn has_room_for_anonymous(&self, address: IpAddr) -> bool {
         self.anonymous.has_room(
             address,
@@ -128,7 +128,8 @@ impl Counter {
     }
 }
 
-/// An IPv6 host commonly owns a /64, so that is what counts as one address.
+/// Returns the key for per-address limits. An IPv6 host commonly owns a /64, so that counts as one
+/// address.
 fn network(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(v6) => {
@@ -142,7 +143,7 @@ fn network(address: IpAddr) -> IpAddr {
 #[derive(Clone, Debug)]
 pub(crate) struct SharedGate(Arc<Mutex<Gate>>);
 
-/// A place taken; given back on drop.
+/// A permit, released on drop.
 #[derive(Debug)]
 pub(crate) struct Pass {
     gate: SharedGate,
@@ -159,7 +160,7 @@ impl SharedGate {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A place for a handshake, or what to do instead.
+    /// Returns a permit for a handshake, or the action to take instead.
     pub(crate) fn knock(&self, address: IpAddr, proven: bool) -> Result<Pass, Verdict> {
         let mut gate = self.lock();
         match gate.judge(address, proven) {

@@ -1,22 +1,22 @@
-//! The word with which an accepting node says: you are in.
+//! The hello message, with which the accepting node confirms admission.
 //!
-//! In TLS 1.3 the side that dials is done before the other side has looked at its
-//! certificate. So the accepting side, once it has decided, opens a stream and
-//! sends this; only then does the dialling side count the connection as up.
+//! In TLS 1.3 the client finishes its handshake before the server has checked its certificate. The
+//! server therefore opens a stream and sends the hello once it has admitted the client. Only then
+//! does the client consider the connection established.
 
 use quinn::ConnectionError;
 
-/// Raised only when nodes of the old version could not go on from here.
+/// Raised only when nodes of the old version could not continue after the hello.
 const VERSION: u8 = 1;
 
-/// What later versions may append is ignored, up to this many bytes.
+/// Maximum length in bytes. Anything that later versions append within it is ignored.
 const MAX_LEN: usize = 1024;
 
 #[derive(Debug)]
 pub(crate) enum HelloError {
-    /// The connection is over; before the hello the reason may be a TLS alert.
+    /// The connection closed. Before the hello, the reason may be a TLS alert.
     Lost(ConnectionError),
-    /// The peer speaks, but not like this.
+    /// The peer sent an invalid hello.
     Strange { reason: String },
 }
 

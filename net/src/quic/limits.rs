@@ -1,53 +1,54 @@
-//! What a door allows, and the transport settings that follow from it.
+//! The QUIC endpoint's limits, and the transport settings derived from them.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use quinn::{AckFrequencyConfig, IdleTimeout, MtuDiscoveryConfig, TransportConfig, VarInt};
 
-/// Bounds of a door. The defaults suit a cluster's control traffic.
+/// Limits of the QUIC endpoint. The defaults suit a cluster's control traffic.
 #[derive(Clone, Debug)]
 pub struct Limits {
-    /// From a peer's first packet until it is admitted or refused.
+    /// Deadline from a peer's first packet until it is admitted or refused.
     pub handshake_timeout: Duration,
-    /// With so many handshakes of unproven source under way, others must first
-    /// show that they can receive at their address (one round trip, no state here).
+    /// With this many handshakes from unvalidated addresses in progress, further peers must
+    /// validate their address first. That costs one round trip and no local state.
     pub validate_above: usize,
-    /// Handshakes under way from proven addresses, in all.
+    /// Maximum number of concurrent handshakes from validated addresses.
     pub max_pending: usize,
-    /// The same from one IPv4 address or IPv6 /64.
+    /// The same limit per IPv4 address or IPv6 /64.
     pub max_pending_per_address: usize,
-    /// Admitted connections without a certificate, in all.
+    /// Maximum number of admitted connections without a certificate.
     pub max_anonymous: usize,
-    /// The same from one IPv4 address or IPv6 /64.
+    /// The same limit per IPv4 address or IPv6 /64.
     pub max_anonymous_per_address: usize,
     /// A connection without a certificate is closed after this time.
     pub anonymous_lifetime: Duration,
-    /// Connections with one node, counted when it opens another.
+    /// Maximum number of connections with one node, checked when it opens another.
     pub max_connections_per_node: usize,
-    /// A packet is sent after so much silence, so that live connections stay up.
+    /// Idle time after which a keepalive packet is sent.
     pub keep_alive: Duration,
-    /// A connection is lost after so much silence. Longer than `keep_alive`.
+    /// Silence after which a connection is lost. Must be longer than `keep_alive`.
     pub idle_timeout: Duration,
-    /// How long an acknowledgement may wait for something to travel with, when only one packet is
-    /// owed one. `quinn` asks its peer for no more than a round trip, or 25 ms where that is shorter.
+    /// Maximum delay of the acknowledgement of a single packet, so that it can piggyback on other
+    /// data. `quinn` requests at most one round trip from its peer, or 25 ms if the round trip is
+    /// shorter.
     pub ack_delay: Duration,
-    /// Round trip assumed before one is measured: how soon a lost first packet
-    /// is sent again (after three times this).
+    /// Round-trip time assumed before the first measurement. A lost first packet is retransmitted
+    /// after three times this.
     pub initial_rtt: Duration,
-    /// Bytes that one stream may be ahead of its reader.
+    /// Receive window of one stream, in bytes.
     pub stream_window: u32,
-    /// Bytes that all streams of a connection may be ahead of their readers.
+    /// Receive window of a connection across all its streams, in bytes.
     pub connection_window: u32,
-    /// The same for peers without a certificate and for those not yet admitted.
+    /// The connection's receive window for peers without a certificate and those not yet admitted.
     pub anonymous_window: u32,
-    /// Streams in both directions that a peer may have open at once.
+    /// Maximum number of bidirectional streams that a peer may have open.
     pub max_bidi_streams: u32,
-    /// Streams in one direction that a peer may have open at once.
+    /// Maximum number of unidirectional streams that a peer may have open.
     pub max_uni_streams: u32,
-    /// Bytes of datagrams held for a reader, and the same for sending.
+    /// Size of each of the datagram receive and send buffers, in bytes.
     pub datagram_buffer: usize,
-    /// Bytes asked for as the UDP socket's buffers; the kernel may give less.
+    /// Requested size of the UDP socket's buffers, in bytes. The kernel may grant less.
     pub socket_buffer: usize,
 }
 
@@ -77,21 +78,22 @@ impl Default for Limits {
     }
 }
 
-/// Streams a peer without a certificate may have open at once.
+/// Maximum number of streams that a peer without a certificate may have open.
 pub(crate) const ANONYMOUS_STREAMS: u32 = 4;
 
-/// What of a UDP packet its headers leave on a way that carries 1,500 bytes.
+/// Maximum UDP payload on a path with an MTU of 1,500 bytes.
 pub(super) const LARGEST_PAYLOAD: u16 = 1_472;
 
-/// Packets kept for one handshake that this side has not looked at yet, bytes.
+/// Buffer for the packets of one handshake that has not been accepted yet, in bytes.
 const INCOMING_BUFFER: u64 = 32 << 10;
 
-/// How exactly the largest packet of a path is looked for, bytes. More than half of the way from the
-/// least to what Ethernet takes: so that is tried first, and mostly one probe is enough instead of four.
+/// Precision of MTU discovery, in bytes. It exceeds half the distance from the minimum to
+/// Ethernet's MTU, so that size is tried first, and one probe is usually enough instead of four.
 const PACKET_STEP: u16 = 137;
 
 impl Limits {
-    /// For connections we open: we know whom we called before it can send.
+    /// Returns the settings for outgoing connections, where the peer is authenticated before it can
+    /// send.
     pub(crate) fn client_transport(&self) -> Arc<TransportConfig> {
         let mut transport = self.transport();
         transport
@@ -101,8 +103,8 @@ impl Limits {
         Arc::new(transport)
     }
 
-    /// For connections that others open: no stream at all until the peer is
-    /// admitted, and little room for what it sends.
+    /// Returns the settings for incoming connections: no streams and a small window until the peer
+    /// is admitted.
     pub(crate) fn server_transport(&self) -> Arc<TransportConfig> {
         let mut transport = self.transport();
         transport
@@ -118,7 +120,7 @@ impl Limits {
             .max_incoming(self.max_pending)
             .incoming_buffer_size(INCOMING_BUFFER)
             .incoming_buffer_size_total(64 * INCOMING_BUFFER)
-            // The address that was checked at the start is the one that stays.
+            // Keep the peer at the address that was checked at the start.
             .migration(false);
     }
 

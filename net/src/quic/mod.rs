@@ -1,12 +1,11 @@
-//! The one door: everything between nodes goes through one UDP port.
+//! The QUIC transport that carries all control traffic between nodes over one UDP port.
 //!
-//! [`Door`] owns the socket and is server and client on it. The ALPN names the
-//! protocol, [`Router`] says who may speak it, and both sides know who the other
-//! is before a byte of it passes. On top: [`call`] for one question and one answer,
-//! [`FramedStream`] for sessions, datagrams for gossip, and [`Pool`] for standing
-//! connections to many nodes.
+//! [`Door`] is the endpoint, which owns the socket and is both server and client. The ALPN selects
+//! the protocol, [`Router`] decides who may use it, and both sides are authenticated before any of
+//! its data passes. On top of that are [`call`] for a request and its response, [`FramedStream`]
+//! for sessions, datagrams for gossip, and [`Pool`] for persistent connections to many nodes.
 //!
-//! Whoever builds the daemon makes one `Door` and closes it last.
+//! The daemon creates one `Door` and closes it last.
 
 mod accept;
 mod address;

@@ -1,9 +1,8 @@
-//! How large packets may be on the way to another node.
+//! Measures the path MTU to another node.
 //!
-//! QUIC finds that out for itself: it sends larger and larger packets that nobody
-//! on the way may cut into pieces, and sees which are acknowledged. So it needs no
-//! router that says what is too large. Here a connection is given something to
-//! do while it does so, and asked for what it found.
+//! QUIC discovers it by sending increasingly large packets that may not be fragmented, and
+//! observing which are acknowledged. It therefore does not depend on ICMP from routers. This module
+//! keeps a connection busy during the discovery and reads the result.
 
 use std::time::Duration;
 
@@ -14,19 +13,20 @@ use super::limits::LARGEST_PAYLOAD;
 
 /// IPv4 and UDP headers, in bytes.
 const HEADERS: u16 = 28;
-/// A packet is known to be lost when later ones have arrived.
+/// Interval between filler datagrams. A probe is detected as lost only once later packets have
+/// arrived.
 const BEAT: Duration = Duration::from_millis(50);
-/// Beats without another attempt after which the search is over.
+/// Number of intervals without a new probe after which discovery is complete.
 const QUIET: u32 = 40;
-/// Beats after which it is given up.
+/// Number of intervals after which the measurement is abandoned.
 const MOST: u32 = 400;
-/// The other end of a search goes away after so much silence.
+/// Idle timeout on the responding side.
 const IDLE: Duration = Duration::from_secs(5);
 
-/// The largest IPv4 packet, in bytes, that comes through to the other end, whose
-/// handler must be [`be_measured`]. No more than 1,500, and where that is too much
-/// up to 137 less than the truth. `None`: the connection was lost. Ways of IPv6 are
-/// not measured, for there senders are told what is too large.
+/// Returns the size in bytes of the largest IPv4 packet that reaches the peer, whose handler must
+/// be [`be_measured`]. The result is at most 1,500, and on a narrower path up to 137 bytes below
+/// the true value. Returns `None` if the connection is lost or discovery does not finish. IPv6
+/// paths are not measured, because senders there are notified of oversized packets.
 pub async fn measure_path(connection: &Connection) -> Option<u16> {
     let address = connection.peer().addr.ip().to_canonical();
     if address.is_ipv6() {
@@ -42,19 +42,19 @@ pub async fn measure_path(connection: &Connection) -> Option<u16> {
             return Some(path.current_mtu + HEADERS);
         }
         quiet = match path.sent_plpmtud_probes == attempts {
-            // One must have been made.
+            // At least one probe must have been sent.
             true if attempts > 0 => quiet + 1,
             _ => 0,
         };
         attempts = path.sent_plpmtud_probes;
-        // One that is lost is as good as one that is not.
+        // It does not matter whether the datagram arrives.
         let _ = connection.send_datagram(Bytes::from_static(b"."));
         tokio::time::sleep(BEAT).await;
     }
     None
 }
 
-/// Takes part in the search of who has opened the connection, until that is over.
+/// Serves the responding side of a measurement until it is over.
 pub async fn be_measured(connection: Connection) {
     while let Ok(Ok(_)) = tokio::time::timeout(IDLE, connection.read_datagram()).await {}
     connection.close("idle");

@@ -1,8 +1,7 @@
-//! Standing connections to many nodes, dialled when first needed.
+//! A pool of persistent connections to many nodes, dialled on first use.
 //!
-//! Callers name a node and a protocol. Those who want the same one share its
-//! connection, and share the dial while there is none. `Slot` decides what to do
-//! next; it is plain data.
+//! Callers name a node and a protocol. Callers of the same pair share its connection, or share the
+//! dial while there is none. `Slot` is plain data that decides the next step.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -20,19 +19,19 @@ use super::door::Door;
 use super::rpc::{self, CallError};
 use super::verify::Expect;
 
-/// How a pool dials.
+/// Dial settings of a pool.
 #[derive(Clone, Copy, Debug)]
 pub struct PoolOptions {
-    /// One attempt. Short, since a fresh one finds a node that has come back
-    /// sooner than an old one whose repeats are spaced further and further.
+    /// Timeout of one attempt. It is short, because a new attempt finds a restarted node sooner
+    /// than an old one whose retransmissions have backed off.
     pub dial_timeout: Duration,
-    /// Pause after a failed dial, doubled each time up to `max_backoff`; each is
-    /// spread by a factor of 0.5 to 1.5.
+    /// Backoff after a failed dial, doubled each time up to `max_backoff`, with a jitter factor of
+    /// 0.5 to 1.5.
     pub min_backoff: Duration,
     pub max_backoff: Duration,
 }
 
-/// Cheap to clone.
+/// A connection pool. Cheap to clone.
 #[derive(Clone)]
 pub struct Pool {
     shared: Arc<PoolShared>,
@@ -49,7 +48,7 @@ struct Node {
     slots: HashMap<&'static str, Slot>,
 }
 
-/// The state of one (node, protocol).
+/// The connection state of one pair of node and protocol.
 #[derive(Default)]
 enum Slot {
     #[default]
@@ -66,7 +65,7 @@ enum Slot {
 /// A dial that several callers wait for.
 type Shared = watch::Receiver<Option<Result<Connection, DialError>>>;
 
-/// What a caller does next.
+/// A caller's next step.
 enum Step {
     Use(Connection),
     Wait(Shared),
@@ -94,13 +93,13 @@ impl Pool {
         }
     }
 
-    /// For connections that are not to be shared.
+    /// Returns the endpoint, for connections that are not to be shared.
     pub fn door(&self) -> &Door {
         &self.shared.door
     }
 
-    /// Where the node is from now on. If that is new, connections to the old
-    /// address are no longer handed out.
+    /// Sets the node's address. If it changes, connections to the old address are no longer handed
+    /// out.
     pub fn set_address(&self, node_id: &str, address: impl Into<Address>) {
         let address = address.into();
         let mut nodes = self.shared.lock();
@@ -122,8 +121,8 @@ impl Pool {
         drop(removed);
     }
 
-    /// The live connection, or a new one. After a failed dial there is a short
-    /// pause for all; who cannot wait it out gets that dial's error.
+    /// Returns the open connection, or dials a new one. After a failed dial, all callers wait for a
+    /// short backoff. A caller whose deadline is sooner gets that dial's error.
     pub async fn get(
         &self,
         node_id: &str,
@@ -150,8 +149,8 @@ impl Pool {
         }
     }
 
-    /// [`call`](super::call) over the node's connection. A connection that turns
-    /// out to be dead before anything was sent is replaced once.
+    /// Makes a [`call`](super::call) over the node's connection. Retries once on a new connection
+    /// if the first one was dead before anything was sent.
     pub async fn call(
         &self,
         node_id: &str,
@@ -180,7 +179,7 @@ impl Pool {
 }
 
 impl PoolShared {
-    /// Looks at the slot and, if it is this caller's to do, starts a dial.
+    /// Returns the caller's next step, starting a dial if one is due.
     fn step(self: &Arc<Self>, node_id: &str, alpn: &'static str) -> Result<Step, DialError> {
         let mut nodes = self.lock();
         let node = nodes.get_mut(node_id).ok_or_else(|| DialError::NoAddress {
@@ -209,7 +208,7 @@ impl PoolShared {
         Ok(Step::Wait(dialling))
     }
 
-    /// Keeps the outcome, unless the node got another address meanwhile.
+    /// Stores the outcome of a dial, unless the node's address has changed meanwhile.
     fn settle(&self, target: &Target, pause: Duration, outcome: &Result<Connection, DialError>) {
         let mut nodes = self.lock();
         let Some(node) = nodes
@@ -246,7 +245,7 @@ impl PoolShared {
 }
 
 impl Slot {
-    /// `None`: it is time to dial.
+    /// Returns the next step, or `None` if it is time to dial.
     fn next(&self, now: Instant) -> Option<Step> {
         match self {
             Self::Up(connection) if connection.lost().is_none() => {
@@ -266,7 +265,7 @@ impl Slot {
         }
     }
 
-    /// How long to pause if the dial that begins now fails.
+    /// Returns the backoff to use if the dial that starts now fails.
     fn next_pause(&self, options: &PoolOptions) -> Duration {
         match self {
             Self::Failed { pause, .. } => (*pause * 2).min(options.max_backoff),

@@ -1,36 +1,36 @@
-//! Why one side will not talk to the other, in a form both understand.
+//! The reasons for refusing or closing a connection, as sent to the peer.
 
 use std::fmt;
 
 use quinn::VarInt;
 
-/// Longest explanation that is sent or believed, bytes.
+/// Maximum length of an explanation that is sent or accepted, in bytes.
 const MAX_TEXT: usize = 200;
 
-/// Sent as the reason for which a connection is closed.
+/// The reason that is sent when a connection is closed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
     pub code: RefusalCode,
-    /// For people; no control characters, at most 200 bytes.
+    /// A human-readable explanation of at most 200 bytes, without control characters.
     pub text: String,
 }
 
 /// The kinds of refusal. The numbers are part of the protocol: never reuse one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum RefusalCode {
-    /// The peer is done; not a refusal.
+    /// A normal close, not a refusal.
     Done,
-    /// The protocol is for nodes of the cluster, and no certificate was shown.
+    /// The protocol is for nodes of the cluster, and no certificate was presented.
     CertificateRequired,
-    /// The protocol is for managers, and the certificate says worker.
+    /// The protocol is for managers, and the certificate is a worker's.
     ManagerRequired,
-    /// The certificate is good, but its node was removed or demoted.
+    /// The certificate is valid, but its node was removed or demoted.
     NotAdmitted,
-    /// Too many connections; worth another try later.
+    /// There are too many connections. Retry later.
     Busy,
-    /// The certificate is of another cluster.
+    /// The certificate belongs to another cluster.
     OtherCluster,
-    /// The peer does not speak this protocol (now).
+    /// The peer does not currently serve this protocol.
     UnknownProtocol,
     /// The peer is stopping.
     ShuttingDown,
@@ -50,8 +50,8 @@ impl Refusal {
         }
     }
 
-    /// For admission hooks: this node was removed, or is no longer what its
-    /// certificate says.
+    /// Creates the refusal that an admission hook returns for a node that was removed or no longer
+    /// has its certificate's role.
     pub fn not_admitted(text: impl Into<String>) -> Self {
         Self::new(RefusalCode::NotAdmitted, text)
     }
@@ -110,7 +110,8 @@ impl RefusalCode {
     }
 }
 
-/// What a peer says ends up in logs and terminals: no control characters.
+/// Truncates a peer's text and replaces control characters, because it ends up in logs and
+/// terminals.
 pub(crate) fn printable(text: &[u8]) -> String {
     String::from_utf8_lossy(&text[..text.len().min(MAX_TEXT)])
         .chars()

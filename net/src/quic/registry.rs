@@ -1,6 +1,6 @@
-//! The connections that are up, by the node at the other end.
+//! The open connections, by peer node.
 //!
-//! It holds them weakly: a connection that nobody uses closes, registered or not.
+//! The registry holds weak references, so it does not keep an unused connection open.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -30,7 +30,7 @@ pub(crate) struct Registration {
 }
 
 impl Registry {
-    /// A number for a connection that is about to be made and then `insert`ed.
+    /// Reserves an ID for a connection that is about to be created and inserted.
     pub(crate) fn reserve(self: &Arc<Self>, node: Option<&str>) -> Registration {
         let mut state = self.lock();
         state.next += 1;
@@ -96,7 +96,7 @@ impl Drop for Registration {
     }
 }
 
-/// Outside the lock: dropping the last handle of a connection locks again.
+/// Must be called outside the lock, because dropping a connection's last handle takes the lock.
 fn upgrade(weak: Vec<Weak<Inner>>) -> Vec<Connection> {
     weak.iter()
         .filter_map(Weak::upgrade)

@@ -1,9 +1,8 @@
-//! How a restarted node tells its peers that it knows nothing of their connections.
+//! Stateless resets, with which a restarted node notifies peers that their connections are gone.
 //!
-//! A killed process cannot close its connections, and over UDP nobody else does it
-//! for it: peers would wait for their idle timeout. QUIC's stateless reset cures
-//! that if the process that comes back can prove to be the same node. So the key
-//! of that proof is derived from the node's own private key.
+//! A killed process cannot close its connections, and with UDP the kernel does not either, so peers
+//! would wait for their idle timeout. QUIC's stateless reset avoids that if the new process can
+//! prove that it is the same node. The reset key is therefore derived from the node's private key.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,16 +15,17 @@ use subtle::ConstantTimeEq;
 use super::credentials::Credentials;
 use crate::identity::NodeKey;
 
-/// Bytes. Enough that no id is ever used twice: a repeated one would let whoever
-/// saw its reset break the later connection.
+/// Length of connection IDs in bytes, enough that none is ever reused. Anyone who saw the reset for
+/// an ID could break a later connection with the same ID.
 const CONNECTION_ID_LEN: usize = 12;
 
-/// Resets answer packets larger than themselves, so they amplify nothing, and a
-/// manager that restarts owes one to each of thousands of nodes.
+/// Minimum interval between resets. It can be short because resets are smaller than the packets
+/// that they answer and so amplify nothing, and a restarted manager owes one to each of thousands
+/// of nodes.
 const MIN_RESET_INTERVAL: Duration = Duration::from_millis(1);
 
-/// Endpoint settings. Connections from before the node has an identity end by their idle timeout where the
-/// process was killed and restarted.
+/// Returns the endpoint settings. If the process is killed and restarted, connections from before
+/// the node had an identity end only by their idle timeout.
 pub(crate) fn endpoint_config(credentials: Credentials) -> EndpointConfig {
     let mut config = EndpointConfig::new(Arc::new(ResetKey {
         credentials,
@@ -45,12 +45,12 @@ fn derive(key: &NodeKey) -> [u8; 32] {
         .into()
 }
 
-/// SHA-256 over the secret and the connection id. Peers see only 16 bytes of it,
-/// for ids of one length, so a keyed hash needs no more than that.
+/// Computes SHA-256 over the secret and the connection ID. That is enough for a keyed hash, because
+/// IDs have a fixed length and peers see only 16 bytes of the result.
 struct ResetKey {
-    /// Looked at each time: a node that joins has no key when its socket is bound.
+    /// Read on each use, because a joining node has no key when its socket is bound.
     credentials: Credentials,
-    /// The secret until then.
+    /// The secret used until the node has a key.
     nameless: [u8; 32],
 }
 

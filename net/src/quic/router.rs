@@ -1,4 +1,4 @@
-//! Which protocols this node speaks, and with whom.
+//! The protocols that this node serves, and who may use them.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,10 +12,10 @@ use super::connection::Connection;
 use super::refusal::{Refusal, RefusalCode};
 use crate::identity::{PeerIdentity, Role};
 
-/// Who may use a protocol. Each includes those after it.
+/// The peers that may use a protocol. Each level includes the ones after it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Access {
-    /// Anyone, also without a certificate. Who shows one shows a valid one.
+    /// Any peer, even without a certificate. A certificate that is presented must be valid.
     Anonymous,
     /// Nodes of this cluster.
     Node,
@@ -23,7 +23,7 @@ pub enum Access {
     Manager,
 }
 
-/// Protocols by ALPN, each with its access and its handler.
+/// Protocols by ALPN, each with its access level and its handler.
 #[derive(Clone, Default)]
 pub struct Router {
     routes: BTreeMap<&'static str, Route>,
@@ -37,8 +37,8 @@ pub(crate) struct Route {
 
 pub(crate) type Handler = Arc<dyn Fn(Connection) -> BoxFuture<'static, ()> + Send + Sync>;
 
-/// Asked before a node is let in, and again at any time. The access tells as what
-/// the node comes: a demoted manager is still a node. The last is the protocol.
+/// The hook that authorizes a node at admission and at any later time. Its arguments are the peer,
+/// the access level that it claims (a demoted manager is still a node), and the protocol.
 pub(crate) type Admission =
     dyn Fn(&PeerIdentity, Access, &'static str) -> Result<(), Refusal> + Send + Sync;
 
@@ -47,10 +47,10 @@ impl Router {
         Self::default()
     }
 
-    /// Adds a protocol; one with the same name is replaced. The handler runs as a
-    /// task of the door, once per connection, and is dropped when the door closes.
-    /// It keeps its connection as long as the peer is to have it: dropping the
-    /// last clone closes it, and what was not yet acknowledged is lost.
+    /// Adds a protocol, replacing one with the same name. The handler runs as a task of the
+    /// endpoint, once per connection, and is dropped when the endpoint closes. It must keep the
+    /// connection for as long as the peer needs it: dropping the last clone closes it and loses
+    /// unacknowledged data.
     #[must_use]
     pub fn route<H, F>(mut self, alpn: &'static str, access: Access, handler: H) -> Self
     where
@@ -81,8 +81,8 @@ impl fmt::Debug for Router {
     }
 }
 
-/// Whether a peer with this certificate may come in at all; what has happened to
-/// the node since it was signed is for the admission hook to say.
+/// Checks whether the certificate grants `access`. The admission hook accounts for changes since
+/// the certificate was signed.
 pub(crate) fn check_access(
     access: Access,
     peer: Option<&PeerIdentity>,

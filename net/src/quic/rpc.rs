@@ -1,4 +1,4 @@
-//! One question, one answer, each in a `frame` on a stream of its own.
+//! Remote calls: one framed request and one framed response on a dedicated stream.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -16,19 +16,19 @@ use super::connection::{Connection, ConnectionLost, Peer};
 use super::dial::DialError;
 use super::frame::{self, TooLarge};
 
-/// How long a caller may take to send a request or to take the answer.
+/// Deadline for the client to send a request, and to read the response.
 const TRANSFER: Duration = Duration::from_secs(10);
 
 const READ_AT_MOST: usize = 64 << 10;
 
-/// Stream codes; part of the protocol.
+/// Stream error codes, which are part of the protocol.
 const TOO_LARGE: VarInt = VarInt::from_u32(1);
 const UNREADABLE: VarInt = VarInt::from_u32(2);
 
-/// Why there is no answer.
+/// A call failed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum CallError {
-    /// Nothing was sent: worth another try at once.
+    /// Nothing was sent, so the call can be retried immediately.
     #[error("the connection was lost before the request was sent")]
     NotSent(#[source] ConnectionLost),
     /// The request may or may not have been carried out.
@@ -44,13 +44,13 @@ pub enum CallError {
     /// The peer's handler failed. The request may have been carried out.
     #[error("the peer gave up on the request")]
     GivenUp,
-    /// From [`super::Pool::call`] only: nothing was sent.
+    /// Only from [`super::Pool::call`]. Nothing was sent.
     #[error("there is no connection to the node")]
     NoConnection(#[source] DialError),
 }
 
 impl CallError {
-    /// Whether the request certainly was not carried out.
+    /// Returns whether the request was certainly not executed.
     pub fn was_not_carried_out(&self) -> bool {
         matches!(
             self,
@@ -59,8 +59,8 @@ impl CallError {
     }
 }
 
-/// Asks and waits for the answer, at most until `deadline` from now. An answer of
-/// more than `max_response` bytes is refused without being read.
+/// Sends a request and waits for the response, for at most `deadline`. A response of more than
+/// `max_response` bytes is refused without being read.
 pub async fn call(
     connection: &Connection,
     request: Bytes,
@@ -72,11 +72,11 @@ pub async fn call(
         .unwrap_or(Err(CallError::Timeout { within: deadline }))
 }
 
-/// Answers calls until the connection is over, and says why it is.
+/// Serves calls until the connection closes, and returns the reason.
 ///
-/// At most `limit_concurrent` handlers run at once; further calls wait. Requests
-/// of more than `max_request` bytes are refused without being read. When this
-/// returns or is dropped, so are handlers that still run.
+/// At most `limit_concurrent` handlers run at once, and further calls wait. Requests of more than
+/// `max_request` bytes are refused without being read. Running handlers are dropped when this
+/// returns or is dropped.
 pub async fn serve_calls<H, F>(
     connection: Connection,
     limit_concurrent: usize,
@@ -120,8 +120,8 @@ async fn ask(
     let lost = || connection.lost().unwrap_or(ConnectionLost::Here);
     match write(&mut send, request).await {
         Ok(()) => {}
-        // A server may answer, or refuse, before it has read everything: what it
-        // says is on the other direction.
+        // A server may respond or refuse before it has read everything. Its response is on the
+        // other half of the stream.
         Err(Transfer::Stopped) => {}
         Err(Transfer::TooLarge { .. }) => return Err(CallError::RequestTooLarge { got }),
         Err(_) => return Err(CallError::Lost(lost())),
@@ -153,23 +153,23 @@ async fn answer<F>(
         Ok(Err(_)) | Err(_) => return refuse(send, receive, UNREADABLE),
     };
     let response = handler(request).await;
-    // If it fails, the caller has gone: there is nobody to tell.
+    // A failure means that the client has gone, so there is no one to report it to.
     let _ = timeout(TRANSFER, write(&mut send, response)).await;
 }
 
-/// Both calls fail only on streams that the peer has ended already.
+/// Aborts both halves of a stream. That fails only if the peer has already closed them.
 fn refuse(mut send: SendStream, mut receive: RecvStream, code: VarInt) {
     let _ = send.reset(code);
     let _ = receive.stop(code);
 }
 
-/// How moving a message can fail.
+/// The ways in which transferring a message can fail.
 #[derive(Debug, PartialEq, Eq)]
 enum Transfer {
     TooLarge {
         got: usize,
     },
-    /// Ended within a message.
+    /// The stream ended within a message.
     Torn,
     Reset(VarInt),
     Stopped,
@@ -186,7 +186,7 @@ async fn write(stream: &mut SendStream, message: Bytes) -> Result<(), Transfer> 
             WriteError::Stopped(_) => Transfer::Stopped,
             _ => Transfer::Lost,
         })?;
-    // It fails only when the peer stopped the stream meanwhile.
+    // This fails only if the peer has stopped the stream meanwhile.
     let _ = stream.finish();
     Ok(())
 }
@@ -196,8 +196,8 @@ async fn read(stream: &mut RecvStream, max: usize) -> Result<Bytes, Transfer> {
     loop {
         let whole = frame::take(&mut buffer, max);
         if let Some(message) = whole.map_err(|TooLarge { got }| Transfer::TooLarge { got })? {
-            // The stream's end mostly came with it. Dropped before that is read, it tells its sender to stop,
-            // in a packet that wants an acknowledgement.
+            // The end of the stream usually arrives with the message. Dropping the stream before
+            // reading it would send STOP_SENDING, in a packet that needs an acknowledgement.
             let _ = stream.read_chunk(1, true).now_or_never();
             return Ok(message);
         }

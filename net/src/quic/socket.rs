@@ -6,8 +6,8 @@ use std::net::{SocketAddr, UdpSocket};
 use nix::sys::socket::{setsockopt, sockopt};
 use socket2::{Domain, Protocol, Socket, Type};
 
-/// Binds, with larger buffers where the kernel lets us: a burst from many peers
-/// that overflows the default 200 kB is loss for all of them.
+/// Binds the socket, with larger buffers if the kernel allows. A burst from many peers that
+/// overflows the default 200 kB causes loss for all of them.
 pub(crate) fn bind(address: SocketAddr, buffer: usize) -> io::Result<UdpSocket> {
     let socket = Socket::new(
         Domain::for_address(address),
@@ -24,7 +24,7 @@ pub(crate) fn bind(address: SocketAddr, buffer: usize) -> io::Result<UdpSocket> 
     Ok(socket.into())
 }
 
-/// With CAP_NET_ADMIN beyond the system's maximum, else up to it.
+/// Enlarges the buffers: beyond the system's maximum with `CAP_NET_ADMIN`, otherwise up to it.
 fn enlarge(socket: &Socket, buffer: usize) {
     let receive = setsockopt(socket, sockopt::RcvBufForce, &buffer)
         .or_else(|_| setsockopt(socket, sockopt::RcvBuf, &buffer));

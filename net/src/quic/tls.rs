@@ -1,8 +1,7 @@
 //! TLS settings of both sides: version 1.3 only, no resumption, no early data.
 //!
-//! A resumed session would skip the check of the certificate, and early data can
-//! be replayed; both save a fraction of a millisecond on connections that stand
-//! for days.
+//! A resumed session would skip certificate verification, and early data can be replayed. Both
+//! would save only a fraction of a millisecond on connections that last for days.
 
 use std::sync::Arc;
 
@@ -23,7 +22,7 @@ use super::credentials::Credentials;
 use super::verify::PeerVerifier;
 use crate::identity::provider;
 
-/// For all protocols at once; certificates and roots are looked up in
+/// Builds the server configuration for all protocols. Certificates and roots are read from
 /// `credentials` at each handshake.
 pub(crate) fn server_config(
     credentials: &Credentials,
@@ -42,7 +41,8 @@ pub(crate) fn server_config(
     Ok(quinn::ServerConfig::with_crypto(Arc::new(quic)))
 }
 
-/// For one dial. Without `credentials`, no certificate is shown.
+/// Builds the client configuration for one dial. Without `credentials`, no certificate is
+/// presented.
 pub(crate) fn client_config(
     credentials: Option<&Credentials>,
     verifier: Arc<PeerVerifier>,
@@ -66,7 +66,7 @@ pub(crate) fn client_config(
     Ok(quinn::ClientConfig::new(Arc::new(quic)))
 }
 
-/// rustls' questions, answered from whatever the credentials are at the moment.
+/// Implements the rustls callbacks from the current credentials.
 #[derive(Debug)]
 struct Current(Credentials);
 
@@ -98,8 +98,8 @@ impl ResolvesClientCert for Current {
     }
 }
 
-/// One verifier for all protocols: no certificate is fine here, a bad one never.
-/// Who needs one is the router's decision.
+/// One verifier for all protocols. It accepts a missing certificate but never an invalid one. The
+/// router decides which protocols require one.
 impl ClientCertVerifier for Current {
     fn client_auth_mandatory(&self) -> bool {
         false

@@ -1,4 +1,4 @@
-//! Whether the node that answered is the one we called.
+//! Verifies that the responding node is the one that was dialled.
 
 use std::sync::{Arc, OnceLock};
 
@@ -13,25 +13,25 @@ use rustls::{
 
 use crate::identity::{PeerIdentity, Role, provider, server_name, sha256};
 
-/// Whom we expect at the other end.
+/// The expected identity of the peer.
 #[derive(Clone, Debug)]
 pub(crate) enum Expect {
-    /// This node of our cluster.
+    /// The node of this cluster with this ID.
     Node(String),
-    /// Any manager of our cluster.
+    /// Any manager of this cluster.
     Manager,
     /// Any manager of the cluster whose root has this SHA-256.
     ManagerUnder([u8; 32]),
 }
 
-/// Whom we trust, taken from our own identity.
+/// The trusted roots and cluster ID, from this node's own identity.
 #[derive(Clone, Debug)]
 pub(crate) struct Trust {
     pub(crate) roots: Arc<RootCertStore>,
     pub(crate) cluster: String,
 }
 
-/// What was wrong with the certificate that we were shown.
+/// The reason why the peer's certificate was rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Finding {
     NotTrusted { reason: String },
@@ -40,8 +40,8 @@ pub(crate) enum Finding {
     WrongRoot,
 }
 
-/// Judges one server's certificate and keeps what it found, because TLS itself
-/// only tells that something was wrong.
+/// Verifies one server's certificate and records the reason for a rejection, because TLS reports
+/// only that it failed.
 #[derive(Debug)]
 pub(crate) struct PeerVerifier {
     expect: Expect,
@@ -51,7 +51,7 @@ pub(crate) struct PeerVerifier {
 }
 
 impl Expect {
-    /// The server name to ask for.
+    /// Returns the TLS server name to request.
     pub(crate) fn server_name(&self) -> String {
         match self {
             Self::Node(id) => server_name(id),
@@ -121,7 +121,7 @@ impl ServerCertVerifier for PeerVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        // The server name was derived from `expect`, which is what we check.
+        // The server name was derived from `expect`, which is checked instead.
         self.judge(end_entity, intermediates, now)
             .map(|()| ServerCertVerified::assertion())
             .map_err(|finding| {
@@ -171,8 +171,8 @@ impl Finding {
     }
 }
 
-/// The root with this digest, out of what the server itself sent. That it sent
-/// the root proves nothing; that its own certificate hangs on it does.
+/// Finds the root with this digest in the chain that the server sent. Sending the root proves
+/// nothing, so the server's certificate must then be verified against it.
 fn pinned_root(sent: &[CertificateDer<'_>], digest: &[u8; 32]) -> Result<RootCertStore, Finding> {
     let root = sent
         .iter()
@@ -209,7 +209,7 @@ fn identity(end_entity: &CertificateDer<'_>) -> Result<PeerIdentity, Finding> {
         .map_err(|error| not_trusted(error.to_string()))
 }
 
-/// A worker must not pass for a manager: it would learn join secrets.
+/// Requires the manager role. A worker that posed as a manager would learn join secrets.
 fn must_be_manager(peer: &PeerIdentity) -> Result<(), Finding> {
     if peer.role == Role::Manager {
         return Ok(());

@@ -1,9 +1,9 @@
-//! TLS over TCP: how people's clients reach managers from elsewhere, and how nodes reach others outside.
+//! TLS over TCP, from remote clients to managers and from nodes to external servers.
 //!
-//! Managers hold the cluster's authority, so [`Reception`] makes its certificate with each handshake,
-//! for the very address and name that were dialled: there is nothing to renew, to store or to
-//! configure for a new address. [`Visitor`] is the other end; both prove who they are. [`call_outside`] is
-//! for everybody else's servers.
+//! Managers hold the cluster's CA, so the server side, [`Reception`], issues its certificate during
+//! each handshake, for the address and name that the client dialled. Nothing has to be renewed,
+//! stored or configured for a new address. [`Visitor`] is the client side, and both sides
+//! authenticate. [`call_outside`] connects to servers outside the cluster.
 
 mod outward;
 mod reception;
@@ -13,5 +13,5 @@ pub use outward::call_outside;
 pub use reception::{Guest, Predecessor, Reception};
 pub use visitor::{Visitor, VisitorError};
 
-/// Both directions of a connection.
+/// A TLS connection over TCP.
 pub type Stream = tokio_rustls::TlsStream<tokio::net::TcpStream>;

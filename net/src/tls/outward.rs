@@ -1,4 +1,4 @@
-//! This machine as a client of somebody who belongs to no cluster, known by a root that the machine trusts.
+//! A TLS client for servers outside the cluster, verified against the host's trusted roots.
 
 use std::fs;
 use std::io;
@@ -15,9 +15,9 @@ use tokio_rustls::TlsConnector;
 use super::Stream;
 use crate::identity::provider;
 
-/// Names a file with other roots, as OpenSSL has it.
+/// The environment variable that names another file of roots, as in OpenSSL.
 const VARIABLE: &str = "SSL_CERT_FILE";
-/// Where distributions keep theirs: Debian, Fedora, SUSE, Red Hat, Alpine.
+/// The root bundles of Debian, Fedora, SUSE, Red Hat and Alpine.
 const BUNDLES: [&str; 5] = [
     "/etc/ssl/certs/ca-certificates.crt",
     "/etc/pki/tls/certs/ca-bundle.crt",
@@ -26,7 +26,7 @@ const BUNDLES: [&str; 5] = [
     "/etc/ssl/cert.pem",
 ];
 
-/// Connects and checks that it is one of that name. It has no deadline of its own.
+/// Connects to `host` and verifies its certificate for that name. Applies no timeout.
 pub async fn call_outside(host: &str, port: u16) -> io::Result<Stream> {
     let roots = tokio::task::spawn_blocking(trusted).await;
     call(host, port, roots.map_err(io::Error::other)??).await
@@ -46,7 +46,7 @@ async fn call(host: &str, port: u16, roots: RootCertStore) -> io::Result<Stream>
     Ok(connector.connect(name, stream).await?.into())
 }
 
-/// The machine's roots, as they are now. Blocks on the disk.
+/// Loads the host's current roots. Blocks on disk I/O.
 fn trusted() -> io::Result<RootCertStore> {
     let named = std::env::var_os(VARIABLE).map(PathBuf::from);
     let mut files = named.into_iter().chain(BUNDLES.map(PathBuf::from));
@@ -58,7 +58,7 @@ fn trusted() -> io::Result<RootCertStore> {
     };
     let pem = fs::read(&file)?;
     let mut roots = RootCertStore::empty();
-    // One that nobody can read is no reason to trust none.
+    // Skip unparsable certificates instead of rejecting the whole bundle.
     roots.add_parsable_certificates(CertificateDer::pem_slice_iter(&pem).flatten());
     match roots.is_empty() {
         true => Err(io::Error::other(format!(
@@ -100,7 +100,7 @@ mod tests {
         let server = tokio::spawn(async move {
             for _ in 0..2 {
                 let (stream, _) = listener.accept().await.unwrap();
-                // Whoever does not trust it hangs up.
+                // A client that does not trust the certificate disconnects.
                 if let Ok(mut stream) = acceptor.accept(stream).await {
                     stream.write_all(b"hello").await.unwrap();
                     stream.shutdown().await.unwrap();

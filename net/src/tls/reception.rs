@@ -1,4 +1,4 @@
-//! A manager's end.
+//! The TLS server side, on a manager.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -23,27 +23,28 @@ use tokio_rustls::TlsAcceptor;
 use super::Stream;
 use crate::identity::{Ca, fingerprint, provider};
 
-/// For how long a certificate is valid that is made for one handshake.
+/// Lifetime of a certificate that is issued for one handshake.
 const VALIDITY: Duration = Duration::from_secs(24 * 3600);
 
-/// Lets in whoever has a certificate of the cluster's authority, or none at all.
+/// A TLS acceptor that admits clients with a certificate from the cluster's CA, or with none.
 pub struct Reception {
     ca: Ca,
     cluster_id: String,
-    /// Of this process alone.
+    /// A key that only this process has.
     key: KeyPair,
-    /// Addresses and DNS names that clients call this manager by and that it cannot see itself.
+    /// Additional addresses and DNS names by which clients reach this manager, and which it cannot
+    /// see itself.
     names: Vec<String>,
     verifier: Arc<dyn ClientCertVerifier>,
-    /// The root, signed by the one before it, for clients that know no other.
+    /// The root, cross-signed by its predecessor, for clients that trust only that one.
     cross_signed: Option<CertificateDer<'static>>,
 }
 
-/// The root before the present one, in PEM.
+/// The previous root, in PEM.
 #[derive(Clone, Copy, Debug)]
 pub struct Predecessor<'a> {
     pub root_pem: &'a str,
-    /// The present root, signed by it.
+    /// The current root, signed by the previous one.
     pub cross_signed_pem: &'a str,
 }
 
@@ -55,17 +56,17 @@ impl fmt::Debug for Reception {
     }
 }
 
-/// Somebody whom the authority knows, or a stranger who does not claim to be anybody. Whether it is to be served is
-/// for the caller to say.
+/// An accepted client, either authenticated by the CA or anonymous. The caller must authorize it.
 #[derive(Debug)]
 pub struct Guest {
     pub stream: Stream,
-    /// Of its certificate, if it has one.
+    /// The fingerprint of the client's certificate, if it presented one.
     pub fingerprint: Option<[u8; 32]>,
 }
 
 impl Reception {
-    /// Certificates from before the root was replaced are good as long as their fingerprint is.
+    /// Creates the acceptor. Client certificates under the `former` root still pass the handshake,
+    /// and stay usable as long as their fingerprint is authorized.
     pub fn new(
         ca: Ca,
         cluster_id: &str,
@@ -99,7 +100,7 @@ impl Reception {
         }))
     }
 
-    /// The handshake. It has no deadline of its own.
+    /// Performs the handshake. Applies no timeout.
     pub async fn accept(self: &Arc<Self>, stream: TcpStream) -> io::Result<Guest> {
         let fitting = Fitting {
             reception: self.clone(),
@@ -110,7 +111,7 @@ impl Reception {
             .map_err(io::Error::other)?
             .with_client_cert_verifier(self.verifier.clone())
             .with_cert_resolver(Arc::new(fitting));
-        // A resumed session would skip the check of the certificate.
+        // A resumed session would skip certificate verification.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
         let stream = TlsAcceptor::from(Arc::new(config)).accept(stream).await?;
@@ -122,7 +123,7 @@ impl Reception {
         })
     }
 
-    /// A certificate for what was dialled.
+    /// Issues a certificate for the dialled address and the requested name.
     fn certify(&self, dialled: IpAddr, asked: Option<&str>) -> Result<CertifiedKey, String> {
         let mut names: BTreeSet<String> = self.names.iter().cloned().collect();
         names.insert(dialled.to_string());
@@ -139,7 +140,7 @@ impl Reception {
     }
 }
 
-/// Answers one handshake.
+/// The certificate resolver for one handshake.
 #[derive(Debug)]
 struct Fitting {
     reception: Arc<Reception>,

@@ -1,4 +1,4 @@
-//! A client's end.
+//! The TLS client side, for connecting to a manager.
 
 use std::io;
 use std::sync::Arc;
@@ -15,13 +15,13 @@ use tokio_rustls::TlsConnector;
 use super::Stream;
 use crate::identity::provider;
 
-/// Calls managers and proves who it is. Cheap to clone.
+/// A TLS connector that authenticates to managers with a client certificate. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Visitor {
     config: Arc<ClientConfig>,
 }
 
-/// Why a certificate, its key or the root cannot be used.
+/// The certificate, its key or the root cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{what} cannot be used: {reason}")]
 pub struct VisitorError {
@@ -31,7 +31,7 @@ pub struct VisitorError {
 }
 
 impl Visitor {
-    /// From the contents of the three files that Docker's client has.
+    /// Creates a connector from the contents of the three files that Docker's client uses.
     pub fn from_pem(ca: &[u8], certificate: &[u8], key: &[u8]) -> Result<Self, VisitorError> {
         let unusable = |what, reason: String| VisitorError { what, reason };
         let mut roots = RootCertStore::empty();
@@ -54,7 +54,7 @@ impl Visitor {
         })
     }
 
-    /// Connects to a manager and checks that it is one of that name. It has no deadline of its own.
+    /// Connects to a manager and verifies its certificate for `host`. Applies no timeout.
     pub async fn call(&self, host: &str, port: u16) -> io::Result<Stream> {
         let name = ServerName::try_from(host.to_owned())
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;

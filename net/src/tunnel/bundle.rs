@@ -1,4 +1,4 @@
-//! Messages to the network, many in one call.
+//! Batched sending of UDP messages with generic segmentation offload (GSO).
 
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
@@ -7,14 +7,14 @@ use std::time::Duration;
 use quinn_udp::{Transmit, UdpSockRef, UdpSocketState};
 use rustix::event::{PollFd, PollFlags, poll};
 
-/// Of all messages of one call, in bytes: less than a packet can have, which
-/// is what the kernel makes of them first.
+/// Maximum size of a batch in bytes. It must be below the maximum packet size, because the kernel
+/// first treats the batch as one packet.
 const MOST: usize = 60_000;
-/// For the socket's buffer to have room. After it a message is dropped, as a
-/// network does.
+/// Time to wait for space in the socket's buffer. After that the message is dropped, as a network
+/// would.
 const PATIENCE: Duration = Duration::from_millis(20);
 
-/// A UDP socket that sends and receives many messages in one call.
+/// A UDP socket that sends and receives messages in batches.
 #[derive(Debug)]
 pub(super) struct Socket {
     pub(super) udp: UdpSocket,
@@ -27,8 +27,8 @@ impl Socket {
         Ok(Self { udp, state })
     }
 
-    /// Sends one message, or many of one length of which the last may be
-    /// shorter. What cannot be sent is lost, as in any network.
+    /// Sends one message, or several of `segment_size` bytes, of which the last may be shorter.
+    /// Messages that cannot be sent are dropped.
     pub(super) fn send(&self, to: SocketAddr, contents: &[u8], segment_size: Option<usize>) {
         let transmit = Transmit {
             destination: to,
@@ -57,7 +57,7 @@ impl Socket {
     }
 }
 
-/// Messages to one peer, of one length.
+/// A batch of equally long messages to one peer.
 #[derive(Debug)]
 pub(super) struct Bundle {
     bytes: Vec<u8>,
@@ -68,7 +68,7 @@ pub(super) struct Bundle {
 }
 
 impl Bundle {
-    /// For messages of at most `longest` bytes.
+    /// Creates a batch for messages of at most `longest` bytes.
     pub(super) fn new(longest: usize) -> Self {
         Self {
             bytes: vec![0; MOST + longest],
@@ -79,8 +79,8 @@ impl Bundle {
         }
     }
 
-    /// Adds what `write` makes in the buffer that it is given, and returns the
-    /// length of; sends what was there before where the two do not go together.
+    /// Adds the message that `write` puts into the given buffer, and whose length it returns.
+    /// Flushes first if the message cannot join the current batch.
     pub(super) fn add(
         &mut self,
         socket: &Socket,
@@ -95,7 +95,7 @@ impl Bundle {
             return;
         }
         if length > self.length && self.messages > 0 {
-            // It stands behind the others and goes to the front of the next.
+            // The longer message cannot join this batch. Move it to the front of the next one.
             let begin = self.filled;
             self.flush(socket);
             self.bytes.copy_within(begin..begin + length, 0);

@@ -1,4 +1,4 @@
-//! The device by which packets enter the tunnel.
+//! The network device through which packets enter the tunnel.
 
 use std::io;
 use std::net::IpAddr;
@@ -13,10 +13,10 @@ use tun_rs::{DeviceBuilder, SyncDevice};
 use super::TunnelWant;
 use crate::overlay::NetlinkError;
 
-/// What it is called on every host.
+/// The device's name on every host.
 pub const DEVICE: &str = "swr-tunnel";
 
-/// Makes the device. It goes when it is dropped.
+/// Creates the TUN device, which is removed when it is dropped.
 pub(super) fn make(mtu: u16) -> io::Result<SyncDevice> {
     let device = DeviceBuilder::new()
         .name(DEVICE)
@@ -27,7 +27,7 @@ pub(super) fn make(mtu: u16) -> io::Result<SyncDevice> {
     Ok(device)
 }
 
-/// Gives the device its address, and brings it up.
+/// Assigns the device's address and brings it up.
 pub(super) async fn set_up(want: &TunnelWant) -> Result<(), NetlinkError> {
     let (handle, _connection) = connect()?;
     let link = find(&handle).await?;
@@ -46,7 +46,7 @@ pub(super) async fn set_up(want: &TunnelWant) -> Result<(), NetlinkError> {
     }
 }
 
-/// Makes the device of the kernel's own WireGuard, in the place of any other.
+/// Creates the kernel WireGuard device, replacing any other device of that name.
 pub(super) async fn make_kernels() -> Result<(), NetlinkError> {
     let (handle, _connection) = connect()?;
     if let Some(link) = find(&handle).await? {
@@ -59,8 +59,7 @@ pub(super) async fn make_kernels() -> Result<(), NetlinkError> {
     Ok(made.execute().await?)
 }
 
-/// Removes the device if it is that of the kernel's own WireGuard. Any other goes
-/// with its process.
+/// Removes the device if it is a kernel WireGuard device. A TUN device disappears with its process.
 pub(super) async fn remove_kernels() -> Result<(), NetlinkError> {
     let (handle, _connection) = connect()?;
     match find(&handle).await? {

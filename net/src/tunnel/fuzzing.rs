@@ -1,4 +1,4 @@
-//! What comes through a tunnel's port, and what is made of the packets in it.
+//! Fuzz targets for messages on the tunnel's port and for coalescing the packets in them.
 
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::sync::LazyLock;
@@ -8,7 +8,7 @@ use super::peers::{Peers, Sorted};
 use super::train::Train;
 use super::{PrivateKey, TunnelPeer, TunnelWant};
 
-/// Longer than any packet with what the kernel wants before it.
+/// Larger than any packet with its virtio header.
 const LONGEST: usize = (1 << 16) + 64;
 
 static PEERS: LazyLock<Peers> = LazyLock::new(|| {
@@ -33,7 +33,8 @@ static PEERS: LazyLock<Peers> = LazyLock::new(|| {
     Peers::new(&want, &Peers::default())
 });
 
-/// A message of WireGuard. Nobody without a key can make one that is more than understood.
+/// Processes a WireGuard message. Without a key, a message may parse but must never decrypt to a
+/// packet.
 pub fn tunnel_message(bytes: &[u8]) -> Option<()> {
     let from = SocketAddr::from(([192, 0, 2, 2], 2378));
     let mut buffer = vec![0; bytes.len().max(LONGEST_CONTROL)];
@@ -45,7 +46,7 @@ pub fn tunnel_message(bytes: &[u8]) -> Option<()> {
     Some(())
 }
 
-/// Packets, each behind its length in two bytes, on their way to the kernel.
+/// Coalesces packets for the kernel. Each is prefixed with a two-byte length.
 pub fn packets(bytes: &[u8]) -> Option<()> {
     let (mut train, mut rest, mut joined) = (Train::default(), bytes, 0);
     while let Some((length, after)) = rest.split_first_chunk::<2>() {

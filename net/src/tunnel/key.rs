@@ -1,4 +1,4 @@
-//! Keys of tunnel ends: X25519, as WireGuard has them.
+//! WireGuard's X25519 keys.
 
 use std::fmt;
 use std::str::FromStr;
@@ -10,23 +10,23 @@ use thiserror::Error;
 
 const LENGTH: usize = 32;
 
-/// The secret half. Never shown, not even by `Debug`.
+/// A private key. `Debug` does not show it.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct PrivateKey([u8; LENGTH]);
 
-/// The half that peers know a tunnel's end by.
+/// The public key by which peers identify a host.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct PublicKey([u8; LENGTH]);
 
-/// Text that is no key.
+/// A string is not a valid key.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("a tunnel key is {} hexadecimal digits", 2 * LENGTH)]
 pub struct KeyError;
 
 impl PrivateKey {
-    /// A new one.
+    /// Generates a random key.
     pub fn generate() -> Self {
         let mut bytes = [0; LENGTH];
         rand::rng().fill_bytes(&mut bytes);
@@ -55,7 +55,7 @@ impl PublicKey {
         self.0
     }
 
-    /// Enough of it to tell it from others.
+    /// Returns a prefix that is long enough to identify the key.
     pub(super) fn short(self) -> String {
         self.to_string()[..8].to_owned()
     }

@@ -1,12 +1,13 @@
-//! Encryption below the overlays: WireGuard between hosts.
+//! WireGuard encryption between hosts, underneath the overlays.
 //!
-//! Each host has an address inside the tunnels; the overlays' VXLAN ends are
-//! there, so that layer 2 does not know how it is carried. One protocol, two ways:
-//! [`KernelTunnel`] configures the kernel's own, [`Tunnel`] is the protocol in user
-//! space for kernels that do not have it: a TUN device, a UDP socket and a thread
-//! each way. Any two hosts understand each other, since `want` says for both which
-//! keys are used. `key`, `want`, `train` and `peers` are data; `pair` is one session
-//! by `boringtun`; `bundle` and `pump` move packets.
+//! Each host has an address inside the tunnel and uses it as its VTEP, so layer 2 is unaware of the
+//! encryption. There are two implementations. [`KernelTunnel`] configures the kernel's. [`Tunnel`]
+//! runs the protocol in user space for kernels without it, with a TUN device, a UDP socket and one
+//! thread per direction. Any two hosts interoperate, because `want` defines for both
+//! implementations which keys are used.
+//!
+//! `key`, `want`, `train` and `peers` are plain data, `pair` is one `boringtun` session, and
+//! `bundle` and `pump` move packets.
 
 mod bundle;
 mod device;

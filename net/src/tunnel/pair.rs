@@ -1,4 +1,4 @@
-//! One key of ours and one of a peer: a WireGuard session and its successors.
+//! The WireGuard sessions between one local key and one key of a peer.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -9,32 +9,32 @@ use boringtun::noise::{Tunn, TunnResult};
 
 use super::{PrivateKey, PublicKey};
 
-/// The longest message that is no data: a handshake's first.
+/// Size of the largest non-data message, the handshake initiation.
 pub(super) const LONGEST_CONTROL: usize = 148;
-/// What a data message adds to a packet.
+/// Bytes that a data message adds to a packet.
 pub(super) const OVERHEAD: usize = 32;
 
-/// Who talks to whom.
+/// The local and the remote key of a session.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct PairId {
     pub(super) ours: PrivateKey,
     pub(super) theirs: PublicKey,
 }
 
-/// What a received message came to.
+/// The result of processing a received message.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Received {
-    /// A packet of so many bytes, in the caller's buffer.
+    /// A decrypted packet of this length, in the caller's buffer.
     Packet(usize),
-    /// A message of the protocol itself, authentic.
+    /// An authenticated protocol message.
     Control,
-    /// Not by the peer, or not readable.
+    /// The message is malformed or not from the peer.
     Refused,
 }
 
 pub(super) struct Pair {
     pub(super) id: PairId,
-    /// What the peer names us by, in messages to us.
+    /// The receiver index that the peer puts in its messages to this host.
     pub(super) index: u32,
     session: Mutex<Tunn>,
 }
@@ -45,15 +45,15 @@ impl Pair {
         Self { id, index, session }
     }
 
-    /// Whether packets can be sent without a handshake first.
+    /// Returns whether packets can be sent without a handshake first.
     pub(super) fn is_ready(&self) -> bool {
         self.lock().time_since_last_handshake().is_some()
     }
 
-    /// Encrypts `packet` into `buffer`, which must have room for it and
-    /// [`OVERHEAD`] and for [`LONGEST_CONTROL`]. Returns how much is to be sent:
-    /// without a session that is a handshake's first message, or nothing while
-    /// one is going on, and the packet waits.
+    /// Encrypts `packet` into `buffer`, which must fit both the packet plus [`OVERHEAD`] and
+    /// [`LONGEST_CONTROL`]. Returns the number of bytes to send. Without a session, the packet is
+    /// queued, and the output is a handshake initiation, or nothing while a handshake is in
+    /// progress.
     pub(super) fn seal(&self, packet: &[u8], buffer: &mut [u8]) -> usize {
         match self.lock().encapsulate(packet, buffer) {
             TunnResult::WriteToNetwork(message) => message.len(),
@@ -61,8 +61,8 @@ impl Pair {
         }
     }
 
-    /// Takes a message. `buffer` must be as long as it and no shorter than
-    /// [`LONGEST_CONTROL`]; what is to be sent in answer goes to `answer`.
+    /// Processes a received message. `buffer` must be at least as long as the message and as
+    /// [`LONGEST_CONTROL`]. Messages to send in reply are passed to `answer`.
     pub(super) fn open(
         &self,
         message: &[u8],
@@ -75,18 +75,18 @@ impl Pair {
             TunnResult::WriteToTunnelV4(packet, _) => return Received::Packet(packet.len()),
             TunnResult::WriteToNetwork(message) => answer(message),
             TunnResult::Done => {}
-            // Containers' packets are within IPv4 packets of the overlay.
+            // Containers' packets are always inside the overlay's IPv4 packets.
             TunnResult::WriteToTunnelV6(..) | TunnResult::Err(_) => return Received::Refused,
         }
-        // What waited for the handshake.
+        // Send the packets that were queued during the handshake.
         while let TunnResult::WriteToNetwork(message) = session.decapsulate(None, &[], buffer) {
             answer(message);
         }
         Received::Control
     }
 
-    /// Begins a handshake, also where one is going on. Returns how much of
-    /// `buffer` is to be sent.
+    /// Starts a handshake, even if one is in progress. Returns the number of bytes in `buffer` to
+    /// send.
     pub(super) fn greet(&self, buffer: &mut [u8]) -> usize {
         match self.lock().format_handshake_initiation(buffer, true) {
             TunnResult::WriteToNetwork(message) => message.len(),
@@ -94,14 +94,14 @@ impl Pair {
         }
     }
 
-    /// What time has brought about: a new session, a keepalive. To be called
-    /// several times a second.
+    /// Runs the timers, which may produce a handshake or a keepalive, and returns the number of
+    /// bytes to send. Call it several times a second.
     pub(super) fn tick(&self, buffer: &mut [u8]) -> usize {
         let mut session = self.lock();
         match session.update_timers(buffer) {
             TunnResult::WriteToNetwork(message) => message.len(),
             TunnResult::Err(WireGuardError::ConnectionExpired) => {
-                // Nobody answered for long. The next packet begins anew.
+                // The peer has not responded for a long time. The next packet starts a new session.
                 *session = fresh(&self.id, self.index);
                 0
             }

@@ -1,4 +1,4 @@
-//! Who a packet goes to and who a message is from.
+//! The peer table, which routes outgoing packets and identifies the senders of incoming messages.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
@@ -14,20 +14,20 @@ use super::pair::{LONGEST_CONTROL, Pair, PairId};
 use super::want::in_use;
 use super::{PrivateKey, PublicKey, TunnelWant};
 
-/// First messages of handshakes that are looked at in one second; beyond it
-/// their senders must show that they get our answers.
+/// Handshake initiations processed per second. Above this rate, senders must prove their address
+/// with a cookie.
 const HANDSHAKES: u64 = 500;
-/// Sessions of one pair are told apart by the lowest bits of an index.
+/// The low bits of an index distinguish the sessions of one key pair.
 const INDEX_SHIFT: u32 = 8;
-/// Indexes of pairs have the bits above.
+/// Number of key pair indexes, which use the remaining bits.
 const INDEXES: u32 = 1 << (32 - INDEX_SHIFT);
 
-/// All peers of one moment.
+/// A snapshot of all peers.
 #[derive(Debug, Default)]
 pub(super) struct Peers {
     by_address: HashMap<Ipv4Addr, Arc<Peer>>,
     by_index: HashMap<u32, (Arc<Peer>, Arc<Pair>)>,
-    /// `None`: this host has no key.
+    /// `None` if this host has no key.
     ours: Option<Ours>,
     next_index: u32,
 }
@@ -37,29 +37,29 @@ pub(super) struct Peers {
 pub(super) struct Peer {
     pub(super) address: Ipv4Addr,
     configured: SocketAddrV4,
-    /// Where its last message came from.
+    /// The source address of the peer's last message.
     endpoint: AtomicU64,
-    /// One for each of its keys, newest first.
+    /// One per key of the peer, newest first.
     pairs: Vec<Arc<Pair>>,
 }
 
-/// A key of ours with what guards it against floods.
+/// This host's key and its handshake rate limiter.
 struct Ours {
     key: PrivateKey,
     public: PublicKey,
     limiter: RateLimiter,
 }
 
-/// Whom a message is for.
+/// The session that an incoming message belongs to.
 pub(super) enum Sorted {
     For(Arc<Peer>, Arc<Pair>),
-    /// So many bytes of the buffer are the answer: its sender has to prove where it is.
+    /// The buffer holds a cookie reply of this length, because the sender must prove its address.
     Answer(usize),
     Nobody,
 }
 
 impl Peers {
-    /// Those of `want`. Sessions of `before` go on.
+    /// Builds the table for `want`, keeping the sessions of `before`.
     pub(super) fn new(want: &TunnelWant, before: &Self) -> Self {
         let known = before.by_index.values();
         let known: BTreeMap<_, _> = known.map(|(_, pair)| (pair.id.clone(), pair)).collect();
@@ -107,8 +107,8 @@ impl Peers {
         self.by_address.insert(peer.address, peer);
     }
 
-    /// One that neither we nor `before` use: messages to a former pair must not
-    /// come to a new one.
+    /// Returns an index that neither this table nor `before` uses, so that messages for an old key
+    /// pair cannot reach a new one.
     fn draw_index(&mut self, before: &Self) -> u32 {
         loop {
             self.next_index = (self.next_index + 1) % INDEXES;
@@ -127,20 +127,19 @@ impl Peers {
         self.by_index.values()
     }
 
-    /// Whether the pair was there in `before`.
+    /// Returns whether the table contains `pair`.
     pub(super) fn has(&self, pair: &Pair) -> bool {
         self.by_index.contains_key(&pair.index)
     }
 
-    /// To be called once a second.
+    /// Resets the handshake rate limiter. Call it once a second.
     pub(super) fn renew_limits(&self) {
         if let Some(ours) = &self.ours {
             ours.limiter.reset_count();
         }
     }
 
-    /// Finds out whom `message` is for. `buffer` must be no shorter than
-    /// [`LONGEST_CONTROL`].
+    /// Finds the session for `message`. `buffer` must be at least [`LONGEST_CONTROL`] bytes long.
     pub(super) fn sort(&self, message: &[u8], from: IpAddr, buffer: &mut [u8]) -> Sorted {
         let index = match Tunn::parse_incoming_packet(message) {
             Ok(Packet::HandshakeInit(_)) => return self.sort_first(message, from, buffer),
@@ -155,7 +154,7 @@ impl Peers {
         }
     }
 
-    /// A handshake's first message names its sender by key, encrypted for ours.
+    /// Handles a handshake initiation, which contains the sender's key encrypted for this host's.
     fn sort_first(&self, message: &[u8], from: IpAddr, buffer: &mut [u8]) -> Sorted {
         debug_assert!(buffer.len() >= LONGEST_CONTROL);
         let Some(ours) = &self.ours else {
@@ -195,14 +194,14 @@ impl Peer {
         unpack(self.endpoint.load(Ordering::Relaxed)).into()
     }
 
-    /// Answers go where its last message came from.
+    /// Records the source of a message as the destination for replies.
     pub(super) fn heard_at(&self, from: SocketAddr) {
         if let SocketAddr::V4(from) = from {
             self.endpoint.store(pack(from), Ordering::Relaxed);
         }
     }
 
-    /// What to send with; `None` where no key of it is known.
+    /// Returns the key pair to send with, or `None` if no key of the peer is known.
     pub(super) fn pair(&self) -> Option<&Arc<Pair>> {
         in_use(&self.pairs, |pair| pair.is_ready())
     }

@@ -17,19 +17,19 @@ use super::pair::{LONGEST_CONTROL, OVERHEAD, Received};
 use super::peers::{Peers, Sorted};
 use super::train::Train;
 
-/// Packets that are read before what they became is sent.
+/// Number of reads from the device before the batch is flushed.
 const AT_ONCE: usize = 64;
-/// Of what the kernel may give or put together in one piece, in bytes.
+/// Maximum size of a coalesced packet from the kernel, in bytes.
 const LONGEST: usize = 1 << 16;
-/// Between the length of a packet and that of its buffer.
+/// Extra buffer space beyond the length of a packet.
 const SLACK: usize = 64;
 
-/// What both threads use.
+/// State shared by both threads.
 pub(super) struct Shared {
     pub(super) device: SyncDevice,
     pub(super) socket: Socket,
     pub(super) peers: ArcSwap<Peers>,
-    /// Readable when the threads are to end.
+    /// Becomes readable when the threads must stop.
     pub(super) stop: OwnedFd,
     pub(super) mtu: u16,
     pub(super) received_bytes: AtomicU64,
@@ -37,7 +37,7 @@ pub(super) struct Shared {
 }
 
 impl Shared {
-    /// Returns whether there is something to read; `false` at the end.
+    /// Blocks until `source` is readable. Returns `false` if the thread must stop.
     fn wait(&self, source: &impl AsFd) -> bool {
         let mut both = [
             PollFd::new(source, PollFlags::IN),
@@ -56,7 +56,7 @@ impl Shared {
     }
 }
 
-/// From containers to other hosts.
+/// Encrypts packets from local containers and sends them to other hosts.
 pub(super) fn outward(shared: &Arc<Shared>) {
     let room = usize::from(shared.mtu) + SLACK;
     let mut whole = vec![0; LONGEST + SLACK];
@@ -72,7 +72,7 @@ pub(super) fn outward(shared: &Arc<Shared>) {
             let count = match read {
                 Ok(count) => count,
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
-                // Somebody has removed the device; another one is made.
+                // The device was deleted, and the tunnel will be recreated.
                 Err(error) if error.raw_os_error() == Some(Errno::EBADFD as i32) => return,
                 Err(error) => {
                     tracing::debug!(%error, "a packet cannot be read");
@@ -99,7 +99,7 @@ fn send(shared: &Shared, peers: &Peers, packet: &[u8], bundle: &mut Bundle) {
     }
 }
 
-/// From other hosts to containers.
+/// Decrypts packets from other hosts and delivers them to local containers.
 pub(super) fn inward(shared: &Arc<Shared>) {
     let mut buffers = vec![vec![0; LONGEST]; BATCH_SIZE];
     let mut metas = [RecvMeta::default(); BATCH_SIZE];
@@ -114,7 +114,7 @@ pub(super) fn inward(shared: &Arc<Shared>) {
             let udp = UdpSockRef::from(&shared.socket.udp);
             shared.socket.state.recv(udp, &mut slices, &mut metas)
         };
-        // An error of a message that was sent is told here too.
+        // Errors from earlier sends are reported here too.
         let Ok(count) = received else { continue };
         let peers = shared.peers.load();
         for (buffer, meta) in buffers.iter().zip(&metas).take(count) {
@@ -156,11 +156,11 @@ impl Receiver {
     fn pass_on(&mut self, length: usize) {
         let received = &self.shared.received_bytes;
         received.fetch_add(length as u64, Relaxed);
-        // Kernels before 6.2 take no trains.
+        // Kernels before 6.2 do not accept coalesced UDP packets.
         let joined = self.shared.device.udp_gso() && self.train.push(&self.plain[..length]);
         if !joined {
             self.flush();
-            // An empty train takes any packet.
+            // An empty batch accepts any packet.
             self.train.push(&self.plain[..length]);
         }
     }
@@ -183,7 +183,7 @@ fn destination(packet: &[u8]) -> Option<Ipv4Addr> {
     address_at(packet, 16)
 }
 
-/// Of an IPv4 packet.
+/// Reads the address at offset `at` of an IPv4 header.
 fn address_at(packet: &[u8], at: usize) -> Option<Ipv4Addr> {
     let header = packet.first_chunk::<20>()?;
     let address: [u8; 4] = header[at..at + 4].try_into().ok()?;

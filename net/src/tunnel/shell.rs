@@ -1,4 +1,4 @@
-//! The tunnel of one host: its device, its socket, its threads.
+//! The user-space tunnel of one host: its device, socket and threads.
 
 use std::fmt;
 use std::io;
@@ -23,14 +23,12 @@ use super::pump::{Shared, inward, outward};
 use super::{DEVICE, Traffic, TunnelWant};
 use crate::overlay::NetlinkError;
 
-/// Between two looks at what time has brought about. The protocol's own times
-/// are seconds.
+/// Interval for running the protocol's timers, whose periods are seconds.
 const TICK: Duration = Duration::from_millis(250);
-/// Of the socket, in bytes each way: what comes while the threads wait for a
-/// processor.
+/// Size of each socket buffer in bytes, to absorb packets while the threads wait for a CPU.
 const BUFFER: usize = 4 << 20;
 
-/// The tunnel is not as wanted.
+/// The tunnel could not be configured.
 #[derive(Debug, Error)]
 pub enum TunnelError {
     #[error(
@@ -49,7 +47,7 @@ pub enum TunnelError {
     Threads(#[source] io::Error),
 }
 
-/// A running tunnel. Dropping it ends it: the device goes too.
+/// A running user-space tunnel. Dropping it stops it and removes the device.
 pub struct Tunnel {
     shared: Arc<Shared>,
     want: TunnelWant,
@@ -58,8 +56,8 @@ pub struct Tunnel {
 }
 
 impl Tunnel {
-    /// Starts it, in the network namespace of the calling thread, which must be
-    /// in a tokio runtime.
+    /// Starts the tunnel in the network namespace of the calling thread, which must be in a tokio
+    /// runtime.
     pub async fn start(want: &TunnelWant) -> Result<Self, TunnelError> {
         let device = device::make(want.mtu).map_err(TunnelError::Device)?;
         device::set_up(want).await.map_err(TunnelError::SetUp)?;
@@ -98,14 +96,14 @@ impl Tunnel {
         Ok(())
     }
 
-    /// Whether `want` can be had without another device or socket.
+    /// Returns whether `want` can be applied without a new device or socket.
     pub fn can_become(&self, want: &TunnelWant) -> bool {
         let shape = |it: &TunnelWant| (it.address, it.prefix, it.mtu, it.port);
         shape(&self.want) == shape(want)
     }
 
-    /// Makes it `want`, which it must be able to [become](Self::can_become).
-    /// Sessions with peers and keys that stay go on.
+    /// Applies `want`, which must satisfy [`can_become`](Self::can_become). Sessions whose peer and
+    /// keys remain continue.
     pub async fn change(&mut self, want: &TunnelWant) -> Result<(), TunnelError> {
         device::set_up(want).await.map_err(TunnelError::SetUp)?;
         if self.want != *want {
@@ -115,7 +113,7 @@ impl Tunnel {
         Ok(())
     }
 
-    /// What has passed through it.
+    /// Returns the traffic counters.
     pub fn traffic(&self) -> Traffic {
         Traffic {
             peers: self.want.peers.len() as u64,
@@ -128,8 +126,8 @@ impl Tunnel {
         let before = self.shared.peers.load();
         let peers = Arc::new(Peers::new(want, &before));
         self.shared.peers.store(Arc::clone(&peers));
-        // Sessions are there before packets are: whoever had one with a former
-        // life of ours would otherwise go on using that.
+        // Handshake now instead of at the first packet. Otherwise a peer would keep using its
+        // session with this host's previous process.
         for (peer, pair) in peers.pairs().filter(|(_, pair)| !before.has(pair)) {
             let mut buffer = [0; LONGEST_CONTROL];
             let length = pair.greet(&mut buffer);
@@ -141,7 +139,7 @@ impl Tunnel {
 
 impl Drop for Tunnel {
     fn drop(&mut self) {
-        // Cannot fail: nothing else writes to it.
+        // This cannot fail, because nothing else writes to the eventfd.
         let _ = rustix::io::write(&self.shared.stop, &1u64.to_ne_bytes());
         for thread in self.threads.drain(..) {
             let _ = thread.join();
@@ -159,7 +157,7 @@ impl fmt::Debug for Tunnel {
 
 fn open(port: u16) -> io::Result<Socket> {
     let udp = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port))?;
-    // Without the right to more, the usual length serves too.
+    // Without the privilege to enlarge the buffers, the default size works too.
     let _ = setsockopt(&udp, sockopt::RcvBufForce, &BUFFER);
     let _ = setsockopt(&udp, sockopt::SndBufForce, &BUFFER);
     Socket::new(udp)

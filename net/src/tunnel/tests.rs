@@ -1,4 +1,4 @@
-//! Sessions between two tables of peers, without a device or a socket.
+//! Tests of sessions between two peer tables, without a device or a socket.
 
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::slice::from_ref;
@@ -51,7 +51,8 @@ impl End {
         (self.address, self.endpoint, self.public())
     }
 
-    /// What it sends to `to` for one packet; empty while a handshake goes on.
+    /// Returns the message that is sent to `to` for one packet. It is empty while a handshake is in
+    /// progress.
     fn seal(&self, to: &Self, packet: &[u8]) -> Vec<u8> {
         let mut buffer = vec![0; 2048];
         let peer = self.peers.at(to.address).unwrap();
@@ -60,7 +61,7 @@ impl End {
         buffer
     }
 
-    /// Packets that came out of `message`, and what it answers.
+    /// Returns the packets decrypted from `message`, and the replies.
     fn open(&self, message: &[u8], from: &Self) -> (Vec<Vec<u8>>, Vec<Vec<u8>>) {
         let from = SocketAddr::V4(from.endpoint);
         let mut buffer = vec![0; 2048];
@@ -88,8 +89,7 @@ fn packet(from: &End, to: &End, text: &str) -> Vec<u8> {
     packet
 }
 
-/// Carries messages to and fro until there are none; returns the packets that
-/// came out at `b`.
+/// Exchanges messages until there are no more, and returns the packets that arrived at `b`.
 fn carry(a: &End, b: &End, first: Vec<u8>) -> Vec<Vec<u8>> {
     let mut to_b = vec![first];
     let mut arrived = Vec::new();
@@ -155,7 +155,7 @@ fn a_new_key_is_used_when_the_old_one_is_given_up_and_nothing_waits_but_for_a_ha
     let first = a.seal(&b, &sent);
     carry(&a, &b, first);
 
-    // Others are to hear of the new key first: the old one goes on.
+    // Peers must learn the new key first, so the old one stays in use.
     a.keys.insert(0, PrivateKey::generate());
     a.learn(b.card());
     let message = a.seal(&b, &sent);
@@ -164,7 +164,7 @@ fn a_new_key_is_used_when_the_old_one_is_given_up_and_nothing_waits_but_for_a_ha
     let message = b.seal(&a, &packet(&b, &a, "y"));
     assert_eq!(carry(&b, &a, message), [packet(&b, &a, "y")]);
 
-    // The old one goes, before `b` is told so.
+    // The old key is retired before `b` learns of that.
     a.keys.truncate(1);
     a.learn(b.card());
     let message = a.seal(&b, &sent);
@@ -178,7 +178,7 @@ fn a_new_key_is_used_when_the_old_one_is_given_up_and_nothing_waits_but_for_a_ha
     let message = b.seal(&a, &packet(&b, &a, "y"));
     assert_eq!(carry(&b, &a, message), [packet(&b, &a, "y")]);
 
-    // It is told, and nothing changes.
+    // Nothing changes when `b` learns of it.
     b.learn(a.card());
     let message = a.seal(&b, &sent);
     assert_eq!(carry(&a, &b, message), [sent]);
@@ -198,7 +198,7 @@ fn a_flood_of_first_messages_is_answered_by_a_demand_for_proof() {
         proofs += usize::from(matches!(sorted, Sorted::Answer(_)));
     }
     assert!(proofs > 1000, "{proofs}");
-    // The limit is for each second, of which some may be left.
+    // The limit is per second, and the current second may not be over.
     let until = Instant::now() + Duration::from_secs(30);
     loop {
         b.peers.renew_limits();

@@ -1,9 +1,9 @@
-//! What has passed through a tunnel.
+//! Traffic counters of a tunnel.
 
 use serde::{Deserialize, Serialize};
 
-/// All peers together, since the device was made. Each way of carrying counts in its own manner: the kernel
-/// with what encryption adds, user space without.
+/// Traffic across all peers since the device was created. The kernel tunnel counts the encryption
+/// overhead, and the user-space tunnel does not.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Traffic {
     pub peers: u64,

@@ -1,31 +1,29 @@
-//! Packets to the kernel, many in one call.
+//! Coalesces decrypted packets into one write to the kernel, with UDP segmentation offload. Pure.
 //!
-//! The kernel takes a long UDP packet for the many equal ones that it would
-//! have been cut from. What comes out of a tunnel is mostly that: one flow's
-//! packets between the same two tunnel ends of an overlay. Pure.
+//! The kernel accepts one large UDP packet in place of many equally long ones. Most of a tunnel's
+//! output qualifies, because it consists of one flow's packets between the same two VTEPs.
 
 const HEADER: usize = 10;
 const IP: usize = 20;
 const UDP: usize = 8;
-/// What the two headers of a packet in a train take.
+/// Combined size of a packet's IPv4 and UDP headers.
 const HEADERS: usize = IP + UDP;
-/// Of an IPv4 packet.
+/// Maximum size of an IPv4 packet.
 const LONGEST: usize = u16::MAX as usize;
-/// More than the kernel cuts a packet into is refused.
+/// Maximum number of segments that the kernel accepts.
 const MOST: usize = 64;
 
 const NEEDS_CHECKSUM: u8 = 1;
 const CUT_UDP: u8 = 5;
 
-/// Packets for the kernel, behind the header that its virtual devices have
-/// (`virtio_net_hdr`).
+/// A coalesced packet for the kernel, preceded by a `virtio_net_hdr`.
 #[derive(Debug, Default)]
 pub(super) struct Train {
     bytes: Vec<u8>,
     packets: usize,
-    /// Of one packet's UDP payload, in bytes.
+    /// The UDP payload size of one segment, in bytes.
     payload: usize,
-    /// A shorter one can only be the last.
+    /// No more packets can be added. A shorter segment must be the last.
     ended: bool,
 }
 
@@ -34,8 +32,8 @@ impl Train {
         self.packets == 0
     }
 
-    /// Adds `packet`. If it does not fit behind those that are there, nothing
-    /// is changed and the answer is `false`.
+    /// Adds `packet`. Returns `false` and changes nothing if it cannot be coalesced with the
+    /// previous ones.
     pub(super) fn push(&mut self, packet: &[u8]) -> bool {
         if self.is_empty() {
             self.bytes.clear();
@@ -56,15 +54,15 @@ impl Train {
         true
     }
 
-    /// Whether `packet` is of the same flow and no longer than the first.
+    /// Returns whether `packet` is of the same flow and no longer than the first.
     fn follows(&self, packet: &[u8]) -> bool {
         if !is_plain_udp(packet) {
             return false;
         }
         let first = &self.bytes[HEADER..];
         let payload = packet.len() - HEADERS;
-        // Type of service, lifetime and protocol, addresses, ports. The rest is
-        // the length, a number for fragments, and sums.
+        // Compare the type of service, TTL, protocol, addresses and ports. The other fields are the
+        // lengths, the fragment ID and the checksums.
         let same = |at: std::ops::Range<usize>| first[at.clone()] == packet[at];
         (1..=self.payload).contains(&payload)
             && first.len() + payload <= LONGEST
@@ -73,7 +71,7 @@ impl Train {
             && same(12..24)
     }
 
-    /// What the kernel is to be given.
+    /// Finishes the batch and returns the bytes to write to the device.
     pub(super) fn finish(&mut self) -> &[u8] {
         if self.packets > 1 {
             self.seal();
@@ -96,15 +94,15 @@ impl Train {
         let sum = !fold(add(&packet[..IP]));
         packet[10..12].copy_from_slice(&sum.to_be_bytes());
         put(&mut packet[24..26], length - IP, u16::to_be_bytes);
-        // Of what is not in the UDP header; the kernel adds the rest.
+        // The checksum of the pseudo-header. The kernel adds the rest.
         let protocol = u32::from(packet[9]);
         let sum = fold(add(&packet[12..20]) + protocol + (length - IP) as u32);
         packet[26..28].copy_from_slice(&sum.to_be_bytes());
     }
 }
 
-/// UDP in IPv4, whole and without options: what VXLAN makes. Its checksum may be
-/// made anew: that a packet is what the other host sent, its seal has shown.
+/// Returns whether `packet` is unfragmented UDP in IPv4 without options, as VXLAN produces. Its
+/// checksum may be recomputed, because decryption has already authenticated it.
 fn is_plain_udp(packet: &[u8]) -> bool {
     packet.len() >= HEADERS
         && packet[0] == 0x45
@@ -116,7 +114,7 @@ fn is_plain_udp(packet: &[u8]) -> bool {
 }
 
 fn put(field: &mut [u8], number: usize, bytes: fn(u16) -> [u8; 2]) {
-    // All lengths here are within a packet's.
+    // All lengths here are bounded by the maximum packet size.
     field.copy_from_slice(&bytes(u16::try_from(number).unwrap_or(u16::MAX)));
 }
 

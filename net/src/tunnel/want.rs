@@ -1,4 +1,4 @@
-//! What the tunnel of one host should be: plain data.
+//! The desired state of one host's tunnel, as plain data.
 
 use std::net::{Ipv4Addr, SocketAddrV4};
 
@@ -9,18 +9,18 @@ use super::{PrivateKey, PublicKey};
 /// This host's end of the encrypted tunnels.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TunnelWant {
-    /// This host's address inside the tunnels, and how many leading bits all
-    /// hosts' addresses share.
+    /// This host's address inside the tunnel. `prefix` is the length of the prefix that all hosts'
+    /// addresses share.
     pub address: Ipv4Addr,
     pub prefix: u8,
-    /// Of the device, in bytes: 60 less than the underlay's.
+    /// MTU of the device in bytes: 60 less than the underlay's.
     pub mtu: u16,
     /// UDP port on the underlay.
     pub port: u16,
     /// Newest first. See [`key`](Self::key).
     pub keys: Vec<PrivateKey>,
     pub peers: Vec<TunnelPeer>,
-    /// Not by the kernel, even where it could.
+    /// Use the user-space implementation even if the kernel has WireGuard.
     #[serde(default)]
     pub in_user_space: bool,
 }
@@ -28,24 +28,24 @@ pub struct TunnelWant {
 /// The end of the tunnels on another host.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TunnelPeer {
-    /// Inside the tunnels. Packets from it that say otherwise are dropped.
+    /// The peer's address inside the tunnel. Its packets with another source are dropped.
     pub address: Ipv4Addr,
-    /// On the underlay, until packets that are its own come from elsewhere.
+    /// The peer's underlay address, used until authenticated packets arrive from another one.
     pub endpoint: SocketAddrV4,
-    /// Newest first. None: nothing can be sent to it yet.
+    /// The peer's keys, newest first. If empty, nothing can be sent to it yet.
     pub keys: Vec<PublicKey>,
 }
 
 impl TunnelWant {
-    /// What this host is known by: its oldest key, which every peer has heard of.
-    /// When that is given up it greets all of them by the next.
+    /// Returns the key that identifies this host: its oldest, which every peer knows. When that key
+    /// is retired, the host starts a handshake with every peer using the next one.
     pub(super) fn key(&self) -> Option<&PrivateKey> {
         self.keys.last()
     }
 }
 
-/// Which key of a peer to send by: the newest that it has ever used, for that is
-/// never followed by an older one; else the oldest, which it begins with.
+/// Selects the key of a peer to send with: the newest that it has used, because a peer never
+/// returns to an older one, or else the oldest, with which it starts.
 pub(super) fn in_use<T>(newest_first: &[T], has_used: impl Fn(&T) -> bool) -> Option<&T> {
     let mut used = newest_first.iter().filter(|key| has_used(key));
     used.next().or(newest_first.last())

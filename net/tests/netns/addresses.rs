@@ -1,4 +1,4 @@
-//! Published ports that answer at some addresses of hosts only.
+//! Tests of published ports that are bound to specific host addresses.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, TcpListener};
 use std::slice::from_ref;
@@ -19,8 +19,8 @@ fn at(ip: impl Into<IpAddr>, port: PublishedWant) -> PublishedWant {
     }
 }
 
-/// A program that another test is just starting may have a copy of the socket
-/// that is let go of, for a moment.
+/// Applies the state until it succeeds. A child process that another test is spawning may briefly
+/// keep a released socket open.
 fn apply_again(site: &mut Site, vips: &[VipWant], port: &PublishedWant) {
     for host in 0..3 {
         let want = site.want(host, vips, from_ref(port));
@@ -64,10 +64,10 @@ fn two_services_share_a_port_at_different_addresses() {
     ] {
         assert!(call(space, to, 80).is_err(), "{to} answers");
     }
-    // All of one family.
+    // Bound to all addresses of one family.
     assert_eq!(hear(&outside, three.1, 81), format!("b {CLIENT6}"));
     assert!(call(&outside, three.0, 81).is_err());
-    // Elsewhere the port is the host's own.
+    // On other addresses, the port is free for the host.
     let _own = inside(&one.2, || TcpListener::bind((Ipv4Addr::LOCALHOST, 80))).unwrap();
 }
 
@@ -141,7 +141,7 @@ fn a_port_that_moves_to_an_address_leaves_the_others() {
     let port = site.port(80, &[12]);
     apply_again(&mut site, &vip, &port);
     assert_eq!(hear(&outside, other, 80), format!("b {CLIENT}"));
-    // All of it is as it is wanted in the kernel.
+    // The kernel's state has no drift.
     for host in &mut site.lab.hosts {
         host.reconcile();
     }

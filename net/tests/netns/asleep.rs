@@ -1,4 +1,4 @@
-//! Services that have no task: whoever calls one waits until it has.
+//! Tests of services that are scaled to zero, whose clients wait for a task.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -10,7 +10,8 @@ use crate::lab::{Lab, can_build, eventually};
 use crate::site::Site;
 use crate::wants::{self, Overlay};
 
-/// Lets the service at .100 and port 80 be served by these containers, or by whoever comes when somebody calls.
+/// Sets the backends of the service at .100 and port 80, which wakes on a connection if there are
+/// none.
 fn put(site: &mut Site, backends: &[u8]) {
     let mut port = site.port(80, &[21]);
     if backends.is_empty() {
@@ -59,7 +60,7 @@ fn callers_wait_for_a_task_and_are_heard_of() {
     for host in &site.lab.hosts {
         eventually("nobody waits", || host.called().is_empty());
     }
-    // From now on the kernel balances, and servers see who calls.
+    // From now on the kernel balances, and servers see the client's address.
     assert_eq!(hear(&container, service, 8080), "c 10.0.1.11");
     assert_eq!(
         hear(&outside, site.lab.hosts[2].address, 80),
@@ -75,12 +76,12 @@ fn only_services_that_somebody_may_wake_let_callers_wait() {
     let mut site = Site::new();
     site.apply(&[site.vip(&[])], &[]);
     assert!(call(&site.containers[0], site.overlay.ip(100), 8080).is_err());
-    // Nor is there a way to a door but by the service's own port.
+    // The scale-to-zero listener is reachable only through the service's own port.
     put(&mut site, &[]);
     assert!(call(&site.lab.outside(), site.lab.hosts[0].address, 1).is_err());
 }
 
-/// What waits is passed on by the host, past everything that keeps networks apart.
+/// The host relays waiting connections, which bypasses the isolation rules.
 #[test]
 fn a_service_that_sleeps_is_no_way_into_another_network() {
     if !can_build() {

@@ -1,4 +1,4 @@
-//! Backends that come and go, and what becomes of those who call them.
+//! Tests of adding and removing backends, and of the effect on their clients.
 
 use std::io::ErrorKind;
 use std::net::Ipv4Addr;
@@ -53,7 +53,7 @@ fn taking_a_backend_out_fails_no_connection() {
     let local = Load::start(&site.lab.hosts[0].space, Ipv4Addr::LOCALHOST, 80);
     for _ in 0..10 {
         site.apply(&[site.vip(&[12])], &[site.port(80, &[12])]);
-        // Once applied, nobody comes any more: it may go.
+        // After the apply, the backend gets no new connections and may stop.
         drop(servers.pop());
         servers.push(Server::start(&site.containers[2], 8080, "c"));
         site.apply(&[site.vip(&[21])], &[site.port(80, &[21])]);
@@ -123,7 +123,7 @@ fn a_udp_flow_moves_on_when_nobody_holds_its_backend() {
     let flow = Datagrams::new(&site.lab.outside(), host, 9000);
     assert_eq!(flow.ask().unwrap(), format!("b {CLIENT}"));
     site.apply(&[], &[at(&[21])]);
-    // Not interrupted before its backend has drained.
+    // The flow is not interrupted before its backend has drained.
     assert_eq!(flow.ask().unwrap(), format!("b {CLIENT}"));
     site.held = vec![21];
     site.apply(&[], &[at(&[21])]);

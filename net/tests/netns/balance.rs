@@ -1,4 +1,4 @@
-//! Services: by their address, by a published port, from everywhere.
+//! Tests of reaching services by VIP and by published port, from every kind of client.
 
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, Ipv6Addr, TcpListener, UdpSocket};
@@ -11,8 +11,8 @@ use crate::lab::{Lab, PATIENCE, can_build, eventually, exec, inside, ip};
 use crate::site::{CLIENT, DRAWS, Site, said, set};
 use crate::wants::{Overlay, published, want};
 
-/// Waits until nobody has the port. A program that another test is just
-/// starting may have a copy of the closed socket for a moment.
+/// Waits until the port is free. A child process that another test is spawning may briefly keep the
+/// closed socket open.
 fn free(space: &str, port: u16) {
     eventually("the port is free", || {
         inside(space, || {
@@ -36,7 +36,7 @@ fn a_service_address_reaches_every_backend_with_the_callers_address() {
     assert_eq!(heard, set(&["b 10.0.1.11", "c 10.0.1.11"]));
     let caller = site.containers[2].clone();
     let heard = said(DRAWS, || hear(&caller, vip, 8080));
-    // Its own address cannot come back to it, so it sees its host's.
+    // A hairpin connection is masqueraded, so the container sees its host's address.
     assert_eq!(heard, set(&["b 10.0.1.21", "c 10.0.1.2"]));
 }
 
@@ -90,7 +90,7 @@ fn a_client_may_use_one_of_its_ports_for_several_hosts_at_once() {
         client.read_exact(&mut [0]).unwrap();
         (client, server)
     });
-    // All of them stand at the same time.
+    // All connections are open at the same time.
     assert_eq!(connections.collect::<Vec<_>>().len(), 3);
 }
 
@@ -120,7 +120,7 @@ fn what_is_balanced_passes_an_engines_filter_and_nothing_else_does() {
     check(&site);
     ip(&outside, "route add 10.0.1.0/24 via 192.168.77.1");
     assert!(call(&outside, site.overlay.ip(11), 8080).is_err());
-    // An engine that starts writes its chains anew.
+    // A starting engine rewrites its chains.
     for host in 0..3 {
         exec(&site.lab.hosts[host].space, "iptables", "-F DOCKER-USER");
         site.lab.hosts[host].reconcile();
@@ -141,7 +141,7 @@ fn replies_to_outside_clients_are_bridged_and_not_routed() {
     let mut site = Site::new();
     let _servers = site.serve();
     site.apply(&[], &[site.port(80, &[21])]);
-    // What the host makes of its own, such as copies, passes this hook.
+    // Locally generated packets, such as those from `dup`, pass this hook.
     let block = "add table ip block; \
                  add chain ip block o { type filter hook output priority 0 ; }; \
                  add rule ip block o ip saddr 10.0.1.21 drop";
@@ -221,7 +221,7 @@ fn a_udp_sender_from_before_publishing_is_balanced_too() {
         UdpSocket::bind("0.0.0.0:9000").unwrap()
     });
     let flow = Datagrams::new(&site.lab.outside(), host, 9000);
-    // Somebody else's port so far: the kernel tracks the flow as it is.
+    // Another process has the port so far, so conntrack records the flow without NAT.
     let answer = std::thread::scope(|scope| {
         let asked = scope.spawn(|| flow.ask());
         let mut datagram = [0; 10];
@@ -257,7 +257,7 @@ fn a_port_that_another_process_has_stays_its_own_and_is_named() {
     let host = site.lab.hosts[0].address;
     assert_eq!(hear(&outside, host, 81), format!("a {CLIENT}"));
     drop(taken);
-    // It may be taken before we ask, since the data path looks again by itself.
+    // The port may already be held before this apply, because the data path retries by itself.
     let start = Instant::now();
     while !site.lab.hosts[0].try_apply(want.clone()).is_empty() {
         assert!(start.elapsed() < PATIENCE, "port 80 stays taken");
@@ -293,8 +293,8 @@ fn containers_reach_nothing_of_their_host_but_the_resolver() {
         hear(&site.lab.outside(), host.address, 9100),
         format!("host {CLIENT}")
     );
-    // Where it is allowed, the host's own address is reached and a loopback
-    // address by way of the gateway is not.
+    // With host access, the host's own address is reachable, but a loopback address through the
+    // gateway is not.
     let mut want = site.want(0, &[], &[]);
     want.balance.host_access = true;
     let address = host.address;
@@ -302,7 +302,7 @@ fn containers_reach_nothing_of_their_host_but_the_resolver() {
     let caller = &site.containers[0];
     assert_eq!(hear(caller, address, 9100), "host 10.0.1.11");
     assert!(call(caller, site.overlay.ip(1), 9100).is_err());
-    // A container that sends loopback addresses out on purpose.
+    // A container that deliberately routes loopback addresses to its gateway.
     ip(caller, "addr flush dev lo");
     exec(caller, "sysctl", "-qw net.ipv4.conf.eth0.route_localnet=1");
     ip(caller, "route add 127.0.0.0/8 via 10.0.1.1");

@@ -1,5 +1,5 @@
-//! What runs in containers: small servers that say who they are and whom they
-//! see, and clients that ask them.
+//! Stand-ins for container workloads: small servers that report their name and the client's
+//! address, and their clients.
 
 use std::io::{self, Read, Write};
 use std::net::{IpAddr, Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream, UdpSocket};
@@ -10,11 +10,11 @@ use socket2::{Domain, SockRef, Socket, Type};
 
 use crate::lab::{enter, eventually, inside};
 
-/// Long enough that only what is never answered takes it.
+/// A timeout that only unanswered requests reach.
 const DEADLINE: Duration = Duration::from_secs(5);
 
-/// A TCP server that tells each client `NAME ADDRESS`: its own name and the
-/// client's address as it sees it. Stops when dropped.
+/// A TCP server that sends each client `NAME ADDRESS`: its own name and the client's address as it
+/// sees it. Stops when dropped.
 pub(crate) struct Server {
     listener: TcpListener,
     thread: Option<JoinHandle<()>>,
@@ -46,7 +46,8 @@ impl Drop for Server {
     }
 }
 
-/// A UDP server of the same kind; its answers are as long as the questions. Ends with its namespace.
+/// Starts the UDP equivalent of [`Server`]. Its responses are padded to the length of the request.
+/// It ends with its namespace.
 pub(crate) fn start_udp(space: &str, port: u16, name: &str) {
     let socket = inside(space, || UdpSocket::bind(("::", port)).unwrap());
     let name = name.to_owned();
@@ -60,13 +61,13 @@ pub(crate) fn start_udp(space: &str, port: u16, name: &str) {
     });
 }
 
-/// What the server at `address` says to a client in `space`.
+/// Connects from `space` and returns the server's response.
 pub(crate) fn call(space: &str, address: impl Into<IpAddr>, port: u16) -> io::Result<String> {
     let address = SocketAddr::from((address.into(), port));
     inside(space, || call_here(address))
 }
 
-/// The same for a thread that is in its namespace already.
+/// Like [`call`], for a thread that is already in its namespace.
 pub(crate) fn call_here(address: SocketAddr) -> io::Result<String> {
     let mut stream = TcpStream::connect_timeout(&address, DEADLINE)?;
     stream.set_read_timeout(Some(DEADLINE))?;
@@ -75,7 +76,7 @@ pub(crate) fn call_here(address: SocketAddr) -> io::Result<String> {
     Ok(said)
 }
 
-/// A connection from a port that the client chose, and may use for others too.
+/// Connects from the source port `from`, which other connections may use too.
 pub(crate) fn call_from(space: &str, from: u16, address: Ipv4Addr, port: u16) -> TcpStream {
     inside(space, || {
         let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
@@ -90,7 +91,7 @@ pub(crate) fn call_from(space: &str, from: u16, address: Ipv4Addr, port: u16) ->
     })
 }
 
-/// What the server says, which must answer.
+/// Like [`call`], but panics on failure.
 pub(crate) fn hear(space: &str, address: impl Into<IpAddr>, port: u16) -> String {
     let address = address.into();
     call(space, address, port)
@@ -117,7 +118,7 @@ impl Datagrams {
         self.ask_long(1)
     }
 
-    /// With a question of `length` bytes.
+    /// Sends a request of `length` bytes and returns the response.
     pub(crate) fn ask_long(&self, length: usize) -> io::Result<String> {
         self.0.send(&vec![b'?'; length])?;
         let mut datagram = [0; 10_000];
@@ -127,7 +128,7 @@ impl Datagrams {
     }
 }
 
-/// A client whose first packet is on its way; nobody may have answered it.
+/// A client that has sent its SYN, which may still be unanswered.
 pub(crate) struct Knock(Socket);
 
 impl Knock {
@@ -146,19 +147,19 @@ impl Knock {
         })
     }
 
-    /// What it hears in the end.
+    /// Waits for the connection and returns the server's response.
     pub(crate) fn hear(self) -> io::Result<String> {
         let mut stream = TcpStream::from(self.0);
         stream.set_read_timeout(Some(DEADLINE))?;
         let mut said = String::new();
-        // Waits for the connection, which may need the kernel's second attempt.
+        // Connecting may need a retransmitted SYN.
         eventually("connected", || stream.peer_addr().is_ok());
         stream.read_to_string(&mut said)?;
         Ok(said)
     }
 }
 
-/// Calls without pause from another thread until dropped or asked.
+/// A client thread that connects continuously until it is stopped.
 pub(crate) struct Load {
     stop: std::sync::Arc<std::sync::atomic::AtomicBool>,
     calls: std::sync::Arc<std::sync::atomic::AtomicUsize>,
@@ -187,12 +188,12 @@ impl Load {
         }
     }
 
-    /// Calls that have ended, well or not.
+    /// Returns the number of finished calls, successful or not.
     pub(crate) fn calls(&self) -> usize {
         self.calls.load(std::sync::atomic::Ordering::Relaxed)
     }
 
-    /// Everything that was said.
+    /// Stops the client and returns the result of every call.
     pub(crate) fn end(self) -> Vec<io::Result<String>> {
         self.stop.store(true, std::sync::atomic::Ordering::Relaxed);
         self.thread.join().unwrap()

@@ -1,5 +1,5 @@
-//! Whom a connection is given to: weights, clients that come back, services
-//! that call themselves, elements that somebody else changed.
+//! Tests of backend selection: weights, sticky clients, hairpin connections, and elements changed
+//! by another program.
 
 use std::collections::BTreeMap;
 use std::slice::from_ref;
@@ -34,7 +34,7 @@ fn serve(containers: &[String]) -> Vec<Server> {
         .collect()
 }
 
-/// How often each server answered.
+/// Counts the responses per server.
 fn answers(heard: impl Iterator<Item = String>) -> BTreeMap<char, usize> {
     let mut answers = BTreeMap::new();
     for said in heard {
@@ -76,7 +76,7 @@ fn who_stands_there_three_times_gets_three_times_as_many() {
     lab.hosts[0].apply(want);
     let heard = (0..CALLS).map(|_| hear(&lab.hosts[0].space, overlay.ip(100), 8080));
     let answers = answers(heard);
-    // Eight standard deviations from 750 to either side.
+    // Eight standard deviations on either side of 750.
     assert!((640..860).contains(&answers[&'a']), "{answers:?}");
 }
 
@@ -96,7 +96,7 @@ fn a_sticky_client_comes_to_one_backend_by_whichever_host() {
         lab.hosts[host].apply(want);
     }
     let outside = lab.outside();
-    // Other clients come to other backends: of 40 not all to one.
+    // Different clients reach different backends: 40 of them do not all get the same one.
     let mut all = BTreeMap::new();
     for last in 101..141 {
         ip(&outside, "addr flush dev eth0");
@@ -124,7 +124,7 @@ fn an_element_that_somebody_changed_is_put_back() {
     };
     lab.hosts[0].apply(want(&[11]));
     lab.hosts[0].reconcile();
-    // Of the same number and shape, so that it shows in nothing else.
+    // Keep the number and shape of the elements, so that only the value reveals the change.
     let space = lab.hosts[0].space.clone();
     let elsewhere = "delete element ip swarmr backends { 10.0.1.100 . 0 } ; \
                      add element ip swarmr backends { 10.0.1.100 . 0 : 10.0.1.77 }";
@@ -132,7 +132,7 @@ fn an_element_that_somebody_changed_is_put_back() {
     assert!(call(&space, overlay.ip(100), 8080).is_err());
     lab.hosts[0].reconcile();
     assert_eq!(hear(&space, overlay.ip(100), 8080), "a 10.0.1.1");
-    // And what is changed then is told by elements again.
+    // Later changes use element edits again.
     lab.hosts[0].apply(want(&[12]));
     assert_eq!(hear(&space, overlay.ip(100), 8080), "b 10.0.1.1");
     exec(

@@ -1,5 +1,5 @@
-//! Beside other packet filters: the engine's of today and of tomorrow, and the
-//! host's own.
+//! Tests alongside other firewalls: the engine's iptables and nftables backends, and the host's
+//! own.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
 
@@ -17,7 +17,7 @@ fn filter(site: &Site, rules: &str) {
     }
 }
 
-/// Everything that must pass does, and what was not balanced does not.
+/// Checks that the required traffic passes, and that traffic that was not load-balanced does not.
 fn check(site: &Site) {
     let outside = site.lab.outside();
     let receiver = &site.lab.hosts[2];
@@ -42,7 +42,7 @@ fn check(site: &Site) {
 fn site() -> (Site, Vec<Server>) {
     let site = Site::dual();
     let servers = site.serve();
-    // A neighbour that knows where containers are.
+    // A neighbouring host with routes to the containers.
     let outside = site.lab.outside();
     ip(&outside, "route add 10.0.1.0/24 via 192.168.77.1");
     ip(&outside, "-6 route add fd00:0:0:1::/64 via fd77::1");
@@ -54,7 +54,7 @@ fn apply(site: &mut Site) {
     site.apply(&[site.vip(&[12, 21])], &[port]);
 }
 
-/// Whether the resolver at `gateway` takes connections.
+/// Returns whether the resolver at `gateway` accepts connections.
 fn asks(space: &str, gateway: Ipv4Addr) -> bool {
     let resolver = SocketAddr::from((gateway, 53));
     inside(space, || {
@@ -62,8 +62,8 @@ fn asks(space: &str, gateway: Ipv4Addr) -> bool {
     })
 }
 
-/// What an engine that filters by tables of its own makes of a bridge that it was
-/// told not to protect: it lets all in, so the fence is ours.
+/// An engine with the nftables backend accepts everything for an unprotected bridge, so swarmr's
+/// rules must protect it.
 #[test]
 fn an_engine_with_tables_of_its_own_lets_through_what_is_balanced() {
     if !can_build() {
@@ -92,8 +92,7 @@ fn an_engine_with_tables_of_its_own_lets_through_what_is_balanced() {
     check(&site);
 }
 
-/// As ufw leaves them: iptables drops what no rule accepts, and no engine has a
-/// chain for us.
+/// The state that ufw leaves: iptables has a drop policy, and there is no `DOCKER-USER` chain.
 #[test]
 fn a_host_that_drops_by_iptables_is_opened_for_our_bridges_alone() {
     if !can_build() {
@@ -129,12 +128,12 @@ fn a_host_that_drops_by_iptables_is_opened_for_our_bridges_alone() {
     let before = rules(&site);
     apply(&mut site);
     check(&site);
-    // The resolver answers, and nothing else of the host does.
+    // The resolver is reachable, and nothing else on the host is.
     let container = &site.containers[0];
     assert!(asks(container, site.overlay.ip(1)));
     let _own = Server::start(&site.lab.hosts[0].space, 9100, "host");
     assert!(call(container, site.lab.hosts[0].address, 9100).is_err());
-    // Host access does not open the host's firewall: the operator does.
+    // Host access does not open the host's firewall. The operator has to.
     let mut relayed = site.port(81, &[12]);
     relayed.proxy = Some(ProxyProtocol::V1);
     let mut want = site.want(0, &[site.vip(&[12])], &[relayed]);
@@ -155,8 +154,7 @@ fn a_host_that_drops_by_iptables_is_opened_for_our_bridges_alone() {
     assert_eq!(rules(&site), before);
 }
 
-/// A table of the host's own that drops cannot be opened by another: it is told,
-/// with commands that do.
+/// swarmr cannot override a drop in the host's own table, so it reports the commands that open it.
 #[test]
 fn a_table_that_drops_is_told_with_what_opens_it() {
     if !can_build() {

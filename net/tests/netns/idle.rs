@@ -1,4 +1,4 @@
-//! Connections that are open and say nothing.
+//! Tests of idle connections.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
@@ -10,8 +10,8 @@ use crate::site::Site;
 
 const DAY_S: u64 = 24 * 3600;
 
-/// How long the kernel of a host goes on to know silent connections by way of
-/// `port`, each in seconds. Lines are `ipv4 2 tcp 6 SECONDS STATE src=… dport=…`.
+/// Returns the remaining conntrack timeouts, in seconds, of a host's established connections to
+/// `port`. Lines are `ipv4 2 tcp 6 SECONDS STATE src=… dport=…`.
 fn remembered(space: &str, port: u16) -> Vec<u64> {
     let table = exec(space, "cat", "/proc/net/nf_conntrack");
     let port = format!("dport={port} ");
@@ -47,7 +47,7 @@ fn an_idle_connection_is_known_for_days_on_every_host_that_it_passes() {
             !left.is_empty() && left.iter().all(|left| *left > DAY_S)
         });
     }
-    // The host passes this one on itself: two connections, which it keeps alive.
+    // The host relays this one as two connections, both with keepalives.
     let mut relayed = open(&outside, receiver.address, 81);
     for port in [81, 8080] {
         eventually("both halves are known for days", || {

@@ -1,4 +1,4 @@
-//! Services over IPv6, on an overlay that has it beside IPv4.
+//! Tests of services over IPv6, on a dual-stack overlay.
 
 use std::net::{Ipv6Addr, TcpListener};
 use std::thread;
@@ -26,9 +26,9 @@ fn a_service_address_reaches_every_backend_with_the_callers_address() {
     assert_eq!(heard, set(&["b fd00:0:0:1::b", "c fd00:0:0:1::b"]));
     let caller = site.containers[2].clone();
     let heard = said(DRAWS, || hear(&caller, vip, 8080));
-    // Its own address cannot come back to it, so it sees its host's.
+    // A hairpin connection is masqueraded, so the container sees its host's address.
     assert_eq!(heard, set(&["b fd00:0:0:1::15", "c fd00:0:0:1::2"]));
-    // Containers find each other without a service, too.
+    // Containers also reach each other directly.
     let direct = hear(&caller, site.overlay.ip6(11), 8080);
     assert_eq!(direct, "a fd00:0:0:1::15");
 }
@@ -67,7 +67,7 @@ fn a_published_port_answers_on_the_host_itself() {
         let gateway = format!("fd00:0:0:1::{}", host + 1);
         let service = said(DRAWS, || hear(space, site.overlay.ip6(100), 8080));
         assert_eq!(service, both(&gateway), "service address on host {host}");
-        // What begins at the loopback goes by way of IPv4.
+        // Connections to the loopback address are relayed over IPv4.
         let gateway = format!("10.0.1.{}", host + 1);
         let relayed = said(DRAWS, || hear(space, Ipv6Addr::LOCALHOST, 80));
         assert_eq!(relayed, both(&gateway), "::1 on host {host}");
@@ -127,7 +127,7 @@ fn taking_a_backend_out_fails_no_connection() {
     let outer = Load::start(&site.lab.outside(), site.lab.hosts[2].address6, 80);
     for _ in 0..10 {
         site.apply(&[site.vip(&[12])], &[site.port(80, &[12])]);
-        // Once applied, nobody comes any more: it may go.
+        // After the apply, the backend gets no new connections and may stop.
         drop(servers.pop());
         servers.push(Server::start(&site.containers[2], 8080, "c"));
         site.apply(&[site.vip(&[21])], &[site.port(80, &[21])]);
@@ -172,8 +172,7 @@ fn a_udp_flow_moves_on_when_nobody_holds_its_backend() {
     let host = site.lab.hosts[2].address6;
     let flow = Datagrams::new(&site.lab.outside(), host, 9000);
     assert_eq!(flow.ask().unwrap(), format!("b {CLIENT}"));
-    // Nobody on the way takes a packet to pieces: the sender is told once how
-    // much fits.
+    // IPv6 routers do not fragment, so the first attempt teaches the sender the path MTU.
     let _told = flow.ask_long(5000);
     assert_eq!(flow.ask_long(5000).unwrap(), format!("b {CLIENT}"));
     site.held = vec![21];
@@ -210,7 +209,7 @@ fn what_is_balanced_passes_an_engines_filter_and_nothing_else_does() {
     }
 }
 
-/// Engines before 27 filter nothing of IPv6.
+/// Engines before 27 do not filter IPv6.
 #[test]
 fn strangers_reach_no_container_past_the_balancer() {
     if !can_build() {

@@ -1,5 +1,5 @@
-//! Hosts, containers and an outside client, each a network namespace, on one
-//! switch. Everything goes away with the lab, also when a test panics.
+//! A test network of hosts, containers and an external client, each a network namespace, on one
+//! switch. Dropping the lab removes everything, even if a test panics.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -15,19 +15,19 @@ use net::datapath::{Comparison, DataPath, Want};
 use nix::sched::{CloneFlags, setns};
 use tokio::runtime::{Builder, Runtime};
 
-/// How long anything may take that is waited for.
+/// Timeout for anything that a test waits for.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 
 static LABS: AtomicU32 = AtomicU32::new(0);
 
-/// A place for hosts.
+/// A set of hosts on one switch.
 pub(crate) struct Lab {
     prefix: String,
     spaces: Vec<String>,
     pub(crate) hosts: Vec<Host>,
 }
 
-/// A machine with a data path of its own.
+/// A host with its own data path.
 pub(crate) struct Host {
     pub(crate) space: String,
     pub(crate) address: Ipv4Addr,
@@ -36,7 +36,7 @@ pub(crate) struct Host {
     path: Option<DataPath>,
 }
 
-/// Whether this process may build labs; says why if not.
+/// Returns whether this process can build labs, and prints the reason if not.
 pub(crate) fn can_build() -> bool {
     let root = fs::metadata("/proc/self").is_ok_and(|it| it.uid() == 0);
     let tools = ["ip", "nft", "iptables"].iter().all(|tool| {
@@ -50,7 +50,7 @@ pub(crate) fn can_build() -> bool {
 }
 
 impl Lab {
-    /// `hosts` hosts at 192.168.77.1 and up, and an outside client.
+    /// Creates `hosts` hosts at 192.168.77.1 and up, and an external client.
     pub(crate) fn new(hosts: u8) -> Self {
         let number = LABS.fetch_add(1, Ordering::Relaxed);
         let mut lab = Self {
@@ -85,17 +85,17 @@ impl Lab {
         lab
     }
 
-    /// The namespace of the switch, where everything between hosts passes.
+    /// Returns the namespace of the switch, which all traffic between hosts passes.
     pub(crate) fn switch(&self) -> String {
         format!("{}-sw", self.prefix)
     }
 
-    /// The namespace of the outside client at 192.168.77.99.
+    /// Returns the namespace of the external client at 192.168.77.99.
     pub(crate) fn outside(&self) -> String {
         format!("{}-x", self.prefix)
     }
 
-    /// A bridge as a container engine makes it.
+    /// Creates a bridge, as a container engine does.
     pub(crate) fn add_bridge(&self, host: usize, bridge: &str, gateway: Ipv4Addr) {
         let space = &self.hosts[host].space;
         ip(space, &format!("link add {bridge} type bridge"));
@@ -115,7 +115,7 @@ impl Lab {
         ip(container, &format!("-6 route add default via {gateway}"));
     }
 
-    /// A container on a host; the first of `ports` carries its default route.
+    /// Creates a container on a host. The first of `ports` carries its default route.
     pub(crate) fn add_container(&mut self, host: usize, ports: &[(&str, Ipv4Addr)]) -> String {
         let space = self.space(&format!("c{}", self.spaces.len()));
         for (number, (bridge, address)) in ports.iter().enumerate() {
@@ -158,7 +158,7 @@ impl Lab {
 
 impl Drop for Lab {
     fn drop(&mut self) {
-        // The data paths first: they hold sockets in the namespaces.
+        // Drop the data paths first, because they hold sockets in the namespaces.
         self.hosts.clear();
         for space in &self.spaces {
             let _ = Command::new("ip").args(["netns", "del", space]).output();
@@ -191,12 +191,12 @@ impl Host {
         self.path = Some(path.unwrap());
     }
 
-    /// Applies `want` and returns the problems in words.
+    /// Applies `want` and returns the descriptions of the problems.
     pub(crate) fn try_apply(&mut self, want: Want) -> Vec<String> {
         self.apply_timed(want).0
     }
 
-    /// The same, and how long it took until `want` was in force.
+    /// Like `try_apply`, and also returns how long it took until `want` was in effect.
     fn apply_timed(&mut self, want: Want) -> (Vec<String>, Duration) {
         if self.path.is_none() {
             self.start(&[]);
@@ -214,8 +214,7 @@ impl Host {
         (problems.collect(), time)
     }
 
-    /// Applies `want`, which must work. Returns how long it took until it was in
-    /// force.
+    /// Applies `want`, panicking on any problem. Returns how long it took until it was in effect.
     pub(crate) fn apply(&mut self, want: Want) -> Duration {
         let (problems, time) = self.apply_timed(want);
         assert!(problems.is_empty(), "{problems:?}");
@@ -232,19 +231,19 @@ impl Host {
         assert!(problems.is_empty(), "{problems:?}");
     }
 
-    /// Services without a task that somebody waits for.
+    /// Returns the scaled-to-zero services that have a waiting connection.
     pub(crate) fn called(&self) -> BTreeSet<Ipv4Addr> {
         let path = self.path.as_ref().unwrap();
         path.called().borrow().clone()
     }
 
-    /// What is not as it was wanted, in words.
+    /// Returns the descriptions of the current drift.
     pub(crate) fn compare(&mut self) -> Vec<String> {
         let found = self.comparison().found.into_iter();
         found.map(|drift| drift.what).collect()
     }
 
-    /// The drift that was repaired, in words.
+    /// Returns the descriptions of the drift that was repaired.
     pub(crate) fn repaired(&mut self) -> Vec<String> {
         let repaired = self.comparison().mended.into_iter();
         repaired.map(|it| it.drift.what).collect()
@@ -260,8 +259,7 @@ impl Host {
         comparison
     }
 
-    /// Ends the data path and leaves the kernel as it is, like a daemon that
-    /// is replaced.
+    /// Stops the data path and leaves the kernel unchanged, like a daemon that is being replaced.
     pub(crate) fn stop(&mut self) {
         let path = self.path.take().unwrap();
         self.run(async move { path.close().await }).unwrap();
@@ -274,7 +272,7 @@ impl Host {
         assert!(problems.is_empty(), "{problems:?}");
     }
 
-    /// Everything in this host's network that somebody could leave behind.
+    /// Returns a dump of all network state that the data path could leave behind on this host.
     pub(crate) fn state(&self) -> String {
         [
             "ip -o -4 addr show",
@@ -294,7 +292,7 @@ impl Host {
     }
 
     fn run<T: Send + 'static>(&self, work: impl Future<Output = T> + Send + 'static) -> T {
-        // Spawned, since only the runtime's own threads are in the namespace.
+        // Spawn it, because only the runtime's own threads are in the namespace.
         let runtime = self.runtime.as_ref().unwrap();
         runtime.block_on(runtime.spawn(work)).unwrap()
     }
@@ -311,7 +309,7 @@ impl Drop for Host {
     }
 }
 
-/// Of the host or client with that last byte on the switch.
+/// Returns the IPv6 address on the switch of the host or client with that last byte.
 pub(crate) fn outer6(last: u8) -> Ipv6Addr {
     Ipv6Addr::new(0xfd77, 0, 0, 0, 0, 0, 0, u16::from(last))
 }
@@ -336,7 +334,7 @@ pub(crate) fn inside<T: Send>(space: &str, work: impl FnOnce() -> T + Send) -> T
     })
 }
 
-/// Waits until `ready`.
+/// Waits until `ready` returns true.
 pub(crate) fn eventually(what: &str, mut ready: impl FnMut() -> bool) {
     let start = Instant::now();
     while !ready() {
@@ -345,12 +343,12 @@ pub(crate) fn eventually(what: &str, mut ready: impl FnMut() -> bool) {
     }
 }
 
-/// `ip` in a namespace.
+/// Runs `ip` in a namespace.
 pub(crate) fn ip(space: &str, arguments: &str) {
     run("ip", &format!("-n {space} {arguments}"));
 }
 
-/// A program in a namespace; returns what it printed.
+/// Runs a program in a namespace and returns its output.
 pub(crate) fn exec(space: &str, program: &str, arguments: &str) -> String {
     run("ip", &format!("netns exec {space} {program} {arguments}"))
 }

@@ -1,6 +1,6 @@
-//! The data path on hosts made of network namespaces: needs root, `ip`,
-//! `nft` and `iptables`. Every test builds its own lab, so they run side by side; a test that
-//! cannot build one says so and ends.
+//! Tests of the data path on hosts made of network namespaces. They need root, `ip`, `nft` and
+//! `iptables`. Each test builds its own lab, so they run in parallel. A test that cannot build one
+//! prints the reason and is skipped.
 
 #[cfg(test)]
 mod addresses;

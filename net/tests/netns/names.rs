@@ -1,4 +1,4 @@
-//! Names, asked the way containers ask.
+//! Tests of DNS, queried the way containers do.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
@@ -87,7 +87,7 @@ fn a_container_resolves_and_calls_a_service() {
     let _server = Server::start(&server, 8080, "b");
     let mut want = want(&[open.clone(), closed], 0, 1);
     want.balance.vips = vec![vip(&open, 100, &[12])];
-    // Publishing port 53 must not take the resolver's place.
+    // Publishing port 53 must not shadow the resolver.
     let backends = [open.ip(12)];
     want.balance.published = vec![
         published(Protocol::Udp, 53, &backends),
@@ -189,7 +189,7 @@ fn soa() -> Record {
     Record::from_rdata(zone, 900, RData::SOA(soa))
 }
 
-/// A resolver on UDP and TCP: every name has the [`outside_address`] of `mark`,
+/// Starts a resolver on UDP and TCP that resolves every name to the [`outside_address`] of `mark`,
 /// unless it begins with `missing`.
 pub(crate) fn mock_resolver(space: &str, address: SocketAddr, mark: u8) {
     let respond = move |query: &[u8]| {

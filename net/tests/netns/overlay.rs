@@ -1,4 +1,4 @@
-//! Containers on different hosts, and what becomes of the hosts.
+//! Tests of overlays between containers on different hosts, and of the hosts' resulting state.
 
 use std::slice::from_ref;
 
@@ -8,12 +8,12 @@ use crate::containers::{Server, call, hear};
 use crate::lab::{Lab, can_build, eventually, exec, ip};
 use crate::wants::{Overlay, want};
 
-/// Two hosts with a container each on one overlay; the data path is applied.
+/// Creates two hosts with one container each on one overlay, and applies the data path.
 pub(crate) fn pair(encrypted: bool) -> (Lab, Overlay, String, String) {
     pair_with(encrypted, &[])
 }
 
-/// The same, where hosts `in_user_space` do not let their kernels encrypt.
+/// Like [`pair`], with the hosts in `in_user_space` using the user-space tunnel.
 pub(crate) fn pair_with(
     encrypted: bool,
     in_user_space: &'static [usize],
@@ -110,8 +110,8 @@ fn damage_is_repaired() {
     );
 }
 
-/// A device that is made anew has a new index, and MAC addresses of tunnels
-/// are random.
+/// A comparison repairs nothing. The test above uses `without_indexes`, because a recreated device
+/// has a new index, and VXLAN devices have random MAC addresses.
 #[test]
 fn who_only_looks_changes_nothing() {
     if !can_build() {
@@ -121,7 +121,8 @@ fn who_only_looks_changes_nothing() {
     let host = &mut lab.hosts[0];
     assert_eq!(host.compare(), [""; 0]);
     let lost = ["set /proc/sys/net/ipv4/ip_forward to 1"];
-    // Late news of the devices just made leads to a repair now and then. A look that repaired would do so each time.
+    // Late events from the new devices occasionally trigger a repair. A comparison that repaired
+    // would do so every time.
     eventually("a second look finds what the first has found", || {
         exec(&host.space, "sysctl", "-qw net.ipv4.ip_forward=0");
         [host.compare(), host.compare()] == [lost, lost]
@@ -221,7 +222,7 @@ fn removing_everything_leaves_nothing() {
     let mut lab = Lab::new(2);
     lab.add_bridge(0, &overlay.bridge(), overlay.ip(1));
     lab.add_container(0, &[(&overlay.bridge(), overlay.ip(11))]);
-    // What stays is the bridge's MAC and MTU: give it those.
+    // The bridge's MAC address and MTU are not restored, so set them beforehand.
     let space = lab.hosts[0].space.clone();
     ip(&space, "link set dpbr1 address 02:42:0a:00:01:01 mtu 1450");
     let port = "v10.0.1.11";

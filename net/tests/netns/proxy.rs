@@ -1,4 +1,4 @@
-//! Published ports that tell servers of their clients in a header.
+//! Tests of published ports with the PROXY protocol.
 
 use std::io::{Read, Write};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, Shutdown, TcpListener, TcpStream};
@@ -11,8 +11,7 @@ use crate::containers::{Load, call, hear};
 use crate::lab::{can_build, inside};
 use crate::site::{DRAWS, Site, said, set};
 
-/// Says `NAME` and what the header says of the client and of the address that it
-/// called.
+/// A server that responds with its name and the client and server addresses from the PROXY header.
 struct Told {
     listener: TcpListener,
     thread: Option<JoinHandle<()>>,
@@ -47,7 +46,7 @@ impl Drop for Told {
     }
 }
 
-/// Client and server of a header, of either version.
+/// Reads a header of either version and returns its client and server addresses.
 fn header(client: &mut TcpStream) -> Option<String> {
     let mut start = [0; 16];
     client.read_exact(&mut start).ok()?;
@@ -126,7 +125,7 @@ fn servers_are_told_of_clients_from_everywhere() {
         let heard = hear(container, host.address6, port);
         assert!(heard.ends_with(&format!("fd00:0:0:1::b {}", host.address6)));
     }
-    // Nothing else of the host is open to containers.
+    // Nothing else on the host is open to containers.
     let _other = inside(&site.lab.hosts[0].space, || TcpListener::bind("0.0.0.0:83"));
     assert!(call(container, site.lab.hosts[0].address, 83).is_err());
     assert!(call(container, site.overlay.ip(1), 81).is_err());
@@ -148,7 +147,7 @@ fn taking_a_backend_out_fails_no_connection() {
     let load = Load::start(&site.lab.outside(), site.lab.hosts[2].address, 80);
     for _ in 0..10 {
         site.apply(&[site.vip(&[12])], &port(&site, &[12]));
-        // Once applied, nobody comes any more: it may go.
+        // After the apply, the backend gets no new connections and may stop.
         drop(servers.pop());
         servers.push(Told::start(&site.containers[2], "c"));
         site.apply(&[site.vip(&[12, 21])], &port(&site, &[12, 21]));
@@ -157,7 +156,7 @@ fn taking_a_backend_out_fails_no_connection() {
     let failed: Vec<_> = heard.iter().filter(|it| it.is_err()).collect();
     assert!(failed.is_empty(), "of {}: {failed:?}", heard.len());
     assert!(heard.len() > 10);
-    // The same port without a header is the kernel's again.
+    // Without a header, the kernel balances the same port again.
     site.apply(&[site.vip(&[12])], &[site.port(80, &[12])]);
     drop(servers);
     let _server = crate::containers::Server::start(&site.containers[1], 8080, "b");

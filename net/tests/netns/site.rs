@@ -1,4 +1,4 @@
-//! A small cluster that most tests of balancing begin with.
+//! A small cluster that most load-balancing tests start from.
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -11,20 +11,20 @@ use crate::containers::Server;
 use crate::lab::Lab;
 use crate::wants::{Overlay, published, vip, want};
 
-/// The outside client.
+/// The address of the external client.
 pub(crate) const CLIENT: &str = "192.168.77.99";
 
-/// So many calls reach each of two backends, but for one time in 10^12.
+/// This many calls reach both of two backends, except once in 10^12 runs.
 pub(crate) const DRAWS: usize = 41;
 
-/// Three hosts on one overlay, containers on the first two. The third only
-/// receives.
+/// Three hosts on one overlay, with containers on the first two. The third only receives
+/// connections from clients.
 pub(crate) struct Site {
     pub(crate) lab: Lab,
     pub(crate) overlay: Overlay,
     /// On the first host at .11 and .12, on the second at .21.
     pub(crate) containers: Vec<String>,
-    /// Of them, by the last byte: those that keep what they have.
+    /// The last address bytes of the containers that keep their existing connections.
     pub(crate) held: Vec<u8>,
 }
 
@@ -50,7 +50,7 @@ impl Site {
         }
     }
 
-    /// The same with IPv6 beside IPv4.
+    /// Creates the same cluster with a dual-stack overlay.
     pub(crate) fn dual() -> Self {
         let mut site = Self::new();
         site.overlay.dual = true;
@@ -101,7 +101,7 @@ impl Site {
     }
 }
 
-/// Everything said in `times` calls.
+/// Returns the distinct responses of `times` calls.
 pub(crate) fn said(times: usize, one: impl Fn() -> String) -> BTreeSet<String> {
     (0..times).map(|_| one()).collect()
 }

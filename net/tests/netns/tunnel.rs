@@ -1,4 +1,4 @@
-//! Encrypted overlays: what is on the wire between hosts, and what is let in.
+//! Tests of encrypted overlays: what is visible between hosts, and what is admitted.
 
 use std::io::Read;
 use std::net::{Ipv4Addr, UdpSocket};
@@ -20,10 +20,10 @@ use crate::wants::{Overlay, key, want};
 const CANARY: &str = "canary-in-the-clear";
 const ALL_PROTOCOLS: u16 = 3;
 
-/// Which of two hosts encrypt in user space.
+/// The combinations of which of two hosts encrypt in user space.
 const WAYS: [&[usize]; 4] = [&[0, 1], &[], &[0], &[1]];
 
-/// Those of [`WAYS`] that this kernel can go; says so where it cannot go all.
+/// Returns those of [`WAYS`] that this kernel supports, and prints a note if that is not all.
 fn ways() -> &'static [&'static [usize]] {
     match kernel_can() {
         true => &WAYS,
@@ -43,12 +43,12 @@ fn kernel_can() -> bool {
     can
 }
 
-/// What the kernel says of the device.
+/// Returns the output of `ip link` for the tunnel device.
 fn device(space: &str) -> String {
     exec(space, "ip", &format!("-d -o link show {DEVICE}"))
 }
 
-/// Everything that passes the switch.
+/// A capture of all packets that pass the switch.
 struct Capture {
     stop: Arc<AtomicBool>,
     thread: JoinHandle<Vec<Vec<u8>>>,
@@ -68,7 +68,7 @@ impl Capture {
         let thread = thread::spawn(move || {
             let mut packets = Vec::new();
             let mut buffer = vec![0; 1 << 16];
-            // What came before the end is read to the end, without waiting for more.
+            // After the stop, drain what has arrived without waiting for more.
             loop {
                 let ends_now = stopped.load(Ordering::Relaxed);
                 if ends_now {
@@ -97,7 +97,7 @@ fn holds(packets: &[Vec<u8>], text: &str) -> bool {
         .any(|packet| packet.windows(text.len()).any(|it| it == text))
 }
 
-/// UDP packets to a port, over IPv4 in Ethernet.
+/// Counts the captured Ethernet frames with IPv4 UDP packets to `port`.
 fn to_port(packets: &[Vec<u8>], port: u16) -> usize {
     let is_udp =
         |packet: &&Vec<u8>| packet.get(12..14) == Some(&[8, 0]) && packet.get(23) == Some(&17);
@@ -110,7 +110,7 @@ fn nothing_of_an_encrypted_network_is_readable_between_hosts() {
     if !can_build() {
         return;
     }
-    // What is plain shows that the capture would see it.
+    // The unencrypted run shows that the capture would see the canary.
     capture_between(false, &[]);
     for in_user_space in ways() {
         capture_between(true, in_user_space);
@@ -144,7 +144,7 @@ fn capture_between(encrypted: bool, in_user_space: &'static [usize]) {
     );
 }
 
-/// A UDP packet in an Ethernet frame in a VXLAN packet.
+/// Builds a UDP packet in an Ethernet frame in a VXLAN packet.
 fn vxlan(overlay: &Overlay, from: Ipv4Addr, to: Ipv4Addr, port: u16) -> Vec<u8> {
     let vni = 4096 + u32::from(overlay.number);
     let mut packet = vec![8, 0, 0, 0];
@@ -181,7 +181,7 @@ fn plain_packets_are_not_let_into_an_encrypted_network() {
             .unwrap();
         let mut buffer = [0; 64];
         let forged = vxlan(&overlay, overlay.ip(11), overlay.ip(21), 9);
-        // By the other host itself, which a plain network's filter lets through.
+        // Sent by the other host itself, which the filter of an unencrypted network admits.
         inside(&lab.hosts[0].space, || {
             let sender = UdpSocket::bind("0.0.0.0:0").unwrap();
             for _ in 0..10 {
@@ -194,7 +194,7 @@ fn plain_packets_are_not_let_into_an_encrypted_network() {
             "encrypted={encrypted}: forged plain VXLAN got in: {}",
             got.is_ok()
         );
-        // What is sent the right way arrives.
+        // A packet that takes the proper path arrives.
         let datagram = inside(&first, || UdpSocket::bind("0.0.0.0:0").unwrap());
         datagram.send_to(b"?", (overlay.ip(21), 9)).unwrap();
         let arrived = socket.recv_from(&mut buffer).unwrap();
@@ -209,7 +209,7 @@ fn a_container_cannot_forge_its_hosts_tunnel_packets() {
     }
     for encrypted in [false, true] {
         let (lab, overlay, first, second) = pair(encrypted);
-        // As an engine has it for what leaves its networks.
+        // The rule that an engine has for traffic that leaves its networks.
         let masquerade = "-t nat -A POSTROUTING -s 10.0.1.0/24 ! -o dpbr1 -j MASQUERADE";
         exec(&lab.hosts[0].space, "iptables", masquerade);
         let socket = inside(&second, || UdpSocket::bind("0.0.0.0:9").unwrap());
@@ -220,7 +220,7 @@ fn a_container_cannot_forge_its_hosts_tunnel_packets() {
         let sender = inside(&first, || UdpSocket::bind("0.0.0.0:0").unwrap());
         for end in ["192.168.77.2:4789", "240.83.0.2:4789"] {
             for _ in 0..10 {
-                // Refusals that come back are errors of the next one.
+                // An ICMP refusal surfaces as an error of the next send.
                 let _ = sender.send_to(&forged, end);
             }
         }
@@ -234,9 +234,9 @@ fn without_its_device_nothing_leaves_and_it_is_made_again() {
     if !can_build() {
         return;
     }
-    // The kernel's own device would stay.
+    // Use the user-space tunnel, because the kernel's device would stay.
     let (mut lab, overlay, first, second) = pair_with(true, &[0]);
-    // Everything else would go by the default route.
+    // Without the device, packets would take this default route.
     ip(&lab.hosts[0].space, "route add default via 192.168.77.99");
     let _server = Server::start(&second, 8080, CANARY);
     hear(&first, overlay.ip(21), 8080);
@@ -284,7 +284,7 @@ fn the_kernels_tunnel_needs_nobody_and_leaves_nothing_behind() {
     ip(&lab.hosts[0].space, &format!("link del {DEVICE}"));
     eventually("the tunnel is there again", || call().is_ok());
 
-    // To user space and back, as when a kernel is exchanged.
+    // Switch to user space and back, as after a change of kernel.
     for (in_user_space, kind) in [(&[0][..], "tun"), (&[], "wireguard")] {
         let mut other = overlay.clone();
         other.in_user_space = in_user_space;
@@ -326,7 +326,7 @@ fn change_keys(in_user_space: &'static [usize]) {
     };
     let mut keys = [key(0), PrivateKey::generate()];
     for _ in 0..3 {
-        // The host has a new one; then its peer knows it; then the old one goes.
+        // The host gets a new key, then its peer learns it, then the old one is retired.
         for (ours, theirs) in [
             (&[1, 0][..], &[0][..]),
             (&[1, 0], &[1, 0]),
@@ -335,7 +335,7 @@ fn change_keys(in_user_space: &'static [usize]) {
         ] {
             for host in 0..2 {
                 lab.hosts[host].apply(wanted(host, &keys, ours, theirs));
-                // One that began after the change, besides the one under way.
+                // Wait for a call that started after the change, besides the one in progress.
                 let before = load.calls();
                 eventually("calls after a change", || load.calls() >= before + 2);
             }

@@ -1,4 +1,4 @@
-//! Wants for the hosts of a lab, from one description that all hosts share.
+//! Builds the desired state of each lab host from one shared description.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddrV4};
@@ -11,16 +11,16 @@ use net::tunnel::{DEVICE, PrivateKey, TunnelPeer, TunnelWant};
 
 pub(crate) const TUNNEL_PORT: u16 = 2378;
 
-/// One overlay: `10.0.NUMBER.0/24`, gateways at the host's position plus one.
+/// One overlay, `10.0.NUMBER.0/24`. The last byte of a host's gateway is its index plus one.
 #[derive(Clone)]
 pub(crate) struct Overlay {
     pub(crate) number: u8,
     pub(crate) internal: bool,
     pub(crate) encrypted: bool,
-    /// Hosts that do not let their kernels encrypt.
+    /// The hosts that use the user-space tunnel.
     pub(crate) in_user_space: &'static [usize],
     pub(crate) dual: bool,
-    /// Containers' last byte and host.
+    /// The last address byte and the host of each container.
     pub(crate) containers: Vec<(u8, usize)>,
     pub(crate) vips: Vec<u8>,
     pub(crate) names: Vec<(&'static str, Vec<u8>)>,
@@ -44,13 +44,13 @@ impl Overlay {
         Ipv4Addr::new(10, 0, self.number, last)
     }
 
-    /// Where the overlay speaks IPv6 too: `fd00:0:0:NUMBER::/64`.
+    /// Returns `fd00:0:0:NUMBER::/64` if the overlay is dual-stack.
     fn subnet6(&self) -> Option<Subnet6> {
         let subnet = Subnet6::new(self.ip6(0), 64).unwrap();
         self.dual.then_some(subnet)
     }
 
-    /// The twin of [`ip`](Self::ip).
+    /// Returns the IPv6 address derived from [`ip`](Self::ip).
     pub(crate) fn ip6(&self, last: u8) -> Ipv6Addr {
         let (number, last) = (u16::from(self.number), u16::from(last));
         Ipv6Addr::new(0xfd00, 0, 0, number, 0, 0, 0, last)
@@ -60,7 +60,7 @@ impl Overlay {
         format!("dpbr{}", self.number)
     }
 
-    /// Where a host's end of the overlay's tunnels is.
+    /// Returns a host's VTEP address.
     fn vtep(&self, host: usize) -> Ipv4Addr {
         match self.encrypted {
             true => inner(host),
@@ -111,7 +111,7 @@ impl Overlay {
         }
     }
 
-    /// The encrypting tunnel of `host`, with all of `hosts`.
+    /// Returns the encrypted tunnel of `host`, with all other hosts as peers.
     pub(crate) fn tunnel(&self, host: usize, hosts: usize) -> TunnelWant {
         let peers = (0..hosts).filter(|peer| *peer != host);
         TunnelWant {
@@ -154,7 +154,7 @@ impl Overlay {
     }
 }
 
-/// A want for `host` of `hosts`, without services.
+/// Returns the desired state for `host` of `hosts`, without services.
 pub(crate) fn want(overlays: &[Overlay], host: usize, hosts: usize) -> Want {
     Want {
         tunnel: overlays

@@ -1,6 +1,5 @@
-//! Containers judged by what they do: whether the application inside accepts a
-//! connection. Asks no engine and no orchestrator, so that it neither slows
-//! them down nor believes them.
+//! Detects running containers by whether their application accepts a connection. It queries neither
+//! the engine nor the orchestrator, so it does not slow them down or rely on their reports.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -13,18 +12,18 @@ use anyhow::{Result, bail};
 use crate::host::Host;
 use crate::namespace::inside;
 
-/// Containers of some hosts, as their cgroups and sockets show them.
+/// The containers of some hosts, observed through their cgroups and sockets.
 #[derive(Debug)]
 pub struct Apps<'a> {
     hosts: Vec<&'a Host>,
     port: u16,
-    /// Cgroup folders of containers, and whether the application accepted a
-    /// connection once.
+    /// The cgroup directory of each container, and whether its application has ever accepted a
+    /// connection.
     seen: BTreeMap<PathBuf, bool>,
 }
 
 impl<'a> Apps<'a> {
-    /// Looks at containers on `hosts` whose application listens on `port`.
+    /// Observes the containers on `hosts` whose application listens on `port`.
     pub fn new(hosts: impl IntoIterator<Item = &'a Host>, port: u16) -> Self {
         Self {
             hosts: hosts.into_iter().collect(),
@@ -33,8 +32,8 @@ impl<'a> Apps<'a> {
         }
     }
 
-    /// Containers that exist now and whose application has accepted a
-    /// connection, on each host in turn.
+    /// Counts the existing containers whose application has accepted a connection, checking each
+    /// host in turn.
     pub fn accepting(&mut self) -> usize {
         let mut now = BTreeMap::new();
         for host in &self.hosts {
@@ -49,8 +48,8 @@ impl<'a> Apps<'a> {
         self.seen.values().filter(|accepted| **accepted).count()
     }
 
-    /// Waits until exactly `count` containers exist and all accept, looking
-    /// every 2 ms, and returns when that was.
+    /// Polls every 2 ms until exactly `count` containers exist and all accept connections, and
+    /// returns that time.
     pub fn wait(&mut self, count: usize, deadline: Duration) -> Result<Instant> {
         let begin = Instant::now();
         loop {
@@ -70,8 +69,8 @@ impl<'a> Apps<'a> {
     }
 }
 
-/// Cgroup folders of the host's containers; one is made when the container
-/// starts and removed when it ends.
+/// Returns the cgroup directories of the host's containers. Each is created when its container
+/// starts and removed when it exits.
 fn containers(host: &Host) -> Vec<PathBuf> {
     let v1 = Path::new("/sys/fs/cgroup/pids");
     let root = if v1.is_dir() {
@@ -88,13 +87,13 @@ fn containers(host: &Host) -> Vec<PathBuf> {
     folders.filter(|path| path.is_dir()).collect()
 }
 
-/// Whether something in the container accepts a connection to itself.
+/// Returns whether the container accepts a connection on its loopback interface.
 fn accepts(container: &Path, host_network: Option<&Path>, port: u16) -> bool {
     let processes = fs::read_to_string(container.join("cgroup.procs")).unwrap_or_default();
     let Some(pid) = processes.lines().find_map(|line| line.parse().ok()) else {
         return false;
     };
-    // The first steps of a container's start still run in the host's network.
+    // The first steps of a container's start still run in the host's network namespace.
     if network_of(pid).as_deref() == host_network {
         return false;
     }

@@ -1,4 +1,4 @@
-//! How programs that measure begin and end, and how they read their command line.
+//! The common entry point and argument parsing of the benchmark programs.
 
 use std::env;
 use std::path::{Path, PathBuf};
@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 
-/// Measures as the command line wants, and tells how busy the machine is before. There are no options when only the
-/// usage was asked for.
+/// Prints the host's load average and runs `measure` with the parsed options. `options` is `None`
+/// if only the usage was requested.
 pub fn bench<O>(
     name: &str,
     options: Result<Option<O>>,
@@ -32,14 +32,14 @@ pub fn bench<O>(
     }
 }
 
-/// An error unless the program to measure is there.
+/// Fails unless the program to measure exists.
 pub fn needs_program(swarmr: &Path) -> Result<()> {
     let is_there = swarmr.is_file();
     ensure!(is_there, "--swarmr FILE is needed: the program to measure");
     Ok(())
 }
 
-/// The words of the command line, one after the other, and what stands behind options.
+/// An iterator over the command-line arguments, with helpers for option values.
 #[derive(Debug)]
 pub struct Words(env::Args);
 

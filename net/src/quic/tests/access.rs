@@ -1,4 +1,4 @@
-//! Who may speak what, and who is believed to be whom.
+//! Tests of authentication and per-protocol authorization.
 
 use super::*;
 
@@ -129,7 +129,7 @@ async fn nodes_of_two_clusters_refuse_each_other() {
         .unwrap_err();
     assert!(matches!(error, DialError::NotTrusted { .. }), "{error:?}");
 
-    // One that does not mind who we are is refused by us.
+    // A client that trusts the server's root is still refused by the server.
     let both = format!("{}{}", theirs.ca.root_pem(), ours.ca.root_pem());
     let identity = theirs.identity_trusting("m1", Role::Manager, &both);
     let careless = door_with(identity, Limits::default());

@@ -1,4 +1,4 @@
-//! Opening, closing, and where a door can stand.
+//! Tests of binding, dialling and closing an endpoint.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Strangers who send much and finish nothing.
+//! Tests of floods from unauthenticated peers.
 
 use std::net::SocketAddr;
 
@@ -8,8 +8,8 @@ use tokio::task::JoinSet;
 
 use super::*;
 
-/// Forwards what it is sent to `target` and drops what `target` answers: to the
-/// target, each dial through it looks like a handshake that is never finished.
+/// Starts a relay that forwards packets to `target` and drops its replies. To the target, each dial
+/// through it is a handshake that never finishes.
 async fn one_way_relay(target: SocketAddr, tasks: &mut JoinSet<()>) -> SocketAddr {
     let socket = UdpSocket::bind(loopback()).await.unwrap();
     let address = socket.local_addr().unwrap();
@@ -136,6 +136,6 @@ async fn a_stranger_cannot_hold_more_streams_than_allowed() {
     for _ in 0..limits::ANONYMOUS_STREAMS {
         held.push(within("a stream", connection.open_bi()).await.unwrap());
     }
-    // All places were granted at once, so one more would be there already.
+    // All streams are granted at once, so another one would be available by now.
     assert!(connection.open_bi().now_or_never().is_none());
 }

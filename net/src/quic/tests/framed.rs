@@ -1,4 +1,4 @@
-//! Streams of frames.
+//! Tests of framed streams.
 
 use futures::FutureExt;
 
@@ -67,7 +67,7 @@ async fn a_frame_beyond_the_limit_is_refused_by_both_sides() {
 
     let mut careless = connection.open_framed(1000).await.unwrap();
     careless.send(Bytes::from(vec![0; 101])).await.unwrap();
-    // The receiver ends the stream instead of reading on.
+    // The receiver closes the stream instead of reading the frame.
     let end = within("the end", careless.recv()).await;
     assert_eq!(end, Ok(None));
     assert!(connection.lost().is_none());
@@ -111,7 +111,7 @@ async fn dropping_a_send_or_a_receive_loses_and_tears_nothing() {
     let sending = async move {
         for number in 0..200_u32 {
             let frame = Bytes::from(vec![number as u8; 50_000]);
-            // Polled once: as much goes out as there is room for.
+            // Poll only once, which sends as much as the window allows.
             if sender.send(frame).now_or_never().is_none() {
                 tokio::task::yield_now().await;
             }

@@ -1,9 +1,9 @@
-//! How a node that has nothing but a token becomes a member.
+//! Tests of joining with only a token.
 
 use super::*;
 use crate::identity::Token;
 
-/// What a manager's join handler does, without the cluster around it.
+/// A stand-in for a manager's join handler.
 async fn sign(cluster: &Cluster, token: &Token, request: Bytes) -> Bytes {
     let text = String::from_utf8(request.to_vec()).unwrap();
     let (presented, csr) = text.split_once('\n').unwrap();

@@ -1,4 +1,4 @@
-//! What happens to connections that are up when identities change.
+//! Tests of established connections when identities change.
 
 use super::*;
 use crate::identity::PeerIdentity;

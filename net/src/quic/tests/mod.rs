@@ -1,4 +1,4 @@
-//! Doors on the loopback, talking to each other.
+//! Tests with QUIC endpoints on loopback.
 
 mod access;
 mod door;
@@ -24,7 +24,7 @@ const ECHO: &str = "test-echo/1";
 const CONTROL: &str = "test-control/1";
 const OPEN: &str = "test-open/1";
 
-/// Long, for loaded machines: nothing waits for it to pass when all is well.
+/// A generous timeout for loaded hosts. Passing tests never wait for it.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 struct Cluster {
@@ -57,7 +57,7 @@ impl Cluster {
         door_with(self.identity(node, role), Limits::default())
     }
 
-    /// A manager that echoes calls on all three routes.
+    /// Starts a manager that echoes calls on all three routes.
     fn serving_manager(&self, node: &str) -> Door {
         let door = self.door(node, Role::Manager);
         door.serve(echo_routes()).unwrap();
@@ -115,7 +115,7 @@ async fn within<T>(what: &str, future: impl Future<Output = T>) -> T {
     }
 }
 
-/// A route that counts how often its handler was run.
+/// Adds a route that counts how often its handler runs.
 fn counting(router: Router, alpn: &'static str, access: Access) -> (Router, Arc<AtomicUsize>) {
     let count = Arc::new(AtomicUsize::new(0));
     let counter = Arc::clone(&count);
@@ -128,7 +128,7 @@ fn counting(router: Router, alpn: &'static str, access: Access) -> (Router, Arc<
     (router, count)
 }
 
-/// A manager in a runtime of its own, which can be ended without a farewell.
+/// A manager in its own runtime, which can be killed without closing its connections.
 struct Killable {
     runtime: tokio::runtime::Runtime,
     address: SocketAddr,
@@ -140,7 +140,7 @@ impl Killable {
         Self::run(|| door_with(identity, limits))
     }
 
-    /// One that has no identity yet when its socket is bound.
+    /// Starts a manager that has no identity yet when its socket is bound.
     fn join(identity: NodeIdentity, limits: Limits) -> Self {
         Self::run(|| {
             let door = Door::bind_with(loopback(), Credentials::anonymous(), limits).unwrap();
@@ -168,7 +168,7 @@ impl Killable {
         }
     }
 
-    /// The runtime first: what the door says afterwards, nobody sends.
+    /// Stops the runtime first, so that the endpoint's close packets are never sent.
     fn kill(self) {
         let runtime = self.runtime;
         let ended = std::thread::spawn(move || runtime.shutdown_timeout(PATIENCE)).join();

@@ -1,4 +1,4 @@
-//! Standing connections.
+//! Tests of the connection pool.
 
 use super::*;
 
@@ -152,11 +152,13 @@ async fn comes_back(start: fn(NodeIdentity, Limits) -> Killable) {
         }
     };
     within("an answer", again).await;
-    // Not by timeout: it was told, although its peer could say no farewell.
+    // The connection ended by a stateless reset, not a timeout, although the killed peer could not
+    // close it.
     assert_eq!(old.lost(), Some(ConnectionLost::Reset));
 }
 
-/// So long that only a reset can end a connection within a test.
+/// Returns limits with an idle timeout so long that only a reset can end a connection during a
+/// test.
 fn patient_limits() -> Limits {
     Limits {
         idle_timeout: Duration::from_secs(300),
@@ -165,7 +167,7 @@ fn patient_limits() -> Limits {
     }
 }
 
-/// The old socket goes away when the last task of its runtime does.
+/// Binds the address again, retrying until the old runtime's last task has released the socket.
 async fn rebind(identity: NodeIdentity, address: SocketAddr) -> Door {
     let binding = async {
         loop {

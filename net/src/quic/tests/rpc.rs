@@ -1,4 +1,4 @@
-//! Calls.
+//! Tests of remote calls.
 
 use std::sync::atomic::AtomicBool;
 
@@ -34,7 +34,8 @@ async fn a_short_call_takes_about_one_packet() {
     for _ in 0..CALLS {
         let asking = call(&connection, Bytes::from_static(b"?"), PATIENCE, 100);
         asking.await.unwrap();
-        // What follows a call has a packet of its own, unless the next call takes it along.
+        // Yield, so that any trailing frames of a call get their own packet instead of riding with
+        // the next call.
         tokio::task::yield_now().await;
     }
     let packets = connection.sent().packets - before;
@@ -107,7 +108,7 @@ async fn a_request_that_breaks_off_is_never_taken_for_a_whole_one() {
     for torn in [&b""[..], b"\0", b"\0\0\0\x05", b"\0\0\0\x05whol"] {
         let (mut send, mut receive) = connection.open_bi().await.unwrap();
         send.write_all(torn).await.unwrap();
-        // Ends the stream as if all had been said.
+        // Dropping finishes the stream as if the message were complete.
         drop(send);
         assert!(within("refused", receive.read_to_end(100)).await.is_err());
     }

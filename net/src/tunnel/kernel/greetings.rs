@@ -1,4 +1,4 @@
-//! Hearing when a peer begins a session: the kernel tells nobody.
+//! Captures incoming handshakes, because the kernel does not report when a peer starts a session.
 
 use std::io;
 use std::mem::MaybeUninit;
@@ -6,25 +6,25 @@ use std::mem::MaybeUninit;
 use socket2::{Domain, Protocol, SockFilter, Socket, Type};
 use tokio::net::UdpSocket;
 
-/// The types of a handshake's messages, the protocol's first, are 1 to 3.
+/// The type of data messages. Handshake messages have the types 1 to 3.
 const DATA: u32 = 4;
 
-/// Copies of the handshakes that come for one port.
+/// A raw socket that receives copies of the handshakes for one port.
 #[derive(Debug)]
 pub(super) struct Greetings(UdpSocket);
 
 impl Greetings {
-    /// Hears those in the network namespace of the calling thread.
+    /// Opens the socket in the network namespace of the calling thread.
     pub(super) fn open(port: u16) -> io::Result<Self> {
         let socket = Socket::new(Domain::IPV4, Type::RAW, Some(Protocol::UDP))?;
         socket.attach_filter(&only_handshakes(port))?;
         socket.set_nonblocking(true)?;
-        // What came before the filter was there is somebody else's.
+        // Discard unrelated packets that arrived before the filter was attached.
         while socket.recv(&mut [MaybeUninit::uninit()]).is_ok() {}
         Ok(Self(UdpSocket::from_std(socket.into())?))
     }
 
-    /// Returns once some came.
+    /// Waits until at least one handshake message has arrived.
     pub(super) async fn heard(&self) -> io::Result<()> {
         let mut buffer = [0; 256];
         self.0.recv(&mut buffer).await?;
@@ -33,10 +33,10 @@ impl Greetings {
     }
 }
 
-/// Lets UDP packets to `port` pass that begin with the type of a handshake. They
-/// are seen with their IPv4 headers.
+/// Returns a filter that accepts UDP packets to `port` that start with a handshake type. Packets
+/// include their IPv4 header.
 fn only_handshakes(port: u16) -> [SockFilter; 7] {
-    // The numbers of Berkeley packet filters.
+    // Classic BPF opcodes.
     const LOAD_HEADER_LENGTH: u16 = 0xb1;
     const LOAD_HALF_BEHIND_HEADER: u16 = 0x48;
     const LOAD_BYTE_BEHIND_HEADER: u16 = 0x50;

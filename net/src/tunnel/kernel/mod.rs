@@ -1,9 +1,8 @@
-//! The tunnel by the kernel's own WireGuard: nothing of it is in any process, so
-//! it goes on whoever comes and goes.
+//! The tunnel on the kernel's WireGuard. It needs no process, so it keeps running across restarts.
 //!
-//! `state` says what has to change, `wireguard` changes it. A device has one key
-//! and sends to an address by one key of its peer, so who changed keys is heard
-//! by `greetings` and followed.
+//! `state` computes the changes, and `wireguard` applies them. A device has one private key and
+//! reaches an address through one key of its peer, so `greetings` detects when a peer switches
+//! keys.
 
 mod greetings;
 mod state;
@@ -23,25 +22,25 @@ use greetings::Greetings;
 use state::diff;
 use wireguard::Wireguard;
 
-/// After a handshake's message, for the session to be there.
+/// Delays between the checks for a new session after a handshake message.
 const LOOKS_AFTER: [Duration; 6] = {
     let ms = Duration::from_millis;
     [ms(0), ms(1), ms(2), ms(5), ms(20), ms(100)]
 };
 
-/// The kernel's tunnel. Dropping it leaves the device as it is.
+/// The kernel tunnel. Dropping it leaves the device unchanged.
 #[derive(Debug)]
 pub struct KernelTunnel {
     wireguard: Arc<Wireguard>,
-    /// What it was told last.
+    /// The last desired state.
     want: Option<TunnelWant>,
-    /// Whether it is `want` still, as far as is known.
+    /// Whether the device is believed to match `want`.
     is_settled: bool,
     follower: Option<AbortOnDropHandle<()>>,
 }
 
 impl KernelTunnel {
-    /// `None` where the kernel has no WireGuard. Changes nothing.
+    /// Connects to the kernel's WireGuard, or returns `None` if there is none. Changes nothing.
     pub async fn open() -> Result<Option<Self>, NetlinkError> {
         let wireguard = Wireguard::open().await?;
         Ok(wireguard.map(|wireguard| Self {
@@ -52,7 +51,7 @@ impl KernelTunnel {
         }))
     }
 
-    /// Makes the tunnel `want`. Sessions with peers that stay go on.
+    /// Applies `want`. Sessions with remaining peers continue.
     pub async fn put(&mut self, want: &TunnelWant) -> Result<(), TunnelError> {
         if self.is_settled && self.want.as_ref() == Some(want) {
             return Ok(());
@@ -73,12 +72,12 @@ impl KernelTunnel {
         Ok(())
     }
 
-    /// Makes the next [`put`](Self::put) look whether it is there still.
+    /// Makes the next [`put`](Self::put) check the device again.
     pub fn doubt(&mut self) {
         self.is_settled = false;
     }
 
-    /// What has to be done for the device to be as it was wanted, in words.
+    /// Describes the steps needed to restore the device to its desired state.
     pub async fn compare(&self) -> Result<Vec<String>, NetlinkError> {
         let Some(want) = &self.want else {
             return Ok(Vec::new());
@@ -88,18 +87,18 @@ impl KernelTunnel {
         Ok(steps.iter().map(ToString::to_string).collect())
     }
 
-    /// What has passed through the device, whoever made it.
+    /// Returns the device's traffic counters, whichever process created it.
     pub async fn traffic(&self) -> Result<Traffic, NetlinkError> {
         self.wireguard.traffic().await
     }
 
-    /// Removes the kernel's device, whoever made it.
+    /// Removes the kernel device, whichever process created it.
     pub async fn remove() -> Result<(), NetlinkError> {
         device::remove_kernels().await
     }
 }
 
-/// Returns whether there was something to do.
+/// Reconciles the device with `want`, and returns whether anything had to change.
 async fn mend(
     wireguard: &Wireguard,
     want: &TunnelWant,
@@ -111,7 +110,7 @@ async fn mend(
     Ok(!steps.is_empty())
 }
 
-/// Sends to peers by their next key as soon as they use it.
+/// Switches to a peer's next key as soon as the peer uses it.
 async fn follow(wireguard: Arc<Wireguard>, want: TunnelWant) {
     let followed = async {
         let greetings = Greetings::open(want.port).map_err(NetlinkError::Socket)?;
@@ -127,7 +126,7 @@ async fn follow(wireguard: Arc<Wireguard>, want: TunnelWant) {
     };
     let ended: Result<(), NetlinkError> = followed.await;
     if let Err(error) = ended {
-        // The next comparison finds out what was missed.
+        // The next drift check catches up.
         tracing::warn!(%error, "new keys of peers are followed late");
     }
 }

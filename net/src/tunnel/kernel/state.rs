@@ -1,4 +1,4 @@
-//! What the kernel's device holds, and what has to change in it. Pure.
+//! The state of the kernel's WireGuard device, and the steps to change it. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -7,22 +7,22 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
 use crate::tunnel::want::in_use;
 use crate::tunnel::{DEVICE, PrivateKey, PublicKey, TunnelPeer, TunnelWant};
 
-/// The device as it is.
+/// The observed state of the device.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct State {
-    /// Of its own key: the kernel alters the secret half in ways that do not matter.
+    /// The device's public key. The private key is not compared, because the kernel clamps it.
     pub(super) key: Option<PublicKey>,
     pub(super) port: u16,
     pub(super) peers: BTreeMap<PublicKey, PeerState>,
 }
 
-/// What the device knows about one key of a peer.
+/// The device's entry for one key of a peer.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct PeerState {
     pub(super) endpoint: Option<SocketAddr>,
-    /// What it may speak for, each with its leading bits. No two keys share any.
+    /// The allowed IPs, each with its prefix length. No two keys share any.
     pub(super) ranges: BTreeSet<(IpAddr, u8)>,
-    /// Whether there ever was a session with it.
+    /// Whether a handshake with this key has ever completed.
     pub(super) has_met: bool,
 }
 
@@ -35,20 +35,20 @@ pub(super) enum Step {
     Forget(PublicKey),
 }
 
-/// A key of a peer, as it should be known.
+/// The desired entry for one key of a peer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Acquaintance {
     pub(super) key: PublicKey,
-    /// `None`: where it was last heard at.
+    /// `None` keeps the endpoint from which the peer last sent.
     pub(super) endpoint: Option<SocketAddrV4>,
-    /// Taken from the key that had it.
+    /// The allowed IP, which is taken from the key that had it.
     pub(super) address: Option<Ipv4Addr>,
-    /// Begin a session, and do not wait for a packet.
+    /// Start a session without waiting for a packet.
     pub(super) greet: bool,
 }
 
-/// What makes the device be `want`, in an order in which no address is without a
-/// key for longer than it has to. `before` is what it was told last.
+/// Returns the steps to reach `want`, in an order that leaves no address without a key for longer
+/// than necessary. `before` is the previous desired state.
 pub(super) fn diff(want: &TunnelWant, before: Option<&TunnelWant>, state: &State) -> Vec<Step> {
     let mut steps = Vec::new();
     if state.port != want.port {
@@ -75,7 +75,7 @@ pub(super) fn diff(want: &TunnelWant, before: Option<&TunnelWant>, state: &State
             ));
         }
     }
-    // Whoever gains an address takes it from the one that loses it.
+    // Update the keys that gain an address first, which takes it from the key that loses it.
     known.sort_by_key(|it| it.address.is_none());
     steps.extend(known.into_iter().map(Step::Know));
     let strangers = state.peers.keys().filter(|key| !seen.contains(key));
@@ -83,8 +83,8 @@ pub(super) fn diff(want: &TunnelWant, before: Option<&TunnelWant>, state: &State
     steps
 }
 
-/// Whether the peer was said to be elsewhere. Where it really is, the kernel
-/// hears from its packets.
+/// Returns whether the peer's configured endpoint has changed. Otherwise the kernel learns the
+/// actual endpoint from the peer's packets.
 fn has_moved(peer: &TunnelPeer, before: Option<&TunnelWant>) -> bool {
     let mut before = before.iter().flat_map(|before| &before.peers);
     let before = before.find(|it| it.address == peer.address);
@@ -112,7 +112,7 @@ fn acquaint(
     })
 }
 
-/// An order, as the doctor tells it.
+/// Formats the step in the imperative, as `network doctor` prints it.
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -1,4 +1,4 @@
-//! A device that does what it is told, without a kernel.
+//! Tests against a model of the kernel's WireGuard device.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 
@@ -37,7 +37,7 @@ fn want(own: &[u8], peers: Vec<TunnelPeer>) -> TunnelWant {
 }
 
 impl State {
-    /// As the kernel does it.
+    /// Applies the steps as the kernel would.
     fn follow(&mut self, steps: &[Step]) {
         for step in steps {
             match step {
@@ -66,7 +66,7 @@ impl State {
         self.follow(&steps);
     }
 
-    /// Who may send from an address.
+    /// Returns the key that may send from an address.
     fn speaker(&self, of: Ipv4Addr) -> Option<PublicKey> {
         let has = |known: &PeerState| known.ranges.contains(&(of.into(), 32));
         let found = self.peers.iter().find(|(_, known)| has(known));
@@ -128,7 +128,7 @@ fn where_a_peer_was_heard_is_believed_until_it_is_said_to_have_moved() {
 }
 
 fn any_want() -> impl Strategy<Value = TunnelWant> {
-    // Every key is of one peer only.
+    // Each key belongs to only one peer.
     let keys = |peer: u8| vec(0..4_u8, 0..3).prop_map(move |it| (peer, it));
     (vec(1..5_u8, 0..3), keys(1), keys(2), keys(3)).prop_map(|(own, a, b, c)| {
         let peers = [a, b, c].into_iter().filter(|(_, keys)| !keys.is_empty());

@@ -1,4 +1,4 @@
-//! The kernel's WireGuard, over netlink.
+//! A netlink client for the kernel's WireGuard.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -26,21 +26,21 @@ use crate::overlay::NetlinkError;
 use crate::tunnel::{DEVICE, PublicKey, Traffic};
 
 const FAMILY: &str = "wireguard";
-/// What the kernel may take for one request.
+/// Deadline for one netlink request.
 const DEADLINE: Duration = Duration::from_secs(5);
-/// Peers in one message: their list may be 64 KiB long.
+/// Peers per message. Their list is limited to 64 KiB.
 const AT_ONCE: usize = 256;
 
-/// A way to talk with it, in the network namespace of the thread that opened it.
+/// A connection to the kernel's WireGuard, in the network namespace of the thread that opened it.
 #[derive(Debug)]
 pub(super) struct Wireguard {
     line: Line<GenlMessage<WireguardMessage>>,
-    /// The number that the kernel gave it.
+    /// The generic netlink family ID.
     family: u16,
 }
 
 impl Wireguard {
-    /// `None` where the kernel does not have it.
+    /// Opens the connection, or returns `None` if the kernel has no WireGuard.
     pub(super) async fn open() -> Result<Option<Self>, NetlinkError> {
         let mut question = GenlMessage::from_payload(GenlCtrl {
             cmd: GenlCtrlCmd::GetFamily,
@@ -48,7 +48,7 @@ impl Wireguard {
         });
         question.finalize();
         let control: Line<GenlMessage<GenlCtrl>> = Line::open()?;
-        // The kernel loads its module for this.
+        // This request makes the kernel load the module.
         let answers = match control.ask(question, NLM_F_ACK).await {
             Err(NetlinkError::Refused(Errno::ENOENT)) => return Ok(None),
             answers => answers?,
@@ -65,11 +65,11 @@ impl Wireguard {
         Ok(Some(Self { line, family }))
     }
 
-    /// What the device holds.
+    /// Reads the state of the device.
     pub(super) async fn read(&self) -> Result<State, NetlinkError> {
         let mut state = State::default();
         let question = self.message(WireguardCmd::GetDevice, Vec::new());
-        // Many peers take many answers.
+        // A long list of peers spans several responses.
         for answer in self.line.ask(question, NLM_F_DUMP).await? {
             for attribute in answer.payload.attributes {
                 match attribute {
@@ -87,7 +87,7 @@ impl Wireguard {
         Ok(state)
     }
 
-    /// What has passed through the device.
+    /// Reads the device's traffic counters.
     pub(super) async fn traffic(&self) -> Result<Traffic, NetlinkError> {
         let question = self.message(WireguardCmd::GetDevice, Vec::new());
         let mut traffic = Traffic::default();
@@ -98,7 +98,7 @@ impl Wireguard {
             });
             for attribute in peers.flat_map(|peer| &peer.0) {
                 match attribute {
-                    // Told once of each, also where it takes several answers to tell all.
+                    // Reported once per peer, even if the peer spans several responses.
                     WireguardPeerAttribute::RxBytes(bytes) => {
                         traffic.peers += 1;
                         traffic.received_bytes += bytes;
@@ -111,7 +111,7 @@ impl Wireguard {
         Ok(traffic)
     }
 
-    /// Does `steps`, in their order.
+    /// Executes `steps` in order.
     pub(super) async fn execute(&self, steps: &[Step]) -> Result<(), NetlinkError> {
         let mut device = Vec::new();
         let mut peers = Vec::new();
@@ -169,7 +169,7 @@ fn known(peer: &Acquaintance) -> WireguardPeer {
     });
     attributes.push(WireguardPeerAttribute::AllowedIps(ranges.collect()));
     if peer.greet {
-        // The first of them is sent at once; they end with the next message.
+        // This sends one keepalive immediately. A later message turns keepalives off again.
         attributes.push(WireguardPeerAttribute::PersistentKeepalive(1));
     }
     WireguardPeer(attributes)
@@ -195,7 +195,7 @@ fn read_peer(peer: &WireguardPeer, state: &mut State) {
         _ => None,
     });
     let Some(key) = key else { return };
-    // One with much to tell is told of in several answers.
+    // One peer may span several responses.
     let known = state.peers.entry(key).or_default();
     for attribute in peer.iter() {
         match attribute {
@@ -223,7 +223,7 @@ fn read_range(range: &WireguardAllowedIp) -> Option<(IpAddr, u8)> {
     address.zip(prefix)
 }
 
-/// A netlink socket for one kind of messages.
+/// A netlink socket for one message type.
 #[derive(Debug)]
 struct Line<M: NetlinkDeserializable + std::fmt::Debug> {
     handle: ConnectionHandle<M>,
@@ -245,7 +245,7 @@ where
         })
     }
 
-    /// All answers to `message`.
+    /// Sends `message` and returns all responses.
     async fn ask(&self, message: M, flags: u16) -> Result<Vec<M>, NetlinkError> {
         let mut message = NetlinkMessage::from(message);
         message.header.flags = NLM_F_REQUEST | flags;

@@ -1,4 +1,4 @@
-//! A stream of requests whose rate changes, and what is seen of it and of the tasks meanwhile.
+//! Sends requests at a varying rate, and samples their results and the task counts.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -8,33 +8,33 @@ use testhosts::{Probe, quantile};
 
 use crate::stage::{PATIENCE, Stage, Tasks};
 
-/// Each has a sample.
+/// Length of one sample.
 const INTERVAL: Duration = Duration::from_secs(2);
-/// How often tasks are looked at.
+/// Interval for polling the task counts.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
-/// What was seen in an interval.
+/// The observations of one interval.
 #[derive(Debug)]
 pub(crate) struct Sample {
-    /// When it ended, since the beginning.
+    /// The end of the interval, relative to the start of the run.
     pub(crate) at: Duration,
     pub(crate) length: Duration,
-    /// At its end.
+    /// The task counts at the end of the interval.
     pub(crate) tasks: Tasks,
     pub(crate) sent: usize,
     pub(crate) failed: usize,
-    /// How long each answer took.
+    /// The latency of each response.
     pub(crate) took: Vec<Duration>,
 }
 
-/// What happened, and when since the beginning.
+/// An event and its time relative to the start of the run.
 pub(crate) type Note = (Duration, &'static str);
 
 pub(crate) struct Course<'a> {
     stage: &'a Stage,
     probe: Probe,
     begin: Instant,
-    /// When the last interval was to end.
+    /// The scheduled end of the last interval.
     due: Instant,
     tasks: Tasks,
     pub(crate) samples: Vec<Sample>,
@@ -42,7 +42,7 @@ pub(crate) struct Course<'a> {
 }
 
 impl Sample {
-    /// Those that follow each other as one; `None` of none.
+    /// Merges consecutive samples into one. Returns `None` if there are none.
     pub(crate) fn merge(samples: &[Self]) -> Option<Self> {
         let last = samples.last()?;
         let all = || samples.iter();
@@ -56,19 +56,19 @@ impl Sample {
         })
     }
 
-    /// Requests a second.
+    /// Returns the requests per second.
     pub(crate) fn load(&self) -> f64 {
         self.sent as f64 / self.length.as_secs_f64()
     }
 
-    /// What this share of the answers did not exceed; `None` where there was none.
+    /// Returns the latency quantile `share` in milliseconds, or `None` if there was no response.
     pub(crate) fn latency_ms(&self, share: f64) -> Option<f64> {
         Some(quantile(&self.took, share)?.as_secs_f64() * 1_000.0)
     }
 }
 
 impl<'a> Course<'a> {
-    /// Begins to send so many requests a second, in turn to all hosts.
+    /// Starts sending `per_second` requests per second, round robin to all hosts.
     pub(crate) fn start(stage: &'a Stage, per_second: u32) -> Result<Self> {
         let tasks = stage.tasks()?;
         let probe = Probe::start(stage.hosts.client(), stage.ports(), per_second)?;
@@ -84,7 +84,7 @@ impl<'a> Course<'a> {
         })
     }
 
-    /// Says what comes now.
+    /// Records and prints the start of a phase.
     pub(crate) fn note(&mut self, what: &'static str) {
         self.note_at(Instant::now(), what);
     }
@@ -95,8 +95,8 @@ impl<'a> Course<'a> {
         self.notes.push((at, what));
     }
 
-    /// Sends so many requests a second for whole intervals. Returns how long the number of tasks that run went on
-    /// changing, if it did.
+    /// Sends `per_second` requests per second for whole intervals. Returns the time until the
+    /// number of running tasks last changed, if it did.
     pub(crate) fn send(&mut self, per_second: u32, time: Duration) -> Result<Option<Duration>> {
         self.probe.set_rate(per_second);
         let (begin, end) = (Instant::now(), self.due + time);
@@ -107,7 +107,7 @@ impl<'a> Course<'a> {
         Ok(changed.map(|at| at - begin))
     }
 
-    /// Sends none until there is no task any more. Returns how long that took.
+    /// Stops sending and waits until no task is left. Returns how long that took.
     pub(crate) fn rest(&mut self) -> Result<Duration> {
         self.probe.set_rate(0);
         let (begin, mut changed) = (Instant::now(), None);
@@ -122,10 +122,10 @@ impl<'a> Course<'a> {
         Ok(changed.map_or(Duration::ZERO, |at| at - begin))
     }
 
-    /// Looks at the tasks until the next interval is over, and notes what came of its requests. Returns when the
-    /// number of tasks that run changed last, if it did.
+    /// Polls the tasks until the next interval ends, and records a sample. Returns when the number
+    /// of running tasks last changed, if it did.
     fn sample(&mut self) -> Result<Option<Instant>> {
-        // Where answers were long in coming, half an interval has to do.
+        // If slow responses have delayed the schedule, use half an interval.
         self.due = (self.due + INTERVAL).max(Instant::now() + INTERVAL / 2);
         let mut changed = None;
         while Instant::now() < self.due {

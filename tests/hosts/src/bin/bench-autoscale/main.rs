@@ -1,8 +1,9 @@
-//! One run of a service that scales by itself, on three hosts with real engines: what is sent to it, how many
-//! tasks it has for that, and how long its callers wait meanwhile.
+//! Benchmark of an autoscaled service on three hosts with real engines. Records the load, the
+//! number of tasks and the latency.
 //!
-//! The load goes up in steps, at the highest of which the leader dies, then sinks, spikes, saws and goes away. In
-//! the end the service sleeps and is woken. Progress goes to standard error.
+//! The load rises in steps, and the leader is killed at the highest. The load then falls, spikes,
+//! follows a sawtooth and stops. Finally the service scales to zero and is woken. Progress goes to
+//! standard error.
 
 mod course;
 mod scenario;
@@ -17,7 +18,7 @@ use testhosts::{Words, bench, needs_program};
 
 use stage::Stage;
 
-/// What to run.
+/// The command-line options.
 struct Options {
     json: bool,
     swarmr: PathBuf,
@@ -43,7 +44,7 @@ fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// None when only the usage was asked for.
+/// Parses the options. Returns `None` if only the usage was requested.
 fn options() -> Result<Option<Options>> {
     let mut options = Options {
         json: false,

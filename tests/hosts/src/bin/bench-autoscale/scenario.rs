@@ -1,4 +1,4 @@
-//! What is sent when, what happens to the cluster meanwhile, and what all of it comes to.
+//! The load profile, the injected failure and the resulting report.
 
 use std::thread;
 use std::time::Duration;
@@ -9,20 +9,20 @@ use testhosts::Report;
 use crate::course::{Course, Note, Sample};
 use crate::stage::Stage;
 
-/// Requests a second that one task is enough for, and those that need eight.
+/// Request rates per second that need one task and eight tasks.
 const CALM: u32 = 20;
 const HIGH: u32 = 195;
 
 pub(crate) struct Outcome {
     pub(crate) samples: Vec<Sample>,
     pub(crate) notes: Vec<Note>,
-    /// What the service said of itself, and when.
+    /// The output of `service explain`, labelled with when it was taken.
     pub(crate) explained: [(&'static str, String); 2],
-    /// How long the number of tasks went on changing after each rise of the load.
+    /// Time for the number of tasks to settle after each increase of the load.
     up: Vec<Duration>,
-    /// The same after it had sunk.
+    /// The same after each decrease.
     down: Vec<Duration>,
-    /// How long the first caller of the sleeping service was held.
+    /// How long the first client waited while the service woke from zero.
     wake: Duration,
 }
 
@@ -47,7 +47,7 @@ pub(crate) fn play(stage: &Stage) -> Result<Outcome> {
     course.note("a spike");
     course.send(HIGH, seconds(12))?;
     course.send(CALM, seconds(8))?;
-    // Its teeth are shorter than tasks are kept for.
+    // The sawtooth's period is shorter than the scale-down delay.
     course.note("a saw");
     for _tooth in 0..4 {
         for step in 1..=6 {
@@ -71,7 +71,7 @@ pub(crate) fn play(stage: &Stage) -> Result<Outcome> {
 }
 
 impl Outcome {
-    /// The rows of the whole run.
+    /// Returns the report rows for the whole run.
     pub(crate) fn report(&self) -> Result<Report> {
         let whole = Sample::merge(&self.samples).context("nothing was sent")?;
         let most = self.samples.iter().map(|it| it.tasks.running).max();
@@ -89,7 +89,7 @@ impl Outcome {
         Ok(report)
     }
 
-    /// A few rows for each sample, to draw the run by.
+    /// Adds a few rows per sample, for plotting the run.
     pub(crate) fn add_samples(&self, report: &mut Report) {
         for sample in &self.samples {
             let at = format!("at_{:.0}s", sample.at.as_secs_f64());

@@ -1,4 +1,4 @@
-//! Three managers with a service that scales by itself.
+//! The test cluster: three managers with an autoscaled service.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -9,27 +9,27 @@ use anyhow::{Context as _, Result, ensure};
 use testhosts::{Apps, Host, Hosts, Output, Setup, WEB_PORT, eventually};
 
 const HOSTS: u8 = 3;
-/// Requests a second that each task is to get.
+/// Target requests per second for each task.
 pub(crate) const PER_TASK: u32 = 25;
-/// Most tasks that there may be.
+/// Maximum number of tasks.
 pub(crate) const MOST: usize = 10;
-/// How long no more tasks must have been needed before some go: the usual minutes would be most of the run.
+/// Scale-down delay in seconds. The default of several minutes would take most of the run.
 const WINDOW_S: u64 = 15;
 
-/// Longest wait for anything that should come true.
+/// Timeout for any condition that is waited for.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(90);
-/// For one answer of a manager.
+/// Timeout for one response from a manager.
 const ANSWER: Duration = Duration::from_secs(2);
-/// From an idle service to an answer.
+/// Timeout for a response from a service that is scaled to zero.
 const AWAKE_WITHIN: Duration = Duration::from_secs(30);
-/// After this time systemd starts a daemon again.
+/// The delay after which systemd restarts a daemon.
 const RESTART: Duration = Duration::from_secs(1);
 
 pub(crate) struct Stage {
     pub(crate) hosts: Hosts,
 }
 
-/// How many tasks the service is to have, and how many run.
+/// The service's desired and running task counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Tasks {
     pub(crate) wanted: usize,
@@ -62,10 +62,11 @@ impl Stage {
         })
     }
 
-    /// Makes the service, and waits until every host's port answers.
+    /// Creates the service and waits until the published port responds on every host.
     fn serve(&self) -> Result<()> {
         self.hosts.each(|host| {
-            // The kernel remembers connections that have ended for two minutes, and so long nobody would sleep.
+            // Conntrack keeps closed connections for two minutes, which would delay scaling to zero
+            // that long.
             let forget = "echo 1 >/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_time_wait";
             host.sh(forget)?.ok()
         })?;
@@ -90,7 +91,7 @@ impl Stage {
         swarmr(first, &scale).map(drop)
     }
 
-    /// Where the service is published.
+    /// Returns the addresses at which the service is published.
     pub(crate) fn ports(&self) -> Vec<SocketAddr> {
         let hosts = self.hosts.iter();
         hosts
@@ -98,7 +99,7 @@ impl Stage {
             .collect()
     }
 
-    /// What the first manager that answers says.
+    /// Returns the task counts from the first manager that responds.
     pub(crate) fn tasks(&self) -> Result<Tasks> {
         eventually("a manager tells of the service", PATIENCE, || {
             let said = self.hosts.iter().find_map(|host| tasks_by(host).ok());
@@ -106,12 +107,13 @@ impl Stage {
         })
     }
 
-    /// What the service says of how it scales.
+    /// Returns the output of `service explain`.
     pub(crate) fn explain(&self) -> Result<String> {
         swarmr(&self.hosts[0], &["service", "explain", "web"])
     }
 
-    /// Kills the leader's daemon while tasks are added, and starts it again as systemd would. Returns when it died.
+    /// Kills the leader's daemon while tasks are being added, and restarts it as systemd would.
+    /// Returns the time of the kill.
     pub(crate) fn lose_leader(&self) -> Result<Instant> {
         eventually("tasks are added", PATIENCE, || {
             let tasks = self.tasks()?;
@@ -128,7 +130,8 @@ impl Stage {
         Ok(died)
     }
 
-    /// Calls the service once it has no container any more. Returns how long that caller was held.
+    /// Waits until the service has no container, then sends a request. Returns how long the client
+    /// waited.
     pub(crate) fn wake(&self) -> Result<Duration> {
         Apps::new(self.hosts.iter(), 80).wait(0, PATIENCE)?;
         let port = SocketAddr::from((self.hosts[0].address(), WEB_PORT));

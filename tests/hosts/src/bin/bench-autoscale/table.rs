@@ -1,4 +1,4 @@
-//! The run as text, narrow and short enough for a report.
+//! Formats the run as a table that is compact enough for a report.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -6,10 +6,11 @@ use std::time::Duration;
 use crate::course::{Note, Sample};
 use crate::stage::{MOST, PER_TASK};
 
-/// Samples that a line stands for.
+/// Samples per line.
 const A_LINE: usize = 2;
 
-/// A line for every few seconds: load, tasks, latencies, lost requests, and the tasks once more as a curve.
+/// Renders one line for every few seconds: load, tasks, latencies, lost requests, and a bar of the
+/// tasks.
 pub(crate) fn draw(samples: &[Sample], notes: &[Note]) -> String {
     let mut text = format!(
         "A task for each {PER_TASK} requests/s: # needed, . missing, o not needed\n   \
@@ -45,7 +46,7 @@ fn line(sample: &Sample) -> String {
     )
 }
 
-/// A sign for each task that there is or should be.
+/// Renders one character for each task that is running or needed.
 fn curve(sample: &Sample) -> String {
     let needed = (sample.load() / f64::from(PER_TASK)).ceil() as usize;
     let running = sample.tasks.running;

@@ -1,4 +1,4 @@
-//! Connections to every survivor's published port, one after the other, all the time.
+//! Continuously connects to the published port of every surviving host.
 
 use std::net::{SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,13 +9,13 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use testhosts::{Client, Host, WEB_PORT};
 
-/// The pause between two attempts at one host.
+/// Pause between two attempts on one host.
 const BETWEEN: Duration = Duration::from_millis(10);
-/// An answer takes less than this, or its backend is gone.
+/// Connect timeout. An attempt that takes longer went to a lost backend.
 const DEADLINE: Duration = Duration::from_millis(150);
 
 pub(crate) struct Connects {
-    /// When each attempt was begun that got no answer.
+    /// The start time of each failed attempt.
     lost: Arc<Mutex<Vec<Instant>>>,
     stop: Arc<AtomicBool>,
     threads: Vec<JoinHandle<()>>,
@@ -27,7 +27,7 @@ impl Connects {
         let stop = Arc::new(AtomicBool::new(false));
         let mut threads = Vec::new();
         for host in to {
-            // Two at each, so that one that hangs does not hide the next.
+            // Two threads per host, so that one hanging attempt does not hide the next.
             for _ in 0..2 {
                 let target = SocketAddr::from((host.address(), WEB_PORT));
                 let (lost, stop, pid) = (lost.clone(), stop.clone(), client.network_pid());
@@ -50,7 +50,8 @@ impl Connects {
         })
     }
 
-    /// When the last attempt after `since` was begun that got no answer; `since` if there was none.
+    /// Returns the start time of the last failed attempt after `since`, or `since` if there was
+    /// none.
     pub(crate) fn last_lost(&self, since: Instant) -> Result<Instant> {
         let lost = self.lost.lock().unwrap_or_else(PoisonError::into_inner);
         let early = lost.iter().filter(|at| **at < since - DEADLINE).count();

@@ -1,10 +1,10 @@
-//! How soon a host that is lost gets nothing new, and how soon its tasks run elsewhere; and whether
-//! stops and loss are taken for deaths.
+//! Benchmark of failover: how soon a lost host gets no new connections, how soon its tasks run on
+//! other hosts, and whether pauses and packet loss are mistaken for failures.
 //!
-//! Three managers and a worker with real engines. In each round one of them loses its power (its link
-//! is cut and every process killed at once), the leader first, then a worker, then another manager.
-//! Connections are made all the while to the published port of all who survive: the last that hangs
-//! says when the lost host was out of balancing.
+//! The cluster has three managers and a worker with real engines. In each round one host loses
+//! power: its link is cut and all its processes are killed at once. The leader goes first, then the
+//! worker, then another manager. Clients continuously connect to the published port of every
+//! survivor, and the last attempt that hangs marks when the lost host left load balancing.
 
 mod connects;
 mod stage;
@@ -26,12 +26,12 @@ use steps::Steps;
 struct Options {
     json: bool,
     kills: usize,
-    /// Nobody but the leader is lost.
+    /// Kill only the leader.
     leaders: bool,
-    /// How long 20 % of the packets are lost.
+    /// Duration of the phase with 20% packet loss.
     loss: Duration,
     swarmr: PathBuf,
-    /// What the daemons log; printed at the end when it is not the usual.
+    /// The daemons' log level. If set, their logs are printed at the end.
     log_level: Option<String>,
 }
 
@@ -121,9 +121,9 @@ struct Times {
     placed: Vec<Duration>,
     created: Vec<Duration>,
     started: Vec<Duration>,
-    /// The new container's application took connections.
+    /// Time until the new container's application accepted connections.
     replaced: Vec<Duration>,
-    /// Of those, where the leader was lost.
+    /// The subset of `replaced` for rounds that killed the leader.
     leader: Vec<Duration>,
 }
 
@@ -165,7 +165,7 @@ fn round(stage: &Stage, victim: Victim, times: &mut Times) -> Result<()> {
     stage.restore(lost)
 }
 
-/// Every daemon in turn stands still for two seconds; its kernel goes on.
+/// Pauses each daemon in turn for two seconds. Its kernel keeps responding.
 fn stops(stage: &Stage) -> Result<()> {
     for host in stage.hosts.iter() {
         eprintln!("{} is stopped for 2 s", host.name());
@@ -178,7 +178,7 @@ fn stops(stage: &Stage) -> Result<()> {
     Ok(())
 }
 
-/// One packet in five that comes to any host is lost.
+/// Drops 20% of the incoming packets on every host.
 fn loss(stage: &Stage, time: Duration) -> Result<()> {
     eprintln!("20 % of the packets are lost for {} s", time.as_secs());
     let lossy = "nft add table inet lossy; \

@@ -1,4 +1,4 @@
-//! The cluster that hosts are taken from.
+//! The cluster whose hosts are killed.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -13,14 +13,14 @@ use testhosts::{Apps, Host, Hosts, IMAGE_WEB_1, Setup, eventually};
 
 pub(crate) const PATIENCE: Duration = Duration::from_secs(90);
 const HOSTS: u8 = 4;
-/// The last one is no manager.
+/// Index of the only worker, which is the last host.
 const WORKER: usize = 3;
 const TASKS: usize = 4;
 const STARTS: usize = 5;
-/// Of the engines alone.
+/// A local network, for measuring the engines without swarmr.
 const NETWORK: &str = "alone";
 
-/// Who is lost.
+/// The kind of node to kill.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Victim {
     Leader,
@@ -68,7 +68,7 @@ impl Stage {
         self.spread(first)
     }
 
-    /// A host that has a task.
+    /// Returns a host of that kind. Every host has a task.
     pub(crate) fn find(&self, victim: Victim) -> Result<&Host> {
         let by = self
             .hosts
@@ -100,7 +100,7 @@ impl Stage {
         })
     }
 
-    /// Gives a host its power back and waits until all is as before.
+    /// Powers a host back on and waits until the cluster has recovered.
     pub(crate) fn restore(&self, lost: &Host) -> Result<()> {
         lost.power_on()?;
         lost.start_engine()?;
@@ -136,14 +136,17 @@ impl Stage {
             Ok(())
         })?;
         Apps::new(self.hosts.iter(), 80).wait(TASKS, PATIENCE)?;
-        // Two of the 250 ms within which the kernels of new neighbours are asked, and their answers.
+        // Allow for two of the 250 ms periods in which the kernels of new neighbours are probed,
+        // and for their answers.
         thread::sleep(Duration::from_secs(3));
         Ok(())
     }
 
-    /// How long the engines alone take to make and start the container that a lost task needs, each several times.
+    /// Measures how long the engines alone take to create and start a replacement container,
+    /// several times each.
     pub(crate) fn engine_starts(&self) -> Result<Vec<Duration>> {
-        // As the task's own: only the default one has no resolver, which takes an engine long to set up.
+        // Use a user-defined network, as the task does. It has an embedded resolver, which is slow
+        // to set up and which the default network lacks.
         let network = json!({ "Name": NETWORK });
         self.hosts
             .each(|host| host.engine()?.post("/networks/create", &network))?;
@@ -164,8 +167,8 @@ impl Stage {
         Ok(times)
     }
 
-    /// Watches, as one manager after the other sees it, whether a node is ever down, and whether any
-    /// task is ever replaced.
+    /// Starts polling each manager in turn, to detect any node that is declared down and any task
+    /// that is replaced.
     pub(crate) fn alarms(&self) -> Alarms<'_> {
         Alarms::start(self)
     }
@@ -217,7 +220,8 @@ impl<'a> Alarms<'a> {
         }
     }
 
-    /// How often a node was declared down, with the tasks that were replaced.
+    /// Returns the number of times that a node was declared down, plus the number of replaced
+    /// tasks.
     pub(crate) fn take(self) -> Result<usize> {
         self.stop.store(true, Ordering::SeqCst);
         let down = self

@@ -1,4 +1,5 @@
-//! When each step of a replacement was taken, by what managers and engines note of it. Test hosts have one clock.
+//! The time of each step of a task's replacement, from the timestamps of managers and engines. Test
+//! hosts share one clock.
 
 use std::time::{Duration, SystemTime};
 
@@ -10,19 +11,19 @@ use crate::stage::PATIENCE;
 
 const DAY_S: f64 = 86_400.0;
 
-/// What led to the container that took a lost task's place: each since the power was cut.
+/// The steps that led to a replacement container, each measured from the power cut.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Steps {
-    /// The node was given up, and another one chosen.
+    /// The node was declared down, and the replacement was scheduled.
     pub(crate) placed: Duration,
-    /// That one's engine was asked for the container.
+    /// The new node's engine received the request to create the container.
     pub(crate) created: Duration,
-    /// The container's process ran.
+    /// The container's process started.
     pub(crate) started: Duration,
 }
 
 impl Steps {
-    /// Those of the newest container of `service` on `hosts`, which was made after `cut`.
+    /// Finds the steps of the container of `service` on `hosts` that was created after `cut`.
     pub(crate) fn find(hosts: &[&Host], service: &str, cut: SystemTime) -> Result<Self> {
         let mut containers = Vec::new();
         for host in hosts {
@@ -50,7 +51,7 @@ impl Steps {
     }
 }
 
-/// How long after `cut` an API says that something was. What was before it comes out as nearly a day.
+/// Returns the time from `cut` to an API timestamp. An earlier timestamp yields nearly a day.
 fn since(cut: SystemTime, moment: &Value) -> Result<Duration> {
     let cut = cut.duration_since(SystemTime::UNIX_EPOCH)?.as_secs_f64() % DAY_S;
     let moment = moment.as_str().context("no moment")?;

@@ -1,5 +1,5 @@
-//! Measures the network, each part beside what people use today, in turn on the
-//! same host. Progress goes to standard error.
+//! Benchmark of each part of the network against common alternatives, run in turn on the same host.
+//! Progress goes to standard error.
 
 mod names;
 mod overlay;
@@ -10,12 +10,12 @@ use std::process::ExitCode;
 use anyhow::{Context, Result, bail};
 use testhosts::{Report, Words, bench};
 
-/// What to run.
+/// The command-line options.
 struct Options {
     json: bool,
     rounds: usize,
     parts: Vec<Part>,
-    /// `net`'s example of that name.
+    /// Path of the `resolver` example of the `net` crate.
     resolver: PathBuf,
     swarmr: PathBuf,
 }
@@ -55,7 +55,7 @@ fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// None when only the usage was asked for.
+/// Parses the options. Returns `None` if only the usage was requested.
 fn options() -> Result<Option<Options>> {
     let mut options = Options {
         json: false,
