@@ -1,4 +1,4 @@
-//! The wire between test hosts, and the outside client on it.
+//! The virtual network between test hosts, and the external client on it.
 
 use std::fs;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -12,11 +12,11 @@ use crate::namespace::{self, Namespace};
 use crate::output::Output;
 use crate::topology::Topology;
 
-/// Hosts have the addresses from here on.
+/// The last address byte of the first host.
 const FIRST_HOST: u8 = 10;
 const CLIENT: u8 = 200;
 const ROUTER: u8 = 1;
-/// The kernel's setting for the ports of those who connect, in the network of who writes it.
+/// The sysctl for the ephemeral port range, which applies to the writer's network namespace.
 const PORT_RANGE: &str = "/proc/sys/net/ipv4/ip_local_port_range";
 /// Turns forwarding on, and keeps the router's packet filter away from frames that are only bridged.
 const ROUTER_SETTINGS: &str = "cd /proc/sys/net; echo 1 >ipv4/ip_forward; \
@@ -64,7 +64,7 @@ impl Bridge {
         Ok(bridge)
     }
 
-    /// Address of the host with this number, from 0.
+    /// Returns the address of the host with this zero-based index.
     pub(crate) fn host_address(&self, number: u8) -> Ipv4Addr {
         let subnet = self.subnets[usize::from(number) % self.subnets.len()];
         in_subnet(subnet, FIRST_HOST + number)
@@ -92,7 +92,7 @@ impl Bridge {
             .map(drop)
     }
 
-    /// Takes the port away; one that is gone already is no error.
+    /// Removes the port. It is not an error if it is already gone.
     pub(crate) fn unplug(&self, port: &str) {
         let _ = self.ip(&format!("link del {port}"));
     }
@@ -102,7 +102,7 @@ impl Bridge {
         self.ip(&format!("link set {port} {state}"))
     }
 
-    /// A client with an address of its own.
+    /// Creates an external client with its own address.
     pub(crate) fn client(&self) -> Result<Client> {
         let namespace = Namespace::network()?;
         let address = in_subnet(self.subnets[0], CLIENT);
@@ -110,7 +110,8 @@ impl Bridge {
         Client::new(namespace, address)
     }
 
-    /// Runs a shell script in the router's network, up to its first failing command.
+    /// Runs a shell script in the router's network namespace, stopping at the first failing
+    /// command.
     pub(crate) fn sh(&self, script: &str) -> Result<Output> {
         Output::of(self.namespace.enter().args(["bash", "-ec", script]))
     }
@@ -120,36 +121,36 @@ impl Bridge {
     }
 }
 
-/// The router's address in the subnet of `address`.
+/// Returns the router's address in the subnet of `address`.
 pub(crate) fn gateway(address: Ipv4Addr) -> Ipv4Addr {
     in_subnet(address, ROUTER)
 }
 
-/// The address that ends in `last`, in the /24 of `address`.
+/// Returns the address that ends in `last` in the /24 of `address`.
 fn in_subnet(address: Ipv4Addr, last: u8) -> Ipv4Addr {
     let [first, second, subnet, _] = address.octets();
     Ipv4Addr::new(first, second, subnet, last)
 }
 
-/// The name of the bridge for the subnet of `address`.
+/// Returns the name of the bridge for the subnet of `address`.
 fn device(address: Ipv4Addr) -> String {
     format!("sw{}", address.octets()[2])
 }
 
-/// The MAC address follows from the IP address, so that it survives a power cycle
-/// and the neighbours' ARP entries stay valid.
+/// Derives the MAC address from the IP address, so that it survives a power cycle and the
+/// neighbours' ARP entries stay valid.
 fn mac(address: Ipv4Addr) -> String {
     let [_, _, subnet, last] = address.octets();
     format!("02:53:57:00:{subnet:02x}:{last:02x}")
 }
 
-/// The IPv6 address of who has that of IPv4.
+/// Returns the IPv6 address that corresponds to an IPv4 address.
 pub(crate) fn beside(address: Ipv4Addr) -> Ipv6Addr {
     let [_, _, subnet, last] = address.octets().map(u16::from);
     Ipv6Addr::new(0xfd53, 0, 0, subnet, 0, 0, 0, last)
 }
 
-/// Somebody outside of the cluster, on the same wire.
+/// A client outside the cluster, on the same network.
 #[derive(Debug)]
 pub struct Client {
     namespace: Namespace,
@@ -159,13 +160,13 @@ pub struct Client {
 impl Client {
     fn new(namespace: Namespace, address: Ipv4Addr) -> Result<Self> {
         let client = Self { namespace, address };
-        // It stands for many. With the usual 28,000 ports, of which each is held for a minute after
-        // its use, it would soon spend its time on looking for a free one.
+        // This client simulates many. With the default 28,000 ports, each held for a minute after
+        // use, it would soon spend its time searching for a free one.
         client.inside(|| Ok(fs::write(PORT_RANGE, "1024 65535")?))?;
         Ok(client)
     }
 
-    /// Somebody on a bridge of others, in the network namespace `space`.
+    /// Creates a client on an existing bridge in the network namespace `space`.
     pub(crate) fn on(space: &str, bridge: &str, address: Ipv4Addr) -> Result<Self> {
         let namespace = Namespace::network()?;
         let mut plug = Command::new("bash");
@@ -183,19 +184,19 @@ impl Client {
         Self::new(namespace, address)
     }
 
-    /// The address that servers should see.
+    /// Returns the address that servers should see.
     #[must_use]
     pub fn address(&self) -> Ipv4Addr {
         self.address
     }
 
-    /// The same over IPv6.
+    /// Returns the IPv6 address that servers should see.
     #[must_use]
     pub fn address6(&self) -> Ipv6Addr {
         beside(self.address)
     }
 
-    /// One GET on a new connection.
+    /// Sends one GET request on a new connection.
     pub fn get(
         &self,
         server: impl Into<SocketAddr>,
@@ -206,23 +207,25 @@ impl Client {
         self.inside(move || http::get(server, path, deadline))
     }
 
-    /// Runs `work` on a thread whose sockets are the client's.
+    /// Runs `work` on a thread in the client's network namespace.
     pub fn inside<T: Send>(&self, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
         namespace::inside(self.namespace.pid(), work)
     }
 
-    /// A command with the client's network; the caller adds program and words.
+    /// Returns a command that runs in the client's network namespace. The caller adds the program
+    /// and its arguments.
     #[must_use]
     pub fn command(&self) -> Command {
         self.namespace.enter()
     }
 
-    /// Runs a shell script in the client's network, up to its first failing command.
+    /// Runs a shell script in the client's network namespace, stopping at the first failing
+    /// command.
     pub fn sh(&self, script: &str) -> Result<Output> {
         Output::of(self.command().args(["bash", "-ec", script]))
     }
 
-    /// A process in the client's network.
+    /// Returns the PID of a process in the client's network namespace.
     #[must_use]
     pub fn network_pid(&self) -> i32 {
         self.namespace.pid()

@@ -1,4 +1,4 @@
-//! A real browser without a screen, driven as WebDriver has it: JSON over HTTP.
+//! A headless browser, driven through the WebDriver protocol (JSON over HTTP).
 
 use std::io::{BufRead as _, BufReader};
 use std::net::TcpStream;
@@ -13,12 +13,12 @@ use crate::http::Connection;
 use crate::local::LocalNode;
 use crate::wait::eventually;
 
-/// For one command of the driver, on however slow a machine.
+/// Timeout for one driver command, long enough for a slow machine.
 const DEADLINE: Duration = Duration::from_secs(120);
-/// Until a page shows what it should.
+/// Timeout for a page to show the expected content.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// One window. It ends with its owner. `tests/page/prepare browser` installs what it needs.
+/// One browser window, closed on drop. `tests/page/prepare browser` installs its dependencies.
 #[derive(Debug)]
 pub struct Browser {
     driver: Driver,
@@ -30,17 +30,17 @@ pub struct Browser {
 #[derive(Debug)]
 struct Driver {
     process: Child,
-    /// Open, so that it can go on writing there.
+    /// Kept open, so that the driver can continue writing to it.
     said: BufReader<ChildStdout>,
     port: u16,
 }
 
 impl Browser {
-    /// The key that presses a button, as WebDriver writes it.
+    /// WebDriver's code for the Enter key.
     pub const ENTER: &str = "\u{e007}";
 
-    /// A window that has never seen anything. `logs` are kept, which takes some time of each page: `browser` for
-    /// [`Self::complaints`], `performance` for [`Self::asked_for`].
+    /// Opens a window with a fresh profile. `logs` names the logs to record, which slows each page
+    /// down: `browser` for [`Self::complaints`], and `performance` for [`Self::asked_for`].
     pub fn open(logs: &[&str]) -> Result<Self> {
         let driver = Driver::start()?;
         let profile = tempfile::tempdir()?;
@@ -52,7 +52,7 @@ impl Browser {
         let logs = logs.iter().map(|log| ((*log).to_owned(), json!("ALL")));
         let logs: Map<String, Value> = logs.collect();
         let wanted = json!({"capabilities": {"alwaysMatch": {
-            // The cluster's own root, which no browser knows.
+            // The server uses the cluster's own root, which no browser trusts.
             "acceptInsecureCerts": true,
             "goog:chromeOptions": options,
             "goog:loggingPrefs": logs,
@@ -66,7 +66,8 @@ impl Browser {
         })
     }
 
-    /// Goes into the page of a manager, by a link of that kind (`http://`). Returns where the page is.
+    /// Signs in to a manager's web UI with a login link of that scheme (`http://`). Returns the
+    /// UI's base URL.
     pub fn enter(&self, manager: &LocalNode, scheme: &str) -> Result<String> {
         let links = manager.swarmr(&["page"])?.ok()?;
         let link = links.lines().find(|link| link.starts_with(scheme));
@@ -83,7 +84,7 @@ impl Browser {
         self.post("/url", &json!({"url": url})).map(drop)
     }
 
-    /// Waits until that text is on the page.
+    /// Waits until `text` is on the page.
     pub fn shows(&self, text: &str) -> Result<()> {
         eventually(&format!("{text:?} is seen"), PATIENCE, || {
             let page = self.run("return document.body.innerText")?;
@@ -93,23 +94,24 @@ impl Browser {
         })
     }
 
-    /// What a script returns.
+    /// Runs a script and returns its result.
     pub fn run(&self, script: &str) -> Result<Value> {
         self.post("/execute/sync", &json!({"script": script, "args": []}))
     }
 
-    /// What a script gives, sooner or later, to the function that is its only argument.
+    /// Runs an asynchronous script and returns the value that it passes to its only argument, a
+    /// callback.
     pub fn run_to_answer(&self, script: &str) -> Result<Value> {
         self.post("/execute/async", &json!({"script": script, "args": []}))
     }
 
-    /// Has pages load all of their files each time, as if nobody had been there before.
+    /// Disables the cache, so that every page loads all its files as on a first visit.
     pub fn keep_no_files(&self) -> Result<()> {
         self.develop("Network.enable", &json!({}))?;
         self.develop("Network.setCacheDisabled", &json!({"cacheDisabled": true}))
     }
 
-    /// Presses keys, one after the other.
+    /// Presses keys in sequence.
     pub fn press(&self, keys: &str) -> Result<()> {
         let strokes = keys.chars().flat_map(|key| {
             ["keyDown", "keyUp"].map(|kind| json!({"type": kind, "value": key.to_string()}))
@@ -120,7 +122,7 @@ impl Browser {
             .map(drop)
     }
 
-    /// Lets pages think that their user likes it dark, or light.
+    /// Sets the preferred colour scheme to `dark` or `light`.
     pub fn prefer(&self, scheme: &str) -> Result<()> {
         let feature = json!({"name": "prefers-color-scheme", "value": scheme});
         self.develop(
@@ -129,21 +131,21 @@ impl Browser {
         )
     }
 
-    /// Looks through a window of that size.
+    /// Sets the size of the viewport.
     pub fn resize(&self, width: u32, height: u32) -> Result<()> {
         let size =
             json!({"width": width, "height": height, "deviceScaleFactor": 1, "mobile": false});
         self.develop("Emulation.setDeviceMetricsOverride", &size)
     }
 
-    /// What is seen: a PNG in base64.
+    /// Returns a screenshot as a base64-encoded PNG.
     pub fn screenshot(&self) -> Result<String> {
         let path = self.path("/screenshot");
         let picture = self.driver.send("GET", &path, &Value::Null)?;
         Ok(picture.as_str().context("no picture")?.to_owned())
     }
 
-    /// What the console has had to complain of since the last look.
+    /// Returns the console's errors and warnings since the last call.
     pub fn complaints(&self) -> Result<Vec<String>> {
         let log = self.log("browser")?;
         let complaints = log.iter().filter(|entry| {
@@ -153,7 +155,7 @@ impl Browser {
         Ok(complaints.map(|it| it["message"].to_string()).collect())
     }
 
-    /// The addresses that pages have asked for since the last look.
+    /// Returns the URLs that pages have requested since the last call.
     pub fn asked_for(&self) -> Result<Vec<String>> {
         let log = self.log("performance")?;
         let mut asked = Vec::new();
@@ -189,7 +191,7 @@ impl Browser {
 
 impl Drop for Browser {
     fn drop(&mut self) {
-        // The driver ends the browser that it has started.
+        // The driver closes the browser that it started.
         let _ = self.driver.send("DELETE", &self.session, &Value::Null);
     }
 }

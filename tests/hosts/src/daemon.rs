@@ -19,24 +19,25 @@ use crate::wait::eventually;
 const SOCKET: &str = "/run/swarmr/docker.sock";
 const START_LIMIT: Duration = Duration::from_secs(30);
 const STOP_LIMIT: Duration = Duration::from_secs(60);
-/// Where [`Host::create_web`] publishes its service.
+/// The port on which [`Host::create_web`] publishes its service.
 pub const WEB_PORT: u16 = 8080;
 
 impl Host {
-    /// Starts `swarmr daemon` with more `words` and waits until it answers.
+    /// Starts `swarmr daemon` with the additional arguments `words` and waits until it responds.
     pub fn start_daemon(&self, words: &[&str]) -> Result<()> {
         self.start_daemon_with(&[], "unix:///run/docker.sock", words)
     }
 
-    /// The same on a host where no engine runs: containers are only pretended.
+    /// Starts the daemon with the fake engine, on a host that runs no real one.
     pub fn start_daemon_alone(&self, words: &[&str]) -> Result<()> {
         self.start_daemon_with(&[], "fake", words)
     }
 
-    /// The same, and its clock is off by so much: `+50m`, `-50m`.
+    /// Starts the daemon with the fake engine and a clock that is off by `offset`, such as `+50m`
+    /// or `-50m`.
     pub fn start_daemon_alone_at(&self, offset: &str) -> Result<()> {
         let library = unpacked("libfaketime")?;
-        // The loader knows what stands for `$LIB` on this machine.
+        // The dynamic loader expands `$LIB` for this machine.
         let library = library.join("usr/$LIB/faketime/libfaketimeMT.so.1");
         let before = [
             "env",
@@ -47,7 +48,7 @@ impl Host {
         self.start_daemon_with(&before, "fake", &[])
     }
 
-    /// `before` stands in front of the command.
+    /// Starts the daemon, with `before` prefixed to the command.
     fn start_daemon_with(&self, before: &[&str], engine: &str, words: &[&str]) -> Result<()> {
         ensure!(
             self.daemon().is_none(),
@@ -68,12 +69,12 @@ impl Host {
         self.answers_while(|| process.exists())
     }
 
-    /// Waits until the daemon, however it was started, answers.
+    /// Waits until the daemon responds, however it was started.
     pub fn daemon_answers(&self) -> Result<()> {
         self.answers_while(|| true)
     }
 
-    /// The same; an error at once when its process has ended.
+    /// Waits until the daemon responds. Fails immediately if its process has exited.
     fn answers_while(&self, is_there: impl Fn() -> bool) -> Result<()> {
         let api = self.api(SOCKET)?.within(Duration::from_secs(5));
         let answers = eventually("swarmr answers", START_LIMIT, || {
@@ -101,7 +102,7 @@ impl Host {
         })
     }
 
-    /// Asks the daemon to end, as systemd does, and waits for that.
+    /// Stops the daemon with SIGTERM, as systemd does, and waits until it exits.
     pub fn stop_daemon(&self) -> Result<()> {
         let daemon = self.daemon().context("no daemon")?;
         daemon.signal(Signal::SIGTERM);
@@ -111,14 +112,15 @@ impl Host {
         })
     }
 
-    /// Installs another `swarmr`. What runs goes on as it is.
+    /// Installs another `swarmr` program. Running processes are not affected.
     pub fn replace_program(&self, swarmr: &Path) -> Result<()> {
         let installed = self.folder().join("bin/swarmr");
         fs::remove_file(&installed)?;
         Ok(symlink(fs::canonicalize(swarmr)?, installed)?)
     }
 
-    /// The daemon's process. One that it has just forked bears its name until it becomes another program.
+    /// Returns the daemon's process. A child that it has just forked has the same name until it
+    /// execs.
     #[must_use]
     pub fn daemon(&self) -> Option<Process> {
         let found = self.processes_named(&["swarmr", "daemon"]);
@@ -141,8 +143,8 @@ impl Host {
         )
     }
 
-    /// Makes the overlay `app` and on it the service `web` of [`IMAGE_WEB_1`],
-    /// published on [`WEB_PORT`] of every host. Does not wait for its tasks.
+    /// Creates the overlay `app` and on it the service `web` of [`IMAGE_WEB_1`], published on
+    /// [`WEB_PORT`] of every host. Does not wait for its tasks.
     pub fn create_web(&self, replicas: usize) -> Result<()> {
         self.docker_on_swarmr(&["network", "create", "-d", "overlay", "app"])?
             .ok()?;
@@ -153,7 +155,7 @@ impl Host {
         self.docker_on_swarmr(&words)?.ok().map(drop)
     }
 
-    /// The API that swarmr serves.
+    /// Returns a client for swarmr's API.
     pub fn swarmr_api(&self) -> Result<Api> {
         self.api(SOCKET)
     }

@@ -16,14 +16,14 @@ use crate::process::Process;
 use crate::wait::eventually;
 
 const SOCKET: &str = "/run/docker.sock";
-/// An idle machine needs two seconds; a loaded one more.
+/// Timeout for the engine to start. It takes two seconds on an idle machine, and more under load.
 const START_LIMIT: Duration = Duration::from_secs(90);
 /// The engine gives its containers 10 s to exit, and itself 15 s more.
 const STOP_LIMIT: Duration = Duration::from_secs(60);
 /// Names a directory with engine programs that replace the installed ones.
 const VARIABLE: &str = "SWARMR_TEST_ENGINE";
 
-/// The programs in the directory that `SWARMR_TEST_ENGINE` names, by file name.
+/// Returns the programs in the directory that `SWARMR_TEST_ENGINE` names, by file name.
 pub(crate) fn selected_programs() -> Result<BTreeMap<String, PathBuf>> {
     let mut programs = BTreeMap::new();
     let Some(directory) = std::env::var_os(VARIABLE).filter(|value| !value.is_empty()) else {
@@ -44,12 +44,12 @@ pub(crate) fn selected_programs() -> Result<BTreeMap<String, PathBuf>> {
 }
 
 impl Host {
-    /// Starts the engine and waits until it answers.
+    /// Starts the engine and waits until it responds.
     pub fn start_engine(&self) -> Result<()> {
         self.start_engine_with(&json!({}))
     }
 
-    /// The same with `config` as the engine's `daemon.json`.
+    /// Starts the engine with `config` as its `daemon.json`.
     pub fn start_engine_with(&self, config: &Value) -> Result<()> {
         ensure!(
             !self.engine_is_running(),
@@ -67,7 +67,7 @@ impl Host {
                 true => "--storage-driver=overlayfs",
                 false => "--storage-driver=overlay2",
             },
-            // A systemd of the machine underneath is none of a host's.
+            // A test host must not use the systemd of the underlying machine.
             "--exec-opt=native.cgroupdriver=cgroupfs",
         ]
         .map(str::to_owned)
@@ -105,8 +105,8 @@ impl Host {
         })
     }
 
-    /// Kills the engine and its containerd with SIGKILL. Its containers go on
-    /// if it has `live-restore`. It can be started again right away.
+    /// Kills the engine and its containerd with SIGKILL. With `live-restore`, its containers keep
+    /// running. It can be started again immediately.
     pub fn kill_engine(&self) -> Result<()> {
         let engine = self.engine_processes();
         if engine.is_empty() {
@@ -118,7 +118,7 @@ impl Host {
             ensure!(left == 0, "{left} processes of it are there");
             Ok(())
         })?;
-        // Left behind by a kill, these would stop the next start.
+        // A kill leaves these files behind, and they would block the next start.
         for file in [
             "/run/docker/containerd/containerd.pid",
             "/run/docker.pid",
@@ -129,13 +129,13 @@ impl Host {
         Ok(())
     }
 
-    /// Whether the engine's process is there.
+    /// Returns whether the engine's process exists.
     #[must_use]
     pub fn engine_is_running(&self) -> bool {
         !self.processes_named(&["dockerd"]).is_empty()
     }
 
-    /// The engine's own API, past any orchestrator.
+    /// Returns a client for the engine's own API, which bypasses any orchestrator.
     pub fn engine(&self) -> Result<Api> {
         self.api(SOCKET)
     }
@@ -145,19 +145,18 @@ impl Host {
         self.run(&[&["docker", "--host", "unix:///run/docker.sock"], words].concat())
     }
 
-    /// Names of the containers that the engine runs, those with `label` where
-    /// one is given (`key` or `key=value`).
+    /// Returns the names of the engine's running containers, filtered by `label` (`key` or
+    /// `key=value`) if given.
     pub fn containers(&self, label: Option<&str>) -> Result<Vec<String>> {
         self.engine()?.containers(label)
     }
 
-    /// Full ids of the containers that the engine runs for a swarm service, in
-    /// order.
+    /// Returns the sorted full IDs of a service's running containers on the engine.
     pub fn service_containers(&self, service: &str) -> Result<Vec<String>> {
         self.engine()?.service_containers(service)
     }
 
-    /// Loads a tar file of images, such as [`crate::image_archive`] makes.
+    /// Loads a tar file of images, such as [`crate::image_archive`] builds.
     pub fn load_images(&self, archive: &Path) -> Result<()> {
         self.engine()?.load_images(archive)
     }
@@ -169,17 +168,16 @@ impl Host {
     }
 }
 
-/// What an engine's own API tells.
+/// Requests to an engine's own API.
 impl Api {
-    /// Names of the containers that the engine runs, those with `label` where
-    /// one is given (`key` or `key=value`).
+    /// Returns the names of the engine's running containers, filtered by `label` (`key` or
+    /// `key=value`) if given.
     pub fn containers(&self, label: Option<&str>) -> Result<Vec<String>> {
         let name = |it: &Value| Some(it["Names"][0].as_str()?.trim_start_matches('/').to_owned());
         Ok(self.running(label)?.iter().filter_map(name).collect())
     }
 
-    /// Full ids of the containers that the engine runs for a swarm service, in
-    /// order.
+    /// Returns the sorted full IDs of a service's running containers on the engine.
     pub fn service_containers(&self, service: &str) -> Result<Vec<String>> {
         let running = self.running(Some(&format!("com.docker.swarm.service.name={service}")))?;
         let id = |it: &Value| it["Id"].as_str().map(str::to_owned);
@@ -188,7 +186,7 @@ impl Api {
         Ok(ids)
     }
 
-    /// Loads a tar file of images, such as [`crate::image_archive`] makes.
+    /// Loads a tar file of images, such as [`crate::image_archive`] builds.
     pub fn load_images(&self, archive: &Path) -> Result<()> {
         let archive = fs::read(archive)?;
         let path = "/images/load?quiet=1";
@@ -201,8 +199,8 @@ impl Api {
         Ok(())
     }
 
-    /// What the engine lists as running. Asked of its API: tests look many times a second, and a
-    /// command each time would take more of the machine than what they wait for.
+    /// Lists the running containers through the API. Tests poll many times a second, and running a
+    /// command each time would cost more than what they wait for.
     fn running(&self, label: Option<&str>) -> Result<Vec<Value>> {
         let label: Vec<_> = label.into_iter().collect();
         let filters = json!({ "label": label, "status": ["running"] });

@@ -22,9 +22,9 @@ use crate::process::Process;
 
 /// A command on a host is killed after this time, so that no test hangs.
 const COMMAND_LIMIT: Duration = Duration::from_secs(300);
-/// Where hosts look for programs, after their own folder.
+/// The search path for programs, after the host's own directory.
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
-/// What an engine consists of, for hosts with files of their own.
+/// The engine's programs, for hosts that have their own copies.
 const ENGINE_FILES: [&str; 5] = [
     "dockerd",
     "containerd",
@@ -33,13 +33,12 @@ const ENGINE_FILES: [&str; 5] = [
     "docker-proxy",
 ];
 
-/// A machine made of namespaces. Its disk outlives a power loss, its `/run`
-/// and its processes do not.
+/// A machine made of namespaces. Its disk survives a power loss, and its `/run` and its processes
+/// do not.
 #[derive(Debug)]
 pub struct Host {
     name: String,
-    /// Name of the set, a dash, and the host's name: its end of the wire and
-    /// its cgroups are called so.
+    /// The name of the set, a dash, and the host's name. Its cgroups are named after it.
     pub(crate) label: String,
     folder: PathBuf,
     address: Ipv4Addr,
@@ -73,7 +72,7 @@ impl Host {
         Ok(host)
     }
 
-    /// `h1`, `h2` …; also its host name.
+    /// Returns the name (`h1`, `h2` and so on), which is also its host name.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
@@ -89,19 +88,19 @@ impl Host {
         beside(self.address)
     }
 
-    /// The next hop of the host's default route.
+    /// Returns the next hop of the host's default route.
     #[must_use]
     pub fn gateway(&self) -> Ipv4Addr {
         gateway(self.address)
     }
 
-    /// The host's folder on the real disk; the same path on the host itself.
+    /// Returns the host's directory on the real disk. It has the same path inside the host.
     #[must_use]
     pub fn folder(&self) -> &Path {
         &self.folder
     }
 
-    /// Turns the machine on: a fresh `/run`, its link, no engine yet.
+    /// Powers the host on, with a fresh `/run` and its link, but no engine yet.
     pub fn power_on(&self) -> Result<()> {
         let mut machine = self.machine();
         ensure!(machine.is_none(), "{} is on already", self.name);
@@ -117,8 +116,8 @@ impl Host {
         Ok(())
     }
 
-    /// Power loss: the link is cut and every process of the host is killed,
-    /// containers too. Returns when all are gone.
+    /// Simulates a power loss: cuts the link and kills every process of the host, including
+    /// containers. Returns when all have exited.
     pub fn power_off(&self) -> Result<()> {
         let mut machine = self.machine();
         self.bridge.set_port(&self.port, "down")?;
@@ -131,33 +130,33 @@ impl Host {
         Ok(())
     }
 
-    /// Whether the power is on.
+    /// Returns whether the host is powered on.
     #[must_use]
     pub fn is_on(&self) -> bool {
         self.machine().is_some()
     }
 
-    /// Cuts the link; processes go on.
+    /// Cuts the link. Processes keep running.
     pub fn link_down(&self) -> Result<()> {
         self.bridge.set_port(&self.port, "down")
     }
 
-    /// Mends the link.
+    /// Restores the link.
     pub fn link_up(&self) -> Result<()> {
         self.bridge.set_port(&self.port, "up")
     }
 
-    /// Lets the link lose every packet of more than `mtu` bytes, without a word to anybody.
+    /// Makes the link silently drop every packet of more than `mtu` bytes.
     pub fn narrow_link(&self, mtu: u16) -> Result<()> {
         self.bridge.set_port(&self.port, &format!("mtu {mtu}"))?;
-        // What the kernel passes on in one piece would be none of those.
+        // Disable GSO, because coalesced packets would bypass the MTU check.
         self.run(&["ip", "link", "set", "eth0", "gso_max_segs", "1"])?
             .ok()
             .map(drop)
     }
 
-    /// A command on the host with a clean environment; the caller adds program
-    /// and words, and a deadline where it may hang.
+    /// Returns a command that runs on the host with a clean environment. The caller adds the
+    /// program and its arguments, and a timeout if it may hang.
     pub fn command(&self) -> Result<Command> {
         let mut command = self
             .machine()
@@ -176,8 +175,7 @@ impl Host {
         Ok(command)
     }
 
-    /// Runs a command on the host to its end. It is killed (code 137) after
-    /// five minutes.
+    /// Runs a command on the host to completion. It is killed (code 137) after five minutes.
     pub fn run(&self, words: &[&str]) -> Result<Output> {
         let limit = COMMAND_LIMIT.as_secs().to_string();
         let mut command = self.command()?;
@@ -190,24 +188,24 @@ impl Host {
         })
     }
 
-    /// Runs a shell script on the host to its end.
+    /// Runs a shell script on the host to completion.
     pub fn sh(&self, script: &str) -> Result<Output> {
         self.run(&["bash", "-c", script])
     }
 
-    /// One GET from the host itself on a new connection, as with `curl`.
+    /// Sends one GET request from the host on a new connection, as `curl` would.
     pub fn get(&self, server: impl Into<SocketAddr>, path: &str) -> Result<Reply> {
         let server = server.into();
         self.inside(move || http::get(server, path, Duration::from_secs(5)))
     }
 
-    /// Runs `work` on a thread whose sockets are the host's.
+    /// Runs `work` on a thread in the host's network namespace.
     pub fn inside<T: Send>(&self, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
         namespace::inside(self.pid()?, work)
     }
 
-    /// Runs `work` on a thread in the network namespace of one of the host's
-    /// processes, such as a container's. `pid` is the number that the host sees.
+    /// Runs `work` on a thread in the network namespace of one of the host's processes, such as a
+    /// container's. `pid` is the PID that the host sees.
     pub fn inside_process<T: Send>(
         &self,
         pid: u64,
@@ -216,7 +214,7 @@ impl Host {
         namespace::inside_network(&self.path(&format!("/proc/{pid}/ns/net"))?, work)
     }
 
-    /// All processes of the host, those in containers too.
+    /// Returns all processes of the host, including those in containers.
     #[must_use]
     pub fn processes(&self) -> Vec<Process> {
         self.machine()
@@ -225,8 +223,8 @@ impl Host {
             .unwrap_or_default()
     }
 
-    /// Processes whose command line begins with `words`; the first word is
-    /// compared without its folders.
+    /// Returns the processes whose command line begins with `words`. The program is compared
+    /// without its directory.
     #[must_use]
     pub fn processes_named(&self, words: &[&str]) -> Vec<Process> {
         let mut found = self.processes();
@@ -237,29 +235,29 @@ impl Host {
         found
     }
 
-    /// Proportional set size of all processes, in bytes.
+    /// Returns the proportional set size of all processes, in bytes.
     #[must_use]
     pub fn pss_bytes(&self) -> u64 {
         self.processes().iter().map(Process::pss_bytes).sum()
     }
 
-    /// Processor time that all processes have used until now.
+    /// Returns the CPU time that all processes have used.
     #[must_use]
     pub fn cpu(&self) -> Duration {
         self.processes().iter().map(|process| process.cpu).sum()
     }
 
-    /// A path on the host, such as `/run/docker.sock`, as seen from outside.
+    /// Translates a path on the host, such as `/run/docker.sock`, to one that works from outside.
     pub fn path(&self, path: &str) -> Result<PathBuf> {
         Ok(PathBuf::from(format!("/proc/{}/root{path}", self.pid()?)))
     }
 
-    /// The API on a unix socket of the host.
+    /// Returns a client for the API on a Unix socket of the host.
     pub fn api(&self, socket: &str) -> Result<Api> {
         Ok(Api::new(&self.path(socket)?))
     }
 
-    /// Pid of the host's first process, for `nsenter --target`.
+    /// Returns the PID of the host's first process, for `nsenter --target`.
     pub fn pid(&self) -> Result<i32> {
         self.machine()
             .as_ref()
@@ -267,7 +265,7 @@ impl Host {
             .with_context(|| format!("{} is off", self.name))
     }
 
-    /// The ends of the host's logs.
+    /// Returns the last `lines` lines of each of the host's logs.
     #[must_use]
     pub fn logs(&self, lines: usize) -> String {
         let mut text = String::new();
@@ -281,7 +279,7 @@ impl Host {
         for file in files {
             let log = fs::read(&file).unwrap_or_default();
             let log = String::from_utf8_lossy(&log);
-            // What engines tell of each container's start would hide the rest.
+            // The engine's info lines for each container start would hide the rest.
             let all: Vec<_> = log.lines().filter(|l| !l.contains("level=info")).collect();
             let tail = all[all.len().saturating_sub(lines)..].join("\n");
             let _ = writeln!(text, "{} {}:\n{tail}", self.name, file.display());
@@ -293,9 +291,8 @@ impl Host {
         self.folder.join("log").join(format!("{of}.log"))
     }
 
-    /// Starts `words` on the host as a child of its first process, in a session
-    /// of its own, with its output in the log `log`. Returns where it is in
-    /// `/proc` for as long as it runs.
+    /// Starts `words` on the host as a child of its first process, in its own session, with its
+    /// output in the log `log`. Returns its directory in `/proc`, which exists as long as it runs.
     pub(crate) fn launch(&self, log: &str, words: &[String]) -> Result<PathBuf> {
         let mut command = self.command()?;
         command
@@ -311,7 +308,7 @@ impl Host {
         self.path(&format!("/proc/{pid}"))
     }
 
-    /// Ends everything; for the owner, who removes the files afterwards.
+    /// Kills everything on the host. The owner removes the files afterwards.
     pub(crate) fn end(&self) {
         if let Some(mut namespace) = self.machine().take() {
             namespace.end();
@@ -354,7 +351,7 @@ impl Host {
     }
 }
 
-/// The program that a shell would find; services are often not on a user's PATH.
+/// Finds a program on the standard search path, because daemons are often not on a user's `PATH`.
 fn which(name: &str) -> Option<PathBuf> {
     PATH.split(':')
         .map(|folder| Path::new(folder).join(name))

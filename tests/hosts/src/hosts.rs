@@ -1,4 +1,4 @@
-//! Several test hosts on one wire, and everything they need taken away after.
+//! A set of test hosts on one network, and its cleanup.
 
 use std::fs::{self, File};
 use std::io::Read;
@@ -21,25 +21,25 @@ use crate::wait::eventually;
 /// Lines of each log that are shown.
 const LOG_LINES: usize = 40;
 
-/// What kind of hosts to make.
+/// The configuration of a set of hosts.
 #[derive(Debug, Clone)]
 pub struct Setup {
-    /// How many, from 1 to 100.
+    /// Number of hosts, from 1 to 100.
     pub hosts: u8,
     /// The `swarmr` to run on them.
     pub swarmr: Option<PathBuf>,
     /// Whether engines keep containers running while they are down. Docker's
     /// own swarm mode refuses it.
     pub live_restore: bool,
-    /// Whether each host runs copies of the engine's and swarmr's files of its
-    /// own, so that memory shared with other hosts is not divided by them.
+    /// Whether each host runs its own copies of the engine's and swarmr's programs, so that shared
+    /// pages are not divided among hosts in memory measurements.
     pub own_files: bool,
     /// `None` leaves the choice to `SWARMR_TEST_TOPOLOGY`.
     pub topology: Option<Topology>,
 }
 
 impl Setup {
-    /// Hosts for swarmr.
+    /// Returns a setup for hosts that run swarmr.
     #[must_use]
     pub fn swarmr(hosts: u8, swarmr: impl Into<PathBuf>) -> Self {
         Self {
@@ -48,7 +48,7 @@ impl Setup {
         }
     }
 
-    /// Hosts with engines only.
+    /// Returns a setup for hosts with engines only.
     #[must_use]
     pub fn engines(hosts: u8) -> Self {
         Self {
@@ -61,11 +61,11 @@ impl Setup {
     }
 }
 
-/// Test hosts, from 0, and a client on the same wire. Dropping them ends all
-/// their processes and removes their files.
+/// Test hosts, indexed from 0, and a client on the same network. Dropping them kills all their
+/// processes and removes their files.
 #[derive(Debug)]
 pub struct Hosts {
-    // In the order of their end: machines, then the wire, then the folder.
+    // Fields are in drop order: the hosts, then the network, then the directory.
     hosts: Vec<Host>,
     client: Client,
     bridge: Arc<Bridge>,
@@ -74,10 +74,10 @@ pub struct Hosts {
 }
 
 impl Hosts {
-    /// Makes the hosts, powered on, with no engine running yet.
+    /// Creates the hosts, powered on, with no engine running yet.
     ///
-    /// Waits while another set of hosts of the same target folder exists: the
-    /// machine is too small for two, and tests run side by side.
+    /// Waits while another set of hosts from the same target directory exists, because tests run in
+    /// parallel and the machine is too small for two sets.
     pub fn new(setup: &Setup) -> Result<Self> {
         ensure!(
             Uid::effective().is_root(),
@@ -115,7 +115,7 @@ impl Hosts {
         })
     }
 
-    /// The same with an engine running on each and the test images in it.
+    /// Creates the hosts with a running engine and the test images on each.
     pub fn with_engines(setup: &Setup) -> Result<Self> {
         let images = crate::images::image_archive()?;
         let hosts = Self::new(setup)?;
@@ -151,18 +151,19 @@ impl Hosts {
         self.hosts.iter()
     }
 
-    /// The client outside of the cluster.
+    /// Returns the client outside the cluster.
     #[must_use]
     pub fn client(&self) -> &Client {
         &self.client
     }
 
-    /// Runs a shell script in the network of the hosts' router, up to its first failing command.
+    /// Runs a shell script in the router's network namespace, stopping at the first failing
+    /// command.
     pub fn on_router(&self, script: &str) -> Result<Output> {
         self.bridge.sh(script)
     }
 
-    /// The host with this address.
+    /// Returns the host with this address.
     #[must_use]
     pub fn by_address(&self, address: &str) -> Option<&Host> {
         self.hosts
@@ -170,18 +171,19 @@ impl Hosts {
             .find(|host| host.address().to_string() == address)
     }
 
-    /// The ends of all hosts' logs.
+    /// Returns the last lines of all hosts' logs.
     #[must_use]
     pub fn logs(&self) -> String {
         self.hosts.iter().map(|host| host.logs(LOG_LINES)).collect()
     }
 
-    /// Prints the ends of all hosts' logs before an error goes on. A test that panics prints them anyway.
+    /// Prints the last lines of all hosts' logs if `result` is an error. A test that panics prints
+    /// them anyway.
     pub fn explain<T>(&self, result: Result<T>) -> Result<T> {
         result.inspect_err(|_| eprintln!("{}", self.logs()))
     }
 
-    /// Unique name of this set, which its cgroups begin with.
+    /// Returns the unique name of this set, which is the prefix of its cgroups.
     #[must_use]
     pub fn name(&self) -> &str {
         self.claim.name()

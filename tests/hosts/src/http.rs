@@ -1,7 +1,6 @@
-//! A blocking HTTP/1.1 client, small enough to trust in a measurement.
+//! A blocking HTTP/1.1 client that is small enough to trust in a measurement.
 //!
-//! Over TCP for services, over a unix socket for the APIs of engines and of
-//! swarmr.
+//! It uses TCP for services, and a Unix socket for the APIs of engines and of swarmr.
 
 use std::io::{BufRead, BufReader, Cursor, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -12,14 +11,14 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 
-/// Version of the Docker API that requests name: what Debian's engine speaks.
+/// The Docker API version in requests, which is the one that Debian's engine supports.
 const API: &str = "/v1.41";
-/// Longest wait for one answer of an API, in the middle of whatever it does.
+/// Default timeout for one API response, whatever the server is busy with.
 const API_DEADLINE: Duration = Duration::from_secs(120);
-/// Longest body taken.
+/// Maximum size of a response body.
 const BODY_LIMIT: usize = 64 << 20;
 
-/// An answer.
+/// An HTTP response.
 #[derive(Debug, Clone)]
 pub struct Reply {
     pub status: u16,
@@ -32,7 +31,7 @@ impl Reply {
         String::from_utf8_lossy(&self.body).into_owned()
     }
 
-    /// The body as JSON; an error unless the status is 2xx.
+    /// Parses the body as JSON. Fails unless the status is 2xx.
     pub fn json(&self) -> Result<Value> {
         ensure!(
             self.status / 100 == 2,
@@ -46,7 +45,7 @@ impl Reply {
         serde_json::from_slice(&self.body).with_context(|| format!("no JSON: {}", self.text()))
     }
 
-    /// The value of `name=value` in a body of such words.
+    /// Returns the value of `name=value` in a body of such words.
     #[must_use]
     pub fn word(&self, name: &str) -> Option<String> {
         self.text().split_whitespace().find_map(|word| {
@@ -61,11 +60,11 @@ impl Reply {
 pub struct Connection<S> {
     stream: BufReader<S>,
     host: String,
-    /// What its writes are called.
+    /// The `Idempotency-Key` of its requests.
     key: Option<String>,
 }
 
-/// The lines before a request's body.
+/// Formats the request line and headers.
 #[must_use]
 pub fn head(method: &str, path: &str, host: &str, kind: &str, length: usize) -> Vec<u8> {
     format!(
@@ -83,15 +82,15 @@ impl<S: Read> Connection<S> {
         }
     }
 
-    /// One request and its answer.
+    /// Sends one request and reads its response.
     pub fn send(&mut self, method: &str, path: &str, kind: &str, body: &[u8]) -> Result<Reply>
     where
         S: Write,
     {
-        // One write for the usual request, so that it is one packet.
+        // Use one write, so that a typical request is one packet.
         let mut request = head(method, path, &self.host, kind, body.len());
         if let Some(key) = &self.key {
-            // Before the empty line.
+            // Insert the header before the empty line.
             request.truncate(request.len() - 2);
             request.extend_from_slice(format!("Idempotency-Key: {key}\r\n\r\n").as_bytes());
         }
@@ -167,7 +166,7 @@ impl<S: Read> Connection<S> {
     }
 }
 
-/// One GET over TCP on a new connection; `deadline` holds for each step.
+/// Sends one GET request over TCP on a new connection. `deadline` applies to each step.
 pub fn get(server: SocketAddr, path: &str, deadline: Duration) -> Result<Reply> {
     let stream = TcpStream::connect_timeout(&server, deadline)
         .with_context(|| format!("connect to {server}"))?;
@@ -177,7 +176,7 @@ pub fn get(server: SocketAddr, path: &str, deadline: Duration) -> Result<Reply> 
     Connection::new(stream, &server.to_string()).send("GET", path, "text/plain", b"")
 }
 
-/// The same for one of many at once, whose answer tells its length.
+/// The async version of [`get`], for many concurrent requests. The response must state its length.
 pub(crate) async fn ask(server: SocketAddr, path: &str, deadline: Duration) -> Result<Reply> {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::time::timeout;
@@ -199,7 +198,7 @@ pub(crate) async fn ask(server: SocketAddr, path: &str, deadline: Duration) -> R
     Connection::new(Cursor::new(&answer), "").receive("GET")
 }
 
-/// Whether the body has as many bytes as the head says.
+/// Returns whether the body has as many bytes as `Content-Length` specifies.
 #[must_use]
 pub fn is_whole(answer: &[u8]) -> bool {
     let length = |head: &[u8]| {
@@ -212,7 +211,7 @@ pub fn is_whole(answer: &[u8]) -> bool {
     end.is_some_and(|end| length(&answer[..end]).is_some_and(|it| answer.len() >= end + 4 + it))
 }
 
-/// An API of Docker's kind on a unix socket; paths are given without version.
+/// A client for a Docker-compatible API on a Unix socket. Paths are given without the version.
 #[derive(Debug, Clone)]
 pub struct Api {
     socket: PathBuf,
@@ -230,13 +229,13 @@ impl Api {
         }
     }
 
-    /// Where it answers.
+    /// Returns the path of the socket.
     #[must_use]
     pub fn socket(&self) -> &Path {
         &self.socket
     }
 
-    /// The same, whose requests are all called so.
+    /// Returns a client whose requests all have this `Idempotency-Key`.
     #[must_use]
     pub fn named(&self, key: &str) -> Self {
         Self {
@@ -245,7 +244,7 @@ impl Api {
         }
     }
 
-    /// The same with another longest wait for an answer.
+    /// Returns a client with another response timeout.
     #[must_use]
     pub fn within(&self, deadline: Duration) -> Self {
         Self {
@@ -254,8 +253,7 @@ impl Api {
         }
     }
 
-    /// A connection to send several requests on; its paths need the version
-    /// ([`Api::path`]).
+    /// Opens a connection for several requests. Its paths must include the version ([`Api::path`]).
     pub fn connect(&self) -> Result<Connection<UnixStream>> {
         let stream = UnixStream::connect(&self.socket)
             .with_context(|| format!("connect to {}", self.socket.display()))?;
@@ -267,7 +265,7 @@ impl Api {
         })
     }
 
-    /// `path` with the version of the API in front.
+    /// Prefixes `path` with the API version.
     #[must_use]
     pub fn path(path: &str) -> String {
         format!("{API}{path}")
@@ -300,7 +298,7 @@ impl Api {
 mod tests {
     use super::*;
 
-    /// A peer that says `answer` and takes whatever it is sent.
+    /// A peer that sends a fixed response and discards what it receives.
     struct Canned(Cursor<Vec<u8>>);
 
     impl Read for Canned {

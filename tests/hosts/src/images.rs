@@ -1,4 +1,4 @@
-//! The images of the tests, built without a registry.
+//! The test images, built without a registry.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -7,17 +7,17 @@ use anyhow::{Context, Result, ensure};
 
 use crate::output::Output;
 
-/// A web server; answers `version=1 host=… client=… server=…` on port 80, and
-/// on `/slow` the same after two seconds.
+/// A web server that responds with `version=1 host=… client=… server=…` on port 80. On `/slow` it
+/// responds after two seconds.
 pub const IMAGE_WEB_1: &str = "web:1";
-/// The next version of it.
+/// The next version of the web server.
 pub const IMAGE_WEB_2: &str = "web:2";
-/// A version that ends at once with code 1.
+/// A version that exits immediately with code 1.
 pub const IMAGE_BROKEN: &str = "web:broken";
-/// A shell with `getent`, `wget` and `nc`; does nothing by itself.
+/// A shell with `getent`, `wget` and `nc`, which does nothing by itself.
 pub const IMAGE_TOOLS: &str = "tools:latest";
 
-/// Path of a tar file with all images, built now if it is not there yet.
+/// Returns the path of a tar file with all images, building it if it does not exist yet.
 pub fn image_archive() -> Result<PathBuf> {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../scripts/build-images");
     let path = Output::of(&mut Command::new(&script))

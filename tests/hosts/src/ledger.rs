@@ -1,4 +1,4 @@
-//! A client that writes all the while and remembers what it was promised.
+//! A client that writes continuously and records which writes were acknowledged.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,14 +11,14 @@ use anyhow::{Result, ensure};
 use crate::http::Api;
 use crate::wait::eventually;
 
-/// Between two writes: what is judged is whether they last, not how many there are.
+/// Pause between writes. The test is about durability, not throughput.
 const PAUSE: Duration = Duration::from_millis(500);
-/// Of an answer, for the next manager may be better.
+/// Timeout for a response, after which the next manager is tried.
 const DEADLINE: Duration = Duration::from_secs(20);
-/// Until a manager that follows has caught up.
+/// Timeout for a follower to catch up.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// Writes of something new, through one manager after the other, until this is dropped.
+/// Writes new objects through each manager in turn until it is dropped.
 #[derive(Debug)]
 pub struct Ledger {
     shared: Arc<Shared>,
@@ -32,7 +32,7 @@ struct Shared {
 }
 
 impl Ledger {
-    /// Begins to write configs whose names begin with `name`.
+    /// Starts writing configs whose names begin with `name`.
     #[must_use]
     pub fn start(managers: Vec<Api>, name: &str) -> Self {
         let shared = Arc::new(Shared::default());
@@ -43,7 +43,8 @@ impl Ledger {
         }
     }
 
-    /// How many writes were acknowledged until now. An error unless each of these managers has them all.
+    /// Returns the number of writes acknowledged so far. Fails unless each of `managers` has all of
+    /// them.
     pub fn audit(&self, managers: &[Api]) -> Result<usize> {
         let promised = self.shared.promised();
         for manager in managers {
@@ -80,7 +81,7 @@ impl Shared {
                 return;
             }
             let name = format!("{name}-{number}");
-            // One that was refused may be there or not: nobody was told.
+            // A failed write was not acknowledged, so it may or may not exist.
             if manager.within(DEADLINE).create_config(&name).is_ok() {
                 let mut promised = self.promised.lock().unwrap_or_else(PoisonError::into_inner);
                 promised.insert(name);

@@ -1,7 +1,7 @@
-//! Folders and cgroups of sets of hosts, and those that a dead owner left.
+//! The directories and cgroups of sets of hosts, and the cleanup after a killed owner.
 //!
-//! Processes and networks cannot be left behind (see `namespace`); files and
-//! cgroups can, when the owner was killed.
+//! Processes and networks cannot be left behind (see `namespace`). Files and cgroups can, if the
+//! owner was killed.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{Read, Write};
@@ -10,18 +10,19 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 
-/// Where sets of hosts have their folders: a real disk, for the engine's sake.
+/// Returns the parent directory of all sets of hosts. It is on a real disk, because the engine
+/// needs one.
 fn base() -> PathBuf {
     std::env::var_os("SWARMR_HOSTS_DIR")
         .map_or_else(|| PathBuf::from("/var/tmp/swarmr-hosts"), PathBuf::from)
 }
 
-/// A name and a folder that are ours as long as this value lives.
+/// A name and a directory that are reserved as long as this value lives.
 #[derive(Debug)]
 pub(crate) struct Claim {
     name: String,
     folder: PathBuf,
-    // The lock on it says that we live; the number in it says who we are.
+    // The lock on this file shows that the owner is alive, and the PID in it identifies the owner.
     _owner: File,
 }
 
@@ -58,7 +59,7 @@ impl Claim {
     }
 }
 
-/// Removes what owners that are no longer alive left behind.
+/// Removes what dead owners have left behind.
 pub fn sweep() -> Result<()> {
     let base = base();
     if !base.is_dir() {
@@ -76,7 +77,8 @@ pub fn sweep() -> Result<()> {
     Ok(())
 }
 
-/// Whether nobody holds the lock; a folder without one may be in the making.
+/// Returns whether no process holds the lock. A directory without a lock file may still be being
+/// created.
 fn is_abandoned(folder: &Path) -> bool {
     match File::open(folder.join("owner.pid")) {
         Ok(owner) => !matches!(owner.try_lock(), Err(TryLockError::WouldBlock)),
@@ -89,8 +91,8 @@ fn is_abandoned(folder: &Path) -> bool {
     }
 }
 
-/// Waits for our turn among the processes that run from the same folder (one
-/// target folder: tests side by side), until the file is dropped.
+/// Takes the lock that serializes the processes that run from one target directory, such as
+/// parallel tests. Dropping the file releases it.
 pub(crate) fn turn() -> Result<File> {
     let program = std::env::current_exe()?;
     let folder = program.parent().context("folder of this program")?;
@@ -116,7 +118,7 @@ pub(crate) fn remove_cgroups(name: &str) {
     }
 }
 
-/// A cgroup's files cannot be removed, only the folders, from the bottom up.
+/// Removes a cgroup tree from the bottom up. Only its directories can be removed, not its files.
 fn remove_tree(folder: &Path) {
     for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
         if entry.file_type().is_ok_and(|kind| kind.is_dir()) {

@@ -1,25 +1,22 @@
-//! Test hosts: several machines inside one, each with an engine of its own.
+//! Test hosts: several simulated machines on one real one, each with its own engine.
 //!
-//! A [`Host`] is a set of namespaces (network, mounts, host name, processes)
-//! with a private `/run`, `/etc`, `/var/lib` and `/var/log`, joined to its
-//! siblings by a bridge in a network namespace that holds nothing else. So the
-//! machine underneath keeps its firewall, its engine and its files, and
-//! [`Host::power_off`] is what it says: every process of the host dies at once
-//! and its link is cut. [`Hosts`] owns them and leaves nothing behind, not even
-//! when a test panics or is killed: each host ends with the pipe to its owner.
+//! A [`Host`] is a set of namespaces (network, mounts, host name, processes) with a private `/run`,
+//! `/etc`, `/var/lib` and `/var/log`. It is joined to the other hosts by a bridge in an otherwise
+//! empty network namespace. The underlying machine therefore keeps its firewall, its engine and its
+//! files, and [`Host::power_off`] is realistic: every process of the host dies at once and its link
+//! is cut. [`Hosts`] owns them and leaves nothing behind, even if a test panics or is killed,
+//! because each host exits when the pipe to its owner closes.
 //!
-//! Two environment variables apply to every set of hosts. `SWARMR_TEST_TOPOLOGY`
-//! selects the [`Topology`]. `SWARMR_TEST_ENGINE` names a directory with `dockerd`
-//! and its helper programs, which replace the installed ones;
-//! `scripts/unpack-engine` creates such a directory.
+//! Two environment variables apply to every set of hosts. `SWARMR_TEST_TOPOLOGY` selects the
+//! [`Topology`]. `SWARMR_TEST_ENGINE` names a directory with `dockerd` and its helper programs,
+//! which replace the installed ones. `scripts/unpack-engine` creates such a directory.
 //!
-//! [`Local`] is the lighter kind: swarmr daemons as plain processes on
-//! 127.0.0.1 with the fake engine. [`Machines`] are the heavier one: virtual
-//! machines with kernels of their own.
+//! [`Local`] is a lighter alternative: swarmr daemons as plain processes on 127.0.0.1 with the fake
+//! engine. [`Machines`] is a heavier one: virtual machines with their own kernels.
 //!
-//! Used by the integration tests of `swarmr`, by `scripts/demo` and by the scripts
-//! that measure on such hosts (`scripts/bench-*`). Everything here blocks; none of it is for async
-//! code. It knows swarmr only by its command line and its socket.
+//! The crate is used by the integration tests of `swarmr`, by `scripts/demo` and by the benchmarks
+//! (`scripts/bench-*`). Everything here blocks and must not be called from async code. It uses
+//! swarmr only through its command line and its socket.
 
 mod apps;
 mod bench;

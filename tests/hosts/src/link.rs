@@ -1,4 +1,4 @@
-//! How much goes from one network to another, and how long a packet takes there and back.
+//! Measures throughput and round-trip time between two network namespaces.
 
 use std::fmt::Debug;
 
@@ -10,16 +10,16 @@ use crate::http::Api;
 use crate::machines::Machine;
 use crate::output::Output;
 
-/// How long a stream goes on.
+/// Duration of a throughput measurement.
 const SECONDS: &str = "5";
-/// Where iperf3 listens.
+/// The port of the iperf3 server.
 const PORT: &str = "5201";
 
-/// A machine of any kind with an engine.
+/// A test host or virtual machine with an engine.
 pub trait Site: Debug {
-    /// Runs a shell script there to its end.
+    /// Runs a shell script on it to completion.
     fn sh(&self, script: &str) -> Result<Output>;
-    /// Its engine's own API.
+    /// Returns a client for its engine's API.
     fn engine(&self) -> Result<Api>;
 }
 
@@ -43,7 +43,7 @@ impl Site for Machine {
     }
 }
 
-/// One end of a measurement: the network of a process.
+/// One end of a measurement: the network namespace of a process.
 #[derive(Debug)]
 pub struct End<'a> {
     site: &'a dyn Site,
@@ -51,17 +51,17 @@ pub struct End<'a> {
     address: String,
 }
 
-/// What a way from one end to another is worth.
+/// The measurements of a path between two ends.
 #[derive(Debug, Clone, Copy)]
 pub struct Link {
-    /// Of one TCP stream.
+    /// Throughput of one TCP stream, in Gb/s.
     pub gigabits: f64,
-    /// There and back, on average.
+    /// Average round-trip time, in microseconds.
     pub ping_us: f64,
 }
 
 impl<'a> End<'a> {
-    /// The network of the machine itself, which has that address.
+    /// Returns the end in the machine's own network namespace, with this address.
     #[must_use]
     pub fn site(site: &'a dyn Site, address: &str) -> Self {
         Self {
@@ -71,7 +71,7 @@ impl<'a> End<'a> {
         }
     }
 
-    /// That of the first container that the service has there.
+    /// Returns the end in the service's first container on the machine.
     pub fn container(site: &'a dyn Site, service: &str) -> Result<Self> {
         let engine = site.engine()?;
         let containers = engine.service_containers(service)?;
@@ -89,18 +89,18 @@ impl<'a> End<'a> {
         })
     }
 
-    /// Runs a command of the machine in this network, and returns what it says.
+    /// Runs one of the machine's commands in this network namespace and returns its output.
     pub fn run(&self, command: &str) -> Result<String> {
         let enter = format!("nsenter --net=/proc/{}/ns/net", self.pid);
         self.site.sh(&format!("{enter} {command}"))?.ok()
     }
 
-    /// Measures the way to another end.
+    /// Measures the path to another end.
     pub fn measure(&self, to: &Self) -> Result<Link> {
         to.run(&format!("iperf3 --server --one-off --daemon --port {PORT}"))?;
-        // The first packets find their way.
+        // Warm up the path.
         self.run(&format!("ping -c 20 -i 0.01 -q {}", to.address))?;
-        // One at a time, or on a slow machine they would wait for each other.
+        // Send one at a time, because on a slow machine they would queue behind each other.
         let said = self.run(&format!("ping -A -w 3 -q {}", to.address))?;
         let ping_us = average_us(&said)?;
         let said = self.run(&format!(
@@ -118,7 +118,7 @@ impl<'a> End<'a> {
     }
 }
 
-/// From ping's last line: `rtt min/avg/max/mdev = 0.020/0.031/0.100/0.010 ms`.
+/// Parses the average from ping's last line: `rtt min/avg/max/mdev = 0.020/0.031/0.100/0.010 ms`.
 fn average_us(said: &str) -> Result<f64> {
     let times = said.rsplit_once(" = ").map(|(_, times)| times);
     let average = times.and_then(|times| times.split('/').nth(1));

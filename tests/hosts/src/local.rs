@@ -14,8 +14,8 @@ use anyhow::{Context, Result, bail, ensure};
 
 pub use self::node::LocalNode;
 
-/// Daemons with the fake engine, from 0; none runs until it is started.
-/// Dropping them ends the daemons and removes their folders.
+/// Daemons with the fake engine, indexed from 0. None runs until it is started. Dropping them kills
+/// the daemons and removes their directories.
 #[derive(Debug)]
 pub struct Local {
     nodes: Vec<LocalNode>,
@@ -63,8 +63,8 @@ impl Local {
         self
     }
 
-    /// Starts all and makes one cluster of them: the first `managers` are
-    /// managers, the others workers.
+    /// Starts all daemons and forms one cluster. The first `managers` are managers, and the others
+    /// are workers.
     pub fn form(&self, managers: usize) -> Result<()> {
         for node in &self.nodes {
             node.start()?;
@@ -79,7 +79,7 @@ impl Local {
         Ok(())
     }
 
-    /// The ends of all logs.
+    /// Returns the last lines of all logs.
     #[must_use]
     pub fn logs(&self) -> String {
         let logs = self
@@ -89,7 +89,8 @@ impl Local {
         logs.collect()
     }
 
-    /// Prints the ends of all logs before an error goes on. A test that panics prints them anyway.
+    /// Prints the last lines of all logs if `result` is an error. A test that panics prints them
+    /// anyway.
     pub fn explain<T>(&self, result: Result<T>) -> Result<T> {
         result.inspect_err(|_| eprintln!("{}", self.logs()))
     }
@@ -129,7 +130,7 @@ impl Drop for Local {
     }
 }
 
-/// A new folder with a short path: a unix socket's may have 107 bytes.
+/// Creates a directory with a short path, because a Unix socket's path is limited to 107 bytes.
 fn scratch_folder() -> Result<PathBuf> {
     for number in 0..10_000 {
         let name = format!("swl{}-{number}", std::process::id());
@@ -141,11 +142,11 @@ fn scratch_folder() -> Result<PathBuf> {
     bail!("no free name in {}", std::env::temp_dir().display())
 }
 
-/// A port of 127.0.0.1 free for UDP and TCP, ours until the claim is dropped.
+/// Returns a port on 127.0.0.1 that is free for UDP and TCP, reserved until the claim is dropped.
 ///
-/// Ports below the range that the kernel hands out, so that no passing socket
-/// takes one while its daemon is down. The claim is an abstract socket: it
-/// keeps other tests away and leaves no file.
+/// The port is below the ephemeral range, so that no other socket takes it while its daemon is
+/// down. The claim is an abstract socket, which keeps other tests from using the port and leaves no
+/// file.
 fn free_port() -> Result<(u16, UnixListener)> {
     for port in 20_000..30_000 {
         let name = SocketAddr::from_abstract_name(format!("swarmr-test-port-{port}"))?;

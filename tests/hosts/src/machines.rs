@@ -1,6 +1,6 @@
-//! Virtual machines, for what namespaces cannot show: kernels, disks and boots of their own.
+//! Virtual machines, for tests that need what namespaces lack: their own kernels, disks and boots.
 //!
-//! `scripts/vm-cluster` runs them; it tells on standard error what it does.
+//! `scripts/vm-cluster` runs them and logs its progress to standard error.
 
 use std::fs::File;
 use std::net::Ipv4Addr;
@@ -14,38 +14,40 @@ use crate::bridge::Client;
 use crate::http::Api;
 use crate::output::Output;
 
-/// Where they all are, and the bridge between them.
+/// The network namespace of all machines, and the bridge between them.
 const SPACE: &str = "swarmr-vm";
 const BRIDGE: &str = "switch";
 const CLIENT: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 200);
-/// A command on a machine is killed after this time. Emulated ones take a minute for what takes seconds.
+/// A command on a machine is killed after this time. Emulated machines take a minute for what
+/// normally takes seconds.
 const COMMAND_LIMIT_S: &str = "1800";
 
-/// Machines, from 0, and a client on the same wire. Dropping them ends them.
+/// Virtual machines, indexed from 0, and a client on the same network. Dropping them shuts them
+/// down.
 #[derive(Debug)]
 pub struct Machines {
     machines: Vec<Machine>,
     client: Client,
 }
 
-/// One of them; `m1`, `m2` …
+/// One virtual machine, named `m1`, `m2` and so on.
 #[derive(Debug)]
 pub struct Machine {
     name: String,
     address: Ipv4Addr,
-    /// Its sockets are there.
+    /// The directory of its sockets.
     folder: PathBuf,
 }
 
 impl Machines {
-    /// A swarmr cluster of so many, with swarmr from this Debian package.
+    /// Starts a swarmr cluster of `count` machines, with swarmr from this Debian package.
     pub fn up(count: usize, package: &Path) -> Result<Self> {
         let mut command = script(&["up", &count.to_string()]);
         command.env("SWARMR_VM_PACKAGE", package);
         Self::start(command)
     }
 
-    /// So many with their engines alone.
+    /// Starts `count` machines with only their engines.
     pub fn boot(count: usize) -> Result<Self> {
         Self::start(script(&["boot", &count.to_string()]))
     }
@@ -53,7 +55,7 @@ impl Machines {
     fn start(mut command: Command) -> Result<Self> {
         let output = command.output().context("start scripts/vm-cluster")?;
         ensure!(output.status.success(), "no virtual machines were made");
-        // From here on somebody has to end them.
+        // From here on, every error path must shut the machines down.
         let mut machines = Self {
             machines: Vec::new(),
             client: Client::on(SPACE, BRIDGE, CLIENT).inspect_err(|_| end())?,
@@ -68,13 +70,14 @@ impl Machines {
         self.machines.iter()
     }
 
-    /// Seconds here for each second on the machines' clocks: more than one where they are emulated.
+    /// Returns the real seconds per second on the machines' clocks. It is above 1 if they are
+    /// emulated.
     pub fn slowdown(&self) -> Result<f64> {
         let said = std::fs::read_to_string(self[0].folder.with_file_name("slowdown"));
         Ok(said.context("the machines' slowdown")?.trim().parse()?)
     }
 
-    /// The client outside of the cluster.
+    /// Returns the client outside the cluster.
     #[must_use]
     pub fn client(&self) -> &Client {
         &self.client
@@ -96,7 +99,7 @@ impl Drop for Machines {
 }
 
 impl Machine {
-    /// From a line that the script prints: name, address, folder.
+    /// Parses a line of the script's output: name, address and directory.
     fn listed(line: &str) -> Result<Self> {
         let words: Vec<_> = line.split_whitespace().collect();
         let [name, address, folder] = words[..] else {
@@ -109,7 +112,7 @@ impl Machine {
         })
     }
 
-    /// Also its host name.
+    /// Returns the name, which is also its host name.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
@@ -120,7 +123,7 @@ impl Machine {
         self.address
     }
 
-    /// Runs a shell script there to its end.
+    /// Runs a shell script on the machine to completion.
     pub fn run(&self, words: &str) -> Result<Output> {
         let mut command = Command::new("timeout");
         let on = script(&["run", &self.name, words]);
@@ -134,7 +137,7 @@ impl Machine {
         })
     }
 
-    /// Puts a file into `/root` there.
+    /// Copies a file into the machine's `/root`.
     pub fn put(&self, file: &Path) -> Result<()> {
         let name = file.file_name().context("a file")?.to_string_lossy();
         let mut command = script(&["run", &self.name, &format!("cat >'/root/{name}'")]);
@@ -143,24 +146,24 @@ impl Machine {
         Ok(())
     }
 
-    /// The engine's own API.
+    /// Returns a client for the engine's own API.
     #[must_use]
     pub fn engine(&self) -> Api {
         Api::new(&self.folder.join("docker.sock"))
     }
 
-    /// The API that swarmr serves.
+    /// Returns a client for swarmr's API.
     #[must_use]
     pub fn swarmr_api(&self) -> Api {
         Api::new(&self.folder.join("swarmr.sock"))
     }
 
-    /// Restarts it in good order, and returns when all that starts with it has started.
+    /// Reboots the machine cleanly, and returns when all its services have started.
     pub fn reboot(&self) -> Result<()> {
         self.does("reboot")
     }
 
-    /// Cuts its power: what its disk had not confirmed is lost.
+    /// Cuts the machine's power. Writes that its disk has not confirmed are lost.
     pub fn power_off(&self) -> Result<()> {
         self.does("power-off")
     }
@@ -169,7 +172,7 @@ impl Machine {
         self.does("power-on")
     }
 
-    /// Gives it a new disk, as it was when it had never run, and turns it on.
+    /// Replaces the machine's disk with a pristine one and powers it on.
     pub fn wipe(&self) -> Result<()> {
         self.does("wipe")
     }
@@ -181,7 +184,8 @@ impl Machine {
     }
 }
 
-/// The script with these words; it says on standard error how far it is.
+/// Returns a command that runs the script with these arguments. It logs its progress to standard
+/// error.
 fn script(words: &[&str]) -> Command {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../scripts/vm-cluster");
     let mut command = Command::new(path);

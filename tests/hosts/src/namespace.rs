@@ -1,8 +1,8 @@
-//! Namespaces held by a process that ends with us.
+//! Namespaces held by a process that exits with its owner.
 //!
-//! The holder reads a pipe whose other end only we have. When we end, in
-//! whatever way, the pipe closes, the holder ends, and the kernel takes the
-//! namespaces away with everything in them.
+//! The holder reads a pipe whose other end only this process has. When this process exits, for
+//! whatever reason, the pipe closes, the holder exits, and the kernel removes the namespaces with
+//! everything in them.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader};
@@ -24,13 +24,13 @@ pub(crate) struct Namespace {
 }
 
 impl Namespace {
-    /// A network namespace of its own.
+    /// Creates a network namespace.
     pub(crate) fn network() -> Result<Self> {
         Self::hold(&["--net"], "echo ready; exec cat >/dev/null", &[])
     }
 
-    /// Namespaces of a whole machine; `script` prepares it, says `ready` and
-    /// stays as its first process.
+    /// Creates the namespaces of a whole machine. `script` prepares it, prints `ready` and stays as
+    /// its first process.
     pub(crate) fn machine(script: &str, environment: &[(&str, String)]) -> Result<Self> {
         Self::hold(
             &["--net", "--mount", "--uts", "--ipc", "--pid"],
@@ -81,12 +81,12 @@ impl Namespace {
         }
     }
 
-    /// Pid of the first process inside, as seen from outside.
+    /// Returns the PID of the first process inside, as seen from outside.
     pub(crate) fn pid(&self) -> i32 {
         self.holder
     }
 
-    /// A command that enters the namespaces; the caller adds program and words.
+    /// Returns a command that enters the namespaces. The caller adds the program and its arguments.
     pub(crate) fn enter(&self) -> Command {
         let mut command = Command::new("nsenter");
         command
@@ -97,17 +97,17 @@ impl Namespace {
         command
     }
 
-    /// Processes inside, without the first and its pipe reader.
+    /// Returns the processes inside, except the first and its pipe reader.
     pub(crate) fn processes(&self) -> Vec<Process> {
         let mut all = descendants(self.holder);
         all.retain(|process| !(process.is_child_of(self.holder) && process.command() == ["cat"]));
         all
     }
 
-    /// Kills everything inside and returns when all of it is gone.
+    /// Kills everything inside and waits until it has exited.
     pub(crate) fn end(&mut self) {
-        // The first process of a process namespace takes all others with it,
-        // and its parent, unshare, ends when the last one is gone.
+        // Killing the first process of a PID namespace kills all others, and its parent, `unshare`,
+        // exits after the last one.
         for process in descendants(self.child.id().cast_signed()) {
             if process.pid == self.holder {
                 process.kill();
@@ -123,13 +123,12 @@ impl Drop for Namespace {
     }
 }
 
-/// Runs `work` on a thread of its own whose sockets belong to the network of a
-/// process.
+/// Runs `work` on a new thread in the network namespace of process `pid`.
 pub fn inside<T: Send>(pid: i32, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
     inside_network(&network_of(pid), work)
 }
 
-/// The same for the network namespace at `path`.
+/// Like [`inside`], for the network namespace at `path`.
 pub(crate) fn inside_network<T: Send>(
     path: &Path,
     work: impl FnOnce() -> Result<T> + Send,
@@ -145,7 +144,7 @@ pub(crate) fn inside_network<T: Send>(
     })
 }
 
-/// Moves the calling thread, for good, into the network of a process.
+/// Moves the calling thread permanently into the network namespace of process `pid`.
 pub(crate) fn join_network(pid: i32) -> Result<()> {
     join(&network_of(pid))
 }

@@ -1,4 +1,4 @@
-//! What a command said and how it ended.
+//! The output and exit status of a command.
 
 use std::io::Read;
 use std::process::{Command, Stdio};
@@ -8,23 +8,23 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 
-/// How long after its end a command's output may still be open.
+/// Time for a command's output pipes to close after it exits.
 const PIPE_LIMIT: Duration = Duration::from_secs(10);
 
-/// The end of a command.
+/// The result of a command.
 #[derive(Debug, Clone)]
 pub struct Output {
-    /// What was run, for messages.
+    /// The command line, for messages.
     pub command: String,
-    /// Exit code; `None` when a signal ended it.
+    /// The exit code, or `None` if a signal killed the command.
     pub code: Option<i32>,
     pub stdout: String,
     pub stderr: String,
 }
 
 impl Output {
-    /// Runs `command` to its end with nothing to read. An error if something
-    /// that it left running keeps its output open, for that hangs scripts.
+    /// Runs `command` to completion with empty input. Fails if a process that it left running keeps
+    /// its output open, because that would hang scripts.
     pub(crate) fn of(command: &mut Command) -> Result<Self> {
         let line = line(command);
         let mut child = command
@@ -53,14 +53,13 @@ impl Output {
         })
     }
 
-    /// Whether the exit code was 0.
+    /// Returns whether the exit code was 0.
     #[must_use]
     pub fn succeeded(&self) -> bool {
         self.code == Some(0)
     }
 
-    /// Standard output without its last line break; an error unless the exit
-    /// code was 0.
+    /// Returns the standard output without trailing whitespace. Fails unless the exit code was 0.
     pub fn ok(self) -> Result<String> {
         if !self.succeeded() {
             bail!("{self}");
@@ -84,13 +83,13 @@ impl std::fmt::Display for Output {
     }
 }
 
-/// Reads all of a pipe on a thread of its own.
+/// Reads a pipe to its end on a separate thread.
 fn collect(pipe: Option<impl Read + Send + 'static>) -> Receiver<Vec<u8>> {
     let (tell, told) = channel();
     thread::spawn(move || {
         let mut bytes = Vec::new();
         if let Some(mut pipe) = pipe {
-            // What was read until an error is still what the command said.
+            // Keep what was read before an error.
             let _ = pipe.read_to_end(&mut bytes);
         }
         let _ = tell.send(bytes);
@@ -98,7 +97,7 @@ fn collect(pipe: Option<impl Read + Send + 'static>) -> Receiver<Vec<u8>> {
     told
 }
 
-/// The command as one line.
+/// Formats the command as one line.
 fn line(command: &Command) -> String {
     let words: Vec<_> = std::iter::once(command.get_program())
         .chain(command.get_args())

@@ -1,4 +1,4 @@
-//! Programs of Debian packages that a test runs and that are not installed.
+//! Programs from Debian packages that tests run without installing them.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result};
 
 use crate::output::Output;
 
-/// The folder with a package's files, fetched now if it is not there yet.
+/// Returns the directory with a package's files, fetching it if necessary.
 pub fn unpacked(package: &str) -> Result<PathBuf> {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../scripts/unpack");
     let folder = Output::of(Command::new(&script).arg(package)).and_then(Output::ok);

@@ -1,19 +1,19 @@
-//! Steps that are judged one by one, and a table of the verdicts.
+//! Runs a sequence of steps and prints a table of their results.
 
 use anyhow::Result;
 
-/// One step on a stage.
+/// One step of a scenario, which runs against the environment `S`.
 #[derive(Debug)]
 pub struct Step<S> {
     pub title: &'static str,
-    /// Whether the later steps make no sense without this one.
+    /// Whether the later steps depend on this one.
     pub needed: bool,
     /// Returns what it observed, or why it failed.
     pub play: fn(&mut S) -> Result<String>,
 }
 
-/// Plays the steps in their order and prints what came of them; whether every one passed. `mend` follows
-/// one that failed, so that the next have a chance.
+/// Runs the steps in order, prints their results, and returns whether all passed. `mend` is called
+/// after a failed step, so that the next ones can run.
 pub fn play<S>(stage: &mut S, steps: &[Step<S>], mend: impl Fn(&S)) -> bool {
     let mut verdicts = Vec::new();
     for (number, step) in steps.iter().enumerate() {
@@ -46,7 +46,7 @@ pub fn play<S>(stage: &mut S, steps: &[Step<S>], mend: impl Fn(&S)) -> bool {
     passed == steps.len()
 }
 
-/// The first two lines as one: a failed command, and the first thing it said.
+/// Joins the first two lines: the failed command and the first line of its output.
 fn summary(text: &str) -> String {
     text.lines()
         .take(2)

@@ -1,5 +1,6 @@
-//! A stream of requests. Unless those under way are bounded it is open-loop: one every so often, whether or not
-//! the earlier ones were answered, so that a pause is seen at its full length.
+//! A stream of requests. Unless the number in flight is limited, it is open-loop: requests start at
+//! a fixed rate whether or not earlier ones were answered, so an outage is measured at its full
+//! length.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -19,16 +20,15 @@ use crate::namespace::join_network;
 use crate::wait::eventually;
 use crate::window::{Sample, Window};
 
-/// Priority of the threads that ask (-20 to 19, lower is sooner). An outside client is another
-/// machine: it does not wait for its turn behind what it measures.
+/// Nice value of the requesting threads (-20 to 19, lower is higher priority). A real external
+/// client runs on another machine and does not compete for CPU with what it measures.
 const NICE: i32 = -10;
-/// The priority of this process's session among others.
+/// The file that sets the priority of this process's session relative to others.
 const SESSION: &str = "/proc/self/autogroup";
-/// After this time without a connection, or without an answer then, a request has failed
-/// unless the caller is more patient.
+/// Default timeout for connecting, and then for the response.
 const DEADLINE: Duration = Duration::from_secs(2);
 
-/// Requests from the outside client that go on until this is dropped.
+/// A stream of requests from the external client, which runs until it is dropped.
 #[derive(Debug)]
 pub struct Probe {
     shared: Arc<Shared>,
@@ -39,7 +39,7 @@ pub struct Probe {
 struct Shared {
     targets: Mutex<Vec<SocketAddr>>,
     requests: Mutex<Requests>,
-    /// Requests a second.
+    /// Requests per second.
     rate: AtomicU32,
     under_way_max: AtomicUsize,
     deadline: Duration,
@@ -49,17 +49,18 @@ struct Shared {
 #[derive(Debug, Default)]
 struct Requests {
     ended: Vec<Sample>,
-    /// When each unanswered request was due, by its number.
+    /// The scheduled start of each unanswered request, by its number.
     under_way: BTreeMap<usize, Instant>,
 }
 
 impl Probe {
-    /// Begins to send `per_second` requests, in turn to each of `targets`.
+    /// Starts sending `per_second` requests per second, round robin to `targets`.
     pub fn start(client: &Client, targets: Vec<SocketAddr>, per_second: u32) -> Result<Self> {
         Self::start_within(client, targets, per_second, DEADLINE)
     }
 
-    /// The same for servers that may take so long to accept, and so long to answer.
+    /// Like [`start`](Self::start), with `deadline` as the timeout for connecting and for the
+    /// response.
     pub fn start_within(
         client: &Client,
         targets: Vec<SocketAddr>,
@@ -75,8 +76,8 @@ impl Probe {
             deadline,
             stop: AtomicBool::new(false),
         });
-        // One thread waits for all answers, and another for the clock alone: hands by the thousand
-        // took more of a small machine than what they measured.
+        // One thread waits for all responses, and another only keeps the pace. Thousands of threads
+        // would load a small machine more than the system under test.
         let (tell, told) = sync_channel(1);
         let (paces, ended) = oneshot::channel::<()>();
         let pid = client.network_pid();
@@ -92,25 +93,26 @@ impl Probe {
         Ok(Self { shared, threads })
     }
 
-    /// Begins no request while so many are unanswered, so that a machine that is too slow for the rate gets
-    /// fewer. Each one that is sent still has its deadline, but a pause is no longer seen at its full length.
+    /// Limits the number of unanswered requests, so that a machine that is too slow for the rate
+    /// gets fewer. Each request still has its timeout, but an outage is no longer measured at its
+    /// full length.
     #[must_use]
     pub fn at_most_under_way(self, requests: usize) -> Self {
         self.shared.under_way_max.store(requests, Ordering::SeqCst);
         self
     }
 
-    /// Sends to these from now on.
+    /// Replaces the targets.
     pub fn aim(&self, targets: Vec<SocketAddr>) {
         *lock(&self.shared.targets) = targets;
     }
 
-    /// Sends so many a second from now on; with 0 none.
+    /// Sets the requests per second. 0 pauses the stream.
     pub fn set_rate(&self, per_second: u32) {
         self.shared.rate.store(per_second, Ordering::SeqCst);
     }
 
-    /// What came of all requests since the last call; waits for those under way.
+    /// Returns the results of all requests since the last call, waiting for those in flight.
     pub fn take(&self) -> Result<Window> {
         let until = Instant::now();
         let limit = self.shared.deadline * 5;
@@ -137,12 +139,12 @@ impl Drop for Probe {
         for thread in self.threads.drain(..) {
             let _ = thread.join();
         }
-        // The session is the developer's, and stays.
+        // Restore the priority, because the session is the developer's and outlives the test.
         let _ = std::fs::write(SESSION, "0");
     }
 }
 
-/// Runs requests from the network of process `pid` until the other end of `ended` is dropped.
+/// Runs requests in the network namespace of process `pid` until the sender of `ended` is dropped.
 fn ask_until(ended: oneshot::Receiver<()>, pid: i32, tell: &SyncSender<Result<Handle>>) {
     ahead();
     let runtime =
@@ -157,16 +159,16 @@ fn ask_until(ended: oneshot::Receiver<()>, pid: i32, tell: &SyncSender<Result<Ha
     };
 }
 
-/// Puts the calling thread ahead of the others.
+/// Raises the priority of the calling thread.
 fn ahead() {
-    // On Linux a priority belongs to a thread: `None` is the calling one. It holds among the
-    // threads of a session only; sessions have their own.
+    // On Linux, priorities are per thread, and `None` is the calling one. They apply only within a
+    // session, and each session has its own priority.
     let _ = rustix::process::setpriority_process(None, NICE);
     let _ = std::fs::write(SESSION, NICE.to_string());
 }
 
 impl Shared {
-    /// Begins a request at each tick of the clock.
+    /// Starts a request at each tick.
     fn pace(self: &Arc<Self>, asker: &Handle) {
         let mut due = Instant::now();
         for number in 0_usize.. {

@@ -1,7 +1,7 @@
-//! Processes of a host as the machine underneath sees them.
+//! A host's processes, as the underlying machine sees them.
 //!
-//! A host's processes are the descendants of its first one, so that containers
-//! count too, whatever namespaces they have.
+//! They are the descendants of the host's first process, so containers are included whatever
+//! namespaces they have.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -10,25 +10,25 @@ use std::time::Duration;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-/// Unit of the times in `/proc/<pid>/stat`: 1/100 s wherever Linux runs us.
+/// Unit of the times in `/proc/<pid>/stat`: 1/100 s on all supported platforms.
 const TICK: Duration = Duration::from_millis(10);
 
-/// One process; `pid` is that of the machine underneath.
+/// One process. `pid` is its PID on the underlying machine.
 #[derive(Debug, Clone)]
 pub struct Process {
     pub pid: i32,
     parent: i32,
-    /// Processor time of the process and of its children that ended.
+    /// CPU time of the process and of its exited children.
     pub cpu: Duration,
 }
 
 impl Process {
-    /// The one with that number, if there is one.
+    /// Returns the process with this PID, if there is one.
     pub(crate) fn find(pid: i32) -> Option<Self> {
         stat(pid).map(|(_, process)| process)
     }
 
-    /// The first word of the command line without its folders, and the rest.
+    /// Returns the command line, with the directory stripped from the program.
     #[must_use]
     pub fn command(&self) -> Vec<String> {
         let line = fs::read(format!("/proc/{}/cmdline", self.pid)).unwrap_or_default();
@@ -45,7 +45,7 @@ impl Process {
         words
     }
 
-    /// Proportional set size in bytes; 0 when the process is gone.
+    /// Returns the proportional set size in bytes, or 0 if the process has exited.
     #[must_use]
     pub fn pss_bytes(&self) -> u64 {
         let rollup = fs::read_to_string(format!("/proc/{}/smaps_rollup", self.pid));
@@ -60,29 +60,29 @@ impl Process {
         kib.unwrap_or(0) * 1024
     }
 
-    /// Sends SIGKILL; a process that is gone already is no error.
+    /// Sends SIGKILL. It is not an error if the process has already exited.
     pub fn kill(&self) {
         self.signal(Signal::SIGKILL);
     }
 
-    /// Sends a signal; a process that is gone already is no error.
+    /// Sends a signal. It is not an error if the process has already exited.
     pub fn signal(&self, signal: Signal) {
         let _ = kill(Pid::from_raw(self.pid), signal);
     }
 
-    /// Whether `pid` started this process, or adopted it.
+    /// Returns whether `pid` started or adopted this process.
     pub(crate) fn is_child_of(&self, pid: i32) -> bool {
         self.parent == pid
     }
 
-    /// Whether the process still exists and is no zombie.
+    /// Returns whether the process still exists and is not a zombie.
     #[must_use]
     pub fn is_alive(&self) -> bool {
         stat(self.pid).is_some_and(|(state, _)| state != 'Z')
     }
 }
 
-/// The descendants of `root`, without `root`.
+/// Returns the descendants of `root`, excluding `root` itself.
 pub(crate) fn descendants(root: i32) -> Vec<Process> {
     let mut by_parent: BTreeMap<i32, Vec<Process>> = BTreeMap::new();
     for entry in fs::read_dir("/proc").into_iter().flatten().flatten() {
@@ -106,10 +106,10 @@ pub(crate) fn descendants(root: i32) -> Vec<Process> {
     found
 }
 
-/// State letter and process, from `/proc/<pid>/stat`.
+/// Reads the state letter and the process from `/proc/<pid>/stat`.
 fn stat(pid: i32) -> Option<(char, Process)> {
     let text = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    // The command stands in parentheses and may hold anything.
+    // The command is in parentheses and may contain anything.
     let mut fields = text.rsplit_once(')')?.1.split_whitespace();
     let state = fields.next()?.chars().next()?;
     let parent = fields.next()?.parse().ok()?;

@@ -1,11 +1,11 @@
-//! What was measured, a row each, with the peer's value where there is one.
+//! Benchmark results: one row per measurement, with a peer's value for comparison if there is one.
 
 use std::fmt::Write as _;
 use std::time::Duration;
 
 use serde_json::json;
 
-/// The rows of a comparison, as a table or for scripts.
+/// The rows of a comparison, formatted as a table or for scripts.
 #[derive(Debug, Default)]
 pub struct Report {
     rows: Vec<Row>,
@@ -20,7 +20,7 @@ struct Row {
 }
 
 impl Report {
-    /// A row without a peer, such as what the machine can do at best.
+    /// Adds a row without a peer, such as a baseline of the machine.
     pub fn alone(&mut self, name: &str, unit: &'static str, samples: Vec<f64>) {
         self.rows.push(Row {
             name: name.to_owned(),
@@ -30,7 +30,7 @@ impl Report {
         });
     }
 
-    /// A row beside the same of `peer`; without samples of the peer, alone.
+    /// Adds a row compared with `peer`, or without a peer if that has no samples.
     pub fn beside(
         &mut self,
         name: &str,
@@ -46,8 +46,8 @@ impl Report {
         });
     }
 
-    /// The medians of all rows: one JSON object a line (`name`, `value`, `unit`, and `peer` with
-    /// `peer_value` where there is one), or text for people.
+    /// Formats the medians of all rows as human-readable text, or as one JSON object per line
+    /// (`name`, `value`, `unit`, and `peer` with `peer_value` if there is one).
     #[must_use]
     pub fn text(&self, as_json: bool) -> String {
         let mut text = String::new();
@@ -93,7 +93,7 @@ fn median(values: &[f64]) -> f64 {
     sorted.get(sorted.len() / 2).copied().unwrap_or(f64::NAN)
 }
 
-/// The time that this share of them does not exceed; `None` of none.
+/// Returns the quantile `share` of `times`, or `None` if there are none.
 #[must_use]
 pub fn quantile(times: &[Duration], share: f64) -> Option<Duration> {
     let mut times = times.to_vec();

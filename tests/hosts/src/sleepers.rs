@@ -1,4 +1,4 @@
-//! Processes that the kernel counts as it does those of containers, and that do nothing.
+//! Idle processes that the kernel accounts for like those of containers.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,23 +8,24 @@ use anyhow::{Context as _, Result, ensure};
 use crate::leftovers::{self, Claim};
 use crate::namespace::Namespace;
 
-/// Where the control groups are.
+/// The mount point of the cgroups.
 const ROOT: &str = "/sys/fs/cgroup";
-/// What is counted for a container, where each of it has groups of its own (version 1),
+/// The controllers that account for a container in cgroup v1, each with its own hierarchy.
 const SEPARATE: [&str; 4] = ["blkio", "cpuacct", "memory", "pids"];
-/// and what has to be asked for where all have one (version 2).
+/// The controllers to enable in the unified hierarchy of cgroup v2.
 const UNIFIED: [&str; 3] = ["io", "memory", "pids"];
-/// All have a network of their own, and end with the pipe to us.
+/// Starts the processes, each in its own network namespace. They exit when the pipe to the owner
+/// closes.
 const SCRIPT: &str = r#"
 for _ in $(seq "$COUNT"); do unshare --net sleep infinity >/dev/null 2>&1 & done
 echo ready
 exec cat >/dev/null
 "#;
 
-/// So many processes. They end with their owner, and their groups go then.
+/// A set of idle processes. Dropping it kills them and removes their cgroups.
 #[derive(Debug)]
 pub struct Sleepers {
-    // In the order of their end: a group goes only once it is empty.
+    // Fields are in drop order, because a cgroup can be removed only when it is empty.
     processes: Namespace,
     groups: Groups,
 }
@@ -42,14 +43,14 @@ impl Sleepers {
         Ok(sleepers)
     }
 
-    /// Their numbers on this machine.
+    /// Returns their PIDs on this machine.
     #[must_use]
     pub fn pids(&self) -> Vec<i32> {
         let processes = self.processes.processes();
         processes.into_iter().map(|process| process.pid).collect()
     }
 
-    /// Gives one the control groups of a container with that id.
+    /// Moves a process into the cgroups of a container with this ID.
     pub fn contain(&self, pid: i32, container: &str) -> Result<()> {
         for folder in &self.groups.folders {
             let group = folder.join(container);
@@ -61,7 +62,7 @@ impl Sleepers {
     }
 }
 
-/// Groups for those of the containers, one in each hierarchy.
+/// The parent cgroups of the containers' cgroups, one in each hierarchy.
 #[derive(Debug)]
 struct Groups {
     claim: Claim,
@@ -96,7 +97,7 @@ impl Drop for Groups {
     }
 }
 
-/// Has the groups in this one counted, as far as the machine lets it.
+/// Enables the available controllers for the children of this cgroup.
 fn count_below(folder: &Path) -> Result<()> {
     let there = fs::read_to_string(folder.join("cgroup.controllers"))?;
     let wanted = there.split_whitespace().filter(|it| UNIFIED.contains(it));

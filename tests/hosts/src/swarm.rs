@@ -1,4 +1,4 @@
-//! Clusters as APIs of Docker's kind tell of them: swarmr's and those of Docker's swarm mode alike.
+//! Cluster queries over the Docker API, which work for both swarmr and Docker Swarm.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -8,11 +8,11 @@ use serde_json::{Value, json};
 
 use crate::http::Api;
 
-/// What is in a config that is written to measure that.
+/// Size of the config that write benchmarks create.
 const PAYLOAD_BYTES: usize = 256;
 
 impl Api {
-    /// The address of the manager that leads.
+    /// Returns the leader's address.
     pub fn leader(&self) -> Result<IpAddr> {
         let nodes = self.get("/nodes")?;
         let mut managers = managers(&nodes);
@@ -24,7 +24,8 @@ impl Api {
         Ok(parsed.ip())
     }
 
-    /// An error unless that many nodes are ready, that many managers reachable, and one leads.
+    /// Fails unless `nodes` nodes are ready, `reachable` managers are reachable, and there is a
+    /// leader.
     pub fn at_rest(&self, nodes: usize, reachable: usize) -> Result<()> {
         let all = self.get("/nodes")?;
         let listed = all.as_array().into_iter().flatten();
@@ -42,7 +43,7 @@ impl Api {
         self.leader().map(drop)
     }
 
-    /// Makes a config of 256 bytes; an error unless that is acknowledged.
+    /// Creates a config of 256 bytes. Fails unless the write is acknowledged.
     pub fn create_config(&self, name: &str) -> Result<()> {
         let (path, body) = ("/configs/create", config_body(name));
         let reply = self.send("POST", path, "application/json", &body)?;
@@ -55,7 +56,7 @@ impl Api {
         Ok(())
     }
 
-    /// Which configs of these names are not there.
+    /// Returns those of `names` for which no config exists.
     pub fn missing_configs(&self, names: &BTreeSet<String>) -> Result<Vec<String>> {
         let configs = self.get("/configs")?;
         let configs = configs.as_array().context("a list of configs")?;
@@ -66,7 +67,7 @@ impl Api {
     }
 }
 
-/// What a list of nodes says of the managers among them.
+/// Returns the manager status of each manager in a list of nodes.
 fn managers(nodes: &Value) -> impl Iterator<Item = &Value> {
     let nodes = nodes.as_array().into_iter().flatten();
     nodes
@@ -74,10 +75,10 @@ fn managers(nodes: &Value) -> impl Iterator<Item = &Value> {
         .filter(|manager| manager.is_object())
 }
 
-/// The body of a request for a config of 256 bytes.
+/// Returns the body of a request to create a config of 256 bytes.
 #[must_use]
 pub fn config_body(name: &str) -> Vec<u8> {
-    // Every three bytes of zeros are four letters A in base64; 256 leave one.
+    // Three zero bytes are `AAAA` in base64, and 256 bytes leave one over.
     let data = format!("{}AA==", "A".repeat(PAYLOAD_BYTES / 3 * 4));
     json!({"Name": name, "Labels": {}, "Data": data})
         .to_string()

@@ -1,4 +1,4 @@
-//! A terminal that a test types at, with a command behind it.
+//! A pseudo-terminal through which a test interacts with a command.
 
 use std::fs::File;
 use std::io::{Read as _, Write as _};
@@ -14,7 +14,8 @@ use rustix::termios::{Winsize, tcsetwinsize};
 use crate::host::Host;
 use crate::wait::eventually;
 
-/// What the command says is read by a thread, which ends with the last process at the terminal.
+/// A command on a pseudo-terminal. A thread reads its output until the last process on the terminal
+/// exits.
 #[derive(Debug)]
 pub struct Terminal {
     keys: File,
@@ -23,9 +24,10 @@ pub struct Terminal {
 }
 
 impl Terminal {
-    /// Runs a command on a host, which has the terminal for its own, of so many lines and columns.
+    /// Runs a command on a host with this as its controlling terminal. `size` is in lines and
+    /// columns.
     pub fn run(host: &Host, words: &[&str], size: (u16, u16)) -> Result<Self> {
-        // It must not become the terminal of the test itself.
+        // It must not become the controlling terminal of the test itself.
         let flags = OpenptFlags::RDWR | OpenptFlags::NOCTTY;
         let ours = openpt(flags)?;
         unlockpt(&ours)?;
@@ -41,13 +43,13 @@ impl Terminal {
             .stdout(theirs.try_clone()?)
             .stderr(theirs);
         let child = command.spawn().context("start a command at a terminal")?;
-        // It holds the command's side open.
+        // The `Command` holds the child's side of the terminal open.
         drop(command);
         let said = Arc::new(Mutex::new(String::new()));
         let (mut screen, heard) = (keys.try_clone()?, said.clone());
         thread::spawn(move || {
             let mut piece = [0; 4096];
-            // When nobody is left at the terminal, reading fails.
+            // Reading fails once no process has the terminal open.
             while let Ok(length @ 1..) = screen.read(&mut piece) {
                 let text = String::from_utf8_lossy(&piece[..length]);
                 let mut heard = heard.lock().unwrap_or_else(PoisonError::into_inner);
@@ -61,7 +63,7 @@ impl Terminal {
         })
     }
 
-    /// Types.
+    /// Types `keys`.
     pub fn press(&mut self, keys: &str) -> Result<()> {
         Ok(self.keys.write_all(keys.as_bytes())?)
     }
@@ -70,14 +72,14 @@ impl Terminal {
         resize(&self.keys, size)
     }
 
-    /// All that was shown so far.
+    /// Returns all output so far.
     #[must_use]
     pub fn said(&self) -> String {
         let said = self.said.lock().unwrap_or_else(PoisonError::into_inner);
         said.clone()
     }
 
-    /// Waits until it was shown.
+    /// Waits until the output contains `text`.
     pub fn wait_for(&self, text: &str, limit: Duration) -> Result<()> {
         eventually(&format!("{text:?} at the terminal"), limit, || {
             let said = self.said();
@@ -86,7 +88,7 @@ impl Terminal {
         })
     }
 
-    /// Waits until the command has ended, and gives its exit code.
+    /// Waits until the command exits, and returns its exit code.
     pub fn code(&mut self, limit: Duration) -> Result<Option<i32>> {
         let status = eventually("the end of a command at a terminal", limit, || {
             let status = self.command.try_wait()?;
@@ -98,7 +100,7 @@ impl Terminal {
 
 impl Drop for Terminal {
     fn drop(&mut self) {
-        // A closed terminal ends what is left at it.
+        // Closing the terminal ends the processes that remain on it.
         if let Ok(None) = self.command.try_wait() {
             let _ = self.command.kill();
             let _ = self.command.wait();

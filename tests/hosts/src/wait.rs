@@ -1,4 +1,4 @@
-//! Waiting for what takes as long as it takes.
+//! Polling until a condition holds.
 
 use std::ops::RangeInclusive;
 use std::thread;
@@ -6,19 +6,19 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
 
-/// Time between two looks: a tenth of what it has taken so far, so that looking at a busy machine does
-/// not keep it busy.
+/// Bounds of the polling interval, which is a tenth of the elapsed time, so that polling does not
+/// keep a busy machine busy.
 const PAUSE: RangeInclusive<Duration> = Duration::from_millis(20)..=Duration::from_millis(250);
 
-/// Looks until `look` succeeds and returns what it found.
+/// Polls until `look` succeeds and returns its result.
 ///
-/// Errors with `what` and the last look's error when `deadline` has passed.
+/// Fails with `what` and the last error once `deadline` has passed.
 pub fn eventually<T>(what: &str, deadline: Duration, look: impl FnMut() -> Result<T>) -> Result<T> {
     look_until(what, deadline, PAUSE, look)
 }
 
-/// The same for virtual machines. Emulated, they take minutes for what takes seconds, and each look takes a good
-/// part of their processor.
+/// Like [`eventually`], for virtual machines. Emulated ones take minutes for what normally takes
+/// seconds, and each poll takes much of their CPU.
 pub fn patiently<T>(what: &str, look: impl FnMut() -> Result<T>) -> Result<T> {
     let pause = Duration::from_secs(1)..=Duration::from_secs(3);
     look_until(what, Duration::from_secs(900), pause, look)

@@ -1,11 +1,11 @@
-//! What came of a stretch of a stream of requests.
+//! The results of a request stream over one period.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use crate::http;
 
-/// One request that has ended.
+/// One finished request.
 #[derive(Debug)]
 pub(crate) struct Sample {
     pub(crate) due: Instant,
@@ -13,20 +13,20 @@ pub(crate) struct Sample {
     pub(crate) answer: Result<http::Reply, String>,
 }
 
-/// What came of the requests of one stretch of time.
+/// The results of the requests of one period.
 #[derive(Debug, Default, Clone)]
 pub struct Window {
     pub sent: usize,
     pub failed: usize,
-    /// From the first failed request to the last one, as they were due.
+    /// Time between the scheduled starts of the first and the last failed request.
     pub failing: Duration,
-    /// Failures by what was said, with how often.
+    /// Number of failures per error message.
     pub errors: BTreeMap<String, usize>,
-    /// Values of `host=`, `version=` and `client=` in the answers.
+    /// The values of `host=`, `version=` and `client=` in the responses.
     pub servers: BTreeSet<String>,
     pub versions: BTreeSet<String>,
     pub clients: BTreeSet<String>,
-    /// How long each answered one took from when it was due, the quickest first.
+    /// The latency of each answered request from its scheduled start, in ascending order.
     pub took: Vec<Duration>,
     pub p50: Duration,
     pub p99: Duration,

@@ -1,4 +1,4 @@
-//! The test hosts themselves, with real engines.
+//! Tests of the test hosts themselves, with real engines.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -134,7 +134,7 @@ fn a_probe_that_holds_back_still_counts_what_is_never_answered() -> Result<()> {
         Ok(window)
     })?;
     assert_eq!(window.failed, window.sent, "{window}");
-    // The first look has waited for a deadline, in which two thousand were due.
+    // The first `take` waited for a timeout, during which 2,000 requests were due.
     let meanwhile = probe.take()?;
     assert!(meanwhile.sent < 100, "{meanwhile}");
     Ok(())
@@ -163,7 +163,7 @@ fn a_panic_leaves_no_process_file_or_cgroup() -> Result<()> {
     Ok(())
 }
 
-/// Cgroups, in any hierarchy, whose name begins with `name`.
+/// Counts the cgroups, in any hierarchy, whose name begins with `name`.
 fn cgroups(name: &str) -> usize {
     let root = Path::new("/sys/fs/cgroup");
     let names = |folder: PathBuf| std::fs::read_dir(folder).into_iter().flatten().flatten();

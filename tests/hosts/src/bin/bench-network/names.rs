@@ -1,7 +1,6 @@
-//! What a resolver's answer costs: processor time of the server for each query,
-//! for whoever asks is busy long before the server is. swarmr's resolver, the
-//! engine's own, unbound where it is installed, and a program that sends back
-//! what comes, in turn, each asked the same by dnsperf.
+//! Measures a DNS server's CPU time per query, because the client saturates long before the server
+//! does. dnsperf sends the same queries in turn to swarmr's resolver, the engine's, unbound if it
+//! is installed, and an echo server.
 
 use std::path::Path;
 use std::time::Duration;
@@ -9,15 +8,15 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use testhosts::{Host, Hosts, IMAGE_TOOLS, Report, Setup, eventually, image_archive};
 
-/// Names that are asked for, one after the other.
+/// Number of names that are queried in sequence.
 const NAMES: u32 = 1_000;
-/// Services that swarmr's resolver knows.
+/// Number of services in swarmr's resolver.
 const SERVICES: &str = "10000";
-/// How long each server is asked for at a time.
+/// Duration of one measurement of one server.
 const SECONDS: &str = "10";
 const READY_LIMIT: Duration = Duration::from_secs(60);
 
-/// Who is asked.
+/// The server under test.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Server {
     Swarmr,
@@ -34,7 +33,7 @@ impl Server {
             Self::Swarmr => "127.0.77.1",
             Self::Echo => "127.0.77.2",
             Self::Unbound => "127.0.77.3",
-            // Inside a container's network.
+            // Inside a container's network namespace.
             Self::Docker => "127.0.0.11",
         }
     }
@@ -47,7 +46,7 @@ impl Server {
         }
     }
 
-    /// How its processes' command lines begin.
+    /// Returns the start of the command line of the server's processes.
     fn command(self) -> Vec<&'static str> {
         match self {
             Self::Swarmr | Self::Echo => vec!["resolver", self.address()],
@@ -57,7 +56,7 @@ impl Server {
     }
 }
 
-/// Adds the rows `dns_cpu` beside Docker, and beside unbound and the floor.
+/// Adds the `dns_cpu` rows, compared with Docker, unbound and the echo baseline.
 pub(crate) fn measure(resolver: &Path, rounds: usize, report: &mut Report) -> Result<()> {
     ensure!(
         resolver.is_file(),
@@ -97,7 +96,7 @@ pub(crate) fn measure(resolver: &Path, rounds: usize, report: &mut Report) -> Re
     Ok(())
 }
 
-/// Starts those that are processes of their own, and says who is there.
+/// Starts the standalone servers, and returns all servers that are available.
 fn start(host: &Host, resolver: &Path) -> Result<Vec<Server>> {
     let resolver = std::fs::canonicalize(resolver)?;
     let resolver = resolver.display();
@@ -134,7 +133,7 @@ fn unbound_settings() -> String {
     text
 }
 
-/// A container that the engine knows by all of the names; returns its pid.
+/// Starts a container that has all the names as aliases, and returns its PID.
 fn start_container(host: &Host) -> Result<String> {
     host.start_engine()?;
     host.load_images(&image_archive()?)?;
@@ -151,7 +150,7 @@ fn start_container(host: &Host) -> Result<String> {
     run(&["inspect", "--format={{.State.Pid}}", "asker"])
 }
 
-/// Processor time for each query, in microseconds.
+/// Returns the server's CPU time per query, in microseconds.
 fn ask(host: &Host, server: Server, container: &str, asked: &Path) -> Result<f64> {
     let (address, port) = (server.address(), server.port());
     let asked = asked.display();
@@ -160,7 +159,7 @@ fn ask(host: &Host, server: Server, container: &str, asked: &Path) -> Result<f64
             Server::Docker => format!("nsenter --target {container} --net "),
             _ => String::new(),
         };
-        // Echoed questions are no answers; that they come back is enough.
+        // Echoed queries are not valid responses, but it is enough that they come back.
         host.sh(&format!(
             "{enter}dnsperf -s {address} -p {port} -d {asked} -c 8 -q 100 -l {seconds} -t 1"
         ))
@@ -178,7 +177,7 @@ fn ask(host: &Host, server: Server, container: &str, asked: &Path) -> Result<f64
     Ok(used.as_secs_f64() * 1e6 / queries)
 }
 
-/// How many queries were answered, by what dnsperf prints.
+/// Parses the number of completed queries from dnsperf's output.
 fn completed(said: &str) -> Result<f64> {
     let mut lines = said.lines().map(str::trim);
     let line = lines.find_map(|line| line.strip_prefix("Queries completed:"));

@@ -1,7 +1,6 @@
-//! How much goes from a container to one on another host, and how long a packet
-//! takes: over swarmr's plain and encrypted networks, over Docker's overlay,
-//! and between the hosts themselves. Both ends and all that is between them
-//! share this machine's processors.
+//! Measures throughput and latency between containers on two hosts: over swarmr's plain and
+//! encrypted networks, over Docker's overlay, and between the hosts themselves. Both ends and
+//! everything between them share this machine's CPUs.
 
 use std::path::Path;
 use std::time::Duration;
@@ -12,15 +11,14 @@ use testhosts::{End, Host, Hosts, IMAGE_TOOLS, Report, Setup, eventually};
 const READY_LIMIT: Duration = Duration::from_secs(60);
 const DOCKER: &str = "docker overlay";
 
-/// What one way was worth, a sample each round.
+/// The results for one path, with one sample per round.
 #[derive(Debug, Default)]
 struct Samples {
     gigabits: Vec<f64>,
     ping_us: Vec<f64>,
 }
 
-/// Adds the rows `overlay_plain`, `overlay_encrypted` and `veth`, and those of
-/// their pings.
+/// Adds the rows `overlay_plain`, `overlay_encrypted` and `veth`, and their ping rows.
 pub(crate) fn measure(swarmr: &Path, rounds: usize, report: &mut Report) -> Result<()> {
     let mut all: [Samples; 4] = Default::default();
     let [plain, encrypted, veth, docker] = &mut all;
@@ -45,7 +43,7 @@ pub(crate) fn measure(swarmr: &Path, rounds: usize, report: &mut Report) -> Resu
     Ok(())
 }
 
-/// Two hosts in one cluster, of swarmr or of Docker's own.
+/// Creates a two-host cluster of swarmr, or of Docker Swarm for `None`.
 fn cluster(swarmr: Option<&Path>) -> Result<Hosts> {
     let setup = match swarmr {
         Some(swarmr) => Setup::swarmr(2, swarmr),
@@ -109,7 +107,7 @@ fn docker_round(hosts: &Hosts, samples: &mut Samples) -> Result<()> {
     samples.add(&ends(hosts, "plain")?)
 }
 
-/// A container on every host, on the network of the same name.
+/// Returns the arguments that create a global service on the network of the same name.
 fn service(name: &str) -> [&str; 12] {
     [
         "service",
@@ -135,7 +133,7 @@ fn ends<'a>(hosts: &'a Hosts, service: &str) -> Result<Vec<End<'a>>> {
 }
 
 impl Samples {
-    /// From the first end to the second.
+    /// Measures from the first end to the second.
     fn add(&mut self, ends: &[End<'_>]) -> Result<()> {
         let [from, to] = ends else {
             bail!("{} ends instead of two", ends.len());

@@ -1,4 +1,4 @@
-//! Nodes whose engines only pretend, and the tasks that they run.
+//! A cluster of nodes with fake engines, and its tasks.
 
 use std::path::Path;
 use std::thread;
@@ -9,22 +9,22 @@ use serde_json::{Value, json};
 use testhosts::http::Api;
 use testhosts::{Local, LocalNode, eventually};
 
-/// As many as the view of nodes shows at once. The first alone is a manager.
+/// Number of nodes, as many as the nodes view shows at once. Only the first is a manager.
 const NODES: usize = 24;
-/// The service that is looked at,
+/// The service that is viewed.
 pub(crate) const LARGE: &str = "large";
 pub(crate) const LARGE_TASKS: u64 = 5_000;
-/// and those beside it, which fill the view of services,
+/// Number of other services, which fill the services view.
 pub(crate) const OTHERS: u64 = 50;
-/// with as many tasks together.
+/// Tasks per other service. Together they have as many as the large one.
 const TASKS_OF_OTHERS: u64 = LARGE_TASKS / OTHERS;
 
-/// Until all tasks run, and for anything that is asked for.
+/// Timeout for all tasks to run, and for any other condition.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
-/// Until nobody is busy with what has just been done.
+/// Time for the cluster to become idle after a change.
 const REST: Duration = Duration::from_secs(5);
 
-/// A cluster that runs ten thousand tasks.
+/// Creates a cluster that runs 10,000 tasks.
 pub(crate) fn full(swarmr: &Path) -> Result<Local> {
     let tasks = LARGE_TASKS + OTHERS * TASKS_OF_OTHERS;
     eprintln!("{NODES} nodes begin to run {tasks} tasks");
@@ -42,20 +42,20 @@ pub(crate) fn full(swarmr: &Path) -> Result<Local> {
     Ok(nodes)
 }
 
-/// Makes a service of so many tasks.
+/// Creates a service with `tasks` replicas.
 pub(crate) fn create(api: &Api, name: &str, tasks: u64) -> Result<()> {
     let task = json!({"ContainerSpec": {"Image": "web:1"}});
     create_with(api, name, tasks, &task)
 }
 
-/// The same, whose tasks are like that.
+/// Like [`create`], with the given task template.
 pub(crate) fn create_with(api: &Api, name: &str, tasks: u64, task: &Value) -> Result<()> {
     let mode = json!({"Replicated": {"Replicas": tasks}});
     let spec = json!({"Name": name, "Mode": mode, "TaskTemplate": task});
     api.post("/services/create", &spec).map(drop)
 }
 
-/// Waits until so many tasks run, and all is quiet.
+/// Waits until `tasks` tasks are running and the cluster is idle.
 pub(crate) fn all_run(api: &Api, tasks: u64) -> Result<()> {
     eventually("all tasks run", PATIENCE, || {
         let services = api.get("/services?status=true")?;
@@ -71,7 +71,7 @@ pub(crate) fn all_run(api: &Api, tasks: u64) -> Result<()> {
     Ok(())
 }
 
-/// What managers know a node by.
+/// Returns the node's ID.
 pub(crate) fn id(node: &LocalNode) -> Result<String> {
     let info = node.api().get("/info")?;
     let id = info["Swarm"]["NodeID"].as_str();

@@ -1,5 +1,5 @@
-//! How soon people see something at the page while the cluster runs ten thousand tasks, and what a node pays for
-//! measuring a thousand. Progress goes to standard error.
+//! Benchmark of the web UI's latency while the cluster runs 10,000 tasks, and of a node's cost of
+//! collecting resource usage for 1,000. Progress goes to standard error.
 
 mod cluster;
 mod measuring;
@@ -13,12 +13,12 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use testhosts::{Report, Words, bench, needs_program, quantile};
 
-/// What to run. Parts of which nothing is wanted are left out.
+/// The command-line options. A part whose option is zero is skipped.
 struct Options {
     json: bool,
-    /// How often each view is loaded, and sees a change.
+    /// Number of loads and of changes per view.
     rounds: usize,
-    /// How long a node measures.
+    /// Duration of the resource usage benchmark.
     measure: Duration,
     swarmr: PathBuf,
 }
@@ -39,7 +39,7 @@ fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Adds the rows of those who look at the page.
+/// Adds the rows of the web UI benchmark.
 fn look(swarmr: &Path, rounds: usize, report: &mut Report) -> Result<()> {
     let nodes = cluster::full(swarmr)?;
     let looks = nodes.explain(views::load(&nodes, rounds))?;
@@ -55,7 +55,7 @@ fn look(swarmr: &Path, rounds: usize, report: &mut Report) -> Result<()> {
     Ok(())
 }
 
-/// None when only the usage was asked for.
+/// Parses the options. Returns `None` if only the usage was requested.
 fn options() -> Result<Option<Options>> {
     let mut options = Options {
         json: false,

@@ -1,4 +1,5 @@
-//! What a node pays for measuring its tasks: one does, and another with as many does not.
+//! Measures the cost of collecting tasks' resource usage, by comparing a node that collects it with
+//! one that has as many tasks and does not.
 
 use std::path::Path;
 use std::thread;
@@ -11,10 +12,10 @@ use testhosts::{Local, LocalNode, Process, Report, Sleepers, eventually};
 use crate::cluster::{PATIENCE, all_run, create_with, id};
 
 const TASKS: usize = 1_000;
-/// Between two looks at the memory.
+/// Interval between memory samples.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 
-/// Adds the rows of what one node takes more than the other.
+/// Adds the rows for the difference in CPU and memory between the two nodes.
 pub(crate) fn measure(swarmr: &Path, time: Duration, report: &mut Report) -> Result<()> {
     eprintln!("two nodes begin to run {TASKS} tasks each; one measures them");
     let sleepers = Sleepers::new(TASKS)?;
@@ -28,7 +29,8 @@ pub(crate) fn measure(swarmr: &Path, time: Duration, report: &mut Report) -> Res
     Ok(())
 }
 
-/// Returns when the second node measures all of its tasks. Those of the third have no process to be measured.
+/// Creates the tasks and waits until the second node reports usage for all of its own. The third
+/// node's tasks have no process to measure.
 fn begin(nodes: &Local, sleepers: &Sleepers) -> Result<()> {
     let api = nodes[0].api();
     let (measuring, other) = (id(&nodes[1])?, id(&nodes[2])?);
@@ -66,7 +68,7 @@ fn begin(nodes: &Local, sleepers: &Sleepers) -> Result<()> {
     })
 }
 
-/// What the first takes more than the second: percent of a core, and MiB from look to look.
+/// Returns how much more `one` uses than `other`: percent of a core, and MiB for each sample.
 fn compare(one: &LocalNode, other: &LocalNode, time: Duration) -> Result<(f64, Vec<f64>)> {
     let both = || {
         let (one, other) = (one.process(), other.process());

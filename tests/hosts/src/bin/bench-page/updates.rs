@@ -1,4 +1,4 @@
-//! Changes, and how soon an open view has them.
+//! Measures how soon an open view shows a change.
 
 use std::thread;
 use std::time::{Duration, SystemTime};
@@ -10,10 +10,11 @@ use testhosts::{Browser, Local, eventually};
 
 use crate::cluster::{LARGE, LARGE_TASKS, OTHERS, PATIENCE, create, id};
 
-/// Until everybody was told of the last change and of what followed from it.
+/// Time for the previous change and its consequences to propagate.
 const CALM: Duration = Duration::from_secs(1);
 
-/// Notes when `text` is first in the page; returns whether it is there already.
+/// A script that records when `text` first appears in the page, and returns whether it is already
+/// there.
 const WATCH: &str = r#"
 window.shown = new Promise((answer) => {
     const look = () => {
@@ -27,16 +28,16 @@ window.shown = new Promise((answer) => {
 return document.body.textContent.includes(text);
 "#;
 
-/// A view, and what is changed that it shows.
+/// A view, and the change that it is expected to show.
 #[derive(Debug, Clone, Copy)]
 enum Sight {
-    /// Counts the services. Comes first: it knows how many there are.
+    /// The count of services changes. This must come first, because it assumes the initial count.
     Cluster,
-    /// Has another service.
+    /// A service is added.
     Services,
-    /// Has another number of tasks.
+    /// The number of tasks changes.
     Service,
-    /// Has another label.
+    /// A label changes.
     Node,
 }
 
@@ -52,7 +53,7 @@ impl Sight {
         }
     }
 
-    /// What is seen once a change was made, and not before.
+    /// Returns the text that appears only after the change.
     fn text(self, change: u64) -> String {
         match self {
             Self::Cluster => format!("of {} services", 1 + OTHERS + change),
@@ -62,7 +63,7 @@ impl Sight {
         }
     }
 
-    /// Returns when the API has acknowledged it.
+    /// Makes the change and returns when the API has acknowledged it.
     fn change(self, api: &Api, node: &str, change: u64) -> Result<()> {
         match self {
             Self::Cluster => create(api, &format!("more-{change}"), 1),
@@ -77,7 +78,7 @@ impl Sight {
     }
 }
 
-/// Looks at each view while so many changes are made, one after the other: how long each was on its way.
+/// Opens each view and makes `changes` changes in sequence. Returns how long each took to appear.
 pub(crate) fn follow(nodes: &Local, changes: usize) -> Result<Vec<Duration>> {
     let (api, node) = (nodes[0].api(), id(&nodes[1])?);
     let browser = Browser::open(&[])?;
@@ -95,7 +96,7 @@ pub(crate) fn follow(nodes: &Local, changes: usize) -> Result<Vec<Duration>> {
             let made = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?;
             let shown = browser.run_to_answer("window.shown.then(arguments[0])")?;
             let shown_ms = shown.as_f64().context("no time")?;
-            // It may be seen before whoever changed it has read his answer.
+            // The change may appear before the API's response has been read.
             let time = Duration::from_secs_f64(shown_ms / 1_000.0).saturating_sub(made);
             eprintln!("  {} ms", time.as_millis());
             took.push(time);
@@ -104,7 +105,7 @@ pub(crate) fn follow(nodes: &Local, changes: usize) -> Result<Vec<Duration>> {
     Ok(took)
 }
 
-/// Changes the spec of something. Somebody else may have been quicker: then it is read anew.
+/// Updates an object's spec. On a version conflict, reads it again and retries.
 fn update(api: &Api, path: &str, change: impl Fn(&mut Value)) -> Result<()> {
     eventually("the change is accepted", PATIENCE, || {
         let mut there = api.get(path)?;

@@ -1,4 +1,4 @@
-//! First views: what somebody waits for who has never been at the page.
+//! Measures the first load of each view, with an empty browser cache.
 
 use std::time::Duration;
 
@@ -7,8 +7,9 @@ use testhosts::{Browser, Local};
 
 use crate::cluster::{LARGE, id};
 
-/// Tells when the last of a page was painted and its scripts had run, in milliseconds since it was asked for, and how
-/// many bytes came for that. What was painted is known a moment later.
+/// A script that reports when the page's last paint was done and its scripts had run, in
+/// milliseconds since the request, and the bytes transferred. Paint entries become available with a
+/// short delay.
 const LOOK: &str = r#"
 const answer = arguments[0];
 let painted = 0;
@@ -30,11 +31,11 @@ setTimeout(tell, 100);
 #[derive(Debug, Default)]
 pub(crate) struct Looks {
     pub(crate) took: Vec<Duration>,
-    /// Of one view with all of its files, as they were sent.
+    /// The largest transfer size of one view with all its files.
     pub(crate) most_bytes: f64,
 }
 
-/// Loads each view so many times, each time by another browser.
+/// Loads each view `rounds` times, with a new browser for each round.
 pub(crate) fn load(nodes: &Local, rounds: usize) -> Result<Looks> {
     let views = [
         ("cluster", String::new()),

@@ -1,4 +1,4 @@
-//! Whether managers change their leader without need while no processor is to be had.
+//! Counts needless leader elections while all CPUs are saturated.
 
 use std::num::NonZero;
 use std::path::Path;
@@ -10,14 +10,14 @@ use testhosts::{Output, Report};
 
 use crate::store::{Side, Store};
 
-/// Until the managers have nothing to do.
+/// Time for the managers to become idle.
 const REST: Duration = Duration::from_secs(5);
-/// A program that does nothing but take a processor. It ends with its host.
+/// A command that starts a busy loop. The process exits with its host.
 const BURNER: &str = "setsid bash -c 'while :; do :; done' >/dev/null 2>&1 </dev/null & ";
-/// What a manager logs when it begins to lead, with the term.
+/// The log text, followed by the term, of a manager that becomes leader.
 const LEADS: &str = ": leading term=";
 
-/// Adds how often a manager took the lead in that time, although the former one was well.
+/// Adds the number of leader changes during `time`, while the leader was healthy.
 pub(crate) fn measure(swarmr: &Path, time: Duration, report: &mut Report) -> Result<()> {
     eprintln!("all processors are taken for {} s", time.as_secs());
     let store = Store::new(Side::Swarmr, swarmr)?;
@@ -30,7 +30,7 @@ pub(crate) fn measure(swarmr: &Path, time: Duration, report: &mut Report) -> Res
 fn elections(store: &Store, time: Duration) -> Result<usize> {
     thread::sleep(REST);
     let before = terms(store)?;
-    // As many on each host as could keep it busy alone.
+    // Start enough on each host to saturate all CPUs by themselves.
     let burners = BURNER.repeat(thread::available_parallelism().map_or(1, NonZero::get));
     store
         .hosts
@@ -39,7 +39,7 @@ fn elections(store: &Store, time: Duration) -> Result<usize> {
     Ok(terms(store)?.saturating_sub(before))
 }
 
-/// How often any manager has begun to lead.
+/// Counts how often any manager has become leader.
 fn terms(store: &Store) -> Result<usize> {
     let mut terms = 0;
     for host in store.hosts.iter() {

@@ -1,5 +1,5 @@
-//! A client of any of the stores. All are asked by the same loop on connections that stay open; only what
-//! a write looks like differs.
+//! A client for each of the stores. All use the same loop over persistent connections, and differ
+//! only in the encoding of a write.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -11,12 +11,12 @@ use tokio::net::{TcpStream, UnixStream};
 
 use crate::grpc::Grpc;
 
-/// Room for an answer, which is far shorter.
+/// Buffer size for a response, which is far smaller.
 const ANSWER_BYTES: usize = 4 << 10;
-/// What a config of Docker's has in it, for etcd.
+/// The value written to etcd, the same as the content of a Docker config.
 const PAYLOAD: [u8; 256] = [0; 256];
 
-/// Where a manager takes writes.
+/// The endpoint at which a manager accepts writes.
 #[derive(Debug, Clone)]
 pub(crate) enum Door {
     /// Docker's API.
@@ -50,7 +50,7 @@ impl Client {
         }
     }
 
-    /// Writes something new under that name, and returns once it is durable.
+    /// Writes a new object with this name, and returns once it is durable.
     pub(crate) async fn write(&mut self, name: &str) -> Result<()> {
         match self {
             Self::Docker { stream, answer } => {
@@ -73,11 +73,12 @@ impl Client {
     }
 }
 
-/// etcd's `PutRequest`: a key and a value, each a number for the field, a length and the bytes.
+/// Encodes etcd's `PutRequest` as protobuf: a key and a value, each with a tag, a length and the
+/// bytes.
 fn put_request(key: &str) -> Vec<u8> {
     let mut message = vec![0x0a, key.len() as u8];
     message.extend_from_slice(key.as_bytes());
-    // 256 in two groups of seven bits.
+    // 256 as a two-byte varint.
     message.extend_from_slice(&[0x12, 0x80, 0x02]);
     message.extend_from_slice(&PAYLOAD);
     message

@@ -1,4 +1,4 @@
-//! The leader dies again and again, while one client of another manager goes on writing.
+//! Kills the leader repeatedly while a client keeps writing through another manager.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -14,17 +14,17 @@ use testhosts::{Host, Report, eventually, quantile};
 use crate::store::{MANAGERS, Side, Store};
 use crate::writes::ms;
 
-/// Writes go on for so long before the leader dies.
+/// Duration of writing before the leader is killed.
 const RUN_UP: Duration = Duration::from_secs(1);
 const PATIENCE: Duration = Duration::from_secs(60);
-/// After a write that was refused.
+/// Pause after a failed write.
 const PAUSE: Duration = Duration::from_millis(5);
 
-/// What became of one client's writes.
+/// The results of one client's writes.
 #[derive(Debug, Default)]
 struct Writes {
     accepted: Vec<Accepted>,
-    /// Why the last one that was not accepted was refused.
+    /// The error of the last failed write.
     refused: Option<anyhow::Error>,
 }
 
@@ -36,7 +36,8 @@ struct Accepted {
     ended: Instant,
 }
 
-/// Adds how long no write was accepted. An error if one that was is missing on any manager afterwards.
+/// Adds the rows for how long no write was accepted. Fails if an acknowledged write is missing on
+/// any manager afterwards.
 pub(crate) fn measure(swarmr: &Path, kills: usize, report: &mut Report) -> Result<()> {
     eprintln!("the leader dies {kills} times");
     let store = Store::new(Side::Swarmr, swarmr)?;
@@ -71,8 +72,8 @@ fn lose_leaders(store: &Store, kills: usize) -> Result<Vec<Duration>> {
     Ok(outages)
 }
 
-/// Kills the leader's daemon with its link cut, so that nobody is told, and brings it back once writes are
-/// accepted again. Gives all that were.
+/// Kills the leader's daemon with its link cut, so that no peer is notified, and restarts it once
+/// writes are accepted again. Returns all accepted writes.
 fn lose_leader(store: &Store, kill: usize) -> Result<Vec<Accepted>> {
     let leader = store.leader(0)?;
     let lost = &store.hosts[leader];
@@ -90,9 +91,9 @@ fn lose_leader(store: &Store, kill: usize) -> Result<Vec<Accepted>> {
     Ok(std::mem::take(&mut lock(&writes).accepted))
 }
 
-/// Returns when a write was accepted that began after the loss.
+/// Kills the leader and waits until a write that started afterwards is accepted.
 fn lose(lost: &Host, writes: &Mutex<Writes>) -> Result<()> {
-    // Through a manager that has just come back the first one takes until it has caught up.
+    // The first write through a manager that has just restarted waits until it has caught up.
     eventually("a write is accepted", PATIENCE, || {
         let writes = lock(writes);
         let is_well = !writes.accepted.is_empty();
@@ -111,7 +112,7 @@ fn lose(lost: &Host, writes: &Mutex<Writes>) -> Result<()> {
     })
 }
 
-/// One write after the other, each of something new.
+/// Writes new objects in sequence until `over` is set.
 fn write_until(over: &AtomicBool, api: &Api, kill: usize, writes: &Mutex<Writes>) {
     for number in 0_usize.. {
         if over.load(Ordering::Relaxed) {
@@ -123,7 +124,7 @@ fn write_until(over: &AtomicBool, api: &Api, kill: usize, writes: &Mutex<Writes>
                 let ended = Instant::now();
                 lock(writes).accepted.push(Accepted { name, begun, ended });
             }
-            // Nobody was told that it is there, so it may be or not.
+            // The write was not acknowledged, so it may or may not exist.
             Err(error) => {
                 lock(writes).refused = Some(error);
                 thread::sleep(PAUSE);
@@ -132,7 +133,7 @@ fn write_until(over: &AtomicBool, api: &Api, kill: usize, writes: &Mutex<Writes>
     }
 }
 
-/// The longest time between two answers.
+/// Returns the longest time between two acknowledgements.
 fn longest_pause(accepted: &[Accepted]) -> Duration {
     let pauses = accepted.windows(2).map(|pair| match pair {
         [former, next] => next.ended - former.ended,

@@ -1,18 +1,18 @@
-//! As much of gRPC as a write needs: one call after the other on a connection that stays open.
+//! A minimal gRPC client: sequential calls on a persistent connection.
 //!
-//! etcd is asked in its own protocol, for its JSON costs it another call inside of itself.
+//! etcd is called in its native protocol, because its JSON gateway adds an internal call.
 
 use anyhow::{Result, bail, ensure};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader};
 
-/// What a connection of HTTP/2 begins with.
+/// The HTTP/2 connection preface.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-/// With the 64 KiB that there are from the start, all that a connection can be allowed.
+/// The window increment that, with the initial 64 KiB, gives the maximum connection window.
 const MORE_ROOM: u32 = (1 << 31) - (1 << 16);
-/// No frame is longer unless we allow it.
+/// The default maximum frame size, which this client does not raise.
 const FRAME_BYTES_MAX: usize = 16 << 10;
 
-/// Kinds of frames, as RFC 9113 numbers them.
+/// Frame types (RFC 9113).
 const DATA: u8 = 0;
 const HEADERS: u8 = 1;
 const RESET: u8 = 3;
@@ -21,7 +21,7 @@ const PING: u8 = 6;
 const GO_AWAY: u8 = 7;
 const WINDOW_UPDATE: u8 = 8;
 
-/// The last frame of a message; on settings and pings it is the answer to the other side's.
+/// The `END_STREAM` flag, which on `SETTINGS` and `PING` frames means `ACK`.
 const END: u8 = 1;
 const END_HEADERS: u8 = 4;
 
@@ -30,20 +30,20 @@ pub(crate) struct Grpc<S> {
     stream: BufReader<S>,
     /// The headers of every call.
     headers: Vec<u8>,
-    /// Number of the next call; a client's are odd.
+    /// Stream ID of the next call. A client's are odd.
     next: u32,
 }
 
 struct Frame {
     kind: u8,
     flags: u8,
-    /// The call that it belongs to; 0 for the connection itself.
+    /// The stream ID, or 0 for the connection itself.
     call: u32,
     payload: Vec<u8>,
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Grpc<S> {
-    /// For calls of the method at `path`.
+    /// Starts a connection for calls to the method at `path`.
     pub(crate) async fn begin(stream: S, path: &str) -> Result<Self> {
         let mut greeting = PREFACE.to_vec();
         put_frame(&mut greeting, SETTINGS, 0, 0, &[]);
@@ -58,11 +58,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Grpc<S> {
         })
     }
 
-    /// One call. An error unless it is answered with a message: calls that fail are answered without.
+    /// Makes one call. Fails if the response has no message, which is how failed calls are
+    /// answered.
     pub(crate) async fn call(&mut self, message: &[u8]) -> Result<()> {
         let call = self.next;
         self.next += 2;
-        // Not compressed, and so long.
+        // The gRPC prefix: an "uncompressed" flag and the length.
         let mut data = vec![0];
         data.extend_from_slice(&u32::try_from(message.len())?.to_be_bytes());
         data.extend_from_slice(message);
@@ -119,7 +120,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Grpc<S> {
 }
 
 fn put_frame(out: &mut Vec<u8>, kind: u8, flags: u8, call: u32, payload: &[u8]) {
-    // The length has three bytes, and what is sent here is far shorter.
+    // The length field has three bytes, and the payloads here are far smaller.
     let length = (payload.len() as u32).to_be_bytes();
     out.extend_from_slice(&length[1..]);
     out.extend_from_slice(&[kind, flags]);
@@ -127,9 +128,9 @@ fn put_frame(out: &mut Vec<u8>, kind: u8, flags: u8, call: u32, payload: &[u8]) 
     out.extend_from_slice(payload);
 }
 
-/// As HPACK has them where nobody is to remember any: so each call has the same bytes.
+/// Encodes the headers as HPACK literals without indexing, so that every call has the same bytes.
 fn headers(path: &str) -> Vec<u8> {
-    // `:method: POST` and `:scheme: http` have numbers.
+    // `:method: POST` and `:scheme: http` are in the static table.
     let mut block = vec![0x83, 0x86];
     let named = [
         (":path", path),
@@ -140,7 +141,7 @@ fn headers(path: &str) -> Vec<u8> {
     for (name, value) in named {
         block.push(0);
         for text in [name, value] {
-            // All are shorter than the 127 bytes from which on a length has more bytes than one.
+            // All strings are shorter than 127 bytes, so each length takes one byte.
             block.push(text.len() as u8);
             block.extend_from_slice(text.as_bytes());
         }
@@ -160,7 +161,7 @@ mod tests {
         bytes
     }
 
-    /// What comes of a call that is answered so, and all that the client sent.
+    /// Makes a call that gets `answer`, and returns its result and everything that the client sent.
     async fn ask(answer: &[Vec<u8>]) -> (Result<()>, Vec<u8>) {
         let (ours, mut theirs) = duplex(1 << 16);
         theirs.write_all(&answer.concat()).await.unwrap();

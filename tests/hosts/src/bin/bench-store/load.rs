@@ -1,4 +1,5 @@
-//! Many clients at once, on one thread: what they come to, and what they cost.
+//! Runs many concurrent clients on one thread, and measures their throughput and their own CPU
+//! cost.
 
 use std::time::Duration;
 
@@ -11,32 +12,32 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::client::{Client, Door};
 
-/// For the last answers.
+/// Timeout for the last responses.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// What came of a stretch of writing.
+/// The results of one period of writing.
 #[derive(Debug)]
 pub(crate) struct Load {
-    /// How long each write took.
+    /// The latency of each write.
     pub(crate) took: Vec<Duration>,
     pub(crate) elapsed: Duration,
-    /// Processor time of the clients.
+    /// CPU time of the clients.
     pub(crate) cpu: Duration,
 }
 
 impl Load {
-    /// Durable writes per second.
+    /// Returns the durable writes per second.
     pub(crate) fn rate(&self) -> f64 {
         self.took.len() as f64 / self.elapsed.as_secs_f64()
     }
 
-    /// Of the one processor that the clients can have.
+    /// Returns the clients' share of the one CPU that they can use.
     pub(crate) fn cpu_share(&self) -> f64 {
         self.cpu.as_secs_f64() / self.elapsed.as_secs_f64()
     }
 }
 
-/// Lets `clients` clients on `host` write for that time, each one thing after the other.
+/// Runs `clients` clients on `host` for `time`, each writing sequentially.
 pub(crate) fn write(
     host: &Host,
     door: &Door,
@@ -89,7 +90,7 @@ async fn write_until(until: Instant, mut client: Client, names: String) -> Resul
     Ok(took)
 }
 
-/// What this thread has used of processors so far.
+/// Returns the CPU time that this thread has used.
 fn thread_cpu() -> Result<Duration> {
     Ok(clock_gettime(ClockId::ThreadCPUTime).try_into()?)
 }

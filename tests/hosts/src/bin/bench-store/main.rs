@@ -1,6 +1,6 @@
-//! What three managers' store comes to: durable writes beside Docker's swarm mode and etcd, how long none
-//! is accepted when the leader dies, and whether leaders change where no processor is to be had.
-//! Progress goes to standard error.
+//! Benchmark of the store with three managers: durable writes compared with Docker Swarm and etcd,
+//! the write outage when the leader dies, and leader changes under CPU saturation. Progress goes to
+//! standard error.
 
 mod calm;
 mod client;
@@ -17,16 +17,16 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use testhosts::{Report, Words, bench, needs_program};
 
-/// What to run.
+/// The command-line options.
 struct Options {
     json: bool,
-    /// Of writes, on every side; 0 leaves them out.
+    /// Rounds of the write benchmark for each system. 0 skips it.
     rounds: usize,
-    /// How long each number of clients writes.
+    /// Duration of writing for each number of clients.
     write: Duration,
-    /// How often the leader dies.
+    /// Number of times that the leader is killed.
     kills: usize,
-    /// How long all processors are taken.
+    /// Duration of CPU saturation.
     idle: Duration,
     swarmr: PathBuf,
 }
@@ -50,7 +50,7 @@ fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// None when only the usage was asked for.
+/// Parses the options. Returns `None` if only the usage was requested.
 fn options() -> Result<Option<Options>> {
     let mut options = Options {
         json: false,

@@ -1,4 +1,4 @@
-//! Three managers of one kind on fresh hosts.
+//! Three managers of one system on fresh hosts.
 
 use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::path::Path;
@@ -12,15 +12,15 @@ use testhosts::{Host, Hosts, Output, Setup, eventually, unpacked};
 use crate::client::Door;
 
 pub(crate) const MANAGERS: usize = 3;
-/// Longest wait for managers to come to rest.
+/// Timeout for the managers to become stable.
 const REST: Duration = Duration::from_secs(120);
-/// For one answer about the managers.
+/// Timeout for one status request.
 const ANSWER: Duration = Duration::from_secs(5);
-/// Where etcd listens for its clients, and for its other members.
+/// etcd's client port and peer port.
 const ETCD_CLIENTS: u16 = 2379;
 const ETCD_PEERS: u16 = 2380;
 
-/// Who is measured.
+/// The system under test.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Side {
     Swarmr,
@@ -40,7 +40,7 @@ impl Side {
     }
 }
 
-/// Managers that have found each other.
+/// A formed cluster of managers.
 pub(crate) struct Store {
     side: Side,
     pub(crate) hosts: Hosts,
@@ -72,7 +72,7 @@ impl Store {
         Ok(store)
     }
 
-    /// Waits until all managers are there and one leads.
+    /// Waits until all managers are reachable and there is a leader.
     pub(crate) fn rest(&self) -> Result<()> {
         eventually("the managers are at rest", REST, || match self.side {
             Side::Swarmr | Side::Swarm => self.api(0)?.within(ANSWER).at_rest(MANAGERS, MANAGERS),
@@ -80,7 +80,7 @@ impl Store {
         })
     }
 
-    /// Number of the host that leads, as that of number `by` sees it.
+    /// Returns the index of the leader's host, as host `by` sees it.
     pub(crate) fn leader(&self, by: usize) -> Result<usize> {
         let leader = match self.side {
             Side::Swarmr | Side::Swarm => self.api(by)?.within(ANSWER).leader()?,
@@ -90,7 +90,7 @@ impl Store {
         found.with_context(|| format!("the leader's address {leader} is no host's"))
     }
 
-    /// Docker's API of the host with this number.
+    /// Returns the Docker API of the host with this index.
     pub(crate) fn api(&self, number: usize) -> Result<Api> {
         match self.side {
             Side::Swarmr => self.hosts[number].swarmr_api(),
@@ -98,7 +98,7 @@ impl Store {
         }
     }
 
-    /// Where the host with this number takes writes.
+    /// Returns the write endpoint of the host with this index.
     pub(crate) fn door(&self, number: usize) -> Result<Door> {
         Ok(match self.side {
             Side::Swarmr | Side::Swarm => Door::Docker(self.api(number)?.socket().to_owned()),
@@ -106,7 +106,7 @@ impl Store {
         })
     }
 
-    /// Makes the first host a cluster, which the others join as managers.
+    /// Initializes a cluster on the first host, and joins the others as managers.
     fn form_swarm(&self) -> Result<()> {
         self.hosts.each(|host| {
             host.start_engine()?;
@@ -145,7 +145,7 @@ impl Store {
         output.and_then(Output::ok)
     }
 
-    /// Starts a member on each host, with its data on the disk that the others use.
+    /// Starts a member on each host, with its data on the same disk that the other systems use.
     fn form_etcd(&self) -> Result<()> {
         let program = unpacked("etcd-server")?.join("usr/bin/etcd");
         ensure!(program.is_file(), "no etcd at {}", program.display());
@@ -168,7 +168,7 @@ impl Store {
         self.hosts.each(start).map(drop)
     }
 
-    /// The address of the member that says that it leads.
+    /// Returns the address of the member that reports itself as leader.
     fn etcd_leader(&self) -> Result<IpAddr> {
         for host in self.hosts.iter() {
             let status = etcd_status(host)?;
@@ -185,7 +185,7 @@ fn etcd_address(host: &Host) -> SocketAddr {
     SocketAddr::from((host.address(), ETCD_CLIENTS))
 }
 
-/// What a member says of itself.
+/// Returns a member's status.
 fn etcd_status(host: &Host) -> Result<Value> {
     let address = etcd_address(host);
     host.inside(|| {

@@ -1,4 +1,4 @@
-//! Durable writes: each kind of managers in turn, with ever more clients.
+//! Measures durable writes for each system in turn, with an increasing number of clients.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -14,7 +14,7 @@ use crate::load::{self, Load};
 use crate::store::{MANAGERS, Side, Store};
 
 const CLIENTS: [usize; 4] = [1, 16, 64, 256];
-/// As many write through a manager that does not lead, too.
+/// Number of clients that also write through a follower.
 const THROUGH_FOLLOWER: usize = 64;
 /// All rows, with their units.
 const ROWS: [(&str, &str); 7] = [
@@ -26,23 +26,23 @@ const ROWS: [(&str, &str); 7] = [
     ("latency_p50_1", "ms"),
     ("latency_p99_64", "ms"),
 ];
-/// Before the first write and between two numbers of clients.
+/// Pause before each measurement.
 const REST: Duration = Duration::from_secs(2);
-/// With a larger share of its processor the clients may be what is measured.
+/// Above this share of their CPU, the clients may be the bottleneck.
 const MOST_CPU_SHARE: f64 = 0.8;
 const FLUSHES: usize = 200;
 
-/// Which manager takes the writes.
+/// The manager that receives the writes.
 #[derive(Debug, Clone, Copy)]
 enum Through {
     Leader,
     Follower,
 }
 
-/// What was measured, by row and side.
+/// The samples, by row and system.
 type Samples = BTreeMap<(String, Side), Vec<f64>>;
 
-/// Adds the rows of writes, each beside those of Docker's swarm mode and of etcd.
+/// Adds the write rows, each compared with Docker Swarm and with etcd.
 pub(crate) fn measure(
     swarmr: &Path,
     rounds: usize,
@@ -94,7 +94,7 @@ fn write(store: &Store, side: Side, time: Duration, samples: &mut Samples) -> Re
     Ok(())
 }
 
-/// Lets clients write, and says what that took of processors.
+/// Runs the clients and prints the CPU usage.
 fn load_with(store: &Store, through: Through, clients: usize, time: Duration) -> Result<Load> {
     thread::sleep(REST);
     store.rest()?;
@@ -122,7 +122,7 @@ fn load_with(store: &Store, through: Through, clients: usize, time: Duration) ->
     Ok(load)
 }
 
-/// How long the disk with that folder takes to confirm a write of 1 KiB, at the median.
+/// Returns the median time in milliseconds to sync a 1 KiB write to the disk of `folder`.
 fn flush_ms(folder: &Path) -> Result<f64> {
     let mut file = File::create(folder.join("flushed"))?;
     let mut took = Vec::new();

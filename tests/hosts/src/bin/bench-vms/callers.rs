@@ -1,4 +1,5 @@
-//! People outside who ask a published port, each on a new connection as soon as the last one was answered.
+//! External clients of a published port. Each sends its next request on a new connection as soon as
+//! the last one is answered.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -8,15 +9,15 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, anyhow};
 use testhosts::{Client, http, quantile};
 
-/// For how long they ask.
+/// Duration of a measurement.
 const TIME: Duration = Duration::from_secs(10);
 const DEADLINE: Duration = Duration::from_secs(20);
 
-/// What came of their questions.
+/// The results of the requests.
 #[derive(Debug, Default)]
 pub(crate) struct Answers {
     took: Vec<Duration>,
-    /// Whom the server saw.
+    /// The client addresses that the server saw.
     pub(crate) seen: BTreeSet<String>,
 }
 
@@ -31,12 +32,12 @@ impl Answers {
     }
 }
 
-/// Lets so many callers ask `server` at once.
+/// Runs `callers` concurrent clients against `server`.
 pub(crate) fn ask(client: &Client, server: SocketAddr, callers: usize) -> Result<Answers> {
     client.inside(|| {
         let until = Instant::now() + TIME;
         thread::scope(|scope| {
-            // Threads that begin here have the client's network.
+            // Threads spawned here inherit the client's network namespace.
             let asking: Vec<_> = (0..callers)
                 .map(|_| scope.spawn(|| ask_until(until, server)))
                 .collect();

@@ -1,4 +1,4 @@
-//! Three managers of either kind on fresh virtual machines.
+//! Three managers of either system on fresh virtual machines.
 
 use std::path::Path;
 use std::thread;
@@ -9,10 +9,10 @@ use testhosts::http::Api;
 use testhosts::{Machine, Machines, image_archive, patiently};
 
 const MACHINES: usize = 3;
-/// Emulated machines take minutes for what takes seconds.
+/// A long timeout, because emulated machines take minutes for what normally takes seconds.
 const PATIENCE: Duration = Duration::from_secs(900);
 
-/// Who is measured.
+/// The system under test.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Side {
     Swarmr,
@@ -27,7 +27,7 @@ impl Side {
         }
     }
 
-    /// What makes an overlay network plain, and what encrypts it.
+    /// Returns the options for a plain overlay network and for an encrypted one.
     pub(crate) const fn network_options(self) -> [&'static str; 2] {
         match self {
             Self::Swarmr => ["--opt encrypted=false", ""],
@@ -72,7 +72,7 @@ impl Cluster {
         self.side
     }
 
-    /// The first machine's API of the cluster.
+    /// Returns the cluster's API on the first machine.
     pub(crate) fn api(&self) -> Api {
         let first = &self.machines[0];
         let api = match self.side {
@@ -94,7 +94,8 @@ impl Cluster {
             .ok()
     }
 
-    /// Waits until so many tasks of a service run: one that still starts takes the processor of what is measured.
+    /// Waits until `replicas` tasks of a service are running. A task that is still starting would
+    /// take CPU time from the measurement.
     pub(crate) fn runs(&self, service: &str, replicas: u64) -> Result<()> {
         patiently(&format!("all tasks of {service} run"), || {
             let services = self.api().get("/services?status=true")?;
@@ -106,7 +107,7 @@ impl Cluster {
         })
     }
 
-    /// The machine that runs the one task of a service, and one that does not.
+    /// Returns the machine that runs a service's only task, and one that does not.
     pub(crate) fn with_and_without(&self, service: &str) -> Result<(&Machine, &Machine)> {
         let runs = |machine: &&Machine| {
             let containers = machine.engine().service_containers(service);

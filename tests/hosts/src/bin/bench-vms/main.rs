@@ -1,5 +1,6 @@
-//! The path of packets on virtual machines, swarmr's beside Docker Swarm's, in turn on the same machines with
-//! the same engine: their kernels have what Docker's needs. Progress goes to standard error.
+//! Benchmark of swarmr's data path against Docker Swarm's, run in turn on the same virtual machines
+//! with the same engine. Their kernels have the features that Docker Swarm needs. Progress goes to
+//! standard error.
 
 mod callers;
 mod cluster;
@@ -14,7 +15,7 @@ use testhosts::{Report, Words, bench};
 use cluster::{Cluster, Side};
 use measure::{ROWS, Samples};
 
-/// What to run.
+/// The command-line options.
 struct Options {
     json: bool,
     rounds: usize,

@@ -1,4 +1,4 @@
-//! The rows, each once on a fresh cluster.
+//! Measures each row once on a fresh cluster.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -10,7 +10,7 @@ use testhosts::{End, IMAGE_TOOLS, IMAGE_WEB_1, IMAGE_WEB_2, Probe, patiently};
 use crate::callers::ask;
 use crate::cluster::{Cluster, Side};
 
-/// All rows with their units, in the order in which they are printed. The names are a contract: scripts read them.
+/// All rows with their units, in output order. Scripts depend on the names.
 pub(crate) const ROWS: [(&str, &str); 10] = [
     ("overlay_plain", "Mb/s"),
     ("overlay_plain_ping", "µs"),
@@ -24,20 +24,22 @@ pub(crate) const ROWS: [(&str, &str); 10] = [
     ("update_requests_lost", "count"),
 ];
 
-/// What was measured, by row and side.
+/// The samples, by row and system.
 pub(crate) type Samples = BTreeMap<(&'static str, Side), Vec<f64>>;
 
-/// Networks, and on each a global service of the same name.
+/// The networks. Each has a global service of the same name.
 const NETWORKS: [&str; 2] = ["plain", "secret"];
 const CREATE: &str = "service create --detach --no-resolve-image --network plain";
-/// Published: by every machine of a cluster, by the task's own, and by every machine for a service that is updated.
+/// Published ports: on the routing mesh, in host mode, and on the routing mesh for the service that
+/// is updated.
 const MESH: u16 = 8080;
 const DIRECT: u16 = 8081;
 const UPDATED: u16 = 8082;
-/// Of a tunnel beside swarmr's own.
+/// Port of a separate WireGuard tunnel, used as a baseline.
 const WIREGUARD: u16 = 51820;
 const CALLERS: usize = 8;
-/// Requests a second during an update, and for how long an emulated machine may be busy with other things.
+/// Requests per second during an update, and a response timeout that allows for a busy emulated
+/// machine.
 const RATE: u32 = 5;
 const ANSWER: Duration = Duration::from_secs(20);
 
@@ -56,7 +58,7 @@ pub(crate) fn all(cluster: &Cluster, samples: &mut Samples) -> Result<()> {
     update(cluster, &mut add).context("an update")
 }
 
-/// From a container to one on another machine.
+/// Measures from a container to one on another machine.
 fn overlays(cluster: &Cluster, add: &mut impl FnMut(&'static str, f64)) -> Result<()> {
     let options = cluster.side().network_options();
     let slowdown = cluster.machines.slowdown()?;
@@ -81,8 +83,9 @@ fn overlays(cluster: &Cluster, add: &mut impl FnMut(&'static str, f64)) -> Resul
     Ok(())
 }
 
-/// From one machine to another by the kernel's WireGuard, without VXLAN and containers: the most that an encrypted
-/// overlay of swarmr can reach there. Emulation favours some ciphers over others, which this row tells from our own cost.
+/// Measures between two machines over the kernel's WireGuard, without VXLAN and containers. That is
+/// the upper bound for swarmr's encrypted overlay there. Emulation favours some ciphers, and this
+/// row separates that effect from swarmr's own cost.
 fn wireguard(cluster: &Cluster, add: &mut impl FnMut(&'static str, f64)) -> Result<()> {
     let machines = [0, 1].map(|number| &cluster.machines[number]);
     let addresses = ["192.168.77.1", "192.168.77.2"];
@@ -108,7 +111,7 @@ fn wireguard(cluster: &Cluster, add: &mut impl FnMut(&'static str, f64)) -> Resu
     Ok(())
 }
 
-/// New connections from a container to a service's virtual address.
+/// Measures new connections from a container to a service's VIP.
 fn vip(cluster: &Cluster, add: &mut impl FnMut(&'static str, f64)) -> Result<()> {
     cluster.docker(&format!(
         "{CREATE} --name inside --replicas 3 {IMAGE_WEB_1}"
@@ -135,7 +138,7 @@ fn vip(cluster: &Cluster, add: &mut impl FnMut(&'static str, f64)) -> Result<()>
     Ok(())
 }
 
-/// From outside to a machine that has no task, beside the task's own.
+/// Measures external requests to a machine without a task, compared with the task's own machine.
 fn mesh(cluster: &Cluster, add: &mut impl FnMut(&'static str, f64)) -> Result<()> {
     cluster.docker(&format!(
         "{CREATE} --name mesh --publish published={MESH},target=80 \
@@ -164,7 +167,7 @@ fn mesh(cluster: &Cluster, add: &mut impl FnMut(&'static str, f64)) -> Result<()
     Ok(())
 }
 
-/// Requests to every machine while a service goes from one version to the next.
+/// Counts failed requests to all machines during a rolling update.
 fn update(cluster: &Cluster, add: &mut impl FnMut(&'static str, f64)) -> Result<()> {
     cluster.docker(&format!(
         "{CREATE} --name web --replicas 3 --update-delay 1s --publish {UPDATED}:80 {IMAGE_WEB_1}"
@@ -201,7 +204,7 @@ fn container<'a>(cluster: &'a Cluster, machine: usize, service: &str) -> Result<
     })
 }
 
-/// The number behind these words.
+/// Parses the number that follows `words`.
 fn number_after(said: &str, words: &str) -> Result<f64> {
     let rest = said.split_once(words).map(|(_, rest)| rest);
     let number = rest.and_then(|rest| rest.split_whitespace().next());

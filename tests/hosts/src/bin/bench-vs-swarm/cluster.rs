@@ -1,4 +1,4 @@
-//! A cluster of either kind on fresh hosts.
+//! A cluster of either system on fresh hosts.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -8,14 +8,14 @@ use serde_json::json;
 use testhosts::http::Api;
 use testhosts::{Host, Hosts, IMAGE_WEB_1, Output, Setup, eventually};
 
-/// Hosts that are managers; one more is a worker.
+/// Number of managers. One more host is a worker.
 pub(crate) const MANAGERS: usize = 3;
-/// Number of the worker.
+/// Index of the worker.
 pub(crate) const WORKER: usize = MANAGERS;
-/// Longest wait for a cluster to come to rest.
+/// Timeout for a cluster to become stable.
 const REST: Duration = Duration::from_secs(180);
 
-/// Who is measured.
+/// The system under test.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Side {
     Swarmr,
@@ -31,14 +31,14 @@ impl Side {
     }
 }
 
-/// Three managers and a worker of one side.
+/// Three managers and a worker of one system.
 pub(crate) struct Cluster {
     side: Side,
     pub(crate) hosts: Hosts,
 }
 
 impl Cluster {
-    /// Fresh hosts whose engines run and hold the images, nothing else.
+    /// Creates fresh hosts with running engines and the test images.
     pub(crate) fn hosts(side: Side, swarmr: Option<&Path>) -> Result<Self> {
         let hosts = u8::try_from(MANAGERS + 1)?;
         let setup = match (side, swarmr) {
@@ -56,15 +56,14 @@ impl Cluster {
         Ok(Self { side, hosts })
     }
 
-    /// Makes the first host a cluster; returns how long the command took.
+    /// Initializes a cluster on the first host, and returns how long the command took.
     pub(crate) fn init(&self) -> Result<Duration> {
         let host = &self.hosts[0];
         let address = host.address().to_string();
         timed(|| self.command(host, &["swarm", "init", "--advertise-addr", &address]))
     }
 
-    /// Joins all other hosts, one after the other; returns how long each
-    /// manager's command took.
+    /// Joins all other hosts in sequence, and returns how long each manager's command took.
     pub(crate) fn join(&self) -> Result<Vec<Duration>> {
         let first = &self.hosts[0];
         let to = format!("{}:2377", first.address());
@@ -95,12 +94,12 @@ impl Cluster {
         Ok(took)
     }
 
-    /// Makes the overlay network that services of the comparison are on.
+    /// Creates the overlay network for the benchmark's services.
     pub(crate) fn network(&self) -> Result<()> {
         let mut network = json!({"Name": "app", "Driver": "overlay", "CheckDuplicate": true});
         if self.side == Side::Swarmr {
-            // The same kind of network on both sides. Docker's overlays are
-            // plain unless the option is there at all, whatever its value.
+            // Use the same kind of network in both systems. Docker encrypts an overlay if the
+            // option is present at all, whatever its value.
             network["Options"] = json!({"encrypted": "false"});
         }
         self.api(0)?.post("/networks/create", &network).map(drop)
@@ -123,7 +122,7 @@ impl Cluster {
         self.api(0)?.delete(&format!("/services/{name}")).map(drop)
     }
 
-    /// The API of the host with this number.
+    /// Returns the API of the host with this index.
     pub(crate) fn api(&self, number: usize) -> Result<Api> {
         match self.side {
             Side::Swarmr => self.hosts[number].swarmr_api(),
@@ -131,7 +130,7 @@ impl Cluster {
         }
     }
 
-    /// Number of the host that leads, as `by` sees it.
+    /// Returns the index of the leader's host, as host `by` sees it.
     pub(crate) fn leader(&self, by: usize) -> Result<usize> {
         let address = self.api(by)?.within(Duration::from_secs(5)).leader()?;
         let mut hosts = self.hosts.iter();
@@ -139,8 +138,7 @@ impl Cluster {
         found.with_context(|| format!("the leader's address {address} is no host's"))
     }
 
-    /// Waits until `nodes` nodes are ready, every manager is reachable, and one
-    /// leads.
+    /// Waits until `nodes` nodes are ready, every manager is reachable, and there is a leader.
     pub(crate) fn rest(&self, nodes: usize) -> Result<()> {
         eventually("the cluster is at rest", REST, || {
             let api = self.api(0)?.within(Duration::from_secs(5));
@@ -148,7 +146,7 @@ impl Cluster {
         })
     }
 
-    /// Turns a host on again as a boot would: its engine, and swarmr.
+    /// Powers a host on and starts its engine and swarmr, as a boot would.
     pub(crate) fn power_on(&self, host: &Host) -> Result<()> {
         host.power_on()?;
         host.start_engine()?;
@@ -158,7 +156,7 @@ impl Cluster {
         }
     }
 
-    /// Runs a command in Docker's words and returns what it printed.
+    /// Runs a command with Docker's syntax and returns its output.
     fn command(&self, host: &Host, words: &[&str]) -> Result<String> {
         let output = match self.side {
             Side::Swarmr => host.swarmr(words),

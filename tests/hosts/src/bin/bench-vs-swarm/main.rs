@@ -1,9 +1,8 @@
 //! Compares swarmr with Docker Swarm, in turn on the same kind of hosts.
 //!
-//! Each round makes four fresh hosts (three managers, one worker) for swarmr,
-//! measures every row, and does the same for Docker Swarm with the same code:
-//! both are driven through Docker's API and commands in Docker's words. A row's
-//! value is the median of all its samples. Progress goes to standard error.
+//! Each round creates four fresh hosts (three managers, one worker) for swarmr, measures every row,
+//! and does the same for Docker Swarm with the same code. Both are driven through Docker's API and
+//! command syntax. A row's value is the median of all its samples. Progress goes to standard error.
 
 mod cluster;
 mod measure;
@@ -19,7 +18,7 @@ use testhosts::{Words, bench};
 use cluster::Side;
 use report::Report;
 
-/// What to run.
+/// The command-line options.
 struct Options {
     json: bool,
     rounds: usize,
@@ -48,7 +47,7 @@ fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// None when only the usage was asked for.
+/// Parses the options. Returns `None` if only the usage was requested.
 fn options() -> Result<Option<Options>> {
     let mut options = Options {
         json: false,

@@ -1,4 +1,4 @@
-//! One round of one side: every row once or several times.
+//! One round for one system, which measures every row at least once.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -19,14 +19,14 @@ use crate::rows::Row;
 
 /// Port of the web server in its container.
 const PORT: u16 = 80;
-/// Longest wait for anything to converge.
+/// Timeout for anything to converge.
 const PATIENCE: Duration = Duration::from_secs(180);
-/// Rest before and length of the look at an idle manager.
+/// The pause before an idle manager is measured, and the length of that measurement.
 const SETTLE: Duration = Duration::from_secs(5);
 const IDLE: Duration = Duration::from_secs(30);
-/// How long clients write.
+/// Duration of a write benchmark.
 const WRITING: Duration = Duration::from_secs(5);
-/// Samples of one task's start in a round.
+/// Samples of the task start time per round.
 const STARTS: usize = 5;
 
 /// Measures all rows on fresh hosts.
@@ -54,7 +54,7 @@ fn rows(cluster: &Cluster, add: &mut impl FnMut(Row, f64)) -> Result<()> {
     Ok(())
 }
 
-/// The leader's host with nothing to do.
+/// Measures the CPU and memory of the leader's host when idle.
 fn idle(cluster: &Cluster, add: &mut impl FnMut(Row, f64)) -> Result<()> {
     let host = &cluster.hosts[cluster.leader(0)?];
     thread::sleep(SETTLE);
@@ -75,7 +75,7 @@ fn idle(cluster: &Cluster, add: &mut impl FnMut(Row, f64)) -> Result<()> {
 
 fn task_start(cluster: &Cluster, add: &mut impl FnMut(Row, f64)) -> Result<()> {
     let mut apps = Apps::new(cluster.hosts.iter(), PORT);
-    // The first tasks of a network on each host also make the network there.
+    // Warm up, because a network's first task on each host also creates the network there.
     cluster.create_service("warm", (MANAGERS + 1) * 2)?;
     apps.wait((MANAGERS + 1) * 2, PATIENCE)?;
     remove(cluster, &mut apps, "warm")?;
@@ -159,7 +159,7 @@ fn leader_failover(cluster: &Cluster, add: &mut impl FnMut(Row, f64)) -> Result<
     cluster.rest(MANAGERS + 1)
 }
 
-/// Accepted writes per second of `clients` clients through the leader's socket.
+/// Returns the accepted writes per second of `clients` clients through the leader's socket.
 fn writes(cluster: &Cluster, clients: usize) -> Result<f64> {
     let api = cluster.api(cluster.leader(0)?)?;
     let accepted = AtomicUsize::new(0);
@@ -201,8 +201,8 @@ fn writes(cluster: &Cluster, clients: usize) -> Result<f64> {
     Ok(accepted.into_inner() as f64 / seconds)
 }
 
-/// What no orchestrator can do better on this machine: a start by the engine
-/// alone, and a disk that confirms a write.
+/// Measures the lower bounds for any orchestrator on this machine: a container start by the engine
+/// alone, and a synced disk write.
 fn floors(cluster: &Cluster, report: &mut Report) -> Result<()> {
     let host = &cluster.hosts[0];
     let mut apps = Apps::new([host], PORT);
@@ -231,7 +231,7 @@ fn floors(cluster: &Cluster, report: &mut Report) -> Result<()> {
     Ok(())
 }
 
-/// Starts a web server past any orchestrator; returns its id.
+/// Starts a web server directly on the engine, and returns its ID.
 fn start_container(host: &Host) -> Result<String> {
     let engine = host.engine()?;
     let made = engine.post("/containers/create", &json!({"Image": IMAGE_WEB_1}))?;

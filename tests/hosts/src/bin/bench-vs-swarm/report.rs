@@ -1,4 +1,4 @@
-//! Samples of all rounds, and how they are shown.
+//! Collects and formats the samples of all rounds.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -8,11 +8,11 @@ use serde_json::json;
 use crate::cluster::Side;
 use crate::rows::Row;
 
-/// All samples, by row and side.
+/// All samples, by row and system.
 #[derive(Debug, Default)]
 pub(crate) struct Report {
     samples: BTreeMap<(Row, Side), Vec<f64>>,
-    /// What the machine can do at best, to judge the rows by.
+    /// The machine's lower bounds, as a reference for the rows.
     floors: BTreeMap<&'static str, Vec<f64>>,
 }
 
@@ -22,13 +22,13 @@ impl Report {
         self.samples.entry((row, side)).or_default().push(value);
     }
 
-    /// A floor in milliseconds.
+    /// Adds a sample of a lower bound, in milliseconds.
     pub(crate) fn add_floor(&mut self, name: &'static str, value_ms: f64) {
         self.floors.entry(name).or_default().push(value_ms);
     }
 
-    /// One object a line: name, value, unit, peer, peer_value; a side that was
-    /// not measured is null.
+    /// Formats one JSON object per line, with `name`, `value`, `unit`, `peer` and `peer_value`. The
+    /// value of a system that was not measured is null.
     pub(crate) fn json(&self) -> String {
         let mut text = String::new();
         for row in Row::ALL {
@@ -44,8 +44,8 @@ impl Report {
         text
     }
 
-    /// A table with the median and the range of both sides, and how many times
-    /// better swarmr is.
+    /// Formats a table with the median and range of both systems, and the factor by which swarmr is
+    /// better.
     pub(crate) fn table(&self) -> String {
         let mut text = format!(
             "{:<16} {:>4} {:>26} {:>26} {:>9}  {}\n",
@@ -74,7 +74,7 @@ impl Report {
         text
     }
 
-    /// How many times better swarmr is; below 1 where it is worse.
+    /// Returns the factor by which swarmr is better. It is below 1 if swarmr is worse.
     fn ratio(&self, row: Row) -> Option<f64> {
         let own = self.median(row, Side::Swarmr)?;
         let peer = self.median(row, Side::Swarm)?;
@@ -112,7 +112,7 @@ fn median(values: &[f64]) -> Option<f64> {
     }
 }
 
-/// Three digits that matter.
+/// Formats a number with about three significant digits.
 fn number(value: f64) -> String {
     if value >= 100.0 {
         format!("{value:.0}")

@@ -1,28 +1,28 @@
-//! The rows of the comparison: name, unit, and which way is better.
+//! The rows of the comparison: name, unit, and which direction is better.
 
-/// What is measured. The names are a contract: scripts read them.
+/// A measured quantity. Scripts depend on the names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Row {
-    /// The command that makes a cluster of one, on a machine whose engine runs.
+    /// Duration of the command that creates a one-node cluster, on a host whose engine is running.
     Init,
-    /// The command that joins a manager.
+    /// Duration of the command that joins a manager.
     Join,
-    /// A service of one task on an overlay network, from the request to its
-    /// application accepting a connection.
+    /// Time from creating a one-task service on an overlay network until its application accepts a
+    /// connection.
     TaskStart,
-    /// A service of 60 tasks, from the request to 60 applications accepting.
+    /// Time from creating a service of 60 tasks until all of them accept connections.
     Converge60,
-    /// Durable writes through the API, one client after the other.
+    /// Durable writes per second through the API, with one client.
     Writes1,
-    /// The same with 64 clients at a time.
+    /// The same with 64 concurrent clients.
     Writes64,
-    /// Power of the leader lost, to the next write accepted by a survivor.
+    /// Time from the leader's power loss until a survivor accepts a write.
     LeaderFailover,
-    /// Power of a worker lost, to all replacements accepting connections.
+    /// Time from a worker's power loss until all replacements accept connections.
     NodeFailover,
-    /// Proportional set size of every process of an idle leader's host.
+    /// Proportional set size of all processes on an idle leader's host.
     ManagerRss,
-    /// Processor time of the same, as a part of one processor.
+    /// CPU usage of the same processes, in percent of one CPU.
     ManagerCpu,
 }
 

@@ -1,4 +1,4 @@
-//! The steps in which something is lost: a host, the leader, everything.
+//! The failure steps: losing a host, the leader, and all daemons and engines.
 
 use std::collections::BTreeSet;
 use std::thread;
@@ -78,7 +78,7 @@ pub(crate) fn leader_killed(stage: &mut Stage) -> Result<String> {
         .find(|host| host.name() != leader.name())
         .context("another host")?;
     stage.swarmr_ok(by, &["service", "scale", "web=8"])?;
-    // What a dead daemon's tables say is not judged here: only the others.
+    // Send requests only to the other hosts. The dead daemon's rules are not under test.
     stage.aim(|host| host.name() != leader.name())?;
     stage.requests()?;
     let words = [
@@ -189,8 +189,8 @@ pub(crate) fn all_killed(stage: &mut Stage) -> Result<String> {
     ))
 }
 
-/// Waits until the cluster is whole, takes writes, and its containers are
-/// exactly these; and still are a little later.
+/// Waits until the cluster is healthy and accepts writes, then checks for a few seconds that it has
+/// exactly these containers.
 fn same_again(stage: &Stage, containers: &BTreeSet<String>) -> Result<()> {
     for host in stage.hosts.iter() {
         stage.nodes_ready(host, 3)?;
@@ -212,7 +212,7 @@ fn same_again(stage: &Stage, containers: &BTreeSet<String>) -> Result<()> {
     Ok(())
 }
 
-/// Running tasks of `web` with this image.
+/// Counts the running tasks of `web` with this image.
 fn running_with(stage: &Stage, by: &Host, image: &str) -> Result<usize> {
     let tasks = stage.look(by, "/tasks?filters=%7B%22service%22%3A%5B%22web%22%5D%7D")?;
     Ok(list(&tasks)
@@ -227,7 +227,7 @@ fn running_with(stage: &Stage, by: &Host, image: &str) -> Result<usize> {
         .count())
 }
 
-/// Tries to write through `by` until it is accepted, and says when that was.
+/// Retries a write through `by` until it is accepted, and returns that time.
 fn first_write(by: &Host) -> Result<Instant> {
     let api = by.swarmr_api()?.within(Duration::from_secs(1));
     eventually("a write is accepted", PATIENCE, || {

@@ -1,9 +1,8 @@
-//! The main job shown on three hosts with real engines, in eight steps.
+//! A demonstration of the main features in eight steps, on three hosts with real engines.
 //!
-//! Every step is judged by what is observed from outside of swarmr: containers
-//! counted by each engine, answers to requests, and a stream of requests from a
-//! client that is no member, of which the failed ones are counted. Ends with a
-//! table; the exit code is 0 only if every step passed.
+//! Every step is verified from outside swarmr: by each engine's container count, by responses to
+//! requests, and by counting the failures in a stream of requests from an external client. The
+//! program ends with a summary table, and exits with 0 only if every step passed.
 
 mod losses;
 mod stage;
@@ -29,7 +28,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Whether every step passed.
+/// Runs the demo and returns whether every step passed.
 fn run() -> Result<bool> {
     let Some(swarmr) = program()? else {
         testhosts::sweep()?;
@@ -44,7 +43,7 @@ fn run() -> Result<bool> {
     }))
 }
 
-/// The `swarmr` to show; none when only leftovers are to be removed.
+/// Returns the `swarmr` program to run, or `None` if only leftovers are to be removed.
 fn program() -> Result<Option<PathBuf>> {
     let mut words = std::env::args().skip(1);
     match (words.next().as_deref(), words.next()) {

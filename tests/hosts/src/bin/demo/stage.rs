@@ -1,5 +1,4 @@
-//! What the steps play on: the hosts, the stream of requests, and the ways of
-//! looking at both.
+//! The environment of the steps: the hosts, the request stream, and helpers to observe both.
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -14,9 +13,9 @@ use testhosts::{Apps, Host, Hosts, Output, Probe, Setup, Window, eventually};
 pub(crate) const PUBLISHED: u16 = 8080;
 /// The port of the application in its container.
 pub(crate) const INNER: u16 = 80;
-/// Requests of the stream, per second.
+/// Rate of the request stream, per second.
 const RATE: u32 = 50;
-/// Longest wait for anything that should come true.
+/// Timeout for any condition that is waited for.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(90);
 
 pub(crate) struct Stage {
@@ -45,7 +44,7 @@ impl Stage {
         Ok(Self { hosts, probe: None })
     }
 
-    /// Runs swarmr on a host, shows what it says, and returns its end.
+    /// Runs swarmr on a host, prints its output, and returns its result.
     pub(crate) fn swarmr(&self, host: &Host, words: &[&str]) -> Result<Output> {
         let shown: Vec<_> = words.iter().map(|word| shorten(word)).collect();
         let begin = Instant::now();
@@ -53,7 +52,7 @@ impl Stage {
         println!("{}$ swarmr {}", host.name(), shown.join(" "));
         let said: Vec<_> = output.stdout.lines().chain(output.stderr.lines()).collect();
         for (number, line) in said.iter().enumerate() {
-            // Of a progress that only counts on, the last line is enough.
+            // Of progress lines that differ only in their numbers, print only the last.
             let next = said.get(number + 1).copied().unwrap_or_default();
             if line.is_empty() || without_digits(line) != without_digits(next) {
                 println!("    {}", shorten_words(line));
@@ -66,17 +65,17 @@ impl Stage {
         Ok(output)
     }
 
-    /// The same where only success will do.
+    /// Like `swarmr`, but fails unless the command succeeds.
     pub(crate) fn swarmr_ok(&self, host: &Host, words: &[&str]) -> Result<String> {
         self.swarmr(host, words)?.ok()
     }
 
-    /// A look at the API of one host.
+    /// Sends a GET request to one host's API.
     pub(crate) fn look(&self, host: &Host, path: &str) -> Result<Value> {
         host.swarmr_api()?.within(Duration::from_secs(5)).get(path)
     }
 
-    /// The host that leads, as `by` sees it.
+    /// Returns the leader's host, as `by` sees it.
     pub(crate) fn leader(&self, by: &Host) -> Result<&Host> {
         let nodes = self.look(by, "/nodes")?;
         let leader = list(&nodes)
@@ -105,7 +104,7 @@ impl Stage {
         })
     }
 
-    /// Containers of `web` on each engine that is on, by `docker ps`.
+    /// Counts the containers of `web` on the engine of each host that is on.
     pub(crate) fn spread(&self) -> Result<Vec<(String, usize)>> {
         let running = self.hosts.iter().filter(|host| host.is_on());
         running
@@ -118,8 +117,8 @@ impl Stage {
             .collect()
     }
 
-    /// Waits until all engines together run exactly `count` containers of
-    /// `web` and says how many run where.
+    /// Waits until the engines together run exactly `count` containers of `web`, and returns their
+    /// distribution.
     pub(crate) fn count(&self, count: usize) -> Result<String> {
         let spread = eventually("containers are counted", PATIENCE, || {
             let spread = self.spread()?;
@@ -136,7 +135,7 @@ impl Stage {
         Ok(text)
     }
 
-    /// Ids of the containers of `web` on all engines.
+    /// Returns the IDs of the containers of `web` on all engines.
     pub(crate) fn container_ids(&self) -> Result<BTreeSet<String>> {
         let mut ids = BTreeSet::new();
         for host in self.hosts.iter() {
@@ -145,8 +144,8 @@ impl Stage {
         Ok(ids)
     }
 
-    /// Asks the published port of each of `hosts`, from the client and on the
-    /// host itself as `localhost`, until every one answers as it should.
+    /// Requests the published port of each of `hosts`, from the client and on the host itself as
+    /// `localhost`, until each responds correctly.
     pub(crate) fn ask_everywhere(&self, hosts: &[&Host]) -> Result<()> {
         let client = self.hosts.client();
         for host in hosts {
@@ -172,7 +171,7 @@ impl Stage {
         Ok(())
     }
 
-    /// Begins the stream of requests, to all hosts in turn.
+    /// Starts the request stream, round robin to all hosts.
     pub(crate) fn start_requests(&mut self) -> Result<()> {
         self.probe = Some(Probe::start(
             self.hosts.client(),
@@ -183,20 +182,20 @@ impl Stage {
         Ok(())
     }
 
-    /// Sends the stream to the hosts that `wanted` says.
+    /// Directs the stream to the hosts that `wanted` selects.
     pub(crate) fn aim(&self, wanted: impl Fn(&Host) -> bool) -> Result<()> {
         self.probe()?.aim(self.ports(wanted));
         Ok(())
     }
 
-    /// What came of the requests since the last call.
+    /// Returns the results of the requests since the last call.
     pub(crate) fn requests(&self) -> Result<Window> {
         let window = self.probe()?.take()?;
         println!("  seen: {window}");
         Ok(window)
     }
 
-    /// The same, where none may have failed.
+    /// Like `requests`, but fails if any request failed.
     pub(crate) fn all_answered(&self) -> Result<String> {
         let window = self.requests()?;
         ensure!(window.sent > 0, "no requests were sent");
@@ -209,13 +208,13 @@ impl Stage {
         Ok(format!("{} requests, 0 failed", window.sent))
     }
 
-    /// Applications that accept connections, over all hosts that are on.
+    /// Returns an observer of the applications on all hosts that are on.
     pub(crate) fn apps(&self) -> Apps<'_> {
         Apps::new(self.hosts.iter().filter(|host| host.is_on()), INNER)
     }
 
-    /// After a failed step: turns on and starts what is not running, so that
-    /// the next steps have a chance.
+    /// Powers on and starts whatever is not running after a failed step, so that the next steps can
+    /// run.
     pub(crate) fn mend(&self) -> Result<()> {
         for host in self.hosts.iter() {
             if !host.is_on() {
@@ -249,7 +248,7 @@ impl Stage {
     }
 }
 
-/// The items of a JSON list; none of anything else.
+/// Returns the items of a JSON array, or none for any other value.
 pub(crate) fn list(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
 }
@@ -260,12 +259,12 @@ fn without_digits(line: &str) -> String {
         .collect()
 }
 
-/// A line with its tokens shortened.
+/// Shortens the join tokens in a line.
 fn shorten_words(line: &str) -> String {
     line.split(' ').map(shorten).collect::<Vec<_>>().join(" ")
 }
 
-/// A join token is a secret and long: its middle is left out.
+/// Truncates a join token, which is long and secret.
 fn shorten(word: &str) -> String {
     match word.get(..12) {
         Some(begin) if word.starts_with("SWMTKN-1-") => format!("{begin}…"),

@@ -143,8 +143,8 @@ fn service(stage: &mut Stage) -> Result<String> {
     ))
 }
 
-/// Asks the service from another service's container, by name and by VIP, and
-/// returns how many servers answered by name.
+/// Calls the service from another service's container, by name and by VIP, and returns how many
+/// servers responded.
 fn by_name_and_vip(stage: &Stage) -> Result<usize> {
     let mut tools = None;
     for host in stage.hosts.iter() {
@@ -281,7 +281,7 @@ fn broken_update(stage: &mut Stage) -> Result<String> {
     ))
 }
 
-/// The fewest applications that accepted connections at any time during `work`.
+/// Returns the minimum number of applications that accepted connections at any time during `work`.
 fn serving_during(stage: &Stage, work: impl FnOnce() -> Result<()>) -> Result<usize> {
     let done = AtomicBool::new(false);
     thread::scope(|scope| {
@@ -301,7 +301,7 @@ fn serving_during(stage: &Stage, work: impl FnOnce() -> Result<()>) -> Result<us
     })
 }
 
-/// Waits until a second of requests sees this version and no other.
+/// Waits until 20 consecutive responses all have this version.
 pub(crate) fn only_version(stage: &Stage, version: &str) -> Result<()> {
     let client = stage.hosts.client();
     let to = (stage.hosts[0].address(), crate::stage::PUBLISHED);

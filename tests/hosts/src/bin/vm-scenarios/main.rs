@@ -1,8 +1,8 @@
-//! What machines of one's own go through, on virtual ones: restarts, power cuts, lost disks and upgrades.
+//! Operational scenarios on virtual machines: reboots, power cuts, lost disks and upgrades.
 //!
-//! All the while a client that is no member asks the published port, another one writes through the
-//! managers, and somebody looks whether two containers ever fill one slot. Each step is judged by what
-//! became of all three: no request lost where a healthy replica remained, no write, nothing doubled.
+//! Throughout, an external client requests the published port, another client writes through the
+//! managers, and a watcher checks whether two containers ever fill one slot. A step passes if no
+//! request is lost while a healthy replica remains, no write is lost, and no task is duplicated.
 
 mod slots;
 mod stage;
@@ -30,7 +30,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Whether every step passed.
+/// Runs the scenarios and returns whether every step passed.
 fn run() -> Result<bool> {
     let words: Vec<_> = std::env::args().skip(1).collect();
     let words: Vec<_> = words.iter().map(String::as_str).collect();

@@ -1,4 +1,4 @@
-//! Whether two containers ever fill one slot of a service, by what the engines run.
+//! Polls the engines to detect two containers in one slot of a service.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,7 +11,7 @@ use testhosts::http::Api;
 const PAUSE: Duration = Duration::from_secs(2);
 const DEADLINE: Duration = Duration::from_secs(20);
 
-/// Looks until it is dropped.
+/// A watcher that polls until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Slots {
     shared: Arc<Shared>,
@@ -31,8 +31,8 @@ impl Slots {
         let label = format!("com.docker.swarm.service.name={service}");
         let watcher = thread::spawn(move || {
             while !looks.stop.load(Ordering::Relaxed) {
-                // Engines are asked one after the other, so a task that moves meanwhile may be seen
-                // twice. One that is really doubled is still so at the next look.
+                // Engines are queried in sequence, so a task that moves meanwhile may be seen
+                // twice. A real duplicate is still there at the next poll.
                 let former = doubled(&engines, &label);
                 if !former.is_empty() {
                     let now = doubled(&engines, &label);
@@ -48,7 +48,7 @@ impl Slots {
         }
     }
 
-    /// What was seen since the last call, with the names of the containers.
+    /// Returns the duplicates seen since the last call, with the names of their containers.
     pub(crate) fn doubled(&self) -> Vec<String> {
         let found = self.shared.doubled.lock();
         std::mem::take(&mut *found.unwrap_or_else(PoisonError::into_inner))
@@ -64,11 +64,11 @@ impl Drop for Slots {
     }
 }
 
-/// Containers that share a slot, as a line for each slot.
+/// Returns one line for each slot that has several containers.
 fn doubled(engines: &[Api], label: &str) -> Vec<String> {
     let mut slots: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for engine in engines {
-        // One that does not answer has no power, or is just starting.
+        // An engine that does not respond has no power or is still starting.
         let containers = engine.within(DEADLINE).containers(Some(label));
         for container in containers.unwrap_or_default() {
             slots.entry(slot(&container)).or_default().push(container);
@@ -78,7 +78,7 @@ fn doubled(engines: &[Api], label: &str) -> Vec<String> {
     slots.into_values().map(|all| all.join(" and ")).collect()
 }
 
-/// The container's name without the task's id at its end.
+/// Returns the container's name without the task ID at its end.
 fn slot(container: &str) -> String {
     let slot = container
         .rsplit_once('.')

@@ -1,4 +1,4 @@
-//! What the steps play on: the machines, and those who watch them.
+//! The environment of the steps: the machines and their watchers.
 
 use std::cell::Cell;
 use std::net::SocketAddr;
@@ -11,25 +11,25 @@ use testhosts::{Ledger, Machine, Machines, Probe, Window, patiently};
 
 use crate::slots::Slots;
 
-/// The service that is watched, of the stack in `tests/machines/shop.yml`.
+/// The watched service, from the stack in `tests/machines/shop.yml`.
 pub(crate) const SERVICE: &str = "shop_web";
 pub(crate) const REPLICAS: usize = 3;
 const PUBLISHED: u16 = 8080;
 const MACHINES: usize = 3;
-/// Requests a second: few enough for machines that are emulated.
+/// Requests per second, low enough for emulated machines.
 const RATE: u32 = 10;
-/// For how long such a machine may be busy with other things than an answer.
+/// Response timeout, which allows for a busy emulated machine.
 const ANSWER: Duration = Duration::from_secs(40);
 
 pub(crate) struct Stage {
-    // They end before what they watch.
+    // Declared first, so that the watchers are dropped before the machines.
     watch: Option<Watch>,
-    /// The build that the machines are to run in the end.
+    /// The build that the machines are upgraded to.
     pub(crate) package: PathBuf,
     pub(crate) machines: Machines,
 }
 
-/// All that goes on whatever befalls the machines.
+/// The watchers that run throughout all steps.
 struct Watch {
     probe: Probe,
     ledger: Ledger,
@@ -39,7 +39,7 @@ struct Watch {
 }
 
 impl Stage {
-    /// A cluster of the build `former`.
+    /// Creates a cluster that runs the build `former`.
     pub(crate) fn new(former: &Path, package: PathBuf) -> Result<Self> {
         let begin = Instant::now();
         let machines = Machines::up(MACHINES, former)?;
@@ -51,7 +51,7 @@ impl Stage {
         })
     }
 
-    /// Begins to watch the service.
+    /// Starts watching the service.
     pub(crate) fn watch(&mut self) -> Result<()> {
         for machine in self.machines.iter() {
             self.serves(machine)?;
@@ -67,7 +67,7 @@ impl Stage {
         Ok(())
     }
 
-    /// Runs swarmr on a machine, and returns what it says.
+    /// Runs swarmr on a machine and returns its output.
     pub(crate) fn swarmr(&self, machine: &Machine, words: &str) -> Result<String> {
         let begin = Instant::now();
         let output = machine.run(&format!("swarmr {words}"))?;
@@ -76,7 +76,7 @@ impl Stage {
         output.ok()
     }
 
-    /// Installs a build of swarmr on a machine, in place of another where one is there.
+    /// Installs the new build of swarmr on a machine, replacing any other.
     pub(crate) fn install(&self, machine: &Machine) -> Result<()> {
         let name = self.package.file_name().context("a package")?;
         println!("  {} gets {}", machine.name(), name.display());
@@ -85,7 +85,7 @@ impl Stage {
         machine.run(&install)?.ok().map(drop)
     }
 
-    /// The machine that leads.
+    /// Returns the leader's machine.
     pub(crate) fn leader(&self) -> Result<&Machine> {
         let address = patiently("somebody leads", || {
             let mut answers = self.managers().into_iter().map(|manager| manager.leader());
@@ -96,13 +96,13 @@ impl Stage {
         leader.with_context(|| format!("{address} is no machine's address"))
     }
 
-    /// Another machine than this one.
+    /// Returns a machine other than `than`.
     pub(crate) fn other(&self, than: &Machine) -> Result<&Machine> {
         let other = self.machines.iter().find(|it| it.name() != than.name());
         other.context("another machine")
     }
 
-    /// Waits until every manager says that all nodes are ready and all managers reachable.
+    /// Waits until every manager reports all nodes ready and all managers reachable.
     pub(crate) fn rest(&self) -> Result<()> {
         for manager in self.managers() {
             patiently("the cluster is whole", || {
@@ -146,13 +146,14 @@ impl Stage {
         })
     }
 
-    /// Sends the requests past a machine, or to all. None of those before may have failed.
+    /// Directs the requests to all machines except `machine`, if given. Fails if any earlier
+    /// request failed.
     pub(crate) fn aim_past(&self, machine: Option<&Machine>) -> Result<()> {
         self.watching()?.probe.aim(self.ports(machine));
         self.all_answered()
     }
 
-    /// What came of the requests since the last call.
+    /// Returns the results of the requests since the last call.
     pub(crate) fn requests(&self) -> Result<Window> {
         let watch = self.watching()?;
         let window = watch.probe.take()?;
@@ -163,7 +164,7 @@ impl Stage {
         Ok(window)
     }
 
-    /// The same, where none may have failed.
+    /// Like `requests`, but fails if any request failed.
     pub(crate) fn all_answered(&self) -> Result<()> {
         let window = self.requests()?;
         ensure!(
@@ -175,7 +176,7 @@ impl Stage {
         Ok(())
     }
 
-    /// Waits until the cluster is whole, and says that nothing was lost or doubled.
+    /// Waits until the cluster is healthy, and verifies that nothing was lost or duplicated.
     pub(crate) fn judge(&self) -> Result<String> {
         self.rest()?;
         self.complete()?;
@@ -190,7 +191,7 @@ impl Stage {
         ))
     }
 
-    /// After a failed step: says what the machines logged, and turns on those that are off.
+    /// Prints the machines' logs after a failed step, and powers on those that are off.
     pub(crate) fn mend(&self) {
         for machine in self.machines.iter() {
             let log = machine.run("journalctl --unit swarmr --lines 100 --no-pager");
@@ -201,19 +202,19 @@ impl Stage {
         }
         if let Some(watch) = &self.watch {
             watch.probe.aim(self.ports(None));
-            // What the failed step has broken is not the next one's.
+            // Do not count the failed step's errors against the next one.
             drop((watch.probe.take(), watch.slots.doubled()));
             watch.answered.set(0);
         }
     }
 
-    /// The names of the service's containers, machine by machine.
+    /// Returns the names of the service's containers on each machine.
     pub(crate) fn container_names(&self) -> Result<Vec<Vec<String>>> {
         let engines = self.machines.iter().map(|it| it.engine().within(ANSWER));
         engines.map(|it| it.service_containers(SERVICE)).collect()
     }
 
-    /// Containers of the service on each machine; none where there is no power.
+    /// Counts the service's containers on each machine, with 0 for one without power.
     fn containers(&self) -> Vec<usize> {
         let engines = self.machines.iter().map(|it| it.engine().within(ANSWER));
         let listed = engines.map(|engine| engine.service_containers(SERVICE));

@@ -76,7 +76,7 @@ fn roll(stage: &Stage) -> Result<()> {
 fn restarts(stage: &mut Stage) -> Result<String> {
     for machine in stage.machines.iter() {
         stage.spread()?;
-        // One that is off answers nobody.
+        // A machine that is off cannot respond.
         stage.aim_past(Some(machine))?;
         machine.reboot()?;
         stage.rest()?;
@@ -106,7 +106,8 @@ fn lost_disk(stage: &mut Stage) -> Result<String> {
     come_back(stage, lost, &went)
 }
 
-/// Cuts a machine's power and waits until its tasks run elsewhere. Only what it was answering at that moment may fail.
+/// Cuts a machine's power and waits until its tasks run on other machines. Only the requests that
+/// it was serving at that moment may fail.
 fn lose(stage: &Stage, lost: &Machine) -> Result<String> {
     stage.spread()?;
     stage.aim_past(Some(lost))?;
@@ -124,7 +125,7 @@ fn lose(stage: &Stage, lost: &Machine) -> Result<String> {
     ))
 }
 
-/// Waits until a machine that was away is as good as the others.
+/// Waits until a returning machine has a task and serves requests again.
 fn come_back(stage: &Stage, lost: &Machine, went: &str) -> Result<String> {
     stage.rest()?;
     stage.spread()?;
