@@ -128,8 +128,7 @@ impl DataPath {
         self.ask(Request::Reconcile).await
     }
 
-    /// Compares the kernel and the data plane process with the last applied state. Repairs nothing
-    /// except sysctls.
+    /// Compares the kernel and the data plane process with the last applied state. Repairs nothing.
     pub async fn compare(&self) -> Result<Comparison, Closed> {
         self.ask(Request::Compare).await
     }
