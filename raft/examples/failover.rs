@@ -1,8 +1,8 @@
-//! Measures three members in one process, with real files and calls that cost nothing: writes per
-//! second, how long a cluster is without a leader after a crash, what idleness costs, and whether
-//! a busy machine makes members stand for election without need.
+//! Benchmarks three members in one process, with real files and an in-memory transport. Measures
+//! writes per second, time without a leader after a crash, idle CPU use, and spurious elections on
+//! a busy host.
 //!
-//! `failover [heartbeat_ms lease_ms election_max_ms [rounds]]`; the LAN timing otherwise.
+//! Usage: `failover [heartbeat_ms lease_ms election_max_ms [rounds]]`. Defaults to the LAN timing.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -19,7 +19,7 @@ type Failure = Box<dyn std::error::Error>;
 
 const VALUE_BYTES: usize = 256;
 
-/// Counts what it is given.
+/// A state machine that counts applied entries.
 struct Counter(u64);
 
 impl Machine for Counter {
@@ -42,7 +42,7 @@ impl Machine for Counter {
     }
 }
 
-/// The members that can be called.
+/// An in-memory transport between the running members.
 #[derive(Clone, Default)]
 struct Switch(Arc<Mutex<BTreeMap<MemberId, Raft>>>);
 
@@ -72,7 +72,7 @@ impl Transport for Switch {
         let target = self.get(to.id);
         async move {
             let Some(raft) = target else {
-                // As with a machine that lost its power: no answer, not even a refusal.
+                // Time out without an error response, like a host that lost power.
                 tokio::time::sleep(deadline).await;
                 return Err(TransportError::TimedOut);
             };
@@ -107,7 +107,7 @@ fn member(id: MemberId) -> Member {
     }
 }
 
-/// The member that leads and can write, as soon as there is one.
+/// Waits for a leader that accepts writes and returns it.
 async fn leader(switch: &Switch) -> Raft {
     loop {
         for id in 1..=3 {
@@ -154,7 +154,7 @@ async fn throughput(raft: &Raft, proposers: usize, time: Duration) -> u64 {
     done
 }
 
-/// Processor time of this process so far, in hundredths of a second.
+/// Returns the CPU time that this process has used, in hundredths of a second.
 fn processor_time() -> Result<u64, Failure> {
     let text = std::fs::read_to_string("/proc/self/stat")?;
     let fields: Vec<&str> = text.rsplit(')').next().unwrap_or("").split(' ').collect();
@@ -171,7 +171,7 @@ async fn failovers(
     for round in 0..rounds {
         let old = leader(switch).await;
         let id = old.status().id;
-        // A different moment between two heartbeats each time.
+        // Crash at a different point of the heartbeat interval in each round.
         tokio::time::sleep(timing.election_max * 2 + timing.heartbeat * (round % 10) / 10).await;
         switch.set(id, None);
         let crash = Instant::now();

@@ -1,7 +1,8 @@
-//! What sealing costs: proposals of 1 KiB through a single member, sealed and not, in turn.
+//! Measures the cost of encryption at rest: 1 KiB proposals on a single member, alternately with
+//! and without encryption.
 //!
-//! `cargo run --example sealing [DIRECTORY]`. In a directory in memory flushing costs nothing, so that
-//! only the processor's work is left.
+//! Usage: `cargo run --example sealing [DIRECTORY]`. On an in-memory file system flushes are free,
+//! so only the CPU cost remains.
 
 use std::error::Error;
 use std::io;

@@ -1,8 +1,9 @@
-//! What a leader tells one follower, message after message.
+//! The leader's stream of append requests to one follower.
 //!
-//! Entries go one message at a time, for they must arrive in their order. What only says which of them are decided
-//! waits for no answer and nobody for it: or each write would wait for the news of the one before it. It lingers for
-//! a moment, since the next entries say the same and spare all members a message.
+//! Requests with entries are sent one at a time, because they must arrive in order. Commit
+//! notifications (requests that only advance the commit index) are sent concurrently. Otherwise
+//! each write would wait for the previous write's notification. A notification is delayed briefly,
+//! because the next entries can carry the commit index and save a message.
 
 use std::time::Duration;
 
@@ -16,11 +17,11 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, StreamAppendRe
 use crate::network::Link;
 use crate::types::{LogId, TypeConfig};
 
-/// Messages on their way at once.
+/// Maximum number of requests in flight.
 const MOST: usize = 4;
 
-/// How long news of what is decided waits for entries to take it along: more than a client on the leader's machine
-/// needs to read its answer and write again.
+/// How long a commit notification waits for new entries to carry it. Longer than a client on the
+/// leader's host needs to read its response and write again.
 const LINGER: Duration = Duration::from_millis(1);
 
 type Request = AppendEntriesRequest<TypeConfig>;
@@ -29,18 +30,18 @@ pub(crate) type Answer = Result<StreamAppendResult<TypeConfig>, RPCError<TypeCon
 struct Appends<'a, S> {
     link: &'a Link,
     option: RPCOption,
-    /// `None` when there will be no more.
+    /// `None` once no more requests will be sent.
     requests: Option<S>,
     sent: FuturesUnordered<BoxFuture<'a, Answered>>,
-    /// Whether one of those has entries.
+    /// Whether a request in flight carries entries.
     has_entries: bool,
-    /// Messages so far.
+    /// Number of requests sent.
     count: u64,
-    /// Which of them are on their way, and up to where each says that the follower has everything.
+    /// For each request in flight, its number and the last log ID that it confirms.
     awaited: Vec<(u64, Option<LogId>)>,
-    /// An answer was kept back, and the next one is to be waited for.
+    /// A response was withheld, so nothing is sent until the next one arrives.
     is_owed: bool,
-    /// Where the last message had entries: up to which index it said that they are decided.
+    /// The commit index of the last request, if that request carried entries.
     told_with_entries: Option<u64>,
 }
 
@@ -49,11 +50,11 @@ struct Answered {
     last: Option<LogId>,
     answer: Answer,
     had_entries: bool,
-    /// Whether the next message may build on this one.
+    /// Whether the request was fully accepted, so that the next one may build on it.
     is_whole: bool,
 }
 
-/// Sends requests as they come; ends with the first that is not taken as a whole.
+/// Sends requests as they arrive. The stream ends after the first one that is not fully accepted.
 pub(crate) fn send<'a>(
     link: &'a Link,
     requests: impl Stream<Item = Request> + Send + Unpin + 'a,
@@ -74,7 +75,7 @@ pub(crate) fn send<'a>(
 }
 
 impl<S: Stream<Item = Request> + Unpin> Appends<'_, S> {
-    /// Sends what there is to send until there is an answer.
+    /// Sends pending requests until a response is ready.
     async fn next(mut self) -> Option<(Answer, Self)> {
         while self.requests.is_some() || !self.sent.is_empty() {
             let has_room = !self.has_entries && !self.is_owed && self.sent.len() < MOST;
@@ -111,8 +112,9 @@ impl<S: Stream<Item = Request> + Unpin> Appends<'_, S> {
         None
     }
 
-    /// What is sent for this request: itself, or the one after it where that comes soon and this one is only news.
-    /// Nothing lingers while an answer is awaited, for that would count for it.
+    /// Returns the request to send. A commit notification is replaced by the next request if that
+    /// arrives soon. Nothing is delayed while a request is in flight, because openraft would count
+    /// that response for the delayed request too.
     async fn linger(&mut self, request: Request) -> Request {
         let may_wait = request.entries.is_empty() && self.sent.is_empty();
         let Some(told) = self.told_with_entries.filter(|_| may_wait) else {
@@ -130,21 +132,22 @@ impl<S: Stream<Item = Request> + Unpin> Appends<'_, S> {
         })
     }
 
-    /// openraft takes an answer for one to all messages that say no more, and lets the leader's lease begin when
-    /// the newest of them was sent. That one may not have arrived.
+    /// Returns whether a later request in flight ends at the same log ID. openraft treats one
+    /// response as acknowledging all such requests, and starts the leader's lease at the send time
+    /// of the newest, which may not have arrived.
     fn says_too_much(&self, answered: &Answered) -> bool {
         let mut awaited = self.awaited.iter();
         awaited.any(|(number, last)| *number > answered.number && *last == answered.last)
     }
 }
 
-/// Up to where the follower has everything once it has taken this.
+/// Returns the last log ID that the follower is known to have once it accepts `request`.
 fn last(request: &Request) -> Option<LogId> {
     let entry = request.entries.last();
     entry.map(|entry| entry.log_id).or(request.prev_log_id)
 }
 
-/// The next request; never any where none is wanted.
+/// Returns the next request, or stays pending if `requests` is `None`.
 async fn next(requests: Option<&mut (impl Stream<Item = Request> + Unpin)>) -> Option<Request> {
     match requests {
         Some(requests) => requests.next().await,

@@ -1,4 +1,4 @@
-//! What time it is, by the clock that all timers go by: a simulation moves both at once.
+//! The current time, taken from the timers' clock so that a simulation advances both together.
 
 use std::time::Instant;
 
@@ -9,7 +9,7 @@ pub(crate) fn now() -> Instant {
     tokio::time::Instant::now().into_std() - lag()
 }
 
-/// How far a clock is behind that stood still.
+/// Returns how far the clock lags after a pause. Always zero outside tests.
 #[cfg(not(test))]
 const fn lag() -> std::time::Duration {
     std::time::Duration::ZERO

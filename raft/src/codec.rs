@@ -1,5 +1,5 @@
-//! The bytes of a call between members. This module alone names the codec: its frames live no
-//! longer than a call, and both ends check the version byte in front.
+//! The wire format of calls between members. Only this module depends on the codec. Frames never
+//! outlive a call, and both sides check the leading version byte.
 
 use bincode::config::{Configuration, Limit, LittleEndian, Varint};
 use bytes::Bytes;
@@ -13,20 +13,20 @@ use serde::{Deserialize, Serialize};
 use crate::member::{Member, MemberId};
 use crate::types::{TypeConfig, Vote};
 
-/// Raised with every change of a frame's layout.
+/// Incremented whenever the frame layout changes.
 pub(crate) const VERSION: u8 = 1;
 
-/// Largest frame: a message of entries (1 MiB, or one entry of up to 8 MiB) and room to spare.
+/// Maximum frame size. Fits an append request (1 MiB, or one entry of up to 8 MiB) with headroom.
 pub(crate) const FRAME_BYTES: usize = 16 << 20;
 
 type Settings = Configuration<LittleEndian, Varint, Limit<FRAME_BYTES>>;
 
 const SETTINGS: Settings = bincode::config::standard().with_limit::<FRAME_BYTES>();
 
-/// What one member asks another.
+/// A request from one member to another.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Request {
-    /// Whom the sender meant: an address may have passed to somebody else.
+    /// The intended recipient. Its address may have been reassigned to another member.
     pub(crate) to: MemberId,
     pub(crate) from: MemberId,
     pub(crate) ask: Ask,
@@ -42,12 +42,12 @@ pub(crate) enum Ask {
     ReadIndex,
 }
 
-/// A piece of a snapshot file. Pieces are sent in order, one at a time.
+/// A chunk of a snapshot file. Chunks are sent in order, one at a time.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct SnapshotPiece {
-    /// The sender's, which leads.
+    /// The vote of the sending leader.
     pub(crate) vote: Vote,
-    /// Tells one transmission from another.
+    /// Identifies the transfer that this chunk belongs to.
     pub(crate) transfer: u64,
     pub(crate) offset: u64,
     pub(crate) total: u64,
@@ -62,7 +62,7 @@ pub(crate) enum Answer {
         accepted: bool,
         reason: String,
     },
-    /// The piece is kept; the next one begins here.
+    /// The chunk was stored. `next` is the offset of the next one.
     SnapshotPiece {
         next: u64,
     },
@@ -71,7 +71,7 @@ pub(crate) enum Answer {
     Refused(Refusal),
 }
 
-/// Why a member does not do what it was asked.
+/// The reason why a member refused a request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub(crate) enum Refusal {
     #[error("the request is malformed")]
@@ -92,7 +92,7 @@ pub(crate) enum Refusal {
     Failed(String),
 }
 
-/// Why bytes are no frame.
+/// An error encoding or decoding a frame.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum CodecError {
     #[error("protocol version {0} is not spoken")]
@@ -189,7 +189,7 @@ mod tests {
 
     #[test]
     fn a_length_beyond_the_limit_is_refused_before_memory_is_taken() {
-        // An answer that refuses with a text of 2^40 bytes.
+        // A refusal whose message claims to be 2^40 bytes long.
         let mut bytes = vec![VERSION, 6, 7, 253];
         bytes.extend_from_slice(&(1u64 << 40).to_le_bytes());
         assert!(decode::<Answer>(&bytes).is_err());

@@ -1,4 +1,4 @@
-//! What a member is told at start.
+//! A member's startup configuration.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -12,38 +12,40 @@ use crate::seal::Sealing;
 #[derive(Clone, Debug)]
 pub struct Config<Dir = PathBuf> {
     pub id: MemberId,
-    /// Directory of the log and the snapshots; created if absent, locked while in use. Tests have it on
-    /// a disk that is not the machine's.
+    /// Directory for the log and the snapshots. Created if absent, and locked while in use. Tests
+    /// put it on a simulated disk.
     pub dir: Dir,
     pub timing: Timing,
-    /// After this many entries a snapshot is taken, unless the last one holds more than was written to the log
-    /// since: then it waits for another so many.
+    /// Number of entries between snapshots. If the log has grown by less than the size of the last
+    /// snapshot, the next one is postponed by another interval.
     pub snapshot_every: u64,
-    /// Entries kept behind a snapshot, so that a member that lags a little needs no snapshot.
+    /// Number of entries retained behind a snapshot, so that a slightly lagging member can catch up
+    /// from the log.
     pub keep_behind: u64,
-    /// A log segment is closed at this size, and later deleted as a whole.
+    /// Size at which a log segment is closed. Segments are deleted whole.
     pub segment_bytes: u64,
-    /// What the log and the snapshots are sealed with; `None` leaves them readable for whoever has
-    /// the disk.
+    /// Encryption for the log and the snapshots. `None` stores them in plain text.
     pub sealing: Option<Sealing>,
 }
 
-/// How fast a silent leader is replaced. All members should have the same.
+/// Heartbeat and election timing. All members should use the same values.
 ///
-/// A member gives no vote for `lease` after it last heard a leader. A follower that hears its leader regularly
-/// stands for election right after that: a failover costs `lease`, some round trips and two disk flushes. One
-/// that does not waits for longer, up to `election_max`.
+/// A member grants no vote for `lease` after the last message from a leader. If heartbeats have
+/// been regular, a follower starts an election right after that, so a failover takes `lease`, a few
+/// round trips and two disk flushes. If they have been irregular, it waits longer, up to
+/// `election_max`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timing {
-    /// Between two signs of life of a leader that has nothing else to say. Three fit into `lease`.
+    /// Interval between an idle leader's heartbeats. At most a third of `lease`.
     pub heartbeat: Duration,
     pub lease: Duration,
-    /// At least twice `lease`. A vote that takes longer, for its member's disk is slow, is given in vain.
+    /// Longest election timeout; at least twice `lease`. A vote that takes longer, because of a
+    /// slow disk, is not counted.
     pub election_max: Duration,
 }
 
 impl Timing {
-    /// Members in one building: failover in about 200 ms.
+    /// Timing for a local network: failover in about 200 ms.
     pub const fn lan() -> Self {
         Self {
             heartbeat: Duration::from_millis(50),
@@ -52,7 +54,7 @@ impl Timing {
         }
     }
 
-    /// Members on different continents: round trips up to 300 ms, failover in about 2 s.
+    /// Timing for members on different continents: round trips up to 300 ms, failover in about 2 s.
     pub const fn wan() -> Self {
         Self {
             heartbeat: Duration::from_millis(400),
@@ -61,43 +63,45 @@ impl Timing {
         }
     }
 
-    /// How long a piece of work with a quorum may take before its caller is told something.
+    /// Returns the timeout for an operation that needs a quorum.
     pub(crate) fn patience(&self) -> Duration {
         (self.election_max * 10).clamp(Duration::from_secs(5), Duration::from_secs(60))
     }
 
-    /// Deadline of a call that carries entries: long enough for a slow disk, short enough that a
-    /// call into the void does not hold up what follows it.
+    /// Returns the deadline for an append call. It allows for a slow disk, but is short enough that
+    /// a lost call does not stall the following ones.
     pub(crate) fn append_deadline(&self, bytes: usize) -> Duration {
         let transmission = Duration::from_micros(bytes as u64);
         (self.election_max * 3 / 2).max(Duration::from_millis(500)) + transmission
     }
 
-    /// Deadline of a call whose answer takes some work.
+    /// Returns the deadline for a call that takes the receiver some time to process.
     pub(crate) fn bulk_deadline(&self) -> Duration {
         (self.election_max * 5).clamp(Duration::from_secs(1), Duration::from_secs(20))
     }
 
-    /// Deadline of a call that carries a piece of a snapshot, after which the other side installs so many bytes.
+    /// Returns the deadline for sending a snapshot chunk after which the receiver installs
+    /// `installed_bytes`.
     ///
-    /// Until there is an answer the member gets nothing else, so that one lost message must not cost much
-    /// more than an installation. Who was only slow answers at once when the snapshot is sent again.
+    /// The member receives nothing else until it responds, so a lost message must not cost much
+    /// more than an installation. A member that was merely slow responds immediately when the
+    /// snapshot is resent.
     pub(crate) fn snapshot_deadline(&self, installed_bytes: u64) -> Duration {
         self.bulk_deadline() * 2 + Duration::from_micros(installed_bytes)
     }
 
-    /// How old a quorum's acknowledgement may be for a read to rest on it.
+    /// Returns the maximum age of a quorum acknowledgement that a lease read may rely on.
     ///
-    /// Strictly inside the time in which no follower can have helped another leader, also one
-    /// that restarted in between; the remaining quarter is for clocks that run unevenly. It does not rest on
-    /// `lease`, so that members may differ in that for a while.
+    /// This is strictly less than the time in which no follower can have voted for another leader,
+    /// even after a restart. The remaining quarter allows for clock drift. It does not depend on
+    /// `lease`, so members may temporarily differ in that setting.
     pub(crate) fn read_lease(&self) -> Duration {
         self.heartbeat * 9 / 4
     }
 }
 
 impl<Dir: Into<DiskPath>> Config<Dir> {
-    /// The same, with a directory that knows its disk.
+    /// Converts the directory to a `DiskPath`.
     pub(crate) fn on_disk(self) -> Config<DiskPath> {
         Config {
             id: self.id,
@@ -117,8 +121,8 @@ impl Config<DiskPath> {
         let longest = millis(self.timing.election_max);
         let config = openraft::Config {
             cluster_name: "raft".into(),
-            // What remains of openraft's own times is how long it waits for an answer to a heartbeat and to a
-            // request for a vote, and a lease that `serve` overrules.
+            // With ticks disabled, openraft uses these values only as timeouts for heartbeats and
+            // vote requests, and for a lease that `serve` overrides.
             enable_tick: false,
             heartbeat_interval: millis(self.timing.lease),
             election_timeout_min: longest.saturating_sub(1),
@@ -129,14 +133,13 @@ impl Config<DiskPath> {
             max_in_snapshot_log_to_keep: self.keep_behind,
             purge_batch_size: 64,
             replication_lag_threshold: 1024,
-            // A leader that is heard but does not hear anybody falls silent, so that another can lead.
+            // A leader that can send but not receive stops sending, so that another can be elected.
             quorum_loss_probe_interval: Some(longest * 2),
-            // A leader sends entries before they are on its own disk. If it crashed and led on in
-            // the same term it could give the same position to another entry, so it must be
-            // elected anew.
+            // A leader sends entries before they are on its own disk. If it resumed the same term
+            // after a crash, it could assign one index to two entries, so it must be re-elected.
             enable_leader_restore: Some(false),
-            // A member whose disk went back to an older state gets again what it lost: see `serve`.
-            // Otherwise it would stay behind until another leads.
+            // Resend lost entries to a member whose disk was rolled back (see `serve`). Otherwise
+            // it would stay behind until the leader changes.
             allow_log_reversion: Some(true),
             ..openraft::Config::default()
         };

@@ -1,4 +1,4 @@
-//! openraft's own suite for stores, run against ours.
+//! Runs openraft's storage conformance suite against our log and driver.
 
 use std::io;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::snapshot::SnapshotStore;
 use crate::threads::Worker;
 use crate::types::TypeConfig;
 
-/// Counts what it applied.
+/// A state machine that counts applied entries.
 struct Count(u64);
 
 impl Machine for Count {
@@ -54,7 +54,7 @@ impl StoreBuilder<TypeConfig, Log, Driver, TempDir> for Fresh {
             seal: Seal::new(&[1; 32]),
             former: Former::Nothing,
         };
-        // Segments of one batch each, so that every test crosses their borders.
+        // One batch per segment, so that every test crosses segment boundaries.
         let (log, _) = Log::open(&log_dir, 1, Some(&sealing)).unwrap();
         let snapshots = Arc::new(SnapshotStore::open(&snapshot_dir, 0, Some(&sealing)).unwrap());
         let (applied, _) = watch::channel(0);

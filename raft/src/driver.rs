@@ -1,8 +1,8 @@
-//! The machine on a thread of its own, and what openraft sees of it.
+//! Runs the state machine on its own thread and adapts it to openraft.
 //!
-//! openraft's task hands over batches and waits; the machine's thread applies them, lets the
-//! machine publish, says how far it is, and answers the proposers. A snapshot is captured there
-//! and encoded elsewhere, so that neither it nor a slow `apply` holds up a heartbeat.
+//! openraft's task sends batches and waits. The machine's thread applies them, lets the machine
+//! publish, reports the applied index and replies to the proposers. Snapshots are captured on that
+//! thread and encoded on another, so neither a snapshot nor a slow `apply` delays a heartbeat.
 
 use std::io;
 use std::sync::{Arc, Mutex};
@@ -20,17 +20,17 @@ use crate::snapshot::{SnapshotFile, SnapshotStore};
 use crate::threads::blocking;
 use crate::types::{Entry, LogId, Payload, Reply, SnapshotMeta, StoredMembership, TypeConfig};
 
-/// Entries handed to the machine at once.
+/// Maximum number of entries applied in one batch.
 const BATCH: usize = 1024;
 
-/// What the log may hold beyond a snapshot before another one is taken, however large the state is: a start
-/// reads all of it, and where each entry lies is kept in memory.
+/// Log growth that triggers a snapshot regardless of the state's size. Startup reads the whole log,
+/// and the location of each entry is kept in memory.
 const MOST_ENTRIES: u64 = 50_000;
 const MOST_BYTES: u64 = 64 << 20;
 
 type Encode = Box<dyn FnOnce() -> io::Result<Vec<u8>> + Send>;
 
-/// One piece of work for the machine's thread.
+/// A job for the state machine's thread.
 enum Job {
     Apply {
         entries: Vec<(Entry, Option<ApplyResponder<TypeConfig>>)>,
@@ -46,14 +46,14 @@ enum Job {
     },
 }
 
-/// The machine's end: runs on its thread until the driver is gone.
+/// The state machine's side. Runs on its thread until the driver is dropped.
 pub(crate) struct Engine<M> {
     machine: M,
     jobs: mpsc::Receiver<Job>,
     applied: watch::Sender<u64>,
 }
 
-/// openraft's end.
+/// openraft's side of the state machine.
 #[derive(Debug)]
 pub(crate) struct Driver {
     jobs: mpsc::Sender<Job>,
@@ -63,19 +63,19 @@ pub(crate) struct Driver {
     since_snapshot: Since,
 }
 
-/// What there was since a snapshot was begun or installed.
+/// Log growth since a snapshot was last started or installed.
 #[derive(Debug, Default)]
 struct Since {
     entries: u64,
-    /// In the log.
+    /// Size of those entries in the log.
     bytes: u64,
-    /// Whether somebody has asked for another one.
+    /// Whether a snapshot was explicitly requested.
     is_asked: bool,
 }
 
 impl Since {
-    /// Whether another snapshot is worth what it costs. It writes the whole state again, so that waits until
-    /// about as much was written to the log.
+    /// Returns whether another snapshot is worth its cost. A snapshot rewrites the whole state, so
+    /// it waits until the log has grown by about as much.
     const fn is_enough(&self, snapshot_bytes: u64) -> bool {
         self.is_asked
             || self.entries >= MOST_ENTRIES
@@ -84,7 +84,7 @@ impl Since {
     }
 }
 
-/// Connects a machine to openraft. `applied` gets the index of the last applied entry.
+/// Connects a state machine to openraft. `applied` receives the index of the last applied entry.
 pub(crate) fn connect<M: Machine>(
     machine: M,
     snapshots: Arc<SnapshotStore>,
@@ -111,7 +111,7 @@ impl<M: Machine> Engine<M> {
         while let Some(job) = self.jobs.recv().await {
             match job {
                 Job::Apply { entries, done } => {
-                    // Whoever does not wait any more is stopping.
+                    // The receiver is dropped only during shutdown.
                     let _ = done.send(self.apply(entries));
                 }
                 Job::Capture { done } => {
@@ -133,7 +133,7 @@ impl<M: Machine> Engine<M> {
         }
     }
 
-    /// Up to the first entry that the machine does not take.
+    /// Applies entries in order, stopping at the first one that the machine rejects.
     fn apply(
         &mut self,
         entries: Vec<(Entry, Option<ApplyResponder<TypeConfig>>)>,
@@ -159,7 +159,7 @@ impl<M: Machine> Engine<M> {
             self.machine.published(index);
             self.applied.send_replace(index);
         }
-        // Whoever carries a batch waits for its first reply: it is woken once, and finds them all.
+        // A batch's task waits for its first reply. Sending that one last wakes the task only once.
         for (responder, reply) in replies.into_iter().rev() {
             responder.send(Reply(reply));
         }
@@ -168,7 +168,7 @@ impl<M: Machine> Engine<M> {
 }
 
 impl Driver {
-    /// Has the next snapshot taken whatever it costs.
+    /// Forces the next snapshot, regardless of log growth.
     pub(crate) fn ask_for_snapshot(&mut self) {
         self.since_snapshot.is_asked = true;
     }
@@ -182,7 +182,7 @@ impl Driver {
         outcome.await.map_err(|_| gone())
     }
 
-    /// The description of a snapshot of the state as it is now.
+    /// Returns the metadata for a snapshot of the current state.
     fn meta(&self) -> SnapshotMeta {
         SnapshotMeta {
             last_log_id: self.last_applied,
@@ -219,7 +219,8 @@ impl RaftStateMachine<TypeConfig> for Driver {
         Ok(())
     }
 
-    /// openraft asks every `snapshot_every` entries, and when [`Raft`](crate::Raft) is asked for a snapshot.
+    /// Called by openraft every `snapshot_every` entries, and when a snapshot is requested through
+    /// [`Raft`](crate::Raft).
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
         let newest = self.snapshots.newest();
         let newest_bytes = newest.map_or(0, |(_, snapshot)| snapshot.bytes());
@@ -275,7 +276,7 @@ impl RaftStateMachine<TypeConfig> for Driver {
 
 /// Turns a captured state into a snapshot file.
 pub(crate) struct Builder {
-    /// `None` once built. The lock is there for `Sync` only.
+    /// `None` once built. The mutex exists only to make the type `Sync`.
     encode: Mutex<Option<io::Result<Encode>>>,
     meta: SnapshotMeta,
     snapshots: Arc<SnapshotStore>,

@@ -1,11 +1,11 @@
-//! The errors of the public operations: one enum for each, for callers to branch on.
+//! Error types, one enum per public operation, so that callers can match on them.
 
 use std::io;
 use std::path::PathBuf;
 
 use crate::member::{Member, MemberId};
 
-/// Why a member does not start.
+/// An error starting a member.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     #[error("cannot use {path}")]
@@ -24,7 +24,7 @@ pub enum StartError {
         found: MemberId,
         asked: MemberId,
     },
-    /// The disk lost something this member had promised to keep.
+    /// The disk lost data that this member had acknowledged.
     #[error(
         "{file} is damaged at offset {offset}: {what}. This member may have lost entries that it \
          had acknowledged, so it must not take part as it is. If the cluster has other members, \
@@ -42,7 +42,7 @@ pub enum StartError {
     Stopped(String),
 }
 
-/// Why a cluster of one was not formed.
+/// An error initializing a single-member cluster.
 #[derive(Clone, Debug, thiserror::Error, PartialEq, Eq)]
 pub enum InitializeError {
     #[error("this member already belongs to a cluster")]
@@ -55,19 +55,20 @@ pub enum InitializeError {
     Stopped(String),
 }
 
-/// Why a proposal has no reply.
+/// An error proposing an entry.
 #[derive(Clone, Debug, thiserror::Error, PartialEq, Eq)]
 pub enum ProposeError {
-    /// Not applied. Ask `leader` if it is known.
+    /// Not applied. Retry on `leader` if it is known.
     #[error("not the leader")]
     NotLeader { leader: Option<Member> },
     /// Not applied: this leader has no quorum at the moment.
     #[error("no quorum of members answers")]
     NoQuorum,
-    /// Not applied: more work was queued than could be taken in time.
+    /// Not applied: the queue was too long to accept the proposal in time.
     #[error("too many proposals are waiting")]
     Busy,
-    /// May have been applied, may still be applied, or never: look it up.
+    /// The entry may have been applied, may be applied later, or may be lost. Read the state to
+    /// find out.
     #[error("the outcome is unknown")]
     Unknown,
     /// Not applied.
@@ -78,7 +79,7 @@ pub enum ProposeError {
     Stopped,
 }
 
-/// Why a read cannot be linearizable here and now.
+/// An error establishing a linearizable read.
 #[derive(Clone, Debug, thiserror::Error, PartialEq, Eq)]
 pub enum ReadError {
     #[error("not the leader")]
@@ -91,7 +92,7 @@ pub enum ReadError {
     Stopped,
 }
 
-/// Why something waited for did not come.
+/// An error waiting for a condition.
 #[derive(Clone, Debug, thiserror::Error, PartialEq, Eq)]
 pub enum WaitError {
     #[error("not reached in time")]
@@ -100,7 +101,7 @@ pub enum WaitError {
     Stopped,
 }
 
-/// Why the set of members is not what was asked for.
+/// An error changing the membership.
 #[derive(Clone, Debug, thiserror::Error, PartialEq, Eq)]
 pub enum MembershipError {
     #[error("not the leader")]
@@ -113,14 +114,15 @@ pub enum MembershipError {
     IdInUse(MemberId),
     #[error("the last voter cannot be removed")]
     LastVoter,
-    /// The change would leave a cluster that cannot decide, since `silent` members do not answer.
+    /// The change would leave the cluster without a quorum, because the `silent` members are
+    /// unresponsive.
     #[error("the change would leave no quorum: members {silent:?} do not answer")]
     WouldLoseQuorum { silent: Vec<MemberId> },
     #[error("member {0} did not catch up in time")]
     NotCaughtUp(MemberId),
     #[error("leadership could not be handed over in time")]
     TransferFailed,
-    /// The change may have taken effect, or may still do so: look at the members.
+    /// The change may have taken effect, or may still do so. Check the membership.
     #[error("the outcome is unknown")]
     Unknown,
     #[error("refused: {0}")]

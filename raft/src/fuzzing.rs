@@ -1,5 +1,6 @@
-//! Doors to this crate's own decoders, for `tests/fuzz` alone. Each takes any bytes and gives `None` where they
-//! are not understood. Where they are, it writes them again, and panics if that reads as something else.
+//! Entry points to this crate's decoders, used only by `tests/fuzz`. Each accepts arbitrary bytes
+//! and returns `None` if they do not decode. Otherwise it re-encodes the value and panics if the
+//! round trip changes it.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -9,7 +10,7 @@ use crate::log::payload;
 
 pub use crate::log::fuzzing::log_segment;
 
-/// What one member asks another.
+/// Round-trips a request between members.
 pub fn request(bytes: &[u8]) -> Option<()> {
     again::<Request>(bytes)
 }
@@ -18,7 +19,7 @@ pub fn answer(bytes: &[u8]) -> Option<()> {
     again::<Answer>(bytes)
 }
 
-/// What stands before a snapshot.
+/// Round-trips a snapshot's metadata.
 pub fn snapshot_description(bytes: &[u8]) -> Option<()> {
     let meta = payload::decode_meta(bytes).ok()?;
     let mut written = Vec::new();

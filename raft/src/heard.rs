@@ -1,5 +1,5 @@
-//! What a member knows from its leaders: since when they are silent, whether that is unusual, and what it owes
-//! them. Pure: what time it is comes from outside.
+//! Tracks contact with the leader: when its last message arrived, which gaps are normal, and
+//! whether its lease may still rely on this member. Pure: the caller supplies the time.
 
 use std::time::{Duration, Instant};
 
@@ -7,41 +7,43 @@ use crate::config::Timing;
 use crate::member::MemberId;
 use crate::types::LogId;
 
-/// Silences count for between one and two of these.
+/// Length of one window of gap history. A gap is remembered for one to two windows.
 const MEMORY: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
 pub(crate) struct Heard {
     began: Instant,
-    /// When a leader last said something, taken or not.
+    /// When a leader's message last arrived, whether or not it was accepted.
     spoken: Option<Instant>,
-    /// When one last said something that was taken.
+    /// When a leader's message was last accepted.
     pub(crate) at: Option<Instant>,
-    /// Who that was, and since when no other came between.
+    /// That leader, and since when this member has followed it without interruption.
     leader: Option<(MemberId, Instant)>,
-    /// The leader before, and when it was last heard.
+    /// The previous leader, and when its last message was accepted.
     former: Option<(MemberId, Instant)>,
-    /// The longest silences that were none for good, of this stretch of time and of the one before.
+    /// The longest gaps after which the leader was still alive, in the current and the previous
+    /// window.
     longest: [Duration; 2],
-    /// No longer one is ever borne.
+    /// The longest gap that is ever tolerated.
     borne: Duration,
     stretch_began: Instant,
-    /// Whether this member stands for election.
+    /// Whether this member is campaigning.
     pub(crate) stands: bool,
-    /// Whether another has found that no leader is to be heard, and that this member knows more than it does.
+    /// Whether another member has lost the leader and has a less recent log than this one.
     is_called: bool,
     pub(crate) is_deaf: bool,
     voted_for_itself: Option<Instant>,
-    /// Until then it leaves that to others, or lets its last attempt take its course.
+    /// This member does not campaign before this time, to give way to another candidate or to let
+    /// its last attempt finish.
     held_until: Instant,
-    /// The last entry that this member has acknowledged, if it is not here any more: its disk went back to an
-    /// older state, as with a machine's image. Until it has that again it does not ask for votes, and gives its
-    /// own only to who has it, for nobody else may.
+    /// The last entry that this member acknowledged, if a disk rollback (such as a restored VM
+    /// image) has lost it. Until the entry is back, the member does not campaign, and votes only
+    /// for candidates that have the entry, because no other may win.
     pub(crate) lost: Option<LogId>,
 }
 
 impl Heard {
-    /// Of a member that bears a leader's silence for as long as `borne`, and no longer.
+    /// Creates a tracker that tolerates gaps of at most `borne`.
     pub(crate) fn new(now: Instant, borne: Duration) -> Self {
         Self {
             began: now,
@@ -61,8 +63,8 @@ impl Heard {
         }
     }
 
-    /// Somebody speaks as the leader. To be told before that can be acknowledged, for its lease begins then. Says
-    /// whether it may be.
+    /// Records a message from a leader and returns whether it may be acknowledged. Must be called
+    /// before acknowledging, because that starts the leader's lease.
     pub(crate) fn speaks(&mut self, leader: MemberId, now: Instant) -> bool {
         if let Some(spoken) = self.spoken
             && self.leader.is_some_and(|(known, _)| known == leader)
@@ -74,8 +76,9 @@ impl Heard {
         !self.is_deaf
     }
 
-    /// This member is about to vote for itself, unless a leader spoke since that moment or a lease may still rest
-    /// on it. Until it has, it acknowledges nothing: a lease would begin that its vote breaks.
+    /// Prepares this member to vote for itself. Returns `false` if a leader's message has arrived
+    /// after `since`, or a lease may still rely on this member. Until the vote is cast it
+    /// acknowledges nothing, because that would start a lease which the vote violates.
     pub(crate) fn turns_deaf(&mut self, since: Instant, now: Instant, timing: &Timing) -> bool {
         self.is_deaf =
             self.is_silent_since(since) && self.is_over(now, timing) && self.lost.is_none();
@@ -85,13 +88,14 @@ impl Heard {
         self.is_deaf
     }
 
-    /// Whether this member may just have been elected, so that nobody had the time to acknowledge it.
+    /// Returns whether this member may have been elected too recently for any follower to have
+    /// acknowledged it.
     pub(crate) fn may_be_new(&self, now: Instant, timing: &Timing) -> bool {
         self.voted_for_itself
             .is_some_and(|voted| now.saturating_duration_since(voted) < timing.election_max * 2)
     }
 
-    /// What the leader said was taken, which waits for the disk.
+    /// Records that a leader's message was accepted, which may have waited for the disk.
     pub(crate) fn follows(&mut self, leader: MemberId, now: Instant) {
         if self.leader.is_none_or(|(known, _)| known != leader) {
             self.former = self.leader.map(|(id, _)| id).zip(self.at);
@@ -100,15 +104,16 @@ impl Heard {
         self.at = Some(now);
     }
 
-    /// Somebody spoke who leads no more. If it is the one that was given up last, it had only been silent.
+    /// Records a message from a deposed leader. If that is the previous leader, its timeout was
+    /// premature and counts as a gap.
     pub(crate) fn refuses(&mut self, leader: MemberId, now: Instant) {
         if let Some((_, at)) = self.former.take_if(|(former, _)| *former == leader) {
             self.remember(now - at, now);
         }
     }
 
-    /// Of a silence that was none for good. One that nobody would have waited for teaches nothing: it may also be a
-    /// lost leader's last words, which the network kept back.
+    /// Records a gap after which the leader was still alive. Gaps beyond the maximum are ignored,
+    /// because they may end with a lost leader's last packets, delayed by the network.
     fn remember(&mut self, silence: Duration, now: Instant) {
         if silence >= self.borne {
             return;
@@ -120,24 +125,25 @@ impl Heard {
         self.longest[0] = self.longest[0].max(silence);
     }
 
-    /// Whether no leader's lease can rest on this member any more.
+    /// Returns whether every leader lease that could rely on this member has expired.
     pub(crate) fn is_over(&self, now: Instant, timing: &Timing) -> bool {
         self.spoken
             .is_none_or(|spoken| now.saturating_duration_since(spoken) >= timing.lease)
     }
 
-    /// When this member stands for election, unless a leader speaks before. `turn` counts those that do so before
-    /// it, so that not all of them do at once. One that is alone waits for nobody, but for the lease of who led it
-    /// until then.
+    /// Returns when this member starts an election if no leader's message arrives first. `turn` is
+    /// the number of members that go before it, which staggers the candidates. A sole voter waits
+    /// only for the previous leader's lease.
     pub(crate) fn stands_at(&self, timing: &Timing, turn: u32, is_alone: bool) -> Option<Instant> {
         if self.lost.is_some() {
             return None;
         }
         let spoken = self.spoken.unwrap_or(self.began);
-        // Others heard the leader a moment later, and give no vote until then.
+        // Other members received the leader's last message slightly later, and refuse votes for
+        // that much longer.
         let at_least = timing.lease + timing.lease / 32;
         if self.is_called || is_alone {
-            // A leader may have spoken while the call came.
+            // A leader's message may have arrived at the same time as the other member's request.
             return Some((spoken + at_least).max(self.held_until));
         }
         let is_known = |since: Instant| spoken - since >= timing.election_max;
@@ -160,7 +166,8 @@ impl Heard {
         self.held_until = self.held_until.max(until);
     }
 
-    /// This member would vote for another, or has done so. Of two that stand at once, one goes on.
+    /// Postpones campaigning because this member granted a vote or pre-vote. Of two simultaneous
+    /// candidates, only one continues.
     pub(crate) fn yields(&mut self, goes_first: bool, until: Instant) {
         if goes_first || !self.stands {
             self.hold(until);
@@ -175,13 +182,13 @@ impl Heard {
         self.spoken.is_none_or(|spoken| spoken <= moment)
     }
 
-    /// This member does not stand any more, and not again before then.
+    /// Ends the campaign and postpones the next one until `until`.
     pub(crate) fn stood(&mut self, until: Instant) {
         self.stands = false;
         self.hold(until);
     }
 
-    /// Whether who began to stand at that moment still has a reason to.
+    /// Returns whether a campaign that started at `since` should continue.
     pub(crate) fn may_go_on(&self, since: Instant) -> bool {
         self.is_silent_since(since) && self.held_until <= since && self.lost.is_none()
     }
@@ -193,7 +200,7 @@ mod tests {
 
     const TIMING: Timing = Timing::lan();
 
-    /// A member that has heard a leader at these distances, and how long it then bears its silence.
+    /// Returns the election timeout after leader messages that arrived with these gaps.
     fn patience(silences_ms: impl IntoIterator<Item = u64>) -> Duration {
         let mut now = Instant::now();
         let mut heard = Heard::new(now, TIMING.election_max);
@@ -229,7 +236,8 @@ mod tests {
 
     #[test]
     fn a_leader_that_was_given_up_too_soon_is_borne_longer_next_time() {
-        // Leader 1 is followed by leader 2, and somebody who leads no more speaks after so many heartbeats of that.
+        // Leader 2 succeeds leader 1. A deposed leader's message arrives after `after` heartbeats
+        // of leader 2.
         let patience = |who, after| {
             let mut now = Instant::now();
             let mut heard = Heard::new(now, TIMING.election_max);
@@ -246,7 +254,7 @@ mod tests {
         };
         assert!(patience(3, 6) < TIMING.lease * 2);
         assert_eq!(patience(1, 6), TIMING.election_max);
-        // It was really gone.
+        // The gap exceeds the maximum, so the old leader really was lost.
         assert!(patience(1, 20) < TIMING.lease * 2);
     }
 
@@ -260,9 +268,9 @@ mod tests {
         hear(&mut heard, 1, now);
         let late = now + TIMING.election_max;
         assert_eq!(heard.stands_at(&TIMING, 0, false), Some(late));
-        // Nobody is left to be waited for, but who led may still read by this one's word.
+        // A sole voter still waits, because the old leader may hold a read lease that relies on it.
         assert_eq!(heard.stands_at(&TIMING, 0, true), Some(soon));
-        // The leader spoke just before the call was heard.
+        // A leader's message arrived just before the other member's request.
         heard.calls();
         assert_eq!(heard.stands_at(&TIMING, 0, false), Some(soon));
     }

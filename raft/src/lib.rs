@@ -1,32 +1,32 @@
-//! Bytes in consensus: a durable replicated log behind two small traits.
+//! A durable replicated log of opaque bytes.
 //!
-//! A program gives this crate a [`Machine`] (what the bytes mean) and a [`Transport`] (how bytes
-//! reach another member) and gets a [`Raft`]: `propose` puts bytes through a quorum's disks and
-//! returns what the machine answered, `read_barrier` makes a local read linearizable, and
-//! `status` tells who leads. The consensus algorithm itself is openraft; none of its types
-//! appears in a public signature, so that an upgrade of it touches this crate alone.
+//! The application provides a [`Machine`] (its state machine) and a [`Transport`] (its network) and
+//! gets a [`Raft`]. `propose` commits an entry to a quorum's disks and returns the machine's reply,
+//! `read_barrier` makes a local read linearizable, and `status` reports the leader. Consensus is
+//! implemented by openraft. None of its types appears in a public signature, so upgrading it
+//! affects only this crate.
 //!
 //! In reading order:
-//! - [`Machine`], [`Transport`], [`Config`], [`Status`] and the errors: the contract;
-//! - `raft`: the handle, `runner`: its threads; `propose`, `read`, `members`: its three verbs;
-//! - `heard` and `timekeeper`: when a leader is silent for too long, and what is done about it;
-//! - `serve` and `network`: the two ends of a call between members, `appends`: many of them in a row, `codec`:
-//!   the bytes;
-//! - `driver`: the machine on its own thread; `snapshot`: its state in files;
-//! - `disk`: what all files go through, and a disk for tests whose power can be cut;
-//! - `log`: the log on disk, and what is done about a torn or damaged one;
-//! - `rescue`: how one member goes on alone when a quorum is lost for good;
-//! - [`Seal`]: what keeps both from whoever has the disk only; `sealed_file`: a snapshot under it;
-//! - `types`: the instantiation of openraft;
-//! - `threads` and `clock`: where all of it runs and by which time, of which `tests/sim` has its own.
+//! - [`Machine`], [`Transport`], [`Config`], [`Status`] and the errors: the public interface;
+//! - `raft`: the handle; `runner`: its threads; `propose`, `read`, `members`: its operations;
+//! - `heard` and `timekeeper`: leader failure detection and the election timer;
+//! - `serve` and `network`: the server and client sides of a call between members; `appends`: the
+//!   replication stream; `codec`: the wire format;
+//! - `driver`: the state machine's thread; `snapshot`: snapshot files;
+//! - `disk`: the file system interface, and a simulated disk for power-cut tests;
+//! - `log`: the log on disk, and recovery from torn writes and corruption;
+//! - `rescue`: restarting from one member after a permanent loss of quorum;
+//! - [`Seal`]: encryption at rest for the log and snapshots; `sealed_file`: encrypted snapshots;
+//! - `types`: openraft's type configuration;
+//! - `threads` and `clock`: threads and time, which `tests/sim` replaces.
 //!
-//! openraft logs through `tracing`, under its own name: a line at `warn` for every heartbeat that
-//! fails and several at `info` for every one that is sent. A program does well to show `openraft` at
-//! `error` only; what matters is in [`Status`].
+//! openraft logs through `tracing` under its own target: one `warn` line for every failed heartbeat
+//! and several `info` lines for every one that is sent. Applications should filter `openraft` to
+//! `error`; [`Status`] has the relevant information.
 //!
-//! Invariants: nothing is acknowledged before it is on a quorum's disks; votes are on disk before
-//! they are given; a member whose disk lost what it promised does not start, or where only its leader can
-//! know, has it again before it does harm.
+//! Invariants: no write is acknowledged before it is on a quorum's disks. Votes are on disk before
+//! they are granted. A member whose disk lost acknowledged data refuses to start, or, if only the
+//! leader can detect the loss, gets the data back before it can do harm.
 
 mod appends;
 mod clock;

@@ -1,16 +1,16 @@
-//! Who takes part: used by every module, and by callers to name members.
+//! Member IDs and addresses.
 
 use serde::{Deserialize, Serialize};
 
-/// Number of a member. Never reused: a machine that joins again gets a new one.
+/// A member's ID. Never reused: a host that joins again gets a new one.
 pub type MemberId = u64;
 
 /// A member of the cluster, voter or learner.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
     pub id: MemberId,
-    /// The caller's own name for it (its node id); opaque here.
+    /// The application's name for the member (its node ID). Opaque to this crate.
     pub label: String,
-    /// `host:port`, handed to the [`Transport`](crate::Transport) as it is.
+    /// `host:port`, passed unchanged to the [`Transport`](crate::Transport).
     pub addr: String,
 }

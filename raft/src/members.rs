@@ -1,8 +1,8 @@
-//! Changes of who takes part, one at a time: join, leave, new address, another leader.
+//! Membership changes, one at a time: add, remove, change of address and leadership transfer.
 //!
-//! openraft does one step; what is here makes it safe to call: a learner is promoted once it has
-//! caught up, no change is begun that would leave a cluster without a quorum, a change that a
-//! crashed leader left half done is finished, and leadership moves before its holder goes.
+//! This module adds safety checks around openraft's single steps. A learner is promoted only after
+//! it has caught up. A change that would lose quorum is refused. A change that a crashed leader
+//! left incomplete is finished. Leadership is transferred before the leader is removed.
 
 mod step;
 
@@ -24,16 +24,16 @@ use crate::types::{Consensus, Contact, TypeConfig};
 
 type Change = ChangeMembers<MemberId, Contact>;
 
-/// Changes the membership, on behalf of any number of callers.
+/// Serializes membership changes from any number of callers.
 #[derive(Clone)]
 pub(crate) struct Members {
     id: MemberId,
     consensus: Consensus,
     timing: Timing,
     runtime: Handle,
-    /// One permit: whose turn it is.
+    /// A single permit, held by the change in progress.
     turn: Arc<Semaphore>,
-    /// Stops proposals while leadership moves.
+    /// Pauses proposals during a leadership transfer.
     pause: Arc<watch::Sender<bool>>,
 }
 
@@ -55,7 +55,7 @@ impl Members {
         }
     }
 
-    /// Adds a voter: first as a learner, then, once it has the log, with a vote.
+    /// Adds a member as a learner, and promotes it to voter once it has caught up.
     pub(crate) async fn add(
         &self,
         member: Member,
@@ -67,7 +67,7 @@ impl Members {
             .await
     }
 
-    /// Adds a member that follows but has no vote.
+    /// Adds a non-voting member.
     pub(crate) async fn add_learner(&self, member: Member) -> Result<(), MembershipError> {
         let this = self.clone();
         self.in_turn(self.timing.patience(), async move {
@@ -77,7 +77,7 @@ impl Members {
         .await
     }
 
-    /// Gives a learner a vote once it has caught up.
+    /// Promotes a learner to voter once it has caught up.
     pub(crate) async fn promote(
         &self,
         id: MemberId,
@@ -119,7 +119,7 @@ impl Members {
         .await
     }
 
-    /// Hands leadership to a voter, or to the one that is furthest.
+    /// Transfers leadership to `to`, or by default to the most up-to-date voter.
     pub(crate) async fn transfer(&self, to: Option<MemberId>) -> Result<(), MembershipError> {
         let this = self.clone();
         self.in_turn(
@@ -129,7 +129,7 @@ impl Members {
         .await
     }
 
-    /// Finishes what a crashed leader left half done. Runs as long as the member does.
+    /// Completes changes that a crashed leader left unfinished. Runs until the member stops.
     pub(crate) async fn finish_abandoned_changes(self, mut status: watch::Receiver<Status>) {
         let half_done = |status: &Status| status.is_leader() && status.changing;
         while status.wait_for(half_done).await.is_ok() {
@@ -146,7 +146,8 @@ impl Members {
         }
     }
 
-    /// Runs work when it is its turn, on the consensus runtime: it goes on if the caller leaves.
+    /// Runs `work` after earlier changes, on the consensus runtime. It continues if the caller is
+    /// cancelled.
     async fn in_turn(
         &self,
         limit: Duration,
@@ -177,7 +178,7 @@ impl Members {
         if let Err(MembershipError::NotCaughtUp(_) | MembershipError::WouldLoseQuorum { .. }) =
             &result
         {
-            // It did not become a member with a say, so it leaves nothing behind.
+            // The promotion failed, so remove the learner again.
             self.change(Change::RemoveNodes(BTreeSet::from([member.id])))
                 .await?;
         }
@@ -249,7 +250,7 @@ impl Members {
             None => self.best_successor(&status)?,
         };
         let _paused = Paused::new(&self.pause);
-        // Nothing new is proposed now, so the target can have all there is.
+        // Proposals are paused, so the target can catch up completely.
         let now = clock::now();
         self.until(self.timing.election_max * 3, |status| {
             let peer = status.peers.get(&target);
@@ -273,7 +274,7 @@ impl Members {
         Ok(())
     }
 
-    /// The voter that answers and is furthest; the lowest id among equals.
+    /// Returns the responsive voter with the longest log. Ties go to the lowest ID.
     fn best_successor(&self, status: &Status) -> Result<MemberId, MembershipError> {
         let lately = clock::now().checked_sub(self.timing.election_max * 2);
         let others = status.members.iter().map(|member| member.id);
@@ -287,14 +288,14 @@ impl Members {
             .ok_or(MembershipError::NoQuorum)
     }
 
-    /// Whether a member has acknowledged something that was sent to it since a moment.
+    /// Returns whether a member has acknowledged a message sent at or after `since`.
     fn answered(&self, status: &Status, id: MemberId, since: std::time::Instant) -> bool {
         let peer = status.peers.get(&id);
         id == self.id || peer.is_some_and(|peer| peer.last_ack.is_some_and(|at| at >= since))
     }
 
-    /// Refuses voters of whom too few answer. What they answered earlier does not count: the
-    /// change is decided by those who are there now.
+    /// Fails unless a majority of `voters` responds. Earlier responses do not count, because the
+    /// change must be committed by the members that are reachable now.
     async fn check_quorum(&self, voters: &BTreeSet<MemberId>) -> Result<(), MembershipError> {
         let now = clock::now();
         let silent = |status: &Status| -> BTreeSet<MemberId> {
@@ -311,7 +312,7 @@ impl Members {
     }
 }
 
-/// Holds proposals back until dropped.
+/// Pauses proposals until dropped.
 struct Paused<'a>(&'a watch::Sender<bool>);
 
 impl<'a> Paused<'a> {

@@ -1,5 +1,5 @@
-//! The calling end of the protocol: openraft's requests, made into frames and sent through the
-//! program's [`Transport`].
+//! The client side of the protocol. Encodes openraft's requests and sends them through the
+//! application's [`Transport`].
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -29,19 +29,20 @@ use crate::threads;
 use crate::transport::{CallKind, Transport};
 use crate::types::{Contact, Entry, Payload, TypeConfig, Vote};
 
-/// Bytes of a snapshot sent at once.
+/// Size of a snapshot chunk.
 const PIECE_BYTES: usize = 1 << 20;
 
-/// Makes links to other members.
+/// Creates links to other members.
 #[derive(Clone)]
 pub(crate) struct Network {
     from: MemberId,
     timing: Timing,
     transport: Arc<dyn Transport>,
     transfers: Arc<AtomicU64>,
-    /// Where members are by now. openraft makes a link once and keeps it when an address changes.
+    /// The source of current addresses. openraft creates a link once and keeps it when an address
+    /// changes.
     status: watch::Receiver<Status>,
-    /// The highest index that another member waits to hear is decided.
+    /// The highest index whose commit notification another member is waiting for.
     announced: watch::Sender<u64>,
 }
 
@@ -49,11 +50,11 @@ pub(crate) struct Network {
 pub(crate) struct Link {
     network: Network,
     to: Member,
-    /// What its appends are: entries, or heartbeats.
+    /// The kind of its append calls: entries or heartbeats.
     appends: CallKind,
 }
 
-/// Why a call had no useful answer.
+/// An error calling another member.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CallError {
     #[error(transparent)]
@@ -94,7 +95,7 @@ impl Network {
         });
     }
 
-    /// Asks a member and waits for its answer until the deadline.
+    /// Sends a request to a member and waits for the response until the deadline.
     pub(crate) async fn ask(
         &self,
         to: &Member,
@@ -149,10 +150,10 @@ impl Link {
         self.network.ask(&self.to, kind, ask, deadline).await
     }
 
-    /// Returns when an index beyond that one is announced.
+    /// Waits until an index greater than `index` is announced.
     pub(crate) async fn announced_beyond(&self, index: u64) {
         let mut announced = self.network.announced.subscribe();
-        // This link has a sender itself, so there is no error.
+        // This cannot fail, because the link itself holds a sender.
         let _ = announced.wait_for(|highest| *highest > index).await;
     }
 
@@ -190,7 +191,7 @@ impl Link {
         }
     }
 
-    /// Sends a snapshot piece by piece, from where the other side says it is.
+    /// Sends a snapshot in chunks, each from the offset that the receiver returned.
     async fn send_snapshot(
         &self,
         vote: Vote,
@@ -213,7 +214,7 @@ impl Link {
                 total,
                 bytes: bytes.into(),
             };
-            // With the last piece the other side installs, which takes its machine some time.
+            // After the last chunk the receiver installs the snapshot, which takes extra time.
             let installed_bytes = if last { total } else { 0 };
             let deadline = self.network.timing.snapshot_deadline(installed_bytes);
             match self
@@ -305,7 +306,8 @@ impl RaftNetworkV2<TypeConfig> for Link {
         }
     }
 
-    /// Retries soon after a short outage and rarely during a long one.
+    /// Returns an exponential backoff, so that retries are quick after a short outage and rare
+    /// during a long one.
     fn backoff(&self) -> Option<Backoff> {
         let first = self.network.timing.heartbeat / 2;
         let last = self.network.timing.election_max;
@@ -322,7 +324,7 @@ fn payload_bytes(entry: &Entry) -> usize {
     }
 }
 
-/// openraft backs off from a member that is unreachable, but not after other errors.
+/// Maps any error to `Unreachable`, the only one after which openraft backs off.
 fn unreachable(error: CallError) -> RPCError<TypeConfig> {
     RPCError::Unreachable(Unreachable::new(&error))
 }

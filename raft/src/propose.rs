@@ -1,8 +1,8 @@
-//! Proposals on their way to the log: many callers, one queue, few batches.
+//! Batches proposals from many callers through one queue.
 //!
-//! One task takes whatever waits and hands it over as one batch, when the batch before it is answered
-//! or has had [`GATHER`] for that; a task per batch carries the replies back. What the disk sees is grouped
-//! once more by the log's writer.
+//! One task submits all queued proposals as a batch, once the previous batch has completed or
+//! [`GATHER`] has elapsed. A task per batch delivers the replies. The log's writer batches the disk
+//! writes again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,41 +22,41 @@ use crate::read::leader_of;
 use crate::status::Status;
 use crate::types::{Consensus, Data, TypeConfig};
 
-/// Largest proposal.
+/// Maximum size of a proposal.
 pub const MAX_PROPOSAL_BYTES: usize = 8 << 20;
 
-/// Proposals that wait for the task.
+/// Capacity of the proposal queue.
 const QUEUE: usize = 4096;
 
-/// Proposals and bytes in one batch.
+/// Maximum number of proposals, and of bytes, in one batch.
 const BATCH: usize = 1024;
 const BATCH_BYTES: usize = 4 << 20;
 
-/// Bytes of proposals that were handed over and not answered, in units of 1 KiB.
+/// Maximum size of the proposals in flight, in units of 1 KiB.
 const IN_FLIGHT_UNITS: usize = 64 << 10;
 const UNIT_BYTES: usize = 1024;
 
-/// How long proposals wait for the batch before them. A follower gets one message of entries at a time, so they
-/// would wait for it anyway, and each small batch costs a flush and wakes every thread on its way. Where disks or
-/// links take longer than this, batches overlap.
+/// How long proposals wait for the previous batch. A follower receives one request with entries at
+/// a time, so they would wait for it anyway, and each small batch costs a flush and several thread
+/// wake-ups. With disks or links slower than this, batches overlap.
 const GATHER: Duration = Duration::from_millis(5);
 
-/// Pause before a batch is offered again to a leader that lacks a quorum for the moment.
+/// Delay before resubmitting a batch to a leader that temporarily lacks a quorum.
 const RETRY_PAUSE: Duration = Duration::from_millis(5);
 
-/// A proposal that went through.
+/// A proposal that was committed and applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Applied {
     pub index: u64,
     pub term: u64,
-    /// What the machine answered.
+    /// The state machine's reply.
     pub reply: Bytes,
 }
 
 type Outcome = Result<Applied, ProposeError>;
 type Results = BoxStream<'static, Result<WriteResult<TypeConfig>, Fatal<TypeConfig>>>;
 
-/// Where callers put proposals.
+/// The callers' end of the proposal queue.
 #[derive(Clone, Debug)]
 pub(crate) struct Proposer {
     queue: mpsc::Sender<Proposal>,
@@ -68,16 +68,16 @@ struct Proposal {
     reply: oneshot::Sender<Outcome>,
 }
 
-/// The task that empties the queue.
+/// The task that drains the queue.
 pub(crate) struct ProposeTask {
     queue: mpsc::Receiver<Proposal>,
     lane: Lane,
-    /// While true nothing is handed over: leadership is about to move.
+    /// While true, no batch is submitted, because leadership is being transferred.
     paused: watch::Receiver<bool>,
     in_flight: Arc<Semaphore>,
 }
 
-/// What a batch needs on its way.
+/// The context for submitting a batch and collecting its results.
 #[derive(Clone)]
 struct Lane {
     consensus: Consensus,
@@ -110,7 +110,7 @@ impl Proposer {
         (proposer, task)
     }
 
-    /// Puts data through consensus and returns the machine's reply.
+    /// Commits `data` and returns the state machine's reply.
     pub(crate) async fn propose(&self, data: Bytes) -> Outcome {
         if data.len() > MAX_PROPOSAL_BYTES {
             return Err(ProposeError::TooLarge {
@@ -132,8 +132,8 @@ impl Proposer {
                 }
             }
         }
-        // The task or its batch drops the sender only when the member stops: by then nobody
-        // knows how far the proposal got.
+        // The sender is dropped only when the member stops, and the proposal's outcome is then
+        // unknown.
         outcome.await.unwrap_or(Err(ProposeError::Unknown))
     }
 }
@@ -162,13 +162,13 @@ impl ProposeTask {
                 continue;
             };
             let carried = TypeConfig::spawn(self.lane.clone().carry(batch, results, room));
-            // It is carried on whether or not anybody waits.
+            // The batch's task keeps running after the timeout.
             let _ = tokio::time::timeout(GATHER, carried).await;
         }
     }
 }
 
-/// Takes proposals off the front, up to the size of a batch.
+/// Takes up to one batch of proposals from the front of `waiting`.
 fn take_batch(waiting: &mut Vec<Proposal>) -> Vec<Proposal> {
     let mut bytes = 0;
     let fitting = waiting.iter().take_while(|proposal| {
@@ -187,7 +187,7 @@ impl Lane {
         self.consensus.client_write_many(data).await
     }
 
-    /// Waits for the results of a batch and passes them on.
+    /// Waits for the results of a batch and delivers them to the proposers.
     async fn carry(
         mut self,
         mut batch: Vec<Proposal>,
@@ -201,7 +201,8 @@ impl Lane {
             if refused.is_empty() {
                 return;
             }
-            // Not appended, as the leader's lease is over: it may be back in a moment.
+            // These were not appended, because the leader's lease has expired. It may be renewed
+            // shortly.
             if Instant::now() >= retry_until {
                 for proposal in refused {
                     proposal.answer(Err(ProposeError::NoQuorum));
@@ -222,7 +223,8 @@ impl Lane {
         }
     }
 
-    /// Answers the proposals of a batch; returns those that were refused for want of a lease.
+    /// Replies to a batch's proposals, and returns those that were refused because the lease had
+    /// expired.
     async fn collect(
         &mut self,
         batch: Vec<Proposal>,
@@ -235,7 +237,7 @@ impl Lane {
         let mut late = std::pin::pin!(tokio::time::sleep_until(give_up));
         while waiting.len() > 0 {
             let result = tokio::select! {
-                // Without a drawn order, so that simulations repeat themselves.
+                // A fixed polling order keeps simulations deterministic.
                 biased;
                 result = results.next() => result,
                 () = &mut lost => None,
@@ -260,7 +262,8 @@ impl Lane {
                         leader: leader_of(forward),
                     }));
                 }
-                // Appended, and then discarded or left behind: another leader may still have it.
+                // The entry was appended and then discarded or abandoned. Another leader may still
+                // commit it.
                 Some(Ok(Err(_)) | Err(_)) => proposal.answer(Err(ProposeError::Unknown)),
                 None => {
                     proposal.answer(Err(ProposeError::Unknown));
@@ -276,18 +279,18 @@ impl Lane {
 
 impl Proposal {
     fn answer(self, outcome: Outcome) {
-        // Whoever does not wait any more has no use for it.
+        // The caller may have stopped waiting.
         let _ = self.reply.send(outcome);
     }
 }
 
-/// Ends a while after this member stopped leading: the new leader mostly keeps what the old one
-/// had appended, and then the outcome is known after all.
+/// Resolves some time after this member loses leadership. The new leader usually keeps the old
+/// leader's entries, so the delay lets their outcomes become known.
 async fn leadership_lost(mut status: watch::Receiver<Status>, timing: Timing) {
     loop {
         let _ = status.wait_for(|status| !status.is_leader()).await;
         tokio::time::sleep(timing.election_max * 3).await;
-        // The status may have lagged behind an election that was just won.
+        // The status may have lagged behind an election that this member had just won.
         if !status.borrow().is_leader() {
             return;
         }

@@ -1,8 +1,8 @@
-//! The handle: what starts a member, what its owner can ask of it, and how it stops.
+//! The public handle: starting a member, its operations, and shutdown.
 //!
-//! Consensus has a thread and a single-threaded runtime of its own, at a raised priority, so that
-//! other work of the process delays no heartbeat. The log's writer and the machine have a thread
-//! each. All of them end with [`Raft::shutdown`], or when the last handle is dropped.
+//! Consensus runs on its own thread and single-threaded runtime at a raised priority, so that other
+//! work in the process cannot delay heartbeats. The log's writer and the state machine have one
+//! thread each. All of them exit on [`Raft::shutdown`], or when the last handle is dropped.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -31,7 +31,7 @@ use crate::store_dir::at;
 use crate::transport::Transport;
 use crate::types::Contact;
 
-/// A running member. Clones are handles to the same one.
+/// A handle to a running member. Clones refer to the same member.
 #[derive(Clone)]
 pub struct Raft {
     inner: Arc<Inner>,
@@ -44,8 +44,8 @@ struct Inner {
 }
 
 impl Raft {
-    /// Starts a member: recovers its directory, replays what it knows to be committed, and takes
-    /// part in the cluster if it belongs to one already.
+    /// Starts a member. It recovers its directory, replays the entries that it knows to be
+    /// committed, and rejoins its cluster if it has one.
     pub async fn start(
         config: Config<impl Into<DiskPath>>,
         machine: impl Machine,
@@ -70,7 +70,7 @@ impl Raft {
         })
     }
 
-    /// Forms a cluster of this one member. Returns when it takes proposals.
+    /// Forms a cluster with this member as its only voter. Returns once it accepts proposals.
     pub async fn initialize(&self, first: Member) -> Result<(), InitializeError> {
         let parts = &self.inner.parts;
         if first.id != parts.server.id {
@@ -92,7 +92,8 @@ impl Raft {
             Ok(Err(_)) => return Err(InitializeError::Stopped("while starting".into())),
             Err(_) => return Err(InitializeError::TimedOut),
         }
-        // Entry 0 is the membership; entry 1 is the leader's own, after which all else may come.
+        // Entry 0 is the membership, and entry 1 is the leader's blank entry. Proposals come after
+        // that.
         match self.wait_applied(1, patience).await {
             Ok(()) => Ok(()),
             Err(WaitError::Stopped) => Err(InitializeError::Stopped("while starting".into())),
@@ -100,7 +101,8 @@ impl Raft {
         }
     }
 
-    /// Answers a call that another member made through its [`Transport`].
+    /// Handles a request that another member sent through its [`Transport`], and returns the
+    /// response.
     pub async fn serve(&self, request: Bytes) -> Bytes {
         let answer = self.inner.parts.server.serve(request);
         self.while_running(answer)
@@ -108,8 +110,8 @@ impl Raft {
             .unwrap_or_else(serve::refuse_as_stopped)
     }
 
-    /// Puts data through consensus; returns once it is on a quorum's disks and applied here, with
-    /// the machine's reply. Concurrent proposals share log writes and disk flushes.
+    /// Proposes `data` and returns the state machine's reply, once the entry is on a quorum's disks
+    /// and applied locally. Concurrent proposals share log writes and disk flushes.
     pub async fn propose(&self, data: Bytes) -> Result<Applied, ProposeError> {
         let outcome = self.inner.parts.proposer.propose(data);
         self.while_running(outcome)
@@ -117,25 +119,28 @@ impl Raft {
             .unwrap_or(Err(ProposeError::Unknown))
     }
 
-    /// On the leader: tells followers at once that this index is decided, for one of them waits to apply it.
-    /// Otherwise they hear of it with the next entries, or a millisecond or two later.
+    /// On the leader: notifies followers immediately that `index` is committed, because one of them
+    /// is waiting to apply it. Otherwise they learn of it with the next entries, or a millisecond
+    /// or two later.
     pub fn announce(&self, index: u64) {
         self.inner.parts.reader.network.announce(index);
     }
 
-    /// On the leader: returns once the local machine shows every write acknowledged so far. Rests
-    /// on the leader's lease while that is fresh, on a round trip to a quorum otherwise.
+    /// On the leader: waits until the local state machine reflects every write acknowledged so far.
+    /// Uses the leader's lease if it is valid, and a round trip to a quorum otherwise.
     pub async fn read_barrier(&self) -> Result<u64, ReadError> {
         self.read(self.inner.parts.reader.barrier()).await
     }
 
-    /// Like [`read_barrier`](Self::read_barrier), but always with a round trip, on no clock.
+    /// Like [`read_barrier`](Self::read_barrier), but always makes the round trip, so it does not
+    /// depend on clocks.
     pub async fn read_barrier_confirmed(&self) -> Result<u64, ReadError> {
         self.read(self.inner.parts.reader.confirm()).await
     }
 
-    /// Like [`read_barrier`](Self::read_barrier), on any member: asks the leader how far the local
-    /// machine must be, and waits for that. Where another comes to lead meanwhile, the error names it: ask again.
+    /// Like [`read_barrier`](Self::read_barrier), but works on any member. Gets a read index from
+    /// the leader and waits for the local state machine to reach it. If the leader changes
+    /// meanwhile, the error names the new one and the caller should retry.
     pub async fn read_barrier_anywhere(&self) -> Result<u64, ReadError> {
         let status = self.inner.parts.status.clone();
         self.read(self.inner.parts.reader.barrier_anywhere(status))
@@ -150,8 +155,9 @@ impl Raft {
         reached.unwrap_or(Err(ReadError::Stopped))
     }
 
-    /// What comes of a question to this member's threads; `None` if they end first. The channels between do not
-    /// always tell: what is put into one while its other end goes away may stay there, and is never answered.
+    /// Awaits a request to this member's threads, or returns `None` if they exit first. The
+    /// channels do not always report that: a message sent while the receiver is being dropped may
+    /// stay queued and never get a reply.
     async fn while_running<T>(&self, question: impl Future<Output = T>) -> Option<T> {
         let mut stopped = self.inner.stopped.clone();
         tokio::select! {
@@ -161,13 +167,13 @@ impl Raft {
         }
     }
 
-    /// Waits until the local machine has applied an index.
+    /// Waits until the local state machine has applied `index`.
     pub async fn wait_applied(&self, index: u64, deadline: Duration) -> Result<(), WaitError> {
         self.inner.parts.reader.wait_applied(index, deadline).await
     }
 
-    /// Waits until the machine shows at least what it showed before this member last stopped.
-    /// Until then a read that is not behind a barrier may go back in time.
+    /// Waits until the state machine has caught up with its state before the last shutdown. Until
+    /// then, a read without a barrier may return older data than an earlier read did.
     pub async fn wait_recovered(&self, deadline: Duration) -> Result<(), WaitError> {
         let recovered = self.inner.parts.consensus.wait_for_recovery(Some(deadline));
         match recovered.await {
@@ -184,15 +190,16 @@ impl Raft {
             0 => None,
             index => Some(index),
         });
-        // After a panic openraft says nothing of it.
+        // openraft's metrics do not report a panic.
         if status.failed.is_none() {
             status.failed = parts.status.borrow().failed.clone();
         }
         status
     }
 
-    /// When this member last was in touch with the others: as the leader when a quorum answered it, else
-    /// when it heard a leader. What was written since may be unknown here.
+    /// Returns when this member was last in contact with the cluster: the last quorum
+    /// acknowledgement on the leader, or else the last message from a leader. Later writes may be
+    /// unknown here.
     pub fn last_contact(&self) -> Option<Instant> {
         let status = self.status();
         if status.is_leader() && status.members.len() == 1 {
@@ -202,20 +209,20 @@ impl Raft {
         heard.max(status.last_quorum_ack)
     }
 
-    /// Follows who leads, who takes part, and whether this member goes on. How far logs are, and when somebody
-    /// answered, is in it as it was at the last such change: [`status`](Self::status) has that of now. Changes
-    /// that come quickly are seen as one.
+    /// Subscribes to changes of the leader, the membership and this member's health. Log positions
+    /// and acknowledgement times are as of the last such change; [`status`](Self::status) returns
+    /// current ones. Rapid changes are coalesced.
     pub fn watch(&self) -> watch::Receiver<Status> {
         self.inner.parts.status.clone()
     }
 
-    /// What the log has written and flushed since this member started.
+    /// Returns the log's write statistics since this member started.
     pub fn log_stats(&self) -> LogStats {
         (self.inner.parts.log_stats)()
     }
 
-    /// On the leader: adds a voter. It joins as a learner and gets its vote once it has the log;
-    /// if it has not by the deadline, it is no member. Its `Raft` must run and be reachable.
+    /// On the leader: adds a voter. It joins as a learner and is promoted once it has caught up. If
+    /// it has not by the deadline, it is removed again. Its `Raft` must be running and reachable.
     pub async fn add_member(
         &self,
         member: Member,
@@ -224,37 +231,38 @@ impl Raft {
         self.inner.parts.members.add(member, deadline).await
     }
 
-    /// On the leader: adds a member without a vote.
+    /// On the leader: adds a non-voting member.
     pub async fn add_learner(&self, member: Member) -> Result<(), MembershipError> {
         self.inner.parts.members.add_learner(member).await
     }
 
-    /// On the leader: gives a learner a vote, once it has caught up.
+    /// On the leader: promotes a learner to voter once it has caught up.
     pub async fn promote(&self, id: MemberId, deadline: Duration) -> Result<(), MembershipError> {
         self.inner.parts.members.promote(id, deadline).await
     }
 
-    /// On the leader: removes a member, voter or learner. Asked to remove itself, a leader hands
-    /// leadership over and returns `NotLeader` with the one to ask.
+    /// On the leader: removes a voter or learner. To remove itself, the leader transfers leadership
+    /// and returns `NotLeader` with the member on which to retry.
     pub async fn remove_member(&self, id: MemberId) -> Result<(), MembershipError> {
         self.inner.parts.members.remove(id).await
     }
 
-    /// On the leader: gives a member another address. Its id and label stay.
+    /// On the leader: changes a member's address. Its ID and label stay the same.
     pub async fn update_member_addr(&self, member: Member) -> Result<(), MembershipError> {
         self.inner.parts.members.update_addr(member).await
     }
 
-    /// On the leader: hands leadership to a voter, or to the one that is furthest. Returns once
-    /// another leads. Proposals made meanwhile wait.
+    /// On the leader: transfers leadership to `to`, or by default to the most up-to-date voter.
+    /// Returns once another member leads. Proposals are paused meanwhile.
     pub async fn transfer_leader(&self, to: Option<MemberId>) -> Result<(), MembershipError> {
         self.inner.parts.members.transfer(to).await
     }
 
-    /// Asks for a snapshot now; it is taken in the background.
+    /// Requests a snapshot, which is taken in the background.
     pub async fn trigger_snapshot(&self) -> Result<(), WaitError> {
         let consensus = &self.inner.parts.consensus;
-        // The driver cannot tell who asks, and puts off what nobody but openraft wants.
+        // Flag the request, because the driver cannot distinguish it from openraft's periodic ones,
+        // which it may postpone.
         let asked = consensus.external_state_machine_request(|driver| {
             driver.ask_for_snapshot();
             Box::pin(async {})
@@ -269,8 +277,8 @@ impl Raft {
             .unwrap_or(Err(WaitError::Stopped))
     }
 
-    /// Hands leadership over if this member has it and another can take it, then shuts down. The
-    /// member still belongs to the cluster.
+    /// Transfers leadership if this member has it and another can take over, then shuts down. The
+    /// member remains part of the cluster.
     pub async fn leave_gracefully(&self) {
         if self.status().is_leader()
             && let Err(error) = self.transfer_leader(None).await
@@ -280,24 +288,24 @@ impl Raft {
         self.shutdown().await;
     }
 
-    /// Stops this member at once and tells nobody: to the others it looks like a crash. Returns
-    /// before it has stopped.
+    /// Stops this member immediately, which looks like a crash to the others. Does not wait for it
+    /// to stop.
     pub fn abort(&self) {
         self.inner.ask_to_stop(Stop::AtOnce);
     }
 
-    /// Stops this member. When it returns its threads have ended and its directory is unlocked.
+    /// Stops this member, and waits until its threads have exited and its directory is unlocked.
     pub async fn shutdown(&self) {
         self.inner.ask_to_stop(Stop::Gracefully);
         let mut stopped = self.inner.stopped.clone();
-        // An error means that the thread is gone all the more.
+        // An error also means that the thread has exited.
         let _ = stopped.wait_for(|stopped| *stopped).await;
     }
 }
 
 #[cfg(test)]
 impl Raft {
-    /// For tests of what openraft alone would do.
+    /// Exposes openraft for tests that bypass this crate's checks.
     pub(crate) fn consensus(&self) -> &crate::types::Consensus {
         &self.inner.parts.consensus
     }

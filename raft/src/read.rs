@@ -1,4 +1,5 @@
-//! Linearizable reads: how far the local machine must be before a read of it may be answered.
+//! Linearizable reads: determines the index that the local state machine must reach before a read
+//! is served.
 
 use std::time::Duration;
 
@@ -15,32 +16,32 @@ use crate::status::Status;
 use crate::transport::CallKind;
 use crate::types::{Consensus, TypeConfig};
 
-/// Answers read barriers for one member.
+/// Serves read barriers for one member.
 #[derive(Clone)]
 pub(crate) struct Reader {
     pub(crate) consensus: Consensus,
     pub(crate) network: Network,
     pub(crate) timing: Timing,
-    /// Index of the last entry the machine has applied and published.
+    /// Index of the last entry that the state machine has applied and published.
     pub(crate) applied: watch::Receiver<u64>,
 }
 
 impl Reader {
-    /// On the leader: an index that covers every write acknowledged so far, and which the machine
-    /// has reached. Costs no round trip while the lease is fresh.
+    /// On the leader: waits for the state machine to reach an index that covers every acknowledged
+    /// write, and returns it. Needs no round trip while the lease is valid.
     pub(crate) async fn barrier(&self) -> Result<u64, ReadError> {
         let index = self.read_index(self.timing.read_lease()).await?;
         self.reach(index).await
     }
 
-    /// The same, resting on a round trip to a quorum and on no clock.
+    /// Like `barrier`, but always confirms leadership with a quorum instead of relying on clocks.
     pub(crate) async fn confirm(&self) -> Result<u64, ReadError> {
         let index = self.read_index(Duration::ZERO).await?;
         self.reach(index).await
     }
 
-    /// On any member: asks the leader, then waits for the local machine. A leader that died answers nothing: it is
-    /// waited for only until another leads, which the error then names.
+    /// On any member: gets a read index from the leader, then waits for the local state machine. A
+    /// dead leader never responds, so the wait ends with `NotLeader` as soon as another is elected.
     pub(crate) async fn barrier_anywhere(
         &self,
         mut status: watch::Receiver<Status>,
@@ -61,7 +62,7 @@ impl Reader {
         self.reach(index).await
     }
 
-    /// Waits until the machine has applied an index.
+    /// Waits until the state machine has applied `index`.
     pub(crate) async fn wait_applied(
         &self,
         index: u64,
@@ -111,9 +112,9 @@ impl Reader {
     }
 }
 
-/// Whoever comes to lead instead of that member.
+/// Waits until a member other than `of` is the leader, and returns it.
 async fn successor(status: &mut watch::Receiver<Status>, of: MemberId) -> Member {
-    // What is there already may be older than what consensus says of its leader.
+    // Skip the current value, which may be older than the leader that openraft reported.
     while status.changed().await.is_ok() {
         let leader = status.borrow_and_update().leader.clone();
         if let Some(leader) = leader.filter(|leader| leader.id != of) {
@@ -123,7 +124,7 @@ async fn successor(status: &mut watch::Receiver<Status>, of: MemberId) -> Member
     std::future::pending().await
 }
 
-/// The leader an error points at.
+/// Returns the leader that a redirect names.
 pub(crate) fn leader_of(forward: ForwardToLeader<TypeConfig>) -> Option<Member> {
     let contact = forward.leader_node?;
     Some(contact.member(forward.leader_id?))

@@ -1,8 +1,9 @@
-//! When a quorum is lost for good: what one member's disk still holds, and a directory in which
-//! that state begins anew with a single member.
+//! Recovery from a permanent loss of quorum. Reads the state from one member's disk, and creates a
+//! directory in which a single-member group continues from it.
 //!
-//! The new group is of another [`ERA`]: whatever members of the old one still decide is older than
-//! everything that it decides. Its member has an id of its own, so that none of them can reach it.
+//! The new group starts in a later recovery epoch ([`ERA`]), so anything that the old group still
+//! commits is older than everything that the new one commits. Its member has a new ID, so the old
+//! members cannot reach it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,22 +22,22 @@ use crate::types::{
     Contact, LogId, Membership, Payload, SnapshotMeta, StoredMembership, Vote, log_id,
 };
 
-/// Terms between the beginnings of two eras: more than one era can have elections.
+/// Number of terms in a recovery epoch. Elections never use them up.
 pub const ERA: u64 = 1 << 32;
 
-/// Size of the segments that are written here: there is next to nothing in them.
+/// Segment size for the logs opened here, to which almost nothing is written.
 const SEGMENT_BYTES: u64 = 1 << 20;
 
-/// How far a state is.
+/// A state's position in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Position {
     pub term: u64,
-    /// Of the last entry in it.
+    /// Index of the last entry that the state includes.
     pub index: u64,
 }
 
 impl Position {
-    /// The same state, at the beginning of the next era.
+    /// Returns the same index with the first term of the next recovery epoch.
     pub const fn in_next_era(self) -> Self {
         Self {
             term: (self.term / ERA + 1) * ERA,
@@ -45,9 +46,9 @@ impl Position {
     }
 }
 
-/// Brings a machine to everything that is on the disk of member `id`, which must have stopped: also
-/// to entries of which it never learned whether a quorum had them, for whoever wrote them may have
-/// been told that it had. What the disk says stays the same. Blocks on the disk.
+/// Loads everything on the disk of member `id`, which must be stopped, into `machine`. This
+/// includes entries that the member did not know to be committed, because their proposers may have
+/// been notified of success. The directory's logical content is unchanged. Blocks on the disk.
 pub fn salvage(
     dir: impl Into<DiskPath>,
     id: MemberId,
@@ -61,8 +62,8 @@ pub fn salvage(
     found
 }
 
-/// Writes the directory of the first member of a new group, which takes up that state when it is
-/// started. The directory must not exist. Blocks on the disk.
+/// Creates the directory for the first member of a new group, which loads `state` when it starts.
+/// Fails if the directory exists. Blocks on the disk.
 pub fn plant(
     dir: impl Into<DiskPath>,
     first: Member,
@@ -85,7 +86,7 @@ pub fn plant(
         let written = begin(log, vote, last).await;
         written.map_err(at(&dir.log()))
     });
-    // The purge is on disk when the writer has ended.
+    // The purge is durable once the writer has exited.
     end(thread);
     begun?;
     let meta = SnapshotMeta {
@@ -149,7 +150,8 @@ fn only(member: Member) -> Result<Membership, StartError> {
         .map_err(|error| StartError::Config(error.to_string()))
 }
 
-/// The log speaks openraft's async traits, though nothing here waits for anything but the disk.
+/// Runs `work` on a temporary runtime. The log implements openraft's async traits, although it
+/// waits only for the disk here.
 fn block_on<T>(
     dir: &StoreDir,
     work: impl Future<Output = Result<T, StartError>>,

@@ -1,4 +1,4 @@
-//! The consensus thread: puts a member together, waits until it is told to stop, takes it apart.
+//! The consensus thread, which assembles a member, runs it until it is stopped, and tears it down.
 
 use std::io;
 use std::sync::{Arc, Mutex};
@@ -32,20 +32,20 @@ use crate::timekeeper::Timekeeper;
 use crate::transport::Transport;
 use crate::types::{Consensus, TypeConfig};
 
-/// Time for file work that is under way when a member stops.
+/// How long shutdown waits for file I/O in progress.
 const FILE_WORK_PATIENCE: Duration = Duration::from_secs(5);
 
-/// Whether and how a member is to stop.
+/// Whether and how a member should stop.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Stop {
     No,
-    /// Tell openraft, and let what is under way end.
+    /// Shut openraft down and let work in progress finish.
     Gracefully,
-    /// Just end: as good as a crash for everybody else.
+    /// Stop immediately, which looks like a crash to the other members.
     AtOnce,
 }
 
-/// What a member consists of once it runs.
+/// The components of a running member.
 pub(crate) struct Parts {
     pub(crate) consensus: Consensus,
     pub(crate) proposer: Proposer,
@@ -56,14 +56,15 @@ pub(crate) struct Parts {
     pub(crate) log_stats: Box<dyn Fn() -> LogStats + Send + Sync>,
 }
 
-/// The threads that end when the runtime is gone, and what must outlive them.
+/// The threads that exit when the runtime is dropped, and the directory lock that must outlive
+/// them.
 struct Threads {
     log: Worker,
     machine: Worker,
     dir: StoreDir,
 }
 
-/// Starts a member. `stopped` turns true when nothing of it runs any more.
+/// Starts a member. `stopped` becomes true once it has stopped completely.
 pub(crate) fn start(
     config: Config<DiskPath>,
     machine: impl Machine,
@@ -87,7 +88,7 @@ pub(crate) fn start(
     thread.map(drop)
 }
 
-/// The consensus thread, from start to end.
+/// The body of the consensus thread.
 fn run(
     config: Config<DiskPath>,
     machine: impl Machine,
@@ -107,7 +108,7 @@ fn run(
         }
     };
     let threads = runtime.block_on(live(config, machine, transport, started, stop));
-    // With its tasks go the channels that keep the other threads alive.
+    // Dropping the runtime's tasks closes the channels that keep the other threads alive.
     runtime.shutdown_timeout(FILE_WORK_PATIENCE);
     let Some(threads) = threads else { return };
     for thread in [threads.log, threads.machine] {
@@ -115,11 +116,11 @@ fn run(
             tracing::error!("a thread of this member panicked");
         }
     }
-    // Unlocked only now that nothing writes to it any more.
+    // Unlock the directory only after all writers have exited.
     drop(threads.dir);
 }
 
-/// Puts a member together and lets it run until it is told to stop.
+/// Assembles a member and runs it until it is stopped.
 async fn live(
     config: Config<DiskPath>,
     machine: impl Machine,
@@ -130,7 +131,7 @@ async fn live(
     let (parts, threads) = match build(config, machine, transport).await {
         Ok(built) => built,
         Err(error) => {
-            // Whoever started it may have left.
+            // The caller may have stopped waiting.
             let _ = started.send(Err(error));
             return None;
         }
@@ -148,7 +149,7 @@ async fn live(
     Some(threads)
 }
 
-/// Puts a member together, on the consensus thread.
+/// Assembles a member. Runs on the consensus thread.
 async fn build(
     config: Config<DiskPath>,
     machine: impl Machine,
@@ -237,12 +238,12 @@ async fn build(
     Ok((parts, threads))
 }
 
-/// Tells watchers what openraft says of this member, for as long as it runs: whenever that is more than how far
-/// logs are, which changes with every write, and when it is over.
+/// Publishes the member's status whenever openraft's server metrics change, and once more when it
+/// stops. Log positions change with every write and do not trigger an update.
 async fn publish_status(consensus: Consensus, status: watch::Sender<Status>) {
     let (metrics, mut changes) = (consensus.metrics(), consensus.server_metrics());
     loop {
-        // openraft writes both at once, on this thread.
+        // openraft updates both sets of metrics together, on this thread.
         status.send_replace(Status::from_metrics(&metrics.borrow_watched()));
         if changes.changed().await.is_err() {
             break;

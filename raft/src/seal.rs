@@ -1,4 +1,5 @@
-//! Sealing what lies on a disk: whoever has the disk and not the key can neither read nor change it.
+//! Authenticated encryption at rest. Without the key, data on the disk can be neither read nor
+//! modified undetected.
 
 use std::fmt;
 use std::sync::Arc;
@@ -8,19 +9,19 @@ use aws_lc_rs::aead::{AES_256_GCM_SIV, Aad, Nonce, RandomizedNonceKey};
 const TAG_BYTES: usize = 16;
 const NONCE_BYTES: usize = 12;
 
-/// A key. AES-256-GCM-SIV with nonces that are drawn: one key lasts for longer than any log, and a
-/// nonce that came twice would give away no more than that two records are the same.
+/// An encryption key for AES-256-GCM-SIV with random nonces. One key outlasts any log, and a
+/// repeated nonce would reveal only that two records are identical.
 #[derive(Clone)]
 pub struct Seal(Arc<RandomizedNonceKey>);
 
-/// The bytes were sealed with another key or for another place, or they were changed.
+/// Decryption failed: the key or the associated data is wrong, or the ciphertext was modified.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("it cannot be opened: it was changed or moved, or sealed with another key")]
 pub struct Unopened;
 
 impl Seal {
     pub const KEY_BYTES: usize = 32;
-    /// What sealed bytes are longer by.
+    /// Number of bytes that encryption adds.
     pub const EXTRA_BYTES: usize = TAG_BYTES + NONCE_BYTES;
 
     pub fn new(key: &[u8; Self::KEY_BYTES]) -> Self {
@@ -28,7 +29,8 @@ impl Seal {
         Self(Arc::new(key))
     }
 
-    /// Seals everything in `bytes` from `from` on. It can be opened for the same `place` only.
+    /// Encrypts `bytes[from..]` in place. `place` is the associated data, which decryption must
+    /// match.
     pub fn seal(&self, place: &[u8], from: usize, bytes: &mut Vec<u8>) {
         let (nonce, tag) = self
             .0
@@ -38,7 +40,7 @@ impl Seal {
         bytes.extend_from_slice(nonce.as_ref());
     }
 
-    /// What was sealed for this place.
+    /// Decrypts data that was encrypted with `place` as its associated data.
     pub fn open(&self, place: &[u8], sealed: &[u8]) -> Result<Vec<u8>, Unopened> {
         let end = sealed.len().checked_sub(NONCE_BYTES).ok_or(Unopened)?;
         let (sealed, nonce) = sealed.split_at(end);
@@ -57,39 +59,39 @@ impl fmt::Debug for Seal {
     }
 }
 
-/// How the files of a directory are sealed.
+/// The encryption settings for a member's directory.
 #[derive(Clone, Debug)]
 pub struct Sealing {
     pub seal: Seal,
-    /// What files may be in that were written before. They are written anew when the member starts;
-    /// once it has, there are none left.
+    /// The encryption that existing files may still have. The member rewrites all such files when
+    /// it starts.
     pub former: Former,
 }
 
 impl Sealing {
-    /// Whether no file is expected that has to be written anew.
+    /// Returns whether no file is expected to need rewriting.
     pub(crate) const fn is_settled(&self) -> bool {
         matches!(self.former, Former::Nothing)
     }
 }
 
-/// What is taken beside what the seal opens.
+/// The previous encryption, which is accepted in addition to the current key.
 #[derive(Clone, Debug)]
 pub enum Former {
     Nothing,
-    /// Files that are not sealed. Whoever can write to the disk could put such there.
+    /// Unencrypted files. Anyone with write access to the disk could forge these.
     Plain,
     Seal(Seal),
 }
 
-/// Bytes from a disk, and whether they lay there as they would be written now.
+/// Decrypted bytes, and whether they were stored with the current encryption settings.
 #[derive(Debug)]
 pub(crate) struct Opened {
     pub(crate) bytes: Vec<u8>,
     pub(crate) is_current: bool,
 }
 
-/// Why bytes from a disk are not taken.
+/// The reason why stored bytes were rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Closed {
     #[error(transparent)]
@@ -100,7 +102,7 @@ pub(crate) enum Closed {
     NotSealed,
 }
 
-/// Opens bytes that say of themselves whether they are sealed.
+/// Decrypts stored bytes if necessary. `is_sealed` is the flag from their own header.
 pub(crate) fn open(
     sealing: Option<&Sealing>,
     is_sealed: bool,

@@ -1,12 +1,13 @@
-//! A file that is written from front to end and read in pieces, plain or sealed in blocks. Whoever reads
-//! it sees the same bytes either way.
+//! A file that is written sequentially and read at any offset, either plain or encrypted in blocks.
+//! Readers see the same bytes in both cases.
 //!
 //! ```text
-//!  0 "RAFTSEAL"            16 drawn for this file, 16 bytes
-//!  8 version u32           32 blocks of 64 KiB and a rest, each sealed
+//!  0 "RAFTSEAL"            16 random file ID, 16 bytes
+//!  8 version u32           32 encrypted blocks of 64 KiB; the last may be shorter
 //! 12 zero u32
 //! ```
-//! A block is sealed for its file and its number, so that none can come from another one.
+//! Each block is authenticated with the file ID and its block number, so blocks cannot be moved or
+//! swapped between files.
 
 use std::io;
 use std::sync::Arc;
@@ -20,34 +21,34 @@ const HEADER_BYTES: usize = 32;
 const BLOCK_BYTES: usize = 64 << 10;
 const SEALED_BLOCK_BYTES: usize = BLOCK_BYTES + Seal::EXTRA_BYTES;
 
-/// What the blocks of one file are sealed for, with their numbers.
+/// A random ID that, with the block number, forms each block's associated data.
 type FileId = [u8; 16];
 
-/// A file that is read.
+/// A plain or encrypted file that is open for reading.
 #[derive(Debug)]
 pub(crate) struct SealedFile {
     file: Arc<dyn DiskFile>,
-    /// `None`: it is plain.
+    /// `None` if the file is not encrypted.
     id: Option<FileId>,
     sealing: Option<Sealing>,
     bytes: u64,
     is_current: bool,
 }
 
-/// A file that is written.
+/// A plain or encrypted file that is being written.
 #[derive(Debug)]
 pub(crate) struct SealedWriter {
     file: Arc<dyn DiskFile>,
-    /// Bytes in the file so far.
+    /// Number of bytes written to the file.
     length: u64,
     sealed: Option<(Seal, FileId)>,
-    /// What does not fill a block yet.
+    /// Buffered bytes that do not fill a block yet.
     rest: Vec<u8>,
     blocks: u64,
 }
 
 impl SealedFile {
-    /// Reads what the file says of itself, and one block.
+    /// Reads the header and, if the file is encrypted, verifies the first block.
     pub(crate) fn open(file: Arc<dyn DiskFile>, sealing: Option<&Sealing>) -> io::Result<Self> {
         let length = file.length()?;
         let mut header = [0; HEADER_BYTES];
@@ -80,17 +81,17 @@ impl SealedFile {
         Ok(opened)
     }
 
-    /// Without what sealing adds.
+    /// Returns the length of the plaintext.
     pub(crate) const fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Whether it lies there as it would be written now.
+    /// Returns whether the file is stored with the current encryption settings.
     pub(crate) const fn is_current(&self) -> bool {
         self.is_current
     }
 
-    /// The bytes from `offset` on, at most so many.
+    /// Reads up to `limit` bytes of plaintext from `offset`.
     pub(crate) fn read(&self, offset: u64, limit: usize) -> io::Result<Vec<u8>> {
         let left = usize::try_from(self.bytes.saturating_sub(offset)).unwrap_or(usize::MAX);
         let wanted = left.min(limit);
@@ -124,7 +125,7 @@ impl SealedFile {
 }
 
 impl SealedWriter {
-    /// Begins an empty file.
+    /// Starts writing to an empty file.
     pub(crate) fn begin(file: Arc<dyn DiskFile>, seal: Option<&Seal>) -> io::Result<Self> {
         let mut writer = Self {
             file,
@@ -157,7 +158,7 @@ impl SealedWriter {
         Ok(())
     }
 
-    /// Writes what is left, and makes all of it last.
+    /// Writes the last block and syncs the file.
     pub(crate) fn finish(mut self) -> io::Result<()> {
         if !self.rest.is_empty() {
             self.write_block()?;
@@ -184,7 +185,7 @@ impl SealedWriter {
     }
 }
 
-/// What is in a sealed file of this length.
+/// Returns the plaintext length of an encrypted file of `length` bytes.
 fn plain_bytes(length: u64) -> u64 {
     let sealed = length - HEADER_BYTES as u64;
     let blocks = sealed.div_ceil(SEALED_BLOCK_BYTES as u64);

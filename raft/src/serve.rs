@@ -1,4 +1,5 @@
-//! The answering end of the protocol: frames from other members, handed to openraft.
+//! The server side of the protocol. Decodes requests from other members and passes them to
+//! openraft.
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -22,33 +23,33 @@ use crate::snapshot::{Received, SnapshotStore};
 use crate::threads;
 use crate::types::{Consensus, LogId, TypeConfig};
 
-/// Answers calls for one member.
+/// Handles incoming calls for one member.
 pub(crate) struct Server {
     pub(crate) id: MemberId,
     pub(crate) consensus: Consensus,
     pub(crate) reader: Reader,
     pub(crate) snapshots: Arc<SnapshotStore>,
-    /// Before this no vote is given: a vote of ours may still be what a leader's lease rests on,
-    /// and openraft forgets that over a restart.
+    /// No vote is granted before this time. A leader's lease may still rely on this member, and
+    /// openraft forgets that across a restart.
     pub(crate) votes_from: Instant,
     pub(crate) incoming: Arc<Mutex<Option<Incoming>>>,
     pub(crate) heard: Arc<Mutex<Heard>>,
-    /// Wakes the timekeeper when this member should stand at once.
+    /// Wakes the election timer when this member should campaign immediately.
     pub(crate) called: Arc<Notify>,
     pub(crate) timing: Timing,
 }
 
-/// A snapshot on its way in.
+/// A snapshot that is being received.
 pub(crate) struct Incoming {
     from: MemberId,
     transfer: u64,
     file: Received,
-    /// Bytes so far.
+    /// Number of bytes received.
     bytes: u64,
 }
 
 impl Server {
-    /// Answers one request. Bytes that are no request get an answer too.
+    /// Handles one request. Malformed requests get a refusal.
     pub(crate) async fn serve(&self, request: Bytes) -> Bytes {
         let answer = match codec::decode::<Request>(&request) {
             Ok(request) if request.to != self.id => Answer::Refused(Refusal::WrongMember(self.id)),
@@ -94,7 +95,7 @@ impl Server {
         }
     }
 
-    /// Takes note of how a leader's words were taken, of which `last` was the last entry.
+    /// Records the outcome of a leader's append request, which ended at `last`.
     fn hear(
         &self,
         from: MemberId,
@@ -112,7 +113,8 @@ impl Server {
                 tracing::info!("this member has again what its disk had lost");
             }
         } else if is_heartbeat && last > heard.lost {
-            // A heartbeat names the last entry that the leader knows to be here.
+            // A heartbeat names the last entry that this member acknowledged, so a conflict means
+            // data loss.
             tracing::warn!(
                 "the disk of this member went back to an older state: it lacks entries that it had \
                  acknowledged, and gets them again from the leader"
@@ -121,8 +123,9 @@ impl Server {
         }
     }
 
-    /// Votes, unless a leader's lease may rest on this member. openraft has a lease of its own, as long as it waits
-    /// for votes, so that it is told that this election is a wanted one.
+    /// Handles a vote request, and refuses it if a leader's lease may rely on this member.
+    /// openraft's own lease is as long as its vote timeout, so the request is marked as a
+    /// leadership transfer to bypass it.
     async fn vote(
         &self,
         from: MemberId,
@@ -135,8 +138,8 @@ impl Server {
         let response = self.consensus.vote(request).await.map_err(refusal)?;
         if response.vote_granted {
             let mut heard = self.heard();
-            // What a leader said meanwhile may have been acknowledged before this vote was given. So nobody is told
-            // of that.
+            // A leader's message that arrived meanwhile may have been acknowledged before the vote
+            // was cast, so the vote is withheld from the candidate.
             if !is_wanted && !heard.is_silent_since(asked) {
                 return Err(Refusal::NotNow);
             }
@@ -145,8 +148,8 @@ impl Server {
         Ok(response)
     }
 
-    /// Whether this member would vote for another. Terms do not matter: who is behind learns of the newest one by
-    /// asking for votes.
+    /// Handles a pre-vote. Terms are ignored, because a candidate that is behind learns the current
+    /// term when it requests real votes.
     async fn would_vote(
         &self,
         from: MemberId,
@@ -171,7 +174,7 @@ impl Server {
         if now < self.votes_from || request.last_log_id < heard.lost {
             return Err(Refusal::NotNow);
         }
-        // Who leads asks itself the same.
+        // A leader checks its own lease as well.
         let is_over = heard.is_over(now, &self.timing) && !self.leads(&heard, now);
         if is_over || request.leadership_transfer {
             Ok(())
@@ -180,7 +183,8 @@ impl Server {
         }
     }
 
-    /// Whether this member leads, and a quorum has answered it lately or had no time to.
+    /// Returns whether this member is the leader and either has a recent quorum acknowledgement or
+    /// was only just elected.
     fn leads(&self, heard: &Heard, now: Instant) -> bool {
         let metrics = self.consensus.metrics();
         let metrics = metrics.borrow_watched();
@@ -196,7 +200,7 @@ impl Server {
         self.heard.lock().expect("nothing panics while holding it")
     }
 
-    /// Keeps a piece of a snapshot; with the last one, installs it.
+    /// Stores a snapshot chunk, and installs the snapshot after the last one.
     async fn take_piece(&self, from: MemberId, piece: SnapshotPiece) -> Result<Answer, Refusal> {
         let vote = piece.vote;
         let (incoming, snapshots) = (self.incoming.clone(), self.snapshots.clone());
@@ -213,7 +217,7 @@ impl Server {
             Ok(complete) => complete,
             Err(next) => return Ok(Answer::SnapshotPiece { next }),
         };
-        // The leader's lease begins anew with this, as with entries.
+        // A snapshot renews the leader's lease, as entries do.
         if !self.heard().speaks(from, clock::now()) {
             return Err(Refusal::NotNow);
         }
@@ -226,12 +230,12 @@ impl Server {
     }
 }
 
-/// What a caller hears from a member that has just stopped.
+/// Returns the response of a member that has stopped.
 pub(crate) fn refuse_as_stopped() -> Bytes {
     codec::encode(&Answer::Refused(Refusal::Stopped)).unwrap_or_default()
 }
 
-/// Writes a piece; returns the offset that the next one must have. Blocks on the disk.
+/// Writes a chunk and returns the offset of the next one. Blocks on the disk.
 fn receive(
     incoming: &mut Option<Incoming>,
     snapshots: &SnapshotStore,

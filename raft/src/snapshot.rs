@@ -1,5 +1,5 @@
-//! Snapshots in files: written beside, flushed, then renamed, so that a crash leaves the old one
-//! or the new one. The last two are kept.
+//! Snapshot files. Each is written to a temporary file, synced and renamed, so a crash leaves
+//! either the old or the new one. The newest two are kept.
 //!
 //! ```text
 //!  0 "RAFTSNAP"            20 length of state u64
@@ -7,7 +7,7 @@
 //! 12 length of meta u32    32 crc32c of bytes 0..32 and meta u32
 //! 16 zero u32              36 meta, then the machine's state
 //! ```
-//! The same bytes are what one member sends another. On disk they lie in a `sealed_file`.
+//! Members send each other the same bytes. On disk they are wrapped in a `sealed_file`.
 
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -26,26 +26,26 @@ const VERSION: u32 = 1;
 const HEADER_BYTES: usize = 36;
 const KEPT: usize = 2;
 
-/// An open snapshot file. Readable for as long as it is held, also when its name is gone.
+/// An open snapshot file. It remains readable after it is unlinked.
 #[derive(Clone, Debug)]
 pub(crate) struct SnapshotFile {
     file: Arc<SealedFile>,
     path: DiskPath,
-    /// Set while it is not one of the store's own.
+    /// Set if the file was received and has not been adopted by the store.
     received: Option<Arc<Received>>,
 }
 
-/// A file that is being received, or was. Gone with its last holder, unless it was adopted and
-/// has another name by then.
+/// A temporary file for an incoming snapshot. It is deleted on drop, unless it was adopted and
+/// renamed.
 #[derive(Debug)]
 pub(crate) struct Received {
     path: DiskPath,
-    /// `None` when all is there.
+    /// `None` once the file is complete.
     writer: Option<SealedWriter>,
 }
 
 impl Received {
-    /// Keeps the next piece. Blocks on the disk.
+    /// Appends the next chunk. Blocks on the disk.
     pub(crate) fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
         match &mut self.writer {
             Some(writer) => writer.append(bytes),
@@ -56,20 +56,21 @@ impl Received {
 
 impl Drop for Received {
     fn drop(&mut self) {
-        // Mostly it is not there any more; what a crash leaves is removed at the next start.
+        // The file has usually been renamed. Files left by a crash are removed at the next startup.
         let _ = self.path.remove();
     }
 }
 
-/// The snapshots of one directory.
+/// The snapshots in one directory.
 #[derive(Debug)]
 pub(crate) struct SnapshotStore {
     dir: DiskPath,
     sealing: Option<Sealing>,
-    /// Numbers the files that are received.
+    /// A counter for naming received files.
     receptions: AtomicU64,
     newest: Mutex<Option<(SnapshotMeta, SnapshotFile)>>,
-    /// Held while files get their names or go: one may be built while another is installed.
+    /// Held while files are renamed or deleted, because one snapshot may be built while another is
+    /// installed.
     names: Mutex<()>,
 }
 
@@ -78,7 +79,7 @@ impl SnapshotFile {
         self.file.bytes()
     }
 
-    /// Reads a piece. Blocks on the disk.
+    /// Reads a chunk. Blocks on the disk.
     pub(crate) fn piece(&self, offset: u64, limit: usize) -> io::Result<Vec<u8>> {
         self.file.read(offset, limit)
     }
@@ -92,7 +93,7 @@ impl SnapshotFile {
         })
     }
 
-    /// Reads and checks all of it. Blocks on the disk.
+    /// Reads and verifies the whole snapshot. Blocks on the disk.
     pub(crate) fn load(&self) -> io::Result<(SnapshotMeta, Vec<u8>)> {
         let (meta, head) = self.check_head()?;
         let state = self.piece(head.state_at, usize::MAX)?;
@@ -141,8 +142,8 @@ struct Head {
 }
 
 impl SnapshotStore {
-    /// Finds the newest intact snapshot. That one is damaged or missing is an error unless an older one
-    /// and the log can do without it: `log_begins` is the first index the log still has.
+    /// Finds the newest intact snapshot. A damaged or missing one is an error, unless an older
+    /// snapshot and the log cover it. `log_begins` is the first index that the log still has.
     pub(crate) fn open(
         dir: &DiskPath,
         log_begins: u64,
@@ -156,7 +157,8 @@ impl SnapshotStore {
             names: Mutex::default(),
         };
         store.remove_leftovers().map_err(at(dir))?;
-        // A process that ended may have left a name unsynced, and the log may soon rest on that snapshot.
+        // The previous process may have exited before syncing the name of a snapshot that the log
+        // will rely on.
         dir.sync_dir().map_err(at(dir))?;
         let mut damage = None;
         for path in store.paths().map_err(at(dir))? {
@@ -188,7 +190,7 @@ impl SnapshotStore {
         })
     }
 
-    /// Reads a snapshot that lies there, and seals it if it is not yet.
+    /// Verifies a stored snapshot, and rewrites it if its encryption is out of date.
     fn examine(&self, path: &DiskPath) -> io::Result<(SnapshotMeta, SnapshotFile)> {
         let file = SnapshotFile::open(path.clone(), self.sealing.as_ref())?;
         let (meta, state) = file.load()?;
@@ -208,13 +210,13 @@ impl SnapshotStore {
             .clone()
     }
 
-    /// Writes a snapshot; it is the newest afterwards unless there is a newer one. Blocks on the
+    /// Writes a snapshot, which becomes the current one unless a newer one exists. Blocks on the
     /// disk.
     pub(crate) fn save(&self, meta: &SnapshotMeta, state: &[u8]) -> io::Result<SnapshotFile> {
         self.put_in_place(meta, &self.write(meta, state)?)
     }
 
-    /// Writes a snapshot under a name for the meantime.
+    /// Writes a snapshot to a temporary file.
     fn write(&self, meta: &SnapshotMeta, state: &[u8]) -> io::Result<DiskPath> {
         let temporary = self.dir.join(format!("{}.part", file_name(meta)));
         let mut writer = self.writer(temporary.open(Open::Empty)?)?;
@@ -254,8 +256,8 @@ impl SnapshotStore {
         Ok(Received { path, writer })
     }
 
-    /// What was received, checked, with its description: a bad one is refused here, where it costs
-    /// no more than another transmission. Blocks on the disk.
+    /// Finishes and verifies a received snapshot, and returns it with its metadata. Rejecting a bad
+    /// one here costs only a retransmission. Blocks on the disk.
     pub(crate) fn received(
         &self,
         mut received: Received,
@@ -293,7 +295,7 @@ impl SnapshotStore {
         }
     }
 
-    /// The snapshots, newest first: their names sort by index.
+    /// Lists the snapshots, newest first. Their names sort by index.
     fn paths(&self) -> io::Result<Vec<DiskPath>> {
         let mut paths = self.files("snap")?;
         paths.sort_unstable_by(|a, b| b.as_path().cmp(a.as_path()));

@@ -1,4 +1,4 @@
-//! What a member knows about itself and the cluster, as plain data.
+//! A member's view of itself and the cluster, as plain data.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -9,52 +9,53 @@ use crate::clock;
 use crate::member::{Member, MemberId};
 use crate::types::{Membership, Metrics};
 
-/// What a member does.
+/// A member's role in Raft.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Role {
     Leader,
     Follower,
     Candidate,
-    /// Receives the log but has no vote: not (yet, or any more) a member with a say.
+    /// Receives the log but does not vote: not yet promoted, or already removed.
     Learner,
 }
 
-/// One member's view, at one moment.
+/// A point-in-time view from one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
     pub id: MemberId,
     pub role: Role,
     pub term: u64,
     pub leader: Option<Member>,
-    /// The voters. While a change of them is under way, the old and the new ones.
+    /// The voters. During a membership change, both the old and the new ones.
     pub members: Vec<Member>,
     pub learners: Vec<Member>,
-    /// Whether a change of the voters is under way.
+    /// Whether a change of the voters is in progress (joint consensus).
     pub changing: bool,
-    /// Indexes: of the last entry here, the last known committed, applied, in a snapshot, purged.
+    /// Index of the last local entry. The next four fields are the last indexes that are known to
+    /// be committed, applied, in a snapshot and purged.
     pub last_log: Option<u64>,
     pub committed: Option<u64>,
     pub applied: Option<u64>,
     pub snapshot: Option<u64>,
     pub purged: Option<u64>,
-    /// On the leader: when what a quorum acknowledged last was sent.
+    /// On the leader: the send time of the last message that a quorum acknowledged.
     pub last_quorum_ack: Option<Instant>,
-    /// On the leader: how far each other member is.
+    /// On the leader: the replication progress of each other member.
     pub peers: BTreeMap<MemberId, Peer>,
-    /// Why this member stopped for good, if it did.
+    /// The fatal error that stopped this member, if any.
     pub failed: Option<String>,
 }
 
 /// A leader's view of another member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
-    /// Index of the last entry it is known to have on disk.
+    /// Index of the last entry that the member is known to have on disk.
     pub matched: Option<u64>,
     pub last_ack: Option<Instant>,
 }
 
 impl Status {
-    /// The status of a member of which nothing is known yet.
+    /// Returns the initial status, before anything is known about the member.
     pub(crate) fn unknown(id: MemberId) -> Self {
         Self {
             id,
@@ -79,13 +80,14 @@ impl Status {
         self.role == Role::Leader
     }
 
-    /// Time since a quorum acknowledged this leader; `None` if this is none, or not yet.
+    /// Returns the time since a quorum acknowledged this leader, or `None` if this member is not
+    /// the leader or has no acknowledgement yet.
     pub fn since_quorum_ack(&self) -> Option<Duration> {
         self.last_quorum_ack
             .map(|at| clock::now().saturating_duration_since(at))
     }
 
-    /// The member with this id, voter or learner.
+    /// Looks up a voter or learner by ID.
     pub fn member(&self, id: MemberId) -> Option<&Member> {
         let all = self.members.iter().chain(&self.learners);
         all.into_iter().find(|member| member.id == id)
@@ -144,7 +146,7 @@ impl Status {
     }
 }
 
-/// Voters and learners.
+/// Splits a membership into voters and learners.
 fn split(membership: &Membership) -> (Vec<Member>, Vec<Member>) {
     let voters: Vec<MemberId> = membership.voter_ids().collect();
     membership

@@ -1,5 +1,4 @@
-//! The directory of a member: who owns it, in which format it is written, and how files get into
-//! it so that a crash leaves the old or the new one.
+//! A member's directory: its lock, its owner and its format version.
 
 use std::io;
 use std::path::Path;
@@ -10,15 +9,15 @@ use crate::disk::{DiskFile, DiskPath, Open};
 use crate::error::StartError;
 use crate::member::MemberId;
 
-/// Format of everything below the directory. A change of any file's layout raises it.
+/// Format version of the whole directory. Incremented when any file's layout changes.
 const FORMAT: &str = "1";
-/// The same where files are sealed, or are about to be.
+/// Format version of a directory whose files are encrypted, or are about to be.
 const SEALED_FORMAT: &str = "2";
 
-/// How long to wait for a predecessor that is still stopping.
+/// How long to wait for the lock while a previous process is still stopping.
 const LOCK_PATIENCE: Duration = Duration::from_secs(5);
 
-/// A directory that this process has locked and whose format it reads. Unlocks when dropped.
+/// A locked directory in a supported format. Unlocked when dropped.
 #[derive(Debug)]
 pub(crate) struct StoreDir {
     root: DiskPath,
@@ -26,7 +25,7 @@ pub(crate) struct StoreDir {
 }
 
 impl StoreDir {
-    /// Creates or opens the directory of member `id`. Blocks for up to some seconds.
+    /// Creates or opens the directory of member `id`. May block for a few seconds.
     pub(crate) fn open(root: &DiskPath, id: MemberId, is_sealed: bool) -> Result<Self, StartError> {
         root.make_dirs().map_err(at(root))?;
         let lock = lock(root)?;
@@ -51,14 +50,14 @@ impl StoreDir {
     }
 }
 
-/// Whose directory it is; `None` where that cannot be read.
+/// Returns the ID of the member that owns a directory, or `None` if it cannot be read.
 pub fn member_of(root: &Path) -> Option<MemberId> {
     let text = DiskPath::from(root).join("FORMAT").read().ok()?;
     let text = String::from_utf8(text).ok()?;
     text.lines().nth(1)?.strip_prefix("member ")?.parse().ok()
 }
 
-/// Puts a name to a file error.
+/// Returns a function that adds `path` to an I/O error.
 pub(crate) fn at(path: impl AsRef<Path>) -> impl FnOnce(io::Error) -> StartError {
     move |source| StartError::Io {
         path: path.as_ref().to_owned(),
@@ -81,7 +80,7 @@ fn lock(root: &DiskPath) -> Result<Arc<dyn DiskFile>, StartError> {
     Ok(file)
 }
 
-/// Writes `FORMAT` into a fresh directory, or checks the one that is there.
+/// Writes `FORMAT` to a new directory, or validates the existing file.
 fn check_format(root: &DiskPath, id: MemberId, is_sealed: bool) -> Result<(), StartError> {
     let path = root.join("FORMAT");
     let text = match path.read() {
@@ -128,8 +127,8 @@ fn begin(root: &DiskPath, id: MemberId, is_sealed: bool) -> Result<(), StartErro
             });
         }
     }
-    // The directory's own name, or a crash could take a vote away together with it. Whoever finds a
-    // format relies on this.
+    // Sync the directory's own name first, or a crash could lose it along with a vote. Later starts
+    // that find `FORMAT` rely on this.
     root.parent().sync_dir().map_err(at(root))?;
     write_format(&path, id, is_sealed)
 }

@@ -1,8 +1,7 @@
-//! Where the parts of a member run: each on a thread of its own, with a raised priority, so that
-//! other work of the process delays no heartbeat.
+//! A member's threads. Each component has its own, at a raised priority, so that other work in the
+//! process cannot delay heartbeats.
 //!
-//! A simulation takes all of them as steps of one thread instead, and this is the place where it
-//! does. What they do is the same.
+//! In a simulation, this module runs the same code as tasks on a single thread instead.
 
 use std::io;
 use std::thread::{self, JoinHandle};
@@ -13,10 +12,10 @@ use crate::sim::steps;
 /// Nice value of the consensus, log and machine threads: above ordinary work, below real time.
 const NICE: i32 = -10;
 
-/// Of threads that work for them beside.
+/// Nice value of their helper threads.
 const ORDINARY: i32 = 0;
 
-/// Work that goes on beside the consensus until nobody has any more for it.
+/// A background worker that runs until it has no more work.
 #[derive(Debug)]
 pub(crate) enum Worker {
     Thread(JoinHandle<()>),
@@ -25,7 +24,7 @@ pub(crate) enum Worker {
 }
 
 impl Worker {
-    /// Starts it, named. It may block.
+    /// Starts `work` on a named thread, where it may block.
     pub(crate) fn start<F>(
         name: &'static str,
         work: impl FnOnce() -> F + Send + 'static,
@@ -39,7 +38,7 @@ impl Worker {
             return Ok(Self::Steps);
         }
         let thread = spawn(name, move || {
-            // For its own timers: the consensus runtime may end before it does.
+            // The worker needs its own timers, because the consensus runtime may shut down first.
             let runtime = tokio::runtime::Builder::new_current_thread()
                 .enable_time()
                 .build();
@@ -51,7 +50,7 @@ impl Worker {
         Ok(Self::Thread(thread))
     }
 
-    /// Waits until it has ended; an error if it panicked.
+    /// Waits for the worker to exit. Returns an error if it panicked.
     pub(crate) fn join(self) -> thread::Result<()> {
         match self {
             Self::Thread(thread) => thread.join(),
@@ -61,8 +60,7 @@ impl Worker {
     }
 }
 
-/// Starts a named thread that asks for a raised priority, and goes on without it where that is
-/// not allowed.
+/// Starts a named thread at a raised priority, or at the inherited one if that is not permitted.
 pub(crate) fn spawn(
     name: &str,
     work: impl FnOnce() + Send + 'static,
@@ -74,21 +72,20 @@ pub(crate) fn spawn(
     })
 }
 
-/// Called by each thread that encodes snapshots and waits for files: it begins with the priority of the thread
-/// that started it, and would take the processor from heartbeats.
+/// Resets the priority of a thread that encodes snapshots or does file I/O. It inherits the raised
+/// priority of its parent, and would otherwise compete with heartbeats for the CPU.
 pub(crate) fn begin_beside() {
     set_nice(ORDINARY);
 }
 
 fn set_nice(nice: i32) {
-    // On Linux a priority belongs to a thread: `None` is the calling one.
+    // On Linux, priorities are per thread, and `None` means the calling thread.
     if let Err(error) = rustix::process::setpriority_process(None, nice) {
         tracing::debug!(%error, nice, "runs at the priority that it has");
     }
 }
 
-/// Does work that waits for the disk where it holds up nothing else. An error if it did not come
-/// to its end.
+/// Runs blocking disk I/O on a helper thread. Returns an error if it panicked or was cancelled.
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<T> {

@@ -1,7 +1,8 @@
-//! When a leader says that it is there, and when another member stands for election.
+//! The heartbeat and election timers.
 //!
-//! openraft's own timers are off. They look at the clock several times between two heartbeats, which is most of
-//! what an idle member costs, and once a lease is over they wait for as long again.
+//! openraft's own timers are disabled. They poll the clock several times per heartbeat, which is
+//! most of an idle member's CPU use, and they wait for a second lease period after the lease
+//! expires.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -24,7 +25,7 @@ use crate::status::{Role, Status};
 use crate::transport::CallKind;
 use crate::types::{Consensus, LeaderId, TypeConfig, Vote};
 
-/// Runs on the consensus thread for as long as the member does.
+/// The timer task. Runs on the consensus thread until the member stops.
 pub(crate) struct Timekeeper {
     pub(crate) id: MemberId,
     pub(crate) consensus: Consensus,
@@ -40,7 +41,7 @@ impl Timekeeper {
         while self.keep().await.is_some() {}
     }
 
-    /// Does what is next; `None` once the member has ended.
+    /// Performs the next action for the current role. Returns `None` once the member has stopped.
     async fn keep(&mut self) -> Option<()> {
         let status = self.status.borrow_and_update().clone();
         match status.role {
@@ -56,8 +57,8 @@ impl Timekeeper {
         }
     }
 
-    /// Whether this member has a vote, by the newest members or by the last that were decided: nobody else may
-    /// know yet of those without it.
+    /// Returns whether this member is a voter in the latest or the last committed membership. It
+    /// may be the only member that knows of a new membership that excludes it.
     fn may_stand(&self, status: &Status) -> bool {
         let metrics = self.consensus.server_metrics();
         let decided = metrics.borrow_watched().committed_membership_config.clone();
@@ -65,8 +66,8 @@ impl Timekeeper {
             || decided.membership().voter_ids().any(|id| id == self.id)
     }
 
-    /// Votes that come late still count. Nobody's call cuts this short, or calls that go on would leave no time for
-    /// another attempt.
+    /// Waits for late votes, then campaigns again. Other members' pre-votes do not interrupt the
+    /// wait, because a stream of them would leave no time for another attempt.
     async fn await_votes(&mut self, status: &Status) -> Option<()> {
         match tokio::time::timeout(self.timing.election_max, self.status.changed()).await {
             Ok(changed) => changed.ok(),
@@ -74,7 +75,7 @@ impl Timekeeper {
         }
     }
 
-    /// Waits, unless there is news before: then it says no.
+    /// Sleeps for `time` and returns `true`, or returns `false` if woken early.
     async fn rest(&mut self, time: Duration) -> Option<bool> {
         tokio::select! {
             biased;
@@ -84,7 +85,7 @@ impl Timekeeper {
         }
     }
 
-    /// Waits for as long as the leader may be silent, then stands for election.
+    /// Waits for the election timeout, then starts an election.
     async fn listen(&mut self, status: &Status) -> Option<()> {
         let leader = status.leader.as_ref().map(|leader| leader.id);
         let others = status.members.iter().map(|member| member.id);
@@ -99,23 +100,23 @@ impl Timekeeper {
         if left.is_zero() {
             return self.stand(status).await;
         }
-        // A new leader becomes a known one meanwhile, whose silence is borne for less long.
+        // Recompute periodically, because the timeout shortens once a new leader is established.
         let left = left.min(self.timing.lease);
         let wakes_at = Instant::now() + left;
         if self.rest(left).await? && wakes_at.elapsed() > self.timing.lease / 8 {
-            // On a machine that stood still, or has no processor to spare, what was said meanwhile is yet to be
-            // read, and the leader may have slept as well.
+            // A late wake-up means that the host was paused or short of CPU. Messages may still be
+            // unread, and the leader may have been paused too.
             self.heard().hold(clock::now() + self.timing.heartbeat);
         }
         Some(())
     }
 
-    /// Asks for votes once most members hear no leader either. Until then it asks for that, again and again.
+    /// Repeats the pre-vote until a majority has lost the leader too, then requests votes.
     async fn stand(&mut self, status: &Status) -> Option<()> {
         let began = clock::now();
         self.heard().stands = true;
         let is_wanted = self.is_wanted(status, began).await;
-        // The status may lag behind what comes of this.
+        // The status may lag behind the result of this attempt.
         self.heard().stood(clock::now() + self.timing.lease / 4);
         let now = clock::now();
         if is_wanted? && self.heard().turns_deaf(began, now, &self.timing) {
@@ -125,10 +126,11 @@ impl Timekeeper {
                 "no leader is heard here and elsewhere: asks for votes"
             );
             let asked = self.consensus.trigger().elect(false).await;
-            // What comes from now on is judged by the new term.
+            // Later messages are checked against the new term.
             self.heard().is_deaf = false;
             asked.ok()?;
-            // openraft may take some time to get to it, and each further request is another term.
+            // openraft may take a while to start the election, and each extra trigger would add a
+            // term.
             let begun = self.status.wait_for(|now| now.term > status.term);
             let _ = tokio::time::timeout(self.timing.election_max, begun).await;
         }

@@ -1,4 +1,4 @@
-//! The hole a program fills with its own connections: how bytes reach another member.
+//! The transport trait, through which the application carries calls between members.
 
 use std::time::Duration;
 
@@ -7,22 +7,22 @@ use futures::future::BoxFuture;
 
 use crate::member::Member;
 
-/// What a call carries, so that a carrier can keep urgent ones out of the queue behind large ones.
+/// The kind of a call, so that a transport can keep urgent calls from queueing behind large ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum CallKind {
-    /// Log entries: up to some MiB, often.
+    /// Log entries: frequent, and up to several MiB.
     Append,
-    /// Empty and urgent: late ones cost the leader its lease.
+    /// Empty and urgent: a late heartbeat costs the leader its lease.
     Heartbeat,
     /// Elections: small and urgent.
     Vote,
-    /// One piece (about 1 MiB) of a snapshot; many in a row.
+    /// One chunk (about 1 MiB) of a snapshot; many are sent in sequence.
     Snapshot,
     /// Leader transfer and read indexes: small.
     Other,
 }
 
-/// Why a call has no answer. Whether it was received is unknown.
+/// A call that got no response. The request may or may not have been received.
 #[derive(Clone, Debug, thiserror::Error, PartialEq, Eq)]
 pub enum TransportError {
     #[error("no answer before the deadline")]
@@ -31,10 +31,10 @@ pub enum TransportError {
     Unreachable(String),
 }
 
-/// Sends one request to a member and returns its answer.
+/// Sends one request to a member and returns its response.
 ///
-/// Must honour the deadline, and must reach the member it was told to (check its identity, not
-/// just its address). The other side passes the request to [`Raft::serve`](crate::Raft::serve).
+/// An implementation must honour the deadline, and must verify the member's identity, not just its
+/// address. The receiving side passes the request to [`Raft::serve`](crate::Raft::serve).
 pub trait Transport: Send + Sync + 'static {
     fn call(
         &self,

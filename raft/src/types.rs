@@ -1,4 +1,4 @@
-//! openraft, instantiated for bytes. Everything that names its types starts here.
+//! openraft's type configuration, and aliases for the types that depend on it.
 
 use std::fmt;
 
@@ -10,8 +10,9 @@ use crate::driver::Driver;
 use crate::member::{Member, MemberId};
 
 openraft::declare_raft_types!(
-    /// Opaque bytes in, opaque bytes out. Several leaders per term may be elected in turn
-    /// (`leader_id_adv`), which spares an election timeout when two followers stand at once.
+    /// Requests and replies are opaque bytes. Several leaders may be elected in succession within
+    /// one term (`leader_id_adv`), which saves an election timeout when two followers campaign at
+    /// once.
     pub(crate) TypeConfig:
         D = Data,
         R = Reply,
@@ -25,7 +26,7 @@ openraft::declare_raft_types!(
 )]
 pub(crate) type Tokio = openraft::impls::TokioRuntime;
 
-/// What runs openraft's tasks, keeps its time and draws its election timeouts.
+/// The runtime that provides openraft's tasks, clock and random election timeouts.
 #[cfg(not(test))]
 type Runtime = Tokio;
 #[cfg(test)]
@@ -42,7 +43,7 @@ pub(crate) type Membership = openraft::Membership<MemberId, Contact>;
 pub(crate) type StoredMembership = openraft::alias::StoredMembershipOf<TypeConfig>;
 pub(crate) type SnapshotMeta = openraft::alias::SnapshotMetaOf<TypeConfig>;
 
-/// What a proposal carries.
+/// A proposal's payload.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Data(pub(crate) Bytes);
 
@@ -58,11 +59,11 @@ impl fmt::Display for Data {
     }
 }
 
-/// What the machine answered.
+/// The state machine's reply.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Reply(pub(crate) Bytes);
 
-/// A member without its id, as openraft keeps it beside the id.
+/// A member without its ID, which openraft stores separately.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Contact {
     pub(crate) label: String,

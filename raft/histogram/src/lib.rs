@@ -1,24 +1,23 @@
-//! What openraft uses of the crate that this one stands in for. The original fills tables of 26 MB
-//! at the first use of any histogram; here a value is known by its number of bits, without tables.
+//! A replacement for the parts of a histogram crate that openraft uses. The original builds 26 MB
+//! of tables on first use. This one buckets values by bit length and needs no tables.
 
 use std::fmt;
 use std::marker::PhantomData;
 
-/// One for zero, one for each possible highest bit.
+/// One bucket for zero, and one for each bit length.
 const BUCKETS: usize = 65;
 
-/// Counts values by how many bits they have.
+/// Counts values by bit length.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Histogram<T = ()> {
     counts: [u64; BUCKETS],
     labels: PhantomData<T>,
 }
 
-/// Values that so many percent of the recorded ones do not exceed, rounded up to the next power of
-/// two less one.
+/// Percentiles of the recorded values, each rounded up to a power of two minus one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PercentileStats {
-    /// How many were recorded.
+    /// Number of recorded values.
     pub samples: u64,
     pub p0_1: u64,
     pub p1: u64,
@@ -30,7 +29,7 @@ pub struct PercentileStats {
     pub p99_9: u64,
 }
 
-/// Several histograms, a line each.
+/// Several histograms, displayed one per line.
 #[derive(Debug, Clone, Default)]
 pub struct AsciiChart {
     lines: Vec<(String, PercentileStats)>,
@@ -48,7 +47,7 @@ impl<T> Histogram<T> {
         self.record_n(value, 1);
     }
 
-    /// Records the same value so many times.
+    /// Records `value` with a count of `times`.
     pub fn record_n(&mut self, value: u64, times: u64) {
         let bits = (u64::BITS - value.leading_zeros()) as usize;
         if let Some(count) = self.counts.get_mut(bits) {
@@ -70,7 +69,7 @@ impl<T> Histogram<T> {
         }
     }
 
-    /// The largest value of the bucket in which so many thousandths of all values are reached.
+    /// Returns the upper bound of the bucket that contains the given quantile.
     fn not_exceeded_by(&self, thousandths: u128) -> u64 {
         let all: u128 = self.counts.iter().map(|count| u128::from(*count)).sum();
         let mut seen = 0;
@@ -84,7 +83,7 @@ impl<T> Histogram<T> {
     }
 }
 
-/// The largest value of so many bits.
+/// Returns the largest value that fits in `bits` bits.
 fn largest_of(bits: usize) -> u64 {
     let unused = u32::try_from(BUCKETS - 1 - bits).unwrap_or(0);
     u64::MAX.checked_shr(unused).unwrap_or(0)

@@ -1,4 +1,5 @@
-//! Which messages a follower gets, and what their answers count for. The clock stands unless all wait for it.
+//! Tests which requests a follower receives and what its responses acknowledge. The clock is paused
+//! and advances only when all tasks are idle.
 
 use std::sync::Arc;
 
@@ -31,7 +32,7 @@ impl Call {
     }
 }
 
-/// Hands every call over, to be answered when the test likes.
+/// A transport that passes each call to the test, which decides when to respond.
 struct Held(mpsc::UnboundedSender<Call>);
 
 impl Transport for Held {
@@ -59,13 +60,13 @@ async fn link() -> (Network, Link, mpsc::UnboundedReceiver<Call>) {
     (network, link, calls)
 }
 
-/// Sends these, and then has nothing to say for ever.
+/// Sends `requests` and then stays pending forever.
 fn send_all<const N: usize>(link: &Link, requests: [Request; N]) -> BoxStream<'_, Answer> {
     let requests = stream::iter(requests).chain(stream::pending());
     send(link, requests, RPCOption::new(Duration::from_secs(1)))
 }
 
-/// To a follower that has entry 5.
+/// Builds a commit notification for a follower that has entry 5.
 fn news(committed: u64) -> Request {
     Request {
         vote: Vote::from_leader_id(log_id(1, 1, 0).leader_id, true),
@@ -75,7 +76,7 @@ fn news(committed: u64) -> Request {
     }
 }
 
-/// With the news that the one before it is decided.
+/// Builds a request that carries entry `index` and commits the previous entry.
 fn entry(index: u64) -> Request {
     Request {
         prev_log_id: Some(log_id(1, 1, index - 1)),
@@ -87,7 +88,7 @@ fn entry(index: u64) -> Request {
     }
 }
 
-/// Lets the first message be answered, and the next request be looked at.
+/// Responds to the first request and lets the stream pick up the next one.
 async fn pass_first(
     answers: &mut BoxStream<'_, Answer>,
     calls: &mut mpsc::UnboundedReceiver<Call>,
@@ -126,7 +127,7 @@ async fn entries_that_follow_at_once_take_the_place_of_news() {
 #[tokio::test(start_paused = true)]
 async fn news_that_nothing_follows_goes_by_itself() {
     let (network, link, mut calls) = link().await;
-    // That much the entry says already.
+    // The request with the entry already carries this commit index.
     network.announce(4);
     let mut answers = send_all(&link, [entry(5), news(5)]);
     pass_first(&mut answers, &mut calls).await;

@@ -1,5 +1,5 @@
-//! The bytes of one simulated file: as processes read them, as they are on the disk for sure, and the
-//! changes in between.
+//! The content of one simulated file: the bytes that processes read, the durable bytes, and the
+//! unsynced changes between them.
 
 use std::sync::Arc;
 
@@ -7,22 +7,23 @@ use bytes::Bytes;
 
 use super::volume::{Damage, Fate, Unsynced};
 
-/// What a disk writes whole or not at all.
+/// The unit that a disk writes atomically.
 const SECTOR_BYTES: u64 = 512;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Content {
     now: Arc<Vec<u8>>,
     kept: Arc<Vec<u8>>,
-    /// In the order in which they were made.
+    /// Unsynced changes, oldest first.
     pending: Vec<Change>,
 }
 
-/// What reaches a disk at once. The length goes its own way: it is no part of the bytes.
+/// A change that reaches the disk atomically. The file's length is persisted independently of its
+/// data.
 #[derive(Clone, Debug, Hash)]
 enum Change {
     Length(u64),
-    /// All of it in one sector.
+    /// A write within a single sector.
     Bytes {
         offset: u64,
         bytes: Bytes,
@@ -30,7 +31,7 @@ enum Change {
 }
 
 impl Content {
-    /// As processes read it.
+    /// Returns the content that processes read.
     pub(super) fn now(&self) -> &Arc<Vec<u8>> {
         &self.now
     }
@@ -73,8 +74,8 @@ impl Content {
         }
     }
 
-    /// A sync that fails: every other change has reached the disk, and the rest never will, though
-    /// it is still read from memory.
+    /// Simulates a failed sync. Every second change reaches the disk. The rest never will, but
+    /// remain readable from the cache.
     pub(super) fn sync_half(&mut self) {
         let kept = Arc::make_mut(&mut self.kept);
         for change in self.pending.drain(..).step_by(2) {
@@ -97,7 +98,7 @@ impl Content {
         })
     }
 
-    /// What is found after a power cut, if these are the fates of the changes.
+    /// Returns the content after a power cut, given the fate of each unsynced change.
     pub(super) fn cut(&self, fates: &mut impl Iterator<Item = Fate>) -> Self {
         let mut found = self.kept.clone();
         let mut end = None;
@@ -114,7 +115,7 @@ impl Content {
             }
         }
         if let Some(end) = end {
-            // What was there before cannot go with it.
+            // A torn write cannot truncate data that was already durable.
             let length = self.kept.len().max(end as usize);
             Arc::make_mut(&mut found).truncate(length);
         }
@@ -125,7 +126,7 @@ impl Content {
         }
     }
 
-    /// Whether it made a difference.
+    /// Corrupts the durable bytes and returns whether they changed.
     pub(super) fn damage(&mut self, damage: Damage) -> bool {
         let before = self.kept.clone();
         let bytes = Arc::make_mut(&mut self.kept);

@@ -1,8 +1,9 @@
-//! What the store needs of a file system, and no more: everything below a member's directory goes
-//! through it. [`RealDisk`] is the machine's own; [`SimDisk`] is in memory, and tests take its power.
+//! The file system interface for all I/O in a member's directory. [`RealDisk`] is the host's file
+//! system. [`SimDisk`] is in memory, and tests can cut its power.
 //!
-//! It is always compiled and hidden from the documentation. Behind a feature it would be missing where
-//! somebody runs the tests without that, and a program that makes no `SimDisk` has nothing of it.
+//! This module is always compiled, and hidden from the documentation. Behind a feature flag it
+//! would be missing from test runs without that flag. A program that creates no `SimDisk` contains
+//! none of its code.
 
 mod content;
 mod path;
@@ -25,65 +26,65 @@ pub use self::real::RealDisk;
 pub use self::sim::{Fault, SimDisk};
 pub use self::volume::{Damage, Fate, Unsynced, Volume};
 
-/// A file system. Bytes last once their file was synced, and names once their directory was.
+/// A file system. Data is durable once its file is synced, and a name once its directory is synced.
 pub trait Disk: Debug + Send + Sync + 'static {
     fn open(&self, path: &Path, how: Open) -> io::Result<Arc<dyn DiskFile>>;
 
     fn exists(&self, path: &Path) -> io::Result<bool>;
 
-    /// The names in a directory, in any order.
+    /// Lists the names in a directory, in any order.
     fn list(&self, dir: &Path) -> io::Result<Vec<OsString>>;
 
-    /// Makes a directory, and those above it that are missing.
+    /// Creates a directory and any missing parents.
     fn make_dirs(&self, dir: &Path) -> io::Result<()>;
 
-    /// Gives a file another name in its directory, in place of a file that has it.
+    /// Renames a file within its directory, replacing any file at `to`.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
-    /// Takes a file's name away. Whoever has it open can go on with it.
+    /// Unlinks a file. Open handles remain usable.
     fn remove(&self, path: &Path) -> io::Result<()>;
 
-    /// Makes the names in a directory last: files created, renamed or removed in it.
+    /// Makes the creations, renames and removals in a directory durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
 
-    /// Told when a sync of the log has failed. Nobody knows what is on the disk then, and asking
-    /// again may lie: the process must end, and the next one reads the disk afresh.
+    /// Called when a sync of the log fails. The disk's content is then unknown and a retry may
+    /// falsely succeed, so the process must exit and recover from the disk on restart.
     fn sync_failed(&self, error: &io::Error);
 }
 
 /// An open file. Closed when it is dropped.
 pub trait DiskFile: Debug + Send + Sync + 'static {
-    /// In bytes.
+    /// Returns the file's length in bytes.
     fn length(&self) -> io::Result<u64>;
 
     fn read_exact_at(&self, bytes: &mut [u8], offset: u64) -> io::Result<()>;
 
-    /// After an error any part of it may be there.
+    /// Writes `bytes` at `offset`. After an error, any part of them may have been written.
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
 
     fn set_length(&self, bytes: u64) -> io::Result<()>;
 
-    /// Returns when the file's bytes and its length are on the disk.
+    /// Blocks until the file's data and length are durable.
     fn sync_data(&self) -> io::Result<()>;
 
-    /// Drops what memory holds of the file and the disk has too, so that it is read from there.
+    /// Drops the file's clean cached pages, so that the next read comes from the disk.
     fn drop_cache(&self);
 
-    /// Locks the file until it is closed; `false` if somebody else has.
+    /// Locks the file until it is closed. Returns `false` if it is already locked.
     fn try_lock(&self) -> io::Result<bool>;
 }
 
-/// How to open a file.
+/// The mode in which a file is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Open {
-    /// One that is there, to read only.
+    /// Opens an existing file read-only.
     Read,
-    /// One that is there.
+    /// Opens an existing file for reading and writing.
     Write,
-    /// One that must not be there.
+    /// Creates a file, and fails if it exists.
     New,
-    /// An empty one, whatever is there.
+    /// Creates a file, or truncates an existing one.
     Empty,
-    /// The one that is there, or an empty one.
+    /// Opens a file, creating it if absent.
     Any,
 }

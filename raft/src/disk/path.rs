@@ -1,4 +1,4 @@
-//! A path that knows its disk, so that none is looked for on another one.
+//! A path bound to its disk, so that it cannot be used on another one.
 
 use std::fmt;
 use std::io;
@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::{Disk, DiskFile, Open, RealDisk};
 
-/// Where a file or directory is. A plain path is on the machine's own disk.
+/// A file or directory on a specific disk. A plain path converts to one on the host's file system.
 #[derive(Clone)]
 pub struct DiskPath {
     disk: Arc<dyn Disk>,
@@ -26,7 +26,7 @@ impl DiskPath {
         Self::new(self.disk.clone(), self.path.join(name))
     }
 
-    /// The directory that it is in.
+    /// Returns the containing directory.
     pub(crate) fn parent(&self) -> Self {
         let parent = match self.path.parent() {
             Some(parent) if parent.as_os_str().is_empty() => Path::new("."),
@@ -36,7 +36,7 @@ impl DiskPath {
         Self::new(self.disk.clone(), parent)
     }
 
-    /// The last part of it, where that is text.
+    /// Returns the last component, if it is valid UTF-8.
     pub(crate) fn name(&self) -> Option<&str> {
         self.path.file_name()?.to_str()
     }
@@ -57,7 +57,7 @@ impl DiskPath {
         self.disk.exists(&self.path)
     }
 
-    /// What is in this directory, in any order.
+    /// Lists this directory's entries, in any order.
     pub(crate) fn list(&self) -> io::Result<Vec<Self>> {
         let names = self.disk.list(&self.path)?;
         Ok(names.into_iter().map(|name| self.join(name)).collect())
@@ -75,7 +75,7 @@ impl DiskPath {
         self.disk.remove(&self.path)
     }
 
-    /// Makes the names in this directory last: files created, renamed or removed in it.
+    /// Makes the creations, renames and removals in this directory durable.
     pub(crate) fn sync_dir(&self) -> io::Result<()> {
         self.disk.sync_dir(&self.path)
     }
@@ -84,12 +84,12 @@ impl DiskPath {
         self.disk.sync_failed(error);
     }
 
-    /// All that is in a file.
+    /// Reads the whole file.
     pub(crate) fn read(&self) -> io::Result<Vec<u8>> {
         read_all(&*self.open(Open::Read)?)
     }
 
-    /// Writes a file whole or leaves the one that is there.
+    /// Replaces the file atomically and durably.
     pub(crate) fn replace(&self, bytes: &[u8]) -> io::Result<()> {
         let mut temporary = self.path.as_os_str().to_owned();
         temporary.push(".new");

@@ -1,4 +1,4 @@
-//! The machine's own file system.
+//! The host's file system.
 
 use std::ffi::OsString;
 use std::fs::{self, File, OpenOptions, TryLockError};

@@ -1,5 +1,5 @@
-//! A disk in memory whose power can be cut, that fails when it is told to, and that remembers what it
-//! held after each operation. It does the same whenever it is asked the same.
+//! A deterministic in-memory disk. It simulates power cuts, injects faults, and can record its
+//! content after each operation.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -14,50 +14,50 @@ use rustix::io::Errno;
 use super::volume::FileId;
 use super::{Disk, DiskFile, DiskPath, Open, Volume};
 
-/// Clones are the same disk.
+/// A simulated disk. Clones share the same disk.
 #[derive(Clone, Default)]
 pub struct SimDisk(Arc<Shared>);
 
 #[derive(Default)]
 struct Shared {
     state: Mutex<State>,
-    /// Held by a test that wants syncs of files to wait.
+    /// A test holds this lock to block file syncs.
     gate: Mutex<()>,
 }
 
 #[derive(Default)]
 struct State {
     volume: Volume,
-    /// How often each file is open.
+    /// Number of open handles per file.
     open: BTreeMap<FileId, usize>,
     locked: BTreeSet<FileId>,
     operations: u64,
-    /// What was there after each operation, where that is recorded.
+    /// The volume after each operation, while recording is on.
     history: Option<Vec<Volume>>,
-    /// With the number of the first operation that each may hit.
+    /// Pending faults, each with the number of the first operation that it may hit.
     faults: Vec<(u64, Fault)>,
     fired: BTreeMap<Fault, u64>,
     is_full: bool,
-    /// Number of the operation that the process does not live to see.
+    /// Number of the operation before which the process crashes.
     ends_before: Option<u64>,
     has_ended: bool,
 }
 
-/// What can go wrong with a disk that has power.
+/// An I/O error that can be injected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fault {
-    /// A write fails, and nothing of it arrives.
+    /// A write fails without writing anything.
     Write,
-    /// Half of a write arrives, then it fails.
+    /// A write fails after half of its bytes.
     ShortWrite,
-    /// There is no room: half of a write arrives. So it is with all that follow until
-    /// [`make_room`](SimDisk::make_room).
+    /// The disk is full. This write and all later ones fail after half of their bytes, until
+    /// [`make_room`](SimDisk::make_room) is called.
     Full,
-    /// A sync fails. Half of what it was for never reaches the disk, but is read as if it had.
+    /// A sync fails. Half of its changes never reach the disk, but remain readable from the cache.
     Sync,
 }
 
-/// What an operation does, as far as faults tell them apart.
+/// The class of an operation, which determines the faults that can hit it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Name,
@@ -66,7 +66,7 @@ enum Kind {
 }
 
 impl SimDisk {
-    /// A disk on which this is.
+    /// Creates a disk that contains `volume`.
     pub fn holding(mut volume: Volume) -> Self {
         volume.forget_unnamed(&BTreeMap::new());
         let state = State {
@@ -79,71 +79,72 @@ impl SimDisk {
         }))
     }
 
-    /// An absolute path on this disk.
+    /// Binds an absolute path to this disk.
     pub fn path(&self, path: impl AsRef<Path>) -> DiskPath {
         DiskPath::new(Arc::new(self.clone()), path.as_ref())
     }
 
-    /// Everything on it, synced or not.
+    /// Returns the disk's content, including unsynced changes.
     pub fn volume(&self) -> Volume {
         self.state().volume.clone()
     }
 
-    /// How many operations have changed it, or tried to.
+    /// Returns the number of mutating operations attempted so far.
     pub fn operations(&self) -> u64 {
         self.state().operations
     }
 
-    /// Remembers from now on what is there after each operation.
+    /// Starts recording the volume after each operation.
     pub fn record(&self) {
         self.state().history = Some(Vec::new());
     }
 
-    /// What was there after each operation since [`record`](Self::record), which ends here.
+    /// Stops recording and returns the volume after each operation since [`record`](Self::record).
     pub fn take_history(&self) -> Vec<Volume> {
         self.state().history.take().unwrap_or_default()
     }
 
-    /// Lets the first operation go wrong that this can happen to, beginning with the one of this number.
+    /// Injects `fault` into the first applicable operation numbered `operation` or later.
     pub fn fail(&self, operation: u64, fault: Fault) {
         self.state().faults.push((operation, fault));
     }
 
-    /// How often something went wrong.
+    /// Returns how many times `fault` has fired.
     pub fn fired(&self, fault: Fault) -> u64 {
         self.state().fired.get(&fault).copied().unwrap_or(0)
     }
 
-    /// Ends what [`Fault::Full`] began.
+    /// Clears the [`Fault::Full`] condition.
     pub fn make_room(&self) {
         self.state().is_full = false;
     }
 
-    /// Lets syncs of files wait until the guard is dropped.
+    /// Blocks file syncs until the guard is dropped.
     pub fn hold_syncs(&self) -> MutexGuard<'_, ()> {
         self.0.gate.lock().expect("no panic while syncs wait")
     }
 
-    /// Ends the process that uses it just before the operation of this number, or the next one.
+    /// Crashes the process just before the given operation, or before the next one if that has
+    /// passed.
     pub fn end_before(&self, operation: u64) {
         self.state().ends_before = Some(operation);
     }
 
-    /// Whether the process that uses it has ended, as one does after a failed sync of its log.
+    /// Returns whether the process has exited, as it does after a failed sync of its log.
     pub fn has_ended(&self) -> bool {
         self.state().has_ended
     }
 
-    /// Ends the process that uses this disk: it gets errors from now on. Returns the disk as the next one
-    /// finds it, with everything that was written, though not synced.
+    /// Simulates a process crash: all further operations on this handle fail. Returns the disk as
+    /// the next process finds it, including unsynced writes.
     pub fn end_process(&self) -> Self {
         let mut state = self.state();
         state.has_ended = true;
         Self::holding(state.volume.clone())
     }
 
-    /// The same, and the power is cut: of what was not synced anything may be there. `below` chooses, a
-    /// number that is less than its argument.
+    /// Like `end_process`, but also cuts the power, so any subset of the unsynced changes may
+    /// survive. `below` makes the choices and must return a number less than its argument.
     pub fn cut_power(&self, below: impl FnMut(u64) -> u64) -> Self {
         let left = self.end_process().volume();
         Self::holding(left.cut(&left.draw(below)))
@@ -154,7 +155,7 @@ impl SimDisk {
         state.expect("no panic while holding the disk")
     }
 
-    /// For a process that goes on.
+    /// Locks the state, or fails if the process has exited.
     fn running(&self) -> io::Result<MutexGuard<'_, State>> {
         let state = self.state();
         if state.has_ended {
@@ -163,7 +164,7 @@ impl SimDisk {
         Ok(state)
     }
 
-    /// Does one operation, told what goes wrong with it.
+    /// Performs one operation. `work` receives the injected fault, if any.
     fn operate<T>(
         &self,
         kind: Kind,

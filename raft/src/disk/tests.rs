@@ -1,4 +1,4 @@
-//! The simulated disk does what a real one does, and loses what a real one may lose.
+//! Tests that the simulated disk behaves like a real one and loses what a real one may lose.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ fn write(file: &DiskPath, bytes: &[u8]) {
     file.write_all_at(bytes, end).unwrap();
 }
 
-/// Everything that may be found of a file after a power cut.
+/// Returns every content that a file may have after a power cut.
 fn found(disk: &SimDisk, path: &str) -> BTreeSet<Option<Vec<u8>>> {
     let volume = disk.volume();
     let count = volume.unsynced().len();

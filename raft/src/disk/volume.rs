@@ -1,5 +1,5 @@
-//! What is on a simulated disk, as a value: it can be kept from each moment of a history, and cut off
-//! from its power in every way.
+//! The content of a simulated disk as a plain value. Tests keep one per operation and apply every
+//! possible power cut to it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -11,15 +11,15 @@ use super::content::Content;
 
 pub(super) type FileId = u64;
 
-/// Files and directories under absolute paths. `/` is always there.
+/// Files and directories under absolute paths. `/` always exists.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Volume {
     files: BTreeMap<FileId, Content>,
     next_file: FileId,
     names: Names,
-    /// Those that are on the disk for sure.
+    /// The names that are durable.
     kept_names: Names,
-    /// What was done to names since, in order.
+    /// Unsynced changes to names, oldest first.
     pending: Vec<Naming>,
 }
 
@@ -31,7 +31,7 @@ enum Node {
     File(FileId),
 }
 
-/// A change of names in one directory.
+/// A change to the entries of one directory.
 #[derive(Clone, Debug, Hash)]
 enum Naming {
     Make(PathBuf, Node),
@@ -39,27 +39,27 @@ enum Naming {
     Remove(PathBuf),
 }
 
-/// A change that a power cut may undo. Each goes its own way.
+/// A change that a power cut may undo, independently of the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unsynced {
-    /// A file or a directory was made, renamed or removed.
+    /// A file or directory was created, renamed or removed.
     Name,
-    /// A file became longer or shorter. Where its bytes do not come too, there are zeros.
+    /// A file's length changed. If the data is lost, the new range reads as zeros.
     Length,
-    /// Bytes were written, all in one sector.
+    /// Bytes were written within a single sector.
     Sector { bytes: usize },
 }
 
-/// What becomes of an unsynced change when the power is cut.
+/// The outcome of an unsynced change in a power cut.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
     Lost,
     Kept,
-    /// Of a sector: the file ends after so many of its bytes.
+    /// For a sector write: the file ends after this many of its bytes.
     Torn(usize),
 }
 
-/// What happens to bytes that were synced long ago.
+/// Corruption of data that was synced earlier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Damage {
     Flip {
@@ -70,14 +70,14 @@ pub enum Damage {
         offset: u64,
         length: u64,
     },
-    /// What follows is gone.
+    /// The file is truncated at `offset`.
     End {
         offset: u64,
     },
 }
 
 impl Volume {
-    /// All files as processes read them.
+    /// Returns all files as processes read them.
     pub fn files(&self) -> BTreeMap<PathBuf, Arc<Vec<u8>>> {
         let files = self.names.iter().filter_map(|(path, node)| match node {
             Node::Dir => None,
@@ -86,7 +86,7 @@ impl Volume {
         files.collect()
     }
 
-    /// What a power cut would decide about, in the order in which [`cut`](Self::cut) is told.
+    /// Returns the unsynced changes, in the order in which [`cut`](Self::cut) takes their fates.
     pub fn unsynced(&self) -> Vec<Unsynced> {
         let names = self.pending.iter().map(|_| Unsynced::Name);
         let reachable = self.reachable();
@@ -94,7 +94,7 @@ impl Volume {
         names.chain(files.flat_map(Content::unsynced)).collect()
     }
 
-    /// The disk as it is found after a power cut. What has no fate is lost.
+    /// Returns the volume after a power cut. Changes without a fate are lost.
     pub fn cut(&self, fates: &[Fate]) -> Self {
         let mut fates = fates.iter().copied();
         let mut names = self.kept_names.clone();
@@ -107,7 +107,7 @@ impl Volume {
             next_file: self.next_file,
             ..Self::default()
         };
-        // Those above come first.
+        // Parents sort before their children.
         for (path, node) in names {
             if found.is_dir(parent(&path)) {
                 found.names.insert(path, node);
@@ -121,7 +121,7 @@ impl Volume {
         found
     }
 
-    /// Any fates at all; `below` chooses a number that is less than its argument.
+    /// Chooses random fates. `below` must return a number less than its argument.
     pub fn draw(&self, mut below: impl FnMut(u64) -> u64) -> Vec<Fate> {
         let unsynced = self.unsynced();
         let choose = |_| [Fate::Lost, Fate::Kept][below(2) as usize];
@@ -134,7 +134,7 @@ impl Volume {
         fates
     }
 
-    /// Changes what is on the disk of a file. Says whether that made a difference.
+    /// Corrupts a file's durable content and returns whether it changed.
     pub fn damage(&mut self, path: &Path, damage: Damage) -> bool {
         match self.names.get(path) {
             Some(Node::File(id)) => {
@@ -157,7 +157,7 @@ impl Volume {
         self.names.contains_key(path) || self.is_dir(path)
     }
 
-    /// Finds or makes the file that an opening is about.
+    /// Looks up or creates the file at `path`, according to `how`.
     pub(super) fn open(&mut self, path: &Path, how: Open) -> io::Result<FileId> {
         match (self.names.get(path), how) {
             (Some(Node::Dir), _) => Err(io::ErrorKind::IsADirectory.into()),
@@ -233,7 +233,7 @@ impl Volume {
         Ok(())
     }
 
-    /// Gives back the space of files that have no name and nobody has open.
+    /// Frees files that are unlinked and not open.
     pub(super) fn forget_unnamed(&mut self, open: &BTreeMap<FileId, usize>) {
         let reachable = self.reachable();
         let is_used = |id: &FileId| reachable.contains(id) || open.contains_key(id);
@@ -249,7 +249,7 @@ impl Volume {
         path.parent().is_none() || self.names.get(path) == Some(&Node::Dir)
     }
 
-    /// The files that have a name, or may have one again after a power cut.
+    /// Returns the files that have a name, or may have one again after a power cut.
     fn reachable(&self) -> BTreeSet<FileId> {
         let named = self.names.values().chain(self.kept_names.values());
         let made = self.pending.iter().filter_map(|change| match change {

@@ -1,4 +1,4 @@
-//! A segment of the log as somebody who can make checksums may have written it.
+//! Fuzzes the log segment parser with arbitrary content that has valid checksums.
 
 use super::record::{self, HEADER_BYTES};
 use super::segment::{self, SEGMENT_HEADER_BYTES};
@@ -6,7 +6,8 @@ use crate::seal::{Former, Seal, Sealing};
 
 const NUMBER: u64 = 1;
 
-/// Reads it as recovery does, with the checksums made right; what is sealed anew must read as the same.
+/// Fixes the checksums and scans the segment as recovery does. Panics if re-encrypting it changes
+/// the records.
 pub fn log_segment(bytes: &[u8]) -> Option<()> {
     let scan = segment::scan(NUMBER, &with_checksums(bytes), true, None);
     let scan = scan.ok()??;

@@ -1,5 +1,5 @@
-//! What the log contains, in memory: the id of every entry, where it is on disk, and the payload
-//! of the recent ones. Shared by the log's handle, its writer and its readers.
+//! The log's in-memory index: the ID and disk location of every entry, and the payloads of recent
+//! ones. Shared by the log's handle, its writer and its readers.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -10,10 +10,10 @@ use super::record::Place;
 use crate::disk::DiskFile;
 use crate::types::{Entry, LogId, Payload, Vote};
 
-/// The log as it is after everything asked of it, also what is still on its way to the disk.
+/// The log's content, including changes that have not reached the disk yet.
 #[derive(Debug)]
 pub(super) struct Index {
-    /// Index of the first slot; where the next entry goes if there is none.
+    /// Index of the first slot, or of the next entry if there are no slots.
     first: u64,
     slots: VecDeque<Slot>,
     purged: Option<LogId>,
@@ -29,19 +29,19 @@ pub(super) struct Index {
 #[derive(Debug)]
 struct Segment {
     file: Arc<dyn DiskFile>,
-    /// The highest index that an entry in it has, even if that was undone since.
+    /// The highest index of any entry in the segment, including truncated ones.
     last: Option<u64>,
 }
 
 #[derive(Debug)]
 struct Slot {
     id: LogId,
-    /// `None` until the writer has put it on disk.
+    /// `None` until the writer has flushed the entry.
     place: Option<Place>,
     payload: Option<Payload>,
 }
 
-/// An entry, or where to read it.
+/// A cached entry, or its location on disk.
 pub(super) enum Found {
     Here(Entry),
     There {
@@ -98,7 +98,7 @@ impl Index {
         self.first + self.slots.len() as u64
     }
 
-    /// Adds the next entry. The first one ever may have any index.
+    /// Appends the next entry. The very first entry may have any index.
     pub(super) fn push(&mut self, entry: Entry, place: Option<Place>) -> io::Result<()> {
         let index = entry.log_id.index;
         if self.purged.is_none() {
@@ -127,8 +127,8 @@ impl Index {
         Ok(())
     }
 
-    /// Lets an empty log go on at any index. Recovery needs this: the first segment left may begin
-    /// with entries whose predecessors a purge recorded further on took away.
+    /// Lets an empty log continue at any index. Recovery needs this, because the oldest remaining
+    /// segment may start after entries whose purge is recorded later in the log.
     pub(super) fn rebase_if_empty(&mut self, index: u64) {
         if self.slots.is_empty() {
             self.first = index;
@@ -150,7 +150,7 @@ impl Index {
         self.cached_from = self.cached_from.min(self.next_index());
     }
 
-    /// Forgets everything up to `upto`, which may be beyond the end.
+    /// Removes all entries up to and including `upto`, which may be beyond the end.
     pub(super) fn purge(&mut self, upto: LogId) {
         if self.purged.is_some_and(|purged| purged.index >= upto.index) {
             return;
@@ -169,7 +169,7 @@ impl Index {
         self.purged = Some(upto);
     }
 
-    /// Says that an entry is on disk, if it is still part of the log.
+    /// Records an entry's location on disk, if the entry is still in the log.
     pub(super) fn placed(&mut self, id: LogId, place: Place) {
         self.note_entry_in(place.segment, id.index);
         let Some(position) = id.index.checked_sub(self.first) else {
@@ -182,7 +182,7 @@ impl Index {
         }
     }
 
-    /// Drops the oldest payloads that are on disk, down to the limit.
+    /// Evicts the oldest flushed payloads until the cache is within its limit.
     pub(super) fn evict(&mut self) {
         while self.cached_bytes > self.cache_limit {
             let position = (self.cached_from - self.first) as usize;
@@ -198,7 +198,8 @@ impl Index {
         }
     }
 
-    /// The entries of a range that the log has, at most `limit_bytes` of them but at least one.
+    /// Returns the entries in `range`, up to `limit_bytes`. The first entry is included even if it
+    /// exceeds the limit.
     pub(super) fn find(&self, range: Range<u64>, limit_bytes: usize) -> io::Result<Vec<Found>> {
         let mut bytes = 0;
         let mut found = Vec::new();
@@ -230,7 +231,7 @@ impl Index {
         Ok(found)
     }
 
-    /// Ids of the last entry of each leader, within a range of indexes.
+    /// Returns the ID of each leader's last entry within an inclusive range of indexes.
     pub(super) fn last_of_each_leader(&self, first: u64, last: u64) -> Vec<LogId> {
         let mut ids: Vec<LogId> = Vec::new();
         for index in first.max(self.first)..(last + 1).min(self.next_index()) {
@@ -247,9 +248,9 @@ impl Index {
         self.segments.insert(number, Segment { file, last: None });
     }
 
-    /// Takes away the segments before `active` that hold nothing after `purged`. Which purge is on disk
-    /// the writer must say: a later one may have been asked for, and if that does not get there the log
-    /// would lack what lies between the two.
+    /// Removes and returns the segments before `active` that hold no entry after `purged`. The
+    /// writer passes the last durable purge. A later one may be pending, and using that would leave
+    /// a gap in the log if it never reached the disk.
     pub(super) fn unused_segments(&mut self, active: u64, purged: LogId) -> Vec<u64> {
         let older = self.segments.range(..active);
         let mut needed = older.filter(|(_, segment)| segment.last > Some(purged.index));
@@ -266,7 +267,7 @@ impl Index {
     }
 }
 
-/// What a payload costs in memory, roughly.
+/// Estimates a payload's size in memory.
 fn weight(payload: &Payload) -> usize {
     match payload {
         Payload::Normal(data) => data.0.len() + 64,
@@ -353,7 +354,7 @@ mod tests {
         for at in 0..4 {
             index.placed(log_id(1, 1, at), place(1 + at / 2));
         }
-        // What was asked for reaches further than what is on disk.
+        // The requested purge is ahead of the durable one.
         index.purge(log_id(1, 1, 9));
         assert!(index.unused_segments(3, log_id(1, 1, 0)).is_empty());
         assert_eq!(index.unused_segments(3, log_id(1, 1, 1)), vec![1]);

@@ -1,9 +1,9 @@
-//! The durable log: entries, votes and the commit position in one stream of checksummed records,
-//! in segment files that are deleted as a whole.
+//! The durable log. Entries, votes and the commit position form one stream of checksummed records,
+//! split into segment files that are deleted whole.
 //!
-//! `segment` and `record` say what bytes mean, `recover` reads a directory, `index` is what the
-//! log contains in memory, `writer` is the thread that owns the files, and this file is what
-//! openraft sees of them.
+//! `segment` and `record` define the format, `recover` loads a directory, `index` is the in-memory
+//! index, and `writer` is the thread that owns the files. This file implements openraft's storage
+//! traits.
 
 pub(crate) mod fuzzing;
 mod index;
@@ -40,22 +40,22 @@ use crate::store_dir::at;
 use crate::threads::{Worker, blocking};
 use crate::types::{Entry, LogId, TypeConfig, Vote};
 
-/// Payloads kept in memory for members that follow closely.
+/// Size of the payload cache, which serves followers that are nearly up to date.
 const CACHE_BYTES: usize = 32 << 20;
 
-/// Entries on their way to the disk, at most: the queue's bound.
+/// Maximum size of the entries that are queued for the writer.
 const QUEUE_BYTES: usize = 64 << 20;
 
-/// Granularity of that bound.
+/// Bytes per permit of the queue's semaphore.
 const ROOM_UNIT_BYTES: usize = 1024;
 
-/// Entries read at once for one message, unless a single one is larger.
+/// Maximum bytes of entries read for one message, unless a single entry is larger.
 const READ_BYTES: usize = 1 << 20;
 
-/// A commit position alone waits this long for something to be written with.
+/// How long a new commit position waits to be written together with entries.
 const COMMITTED_DELAY: Duration = Duration::from_secs(1);
 
-/// The log of one directory. Dropping it lets the writer finish what it has, then end.
+/// The log in one directory. When it is dropped, the writer drains its queue and exits.
 #[derive(Debug)]
 pub(crate) struct Log {
     reader: LogReader,
@@ -64,22 +64,23 @@ pub(crate) struct Log {
     late: Arc<Mutex<Late>>,
 }
 
-/// What is decided and not yet written. Each commit position by itself would wake the writer for nothing.
+/// A commit position that is not written yet. Writing each one separately would wake the writer
+/// needlessly.
 #[derive(Debug, Default)]
 struct Late {
     committed: Option<LogId>,
-    /// Whether a task will look whether it is still here.
+    /// Whether a timer task is scheduled to write it.
     is_watched: bool,
 }
 
-/// A view of the log for others' tasks.
+/// A read-only handle to the log, for other tasks.
 #[derive(Clone, Debug)]
 pub(crate) struct LogReader {
     index: Arc<Mutex<Index>>,
     sealing: Option<Sealing>,
 }
 
-/// What outlives the log's handle.
+/// The writer's thread and counters, which outlive the log's handle.
 #[derive(Debug)]
 pub(crate) struct LogThread {
     pub(crate) thread: Worker,
@@ -87,7 +88,7 @@ pub(crate) struct LogThread {
 }
 
 impl LogThread {
-    /// Reads the counters of the writer, at any time.
+    /// Returns a function that reads the writer's counters.
     pub(crate) fn stats(&self) -> impl Fn() -> LogStats + Send + Sync + 'static {
         let counters = self.counters.clone();
         move || counters.read()
@@ -137,7 +138,7 @@ impl Log {
         Ok((log, LogThread { thread, counters }))
     }
 
-    /// Has a commit position written in a while, unless it is by then.
+    /// Writes the pending commit position after a delay, unless an append has carried it by then.
     fn watch_late(&self) {
         let (late, commands) = (self.late.clone(), self.commands.downgrade());
         TypeConfig::spawn(async move {
@@ -145,7 +146,7 @@ impl Log {
             let mut late = lock(&late);
             late.is_watched = false;
             if let Some((id, commands)) = late.committed.take().zip(commands.upgrade()) {
-                // A writer that has stopped said why.
+                // A writer that has stopped has already logged its error.
                 let _ = commands.send(Command::Committed(id));
             }
         });
@@ -280,8 +281,8 @@ impl RaftLogReader<TypeConfig> for LogReader {
         range: RangeInclusive<LogId>,
     ) -> Result<Vec<LogId>, io::Error> {
         let (first, last) = (range.start().index, range.end().index);
-        // The trait's text asks for the first of each leader; openraft's own code and suite have
-        // and want the last.
+        // The trait's documentation specifies each leader's first entry, but openraft's own code
+        // and test suite use the last.
         Ok(self.lock().last_of_each_leader(first, last))
     }
 }
@@ -329,7 +330,7 @@ fn fetch(found: Found, sealing: Option<&Sealing>) -> io::Result<Entry> {
     }
 }
 
-/// What an entry takes in the log, but for its seal.
+/// Returns an entry's size in the log, excluding encryption overhead.
 pub(crate) fn record_bytes(entry: &Entry) -> usize {
     let payload = match &entry.payload {
         openraft::EntryPayload::Normal(data) => data.0.len(),

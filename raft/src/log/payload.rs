@@ -1,5 +1,5 @@
-//! The layout of what records carry, and of what stands before a snapshot: plain little-endian
-//! fields of our own, so that neither a codec crate nor openraft decides what is on disk.
+//! The encoding of record payloads and snapshot metadata. It uses plain little-endian fields, so
+//! that the on-disk format depends on neither a codec crate nor openraft.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ use crate::types::{
 /// First byte of an encoded membership.
 const MEMBERSHIP_VERSION: u8 = 1;
 
-/// Bytes that do not follow the layout. The checksum was right, so a writer was wrong.
+/// A payload that does not follow the format. Its checksum was valid, so the writer was at fault.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("unreadable {0}")]
 pub(crate) struct Malformed(pub(crate) &'static str);
@@ -86,7 +86,7 @@ fn put_log_id(out: &mut Vec<u8>, id: Option<LogId>) {
     }
 }
 
-/// Takes fields off the front.
+/// A cursor that reads fields from the front of a slice.
 struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
@@ -122,7 +122,7 @@ impl<'a> Reader<'a> {
         let what = "position";
         let present = self.byte(what)?;
         let (term, leader, index) = (self.number(what)?, self.number(what)?, self.number(what)?);
-        // The next one would have none.
+        // The following entry's index would overflow.
         if index == u64::MAX {
             return Err(Malformed(what));
         }

@@ -1,17 +1,18 @@
-//! One record of the log: a fixed header, then what it carries.
+//! The format of a log record: a fixed header followed by the payload.
 //!
 //! ```text
 //!  0 length of payload u32      16 term u64
 //!  4 crc32c u32                 24 leader u64
 //!  8 kind u8                    32 index u64
-//!  9 flags u8                   40 payload, or that sealed
+//!  9 flags u8                   40 payload, plain or encrypted
 //! 10 zero u16
 //! 12 batch u32
 //! ```
-//! The checksum covers the segment's number, the offset, the header and the payload, so that a
-//! record is valid in its own place only. So does the seal, for those who can make checksums. A batch
-//! is what one flush made durable: none is begun before the one before it is on disk, which lets
-//! recovery tell a torn write from lost data. That needs no key.
+//! The checksum covers the segment number, the offset, the header and the payload, so a record is
+//! valid only at its own location. Encryption authenticates the same data, against an attacker who
+//! can recompute checksums. A batch is the set of records that one flush made durable. No batch
+//! starts before the previous one is on disk, which lets recovery distinguish a torn write from
+//! data loss without the key.
 
 use bytes::Bytes;
 use openraft::vote::RaftVote as _;
@@ -27,58 +28,58 @@ pub(super) const KIND_AT: usize = 8;
 const FLAG_BATCH_END: u8 = 1;
 const FLAG_SEALED: u8 = 2;
 
-/// Where a record is: for reading it again.
+/// A record's location on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Place {
     pub(super) segment: u64,
     pub(super) offset: u64,
-    /// Of header and payload together.
+    /// Size of the header and the payload together.
     pub(super) bytes: u32,
 }
 
-/// What the stream of the log consists of.
+/// A record in the log.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Record {
     Entry(Entry),
     Vote(Vote),
     Committed(LogId),
-    /// Everything up to here is in a snapshot and gone.
+    /// All entries up to this one are covered by a snapshot and removed.
     Purged(LogId),
-    /// Everything after this is undone; `None` undoes all.
+    /// All entries after this one are discarded; `None` discards every entry.
     Truncated(Option<LogId>),
 }
 
-/// A record with what its header says about the batch it belongs to.
+/// A decoded record with its location and batch information.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Stored {
     pub(super) record: Record,
     pub(super) place: Place,
     pub(super) batch: u32,
     pub(super) batch_end: bool,
-    /// Whether it is sealed as it would be now.
+    /// Whether the record's encryption matches the current configuration.
     pub(super) is_current: bool,
 }
 
-/// A record whose checksum is right, with its payload as it lies there.
+/// A record with a valid checksum, whose payload is not decrypted or decoded yet.
 pub(super) struct Frame<'a> {
     pub(super) place: Place,
     pub(super) batch: u32,
     whole: &'a [u8],
 }
 
-/// Why there is no record at a place.
+/// An error reading a record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
-    /// It would end behind the end of the file.
+    /// The record extends beyond the end of the file.
     Short,
     Checksum,
-    /// Intact, but not of a kind this version knows.
+    /// The record is intact, but this version does not understand it.
     Unknown(String),
-    /// Intact, but its seal is missing or wrong.
+    /// The record is intact, but is unexpectedly unencrypted or fails decryption.
     Closed(String),
 }
 
-/// Appends a record that will stand at `offset` of `segment`; returns its place.
+/// Encodes a record for `offset` in `segment`, appends it to `out` and returns its location.
 pub(super) fn encode(
     record: &Record,
     segment: u64,
@@ -115,7 +116,7 @@ pub(super) fn encode(
     }
 }
 
-/// Finds the record at the front of `bytes`, which begin at `offset` of `segment`.
+/// Verifies the record at the start of `bytes`, which were read from `offset` in `segment`.
 pub(super) fn frame(bytes: &[u8], segment: u64, offset: u64) -> Result<Frame<'_>, Fault> {
     let Some(head) = bytes.get(..HEADER_BYTES) else {
         return Err(Fault::Short);
@@ -138,12 +139,13 @@ pub(super) fn frame(bytes: &[u8], segment: u64, offset: u64) -> Result<Frame<'_>
     })
 }
 
-/// Whether a record may begin here: costs next to nothing, where a checksum may be over all that follows.
+/// Returns whether a record could start here. This is a cheap filter before the checksum, which may
+/// cover the rest of the file.
 pub(super) fn may_begin(bytes: &[u8]) -> bool {
     matches!(bytes.get(10..12), Some([0, 0]))
 }
 
-/// Reads the record at the front of `bytes`, which begin at `offset` of `segment`.
+/// Decodes the record at the start of `bytes`, which were read from `offset` in `segment`.
 pub(super) fn decode(
     bytes: &[u8],
     segment: u64,
@@ -157,7 +159,7 @@ pub(super) fn decode(
         le_u64(&head[24..32]),
         le_u64(&head[32..40]),
     );
-    // The next one would have none.
+    // The following entry's index would overflow.
     if id.index == u64::MAX {
         return Err(Fault::Unknown("a record of the last index".to_owned()));
     }
@@ -181,13 +183,13 @@ pub(super) fn decode(
     })
 }
 
-/// What a payload is sealed for: its place, and all that the header says of it.
+/// Returns the associated data for encrypting a payload: its location and its header.
 fn sealed_for(head: &[u8], segment: u64, offset: u64) -> [u8; 16 + HEADER_BYTES] {
     let mut place = [0; 16 + HEADER_BYTES];
     place[..8].copy_from_slice(&segment.to_le_bytes());
     place[8..16].copy_from_slice(&offset.to_le_bytes());
     place[16..].copy_from_slice(head);
-    // The checksum covers the seal.
+    // The checksum covers the ciphertext, so it cannot be part of the associated data.
     place[20..24].fill(0);
     place
 }
@@ -267,7 +269,7 @@ fn take_payload(kind: u8, id: LogId, bytes: Bytes) -> Result<Record, Fault> {
     })
 }
 
-/// Of a whole record; the checksum's own field does not count.
+/// Computes the checksum of a whole record, excluding the checksum field.
 pub(super) fn checksum(record: &[u8], segment: u64, offset: u64) -> u32 {
     let mut place = [0; 16];
     place[..8].copy_from_slice(&segment.to_le_bytes());
@@ -331,7 +333,7 @@ mod tests {
         assert_eq!(decode(&bytes, 1, 33, None), Err(Fault::Checksum));
     }
 
-    /// Another place for a record, with a checksum that is right there.
+    /// Recomputes a record's checksum for another location.
     fn moved(mut bytes: Vec<u8>, segment: u64, offset: u64) -> Vec<u8> {
         let sum = checksum(&bytes, segment, offset);
         bytes[4..8].copy_from_slice(&sum.to_le_bytes());
@@ -362,7 +364,7 @@ mod tests {
         closed(&moved(bytes.clone(), 1, 64), 1, 64);
         for byte in (8..10).chain(12..bytes.len()) {
             let mut bad = bytes.clone();
-            // Flags that nobody knows are told before the seal is looked at.
+            // Flip only the lowest bit, because unknown flags are rejected before decryption.
             bad[byte] ^= 1;
             closed(&moved(bad, 1, 32), 1, 32);
         }

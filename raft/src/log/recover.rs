@@ -1,5 +1,5 @@
-//! From the files of a directory to the log they hold. Runs once, at start, before anything is
-//! answered: cuts off what the last crash tore, and refuses what no crash explains.
+//! Rebuilds the log from its segment files. Runs once at startup, before any request is served. It
+//! truncates a write that the last crash tore, and rejects damage that a crash cannot explain.
 
 use std::io;
 use std::sync::Arc;
@@ -12,11 +12,11 @@ use crate::error::StartError;
 use crate::seal::Sealing;
 use crate::store_dir::at;
 
-/// The log of a directory.
+/// The log as recovered from a directory.
 #[derive(Debug)]
 pub(super) struct Recovered {
     pub(super) index: Index,
-    /// The segment to go on in; `None` if one has to be created.
+    /// The segment to append to; `None` if one has to be created.
     pub(super) active: Option<Active>,
     /// Number for the next segment.
     pub(super) next_segment: u64,
@@ -35,7 +35,8 @@ pub(super) fn recover(
     cache_limit: usize,
     sealing: Option<&Sealing>,
 ) -> Result<Recovered, StartError> {
-    // A process that ended may have left a name unsynced that the log is about to rest on.
+    // The previous process may have exited before syncing a directory entry that the log will rely
+    // on.
     dir.sync_dir().map_err(at(dir))?;
     let numbers = segment_numbers(dir)?;
     let mut recovered = Recovered {
@@ -60,7 +61,7 @@ pub(super) fn recover(
     Ok(recovered)
 }
 
-/// Numbers of the segments that exist, in order.
+/// Returns the numbers of the existing segments, in order.
 fn segment_numbers(dir: &DiskPath) -> Result<Vec<u64>, StartError> {
     let files = dir.list().map_err(at(dir))?;
     let names = files.iter().filter_map(DiskPath::name);
@@ -104,7 +105,7 @@ fn load_segment(
     if let Some(sealing) = sealing
         && scan.records.iter().any(|stored| !stored.is_current)
     {
-        // Places have moved with it, so it is read again.
+        // Re-encrypting may move the records, so the segment is loaded again.
         let sealed = segment::reseal(number, &scan, &sealing.seal);
         path.replace(&sealed).map_err(at(&path))?;
         return load_segment(recovered, path, number, last, Some(sealing));
@@ -125,9 +126,9 @@ fn load_segment(
     Ok(())
 }
 
-/// Reads a segment as the disk has it. What a process left behind unsynced is synced first, so
-/// that what is read is also kept; then the page cache is dropped, since after a failed sync it
-/// may show what the disk does not have.
+/// Reads a segment from the disk. The last segment is synced first, so that everything read is
+/// durable. Its page cache is then dropped, because after a failed sync the cache may hold data
+/// that the disk does not.
 fn read_from_disk(path: &DiskPath, last: bool) -> io::Result<(Arc<dyn DiskFile>, Vec<u8>)> {
     let file = path.open(Open::Write)?;
     if last {
@@ -140,7 +141,7 @@ fn read_from_disk(path: &DiskPath, last: bool) -> io::Result<(Arc<dyn DiskFile>,
 
 fn replay(index: &mut Index, stored: Stored) -> io::Result<()> {
     match stored.record {
-        // Left in a segment that also holds later ones.
+        // A purged entry, left in a segment that also holds later ones.
         Record::Entry(entry)
             if index
                 .purged()
@@ -157,7 +158,7 @@ fn replay(index: &mut Index, stored: Stored) -> io::Result<()> {
     Ok(())
 }
 
-/// A log whose first segments are gone must say that they were purged.
+/// Checks that a purge record accounts for any missing segments at the start of the log.
 fn check_front(
     recovered: &Recovered,
     dir: &DiskPath,
@@ -166,7 +167,7 @@ fn check_front(
     let Some(first) = first else { return Ok(()) };
     let index = &recovered.index;
     let expected = index.purged().map_or(0, |id| id.index + 1);
-    // Where it is empty it begins nowhere: entry 0 may still come.
+    // An empty log has no gap, because entry 0 may still be appended.
     let gap = index.last_id() != index.purged() && index.first_index() > expected;
     if gap || (first > 1 && index.purged().is_none()) {
         let path = dir.join(segment::file_name(first));

@@ -1,6 +1,6 @@
-//! One file of the log as bytes: its header, its records, and what to make of a bad one.
+//! The format of a log segment: its header, its records, and the classification of invalid ones.
 //!
-//! Pure: called by recovery with what a file holds, and by tests with what it might hold.
+//! Pure: recovery passes in a file's content, and tests pass in synthetic content.
 
 mod torn;
 
@@ -12,33 +12,33 @@ pub(super) const SEGMENT_HEADER_BYTES: usize = 32;
 const MAGIC: &[u8; 8] = b"RAFTLOG\n";
 const VERSION: u32 = 1;
 
-/// What a disk writes as one: a write that was cut off lacks whole sectors.
+/// The unit that a disk writes atomically. A torn write lacks whole sectors.
 const SECTOR_BYTES: usize = 512;
 
-/// Zeros shorter than this are taken for data, not for a sector that was never written.
+/// A shorter run of zeros is treated as data, not as an unwritten sector.
 const HOLE_BYTES: usize = 16;
 
-/// The last bytes of a record hold its ids, or what users wrote: so many are not all zeros.
+/// A record's last bytes hold its IDs or user data, so this many are assumed not to be all zeros.
 const TAIL_BYTES: usize = 24;
 
-/// The first release kept what there was of a batch without its end, and closed no segment that was shorter.
+/// Minimum size of a segment closed by the first release, which kept incomplete batches.
 const FIRST_SEGMENT_BYTES: u64 = 16 << 20;
 
-/// What a segment holds.
+/// The result of scanning a segment.
 #[derive(Debug)]
 pub(super) struct Scan {
     pub(super) records: Vec<Stored>,
-    /// Number that the batch after the last one of the segment before it gets.
+    /// Number of the segment's first batch, which continues from the previous segment.
     pub(super) first_batch: u32,
-    /// Bytes up to the end of the last good record.
+    /// Offset of the end of the last valid record.
     pub(super) good_bytes: u64,
-    /// Number that the next batch gets.
+    /// Number of the next batch.
     pub(super) next_batch: u32,
-    /// Why what follows the good bytes is to be cut off, if anything follows.
+    /// The reason to truncate at `good_bytes`, if any data follows.
     pub(super) torn: Option<String>,
 }
 
-/// A place that no torn write explains.
+/// Corruption that a torn write cannot explain.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Damage {
     pub(super) offset: u64,
@@ -67,17 +67,17 @@ pub(super) fn encode_header(number: u64, first_batch: u32) -> [u8; SEGMENT_HEADE
     header
 }
 
-/// Whether a write may end here. With next to nothing of it in the last sector, or of the following write
-/// in the same one, nobody could tell whether zeros there were written or that sector never was.
+/// Returns whether a write may end at `offset`. If only a few bytes of this write or the next fell
+/// in that sector, recovery could not distinguish written zeros from an unwritten sector.
 pub(super) fn is_clear_end(offset: u64) -> bool {
     let in_sector = offset as usize % SECTOR_BYTES;
     in_sector == 0 || (TAIL_BYTES..=SECTOR_BYTES - HOLE_BYTES).contains(&in_sector)
 }
 
-/// Reads a segment. `last` says that no later one exists, so that its end may be torn; the
-/// others were complete and on disk before their successor was created.
+/// Parses a segment. `last` marks the newest segment, whose tail may be torn. The others were
+/// complete and durable before their successors were created.
 ///
-/// `Ok(None)`: the segment was being created and holds nothing yet.
+/// Returns `Ok(None)` if the segment's creation was interrupted and it holds nothing.
 pub(super) fn scan(
     number: u64,
     bytes: &[u8],
@@ -86,7 +86,7 @@ pub(super) fn scan(
 ) -> Result<Option<Scan>, Damage> {
     let first_batch = match read_header(number, bytes) {
         Ok(batch) => batch,
-        // Nothing follows a header before that is on disk.
+        // No record is written before the header is durable.
         Err(_) if last && bytes.len() <= SEGMENT_HEADER_BYTES => return Ok(None),
         Err(damage) => return Err(damage),
     };
@@ -97,7 +97,7 @@ pub(super) fn scan(
         next_batch: first_batch,
         torn: None,
     };
-    // Up to where every batch has its end.
+    // The end of the last complete batch.
     let (mut whole_records, mut whole_bytes) = (0, scan.good_bytes);
     let mut offset = SEGMENT_HEADER_BYTES;
     while offset < bytes.len() {
@@ -119,7 +119,7 @@ pub(super) fn scan(
                     what: format!("{what} was written by a version that is newer, or wrong"),
                 });
             }
-            // It is as whole as it was written.
+            // The checksum is valid, so this is not a torn write.
             Err(Fault::Closed(why)) => {
                 return Err(Damage {
                     offset: offset as u64,
@@ -135,8 +135,9 @@ pub(super) fn scan(
     }
     if whole_records < scan.records.len() {
         if last {
-            // It was never acknowledged. If it stayed and the next batch lost its first record, that
-            // would pass for one of this, and so for one that had been on disk.
+            // The incomplete batch was never acknowledged. If it stayed and the next batch lost its
+            // first record, that record would be attributed to this batch and taken for lost
+            // durable data.
             scan.records.truncate(whole_records);
             scan.good_bytes = whole_bytes;
             let why = || "the last write lacks its end".into();
@@ -147,14 +148,14 @@ pub(super) fn scan(
                 what: "a write lacks its end, and the log goes on after it".into(),
             });
         } else {
-            // The next batch must not pass for its continuation.
+            // Keeps the next batch from being mistaken for the rest of this one.
             scan.next_batch = scan.next_batch.wrapping_add(1);
         }
     }
     Ok(Some(scan))
 }
 
-/// The bytes of the same segment with every record sealed by this key.
+/// Re-encodes a segment with every record encrypted by `seal`.
 pub(super) fn reseal(number: u64, scan: &Scan, seal: &Seal) -> Vec<u8> {
     let mut bytes = encode_header(number, scan.first_batch).to_vec();
     for stored in &scan.records {
@@ -215,7 +216,7 @@ mod tests {
         super::scan(number, bytes, last, None)
     }
 
-    /// A segment of batches, each of which has records of these payload sizes.
+    /// Builds a segment from batches of records with the given payload sizes.
     fn segment(batches: &[&[usize]]) -> (Vec<u8>, Vec<usize>) {
         let mut bytes = encode_header(1, 5).to_vec();
         let mut starts = Vec::new();
@@ -314,7 +315,7 @@ mod tests {
         }
     }
 
-    /// Were the checksum of whatever may begin at each byte looked at, this would take a minute.
+    /// Computing a checksum at every byte offset would make this take a minute.
     #[test]
     fn much_noise_behind_the_last_record_is_judged_soon() {
         let (mut bytes, _) = segment(&[&[10]]);
@@ -322,7 +323,7 @@ mod tests {
         let noise = std::iter::successors(Some(1_u64), |last| {
             Some(last.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1))
         });
-        // A length that the file does not have, as where a write was cut off.
+        // A length beyond the end of the file, as after a torn write.
         bytes.extend_from_slice(&[0xff; 4]);
         bytes.extend(noise.take(16 << 20).map(|it| (it >> 56) as u8));
         let scan = scan(1, &bytes, true).unwrap().unwrap();

@@ -1,10 +1,10 @@
-//! Counters of the log's work on disk.
+//! Counters for the log's disk I/O.
 
 use std::array;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-/// Lengths of time by which flushes are told apart: from a fast disk to one that loses leaders.
+/// Histogram buckets for flush latency, from a fast disk to one slow enough to cause elections.
 const BOUNDS: [Duration; 12] = {
     let us = Duration::from_micros;
     [
@@ -23,16 +23,16 @@ const BOUNDS: [Duration; 12] = {
     ]
 };
 
-/// What the log has done since it was opened.
+/// Write statistics since the log was opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogStats {
     pub records: u64,
     pub bytes: u64,
     pub flushes: u64,
-    /// Time spent in flushes, in all and in the longest.
+    /// Total time spent in flushes. `flush_max` is the longest single flush.
     pub flush_total: Duration,
     pub flush_max: Duration,
-    /// How many flushes took no longer than each of these times, shortest first.
+    /// Cumulative histogram: the number of flushes that took at most each duration, shortest first.
     pub flushes_within: [(Duration, u64); BOUNDS.len()],
 }
 
@@ -43,7 +43,7 @@ pub(super) struct Counters {
     flushes: AtomicU64,
     flush_micros: AtomicU64,
     flush_max_micros: AtomicU64,
-    /// Flushes that took longer than the bound before, and no longer than this one.
+    /// Number of flushes per bucket, not cumulative.
     flushes_between: [AtomicU64; BOUNDS.len()],
 }
 

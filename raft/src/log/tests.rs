@@ -1,4 +1,4 @@
-//! The log against a directory: what was written is read back, also after every kind of end.
+//! Tests that the log reads back what was written, including after crashes and corruption.
 
 mod model;
 
@@ -41,7 +41,7 @@ fn sealing((key, former): (u8, Former)) -> Sealing {
     }
 }
 
-/// Lets the writer finish, as when a member stops.
+/// Waits for the writer to finish, as in a clean shutdown.
 fn close((log, thread): (Log, LogThread)) {
     drop(log);
     thread.thread.join().unwrap();
@@ -63,7 +63,7 @@ async fn all(log: &mut Log) -> Vec<Entry> {
     reader.try_get_log_entries(..).await.unwrap()
 }
 
-/// A log of three entries, each flushed by itself, in one segment; and where that is.
+/// Creates a log of three separately flushed entries. Returns its directory and its only segment.
 fn three_entries() -> (TempDir, PathBuf) {
     let dir = tempfile::tempdir().unwrap();
     let mut opened = open(dir.path()).unwrap();
@@ -116,7 +116,7 @@ fn the_last_record_cut_at_every_byte_costs_only_itself() {
         let mut opened = open(dir.path()).unwrap();
         run(async {
             assert_eq!(all(&mut opened.0).await.len(), 2, "cut at {len}");
-            // What is written next takes the place of what was lost.
+            // The next write replaces the lost entry.
             let again = [entry(2, 2, 10)];
             opened.0.blocking_append(again).await.unwrap();
         });
@@ -354,7 +354,7 @@ fn a_purge_that_is_not_on_disk_yet_deletes_nothing() {
         assert!(Instant::now() < patience, "the writer does nothing");
         std::thread::yield_now();
     }
-    // The first one is being written, and this one is not.
+    // The first purge is being written, and this one is still queued.
     run(log.purge(log_id(1, 1, 7))).unwrap();
     drop(held);
     run(log.save_vote(&vote(2))).unwrap();

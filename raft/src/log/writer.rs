@@ -1,5 +1,5 @@
-//! The thread that owns the log's files: takes what is waiting, writes it as one batch, flushes
-//! once, and only then says that it is done.
+//! The thread that owns the log's files. It writes all queued commands as one batch, flushes once,
+//! and only then reports completion.
 
 use std::io;
 use std::sync::{Arc, Mutex};
@@ -20,14 +20,14 @@ use crate::types::{Entry, LogId, TypeConfig, Vote};
 /// Commands are gathered into one batch up to about this size.
 const BATCH_BYTES: usize = 4 << 20;
 
-/// One order to the writer. They take effect in the order they were sent.
+/// A command for the writer. Commands take effect in the order in which they were sent.
 pub(super) enum Command {
     Append {
-        /// A commit position that came before them, and is written on the way.
+        /// A pending commit position, written before the entries.
         committed: Option<LogId>,
         entries: Vec<Entry>,
         done: IOFlushed<TypeConfig>,
-        /// Room in the queue, given back when written.
+        /// Queue capacity, released once the entries are written.
         room: OwnedSemaphorePermit,
     },
     Vote {
@@ -49,20 +49,20 @@ pub(super) struct Writer {
     file: Arc<dyn DiskFile>,
     offset: u64,
     batch: u32,
-    /// State as written so far, to head the next segment with.
+    /// The state written so far, which is repeated at the start of each segment.
     vote: Option<Vote>,
     purged: Option<LogId>,
     committed: Option<LogId>,
 }
 
-/// Whom to tell about a batch.
+/// A caller to notify when a batch is durable.
 enum Waiting {
     Append(IOFlushed<TypeConfig>, OwnedSemaphorePermit),
     Vote(oneshot::Sender<io::Result<()>>),
 }
 
 impl Writer {
-    /// Takes over a recovered log, and proves that the disk still takes and keeps writes.
+    /// Takes over a recovered log, and verifies that the disk still accepts and flushes writes.
     pub(super) fn open(
         dir: DiskPath,
         segment_bytes: u64,
@@ -102,7 +102,7 @@ impl Writer {
         Ok(writer)
     }
 
-    /// Works until every sender is gone, or the disk refuses a write.
+    /// Runs until all senders are dropped or a write fails.
     pub(super) async fn run(mut self, mut commands: mpsc::UnboundedReceiver<Command>) {
         while let Some(batch) = gather(&mut commands).await {
             if let Err(error) = self.execute(batch) {
@@ -183,7 +183,8 @@ impl Writer {
             }
         }
         if let Err(error) = self.file.write_all_at(&bytes, self.offset) {
-            // Nothing of it is promised. Take back what was written, for the next start's sake.
+            // Nothing in this batch was acknowledged. Truncate the partial write for the next
+            // startup.
             let taken_back = self.file.set_length(self.offset);
             let _ = taken_back.and_then(|()| self.file.sync_data());
             return Err(error);
@@ -206,8 +207,8 @@ impl Writer {
         record::encode(record, self.number, offset, batch, seal, bytes)
     }
 
-    /// Encodes the last record of a batch. The vote follows once more where the batch would end so that
-    /// a power cut could leave what nobody can judge.
+    /// Encodes the last record of a batch. If the batch would end at an offset where a torn write
+    /// is ambiguous, the vote is repeated as padding.
     fn encode_last(&self, record: &Record, bytes: &mut Vec<u8>) -> Place {
         let from = bytes.len();
         let place = self.encode(record, true, bytes);
@@ -230,7 +231,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Goes on in a new file. The old one is complete and on disk by now.
+    /// Starts a new segment. The previous one is complete and durable.
     fn begin_segment(&mut self) -> io::Result<()> {
         let number = self.number + 1;
         let file = create(&self.dir, number, self.batch)?;
@@ -245,7 +246,7 @@ impl Writer {
         self.put(&head)
     }
 
-    /// What a reader of this segment alone must know.
+    /// Returns the records that make a segment readable without its predecessors.
     fn head(&self) -> Vec<Record> {
         let vote = self.vote.map(Record::Vote);
         let purged = self.purged.map(Record::Purged);
@@ -253,7 +254,7 @@ impl Writer {
         vote.into_iter().chain(purged).chain(committed).collect()
     }
 
-    /// Deletes the segments that a durable purge left without use, oldest first.
+    /// Deletes the segments that a durable purge has made obsolete, oldest first.
     fn remove_unused(&mut self) -> io::Result<()> {
         let Some(purged) = self.purged else {
             return Ok(());
@@ -275,7 +276,8 @@ impl Writer {
     }
 }
 
-/// Waits for work and takes all that is there; `None` when there will be no more.
+/// Waits for a command and batches it with the queued ones. Returns `None` when the channel is
+/// closed.
 async fn gather(commands: &mut mpsc::UnboundedReceiver<Command>) -> Option<Vec<Command>> {
     let first = commands.recv().await?;
     let mut bytes = size_of(&first);
@@ -318,7 +320,7 @@ impl Waiting {
                 drop(room);
                 done.io_completed(result);
             }
-            // The asker may be gone with its runtime.
+            // The caller's runtime may have shut down.
             Self::Vote(done) => drop(done.send(result)),
         }
     }
@@ -331,7 +333,7 @@ fn size_of(command: &Command) -> usize {
     }
 }
 
-/// Creates a segment, durably: its header and its name.
+/// Creates a segment and syncs its header and directory entry.
 fn create(dir: &DiskPath, number: u64, first_batch: u32) -> io::Result<Arc<dyn DiskFile>> {
     let file = dir.join(segment::file_name(number)).open(Open::New)?;
     file.write_all_at(&segment::encode_header(number, first_batch), 0)?;

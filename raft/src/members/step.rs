@@ -1,5 +1,5 @@
-//! One step of openraft's: begun only while this member leads, tried again if it came too early, and
-//! done when the status shows it.
+//! A single openraft membership step. It starts only on the leader, is retried after transient
+//! errors, and is complete when the status shows it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,11 +14,12 @@ use crate::read::leader_of;
 use crate::status::Status;
 use crate::types::TypeConfig;
 
-/// Pause before a step that came too early is tried again.
+/// Delay before retrying a step that failed with a transient error.
 const RETRY_PAUSE: Duration = Duration::from_millis(10);
 
 impl Members {
-    /// Makes sure that this is the leader and no change is half done; returns the status then.
+    /// Checks that this member is the leader, completes any unfinished change, and returns the
+    /// resulting status.
     pub(super) async fn settle(&self) -> Result<Status, MembershipError> {
         let status = self.leading()?;
         if !status.changing {
@@ -31,7 +32,7 @@ impl Members {
         self.leading()
     }
 
-    /// Makes one change, through both of its steps.
+    /// Performs one change, through both phases of joint consensus.
     pub(super) async fn change(&self, change: Change) -> Result<(), MembershipError> {
         let give_up = Instant::now() + self.timing.patience();
         loop {
@@ -52,7 +53,7 @@ impl Members {
         }
     }
 
-    /// Waits until the status shows a membership that was just decided.
+    /// Waits until the status shows the membership that was committed at `index`.
     async fn seen(&self, index: u64) -> Result<(), MembershipError> {
         let mut metrics = self.consensus.metrics();
         loop {
@@ -74,8 +75,8 @@ impl Members {
         Status::from_metrics(&self.consensus.metrics().borrow_watched())
     }
 
-    /// Makes sure that this is the leader. Who has finished its own removal leads on for a moment, but
-    /// openraft does not expect it to change anything then.
+    /// Checks that this member is the leader. A leader that has just removed itself still leads
+    /// briefly, but openraft does not expect changes from it.
     pub(super) fn leading(&self) -> Result<Status, MembershipError> {
         let status = self.status();
         if status.is_leader() && status.member(self.id).is_some() {
@@ -87,7 +88,7 @@ impl Members {
         }
     }
 
-    /// Waits for something while leading; `None` if it does not come in time.
+    /// Waits for `condition`, and fails if leadership is lost. Returns `None` on timeout.
     pub(super) async fn until(
         &self,
         limit: Duration,
@@ -102,7 +103,7 @@ impl Members {
         }
     }
 
-    /// Waits for something; `None` if it does not come in time.
+    /// Waits for `condition`. Returns `None` on timeout.
     pub(super) async fn wait(
         &self,
         limit: Duration,
@@ -124,7 +125,7 @@ impl Members {
     }
 }
 
-/// Whether a moment later the same step may be taken.
+/// Returns whether the step may succeed if it is retried shortly.
 fn is_early(error: &ClientWriteError<TypeConfig>) -> bool {
     match error {
         ClientWriteError::ForwardToLeader(forward) => forward.reason == ForwardReason::LeaseExpired,

@@ -1,4 +1,5 @@
-//! What a crashed leader leaves behind, which no public operation can produce at will.
+//! Tests a membership change that a crashed leader left unfinished, which the public API cannot
+//! produce reliably.
 
 use std::io;
 use std::path::Path;
@@ -102,7 +103,7 @@ async fn a_change_that_a_crashed_leader_left_half_done_is_finished() {
         switch.start(dir.path(), id).await;
         first.add_member(member(id), PATIENCE).await.unwrap();
     }
-    // With 2 and 3 away, the removal of 4 reaches 4, but cannot be decided.
+    // With 2 and 3 down, the removal of 4 reaches 4 but cannot be committed.
     switch.kill(2);
     switch.kill(3);
     let consensus = first.consensus().clone();
@@ -114,7 +115,7 @@ async fn a_change_that_a_crashed_leader_left_half_done_is_finished() {
     until(&fourth, |status| status.changing).await;
     switch.kill(1);
     removal.await.unwrap();
-    // Now 4 has the longest log, so it leads, and finishes what 1 began: its own removal.
+    // Member 4 has the longest log, so it becomes leader and completes its own removal.
     let second = switch.start(dir.path(), 2).await;
     let third = switch.start(dir.path(), 3).await;
     let rest: Vec<Member> = (1..=3).map(member).collect();

@@ -1,4 +1,4 @@
-//! Snapshots in a directory: found again, passed over, sealed, refused.
+//! Tests loading, skipping, encrypting and rejecting snapshots.
 
 use std::fs;
 use std::path::Path;

@@ -1,5 +1,5 @@
-//! Leaders are cut off and members crash while clients write and read. No read may show less than
-//! what was acknowledged before it began, and no acknowledged write may be lost.
+//! Partitions leaders and crashes members while clients write and read. Every read must reflect the
+//! writes acknowledged before it began, and no acknowledged write may be lost.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
@@ -15,10 +15,10 @@ use crate::support::{CALM, Cluster, PATIENCE, View, encode};
 const KEYS: u64 = 4;
 const EVENTS: usize = 14;
 
-/// The members that run, as clients find them.
+/// The running members that clients can use.
 type Members = Arc<Mutex<BTreeMap<MemberId, (Raft, View)>>>;
 
-/// What the clients have seen.
+/// The clients' observations.
 #[derive(Default)]
 struct Witness {
     acknowledged: [AtomicU64; KEYS as usize],
@@ -30,7 +30,7 @@ struct Witness {
 
 fn any_leader(members: &Members) -> Option<(Raft, View)> {
     let members = members.lock().unwrap();
-    // Every member that thinks it leads is as good as another: a deposed one must notice.
+    // Any member that believes it leads will do, because a deposed leader must detect that itself.
     let mut leaders = members
         .values()
         .filter(|(raft, _)| raft.status().is_leader());
@@ -94,7 +94,7 @@ fn publish(cluster: &Cluster, members: &Members) {
     *members.lock().unwrap() = nodes.collect();
 }
 
-/// Waits until clients get work done: faults must not come so thick that nothing is tested.
+/// Waits for client progress, so that frequent faults cannot make the test vacuous.
 async fn await_progress(witness: &Witness) {
     let enough = witness.writes.load(SeqCst) + 50;
     let progress = async {
@@ -154,7 +154,7 @@ async fn torment(seed: u64) {
                 cluster.net.degrade(Duration::ZERO, 0);
             }
             _ => {
-                // The member it was meant for may have stopped leading: that is fine.
+                // The transfer may fail if this member has lost leadership.
                 let _ = cluster.nodes[&leader].raft.transfer_leader(None).await;
             }
         }

@@ -1,4 +1,4 @@
-//! Clusters of one to five members: writes, reads, leaders that come and go.
+//! Tests writes, reads and leader changes in clusters of one to five members.
 
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ async fn a_cluster_of_one_writes_reads_and_remembers() {
     cluster.kill(1);
     cluster.start(1).await;
     assert_eq!(cluster.settled().await[&1], 11);
-    // It elects itself once, however long its disk takes for that.
+    // It elects itself only once, however slow its disk is.
     assert_eq!(cluster.nodes[&1].raft.status().term, term + 1);
 }
 
@@ -108,7 +108,7 @@ async fn five_members_bear_the_loss_of_two_and_refuse_after_the_third() {
         error,
         ReadError::NoQuorum | ReadError::NotLeader { .. }
     ));
-    // The first may have been appended while the lease still held; what comes later is refused.
+    // The first proposal may be appended while the lease still holds. Later ones are refused.
     let _ = raft.propose(encode(1, 3)).await;
     assert!(was_refused(&raft.propose(encode(1, 4)).await.unwrap_err()));
     cluster.start(other).await;
@@ -156,7 +156,7 @@ async fn a_read_waits_for_no_leader_that_was_replaced() {
         cluster.net.heal();
         match read {
             Err(ReadError::NotLeader { leader: Some(next) }) => return assert_ne!(next.id, old),
-            // Nobody was elected in the time that a leader is given to answer.
+            // No new leader was elected before the call's deadline.
             Err(ReadError::NoQuorum) => {}
             read => panic!("who leads now was to be named: {read:?}"),
         }
@@ -171,7 +171,7 @@ async fn an_isolated_follower_does_not_disturb_the_term() {
     let term = cluster.nodes[&leader].raft.status().term;
     let follower = cluster.followers()[0];
     cluster.net.isolate(follower);
-    // It loses sight of the leader, and time passes in which it would have stood many times.
+    // The follower loses the leader for many election timeouts.
     for value in 0..40 {
         cluster.set(1, value).await;
         tokio::time::sleep(CALM.election_max / 4).await;
@@ -259,7 +259,7 @@ async fn a_leader_that_leaves_hands_over_first() {
     assert_eq!(cluster.settled().await[&1], 2);
 }
 
-/// Breaks the rule that `apply` is total.
+/// A state machine whose `apply` panics or fails on certain entries.
 struct Fragile;
 
 impl raft::Machine for Fragile {
@@ -290,7 +290,7 @@ async fn an_entry_that_its_machine_does_not_understand_stops_a_member_which_says
     assert!(why.contains("from a later version"), "{why}");
 }
 
-/// What a single member says that stops when it is to apply this.
+/// Proposes `data`, which stops a single member, and returns the failure that it reports.
 async fn stops_at(data: &'static [u8]) -> String {
     let cluster = Cluster::new(CALM);
     let (config, transport) = (cluster.config(1), cluster.net.transport(1));

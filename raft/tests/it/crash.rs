@@ -1,4 +1,4 @@
-//! Everything that was acknowledged is there after every kind of end.
+//! Tests that acknowledged writes survive crashes.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -46,7 +46,7 @@ async fn acknowledged_writes_survive_that_all_members_are_dropped_and_started_ag
             })
             .collect();
         drop(raft);
-        // They also end when leadership is lost, which happens on a very busy machine.
+        // The writers also exit when leadership is lost, which happens on a very busy host.
         while written.load(Ordering::Relaxed) < 300
             && !writers.iter().all(|writer| writer.is_finished())
         {
@@ -87,7 +87,7 @@ fn acknowledged_writes_survive_kill_9_of_all_members() {
             .unwrap();
         let mut seen = BTreeMap::new();
         let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
-        // What it found at its start must be what it had acknowledged before.
+        // The state at startup must include everything that was acknowledged earlier.
         let mut count = 0;
         for line in lines.by_ref() {
             let line = line.unwrap();
@@ -124,7 +124,7 @@ fn acknowledged_writes_survive_kill_9_of_all_members() {
     println!("checked {checked} keys after {writes} acknowledged writes and {rounds} kills");
 }
 
-/// Not a test by itself: the process that the test above kills.
+/// The child process that the test above kills. Does nothing when run on its own.
 #[test]
 fn victim() {
     let Some(dir) = std::env::var_os(DIR_VARIABLE).map(PathBuf::from) else {

@@ -1,4 +1,4 @@
-//! Members in one process, on real files and a network that misbehaves when told to.
+//! Integration tests with members in one process, real files and a network that injects faults.
 
 #![expect(
     clippy::unwrap_used,

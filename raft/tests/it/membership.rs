@@ -1,4 +1,4 @@
-//! Members that join, leave, move and hand over.
+//! Tests adding and removing members, address changes and leadership transfer.
 
 use std::time::Duration;
 
@@ -207,7 +207,7 @@ async fn leadership_moves_while_writes_go_on_and_none_of_them_is_lost() {
             status.applied >= Some(500) || !status.is_leader()
         })
         .await;
-    // On a very busy machine leadership may have moved by itself.
+    // On a very busy host, leadership may already have moved.
     while let Err(error) = raft.transfer_leader(None).await {
         if pointed_at(&error).is_some_and(|other| other != leader) {
             break;

@@ -1,6 +1,7 @@
-//! What a member of each release has left on its disk is taken up by this one.
+//! Tests that this version reads the directory that each release wrote.
 //!
-//! `SWARMR_BLESS=1` writes what this tree leaves, where that is missing: seals are never the same twice.
+//! `SWARMR_BLESS=1` writes this version's directory, but only if it is missing, because encryption
+//! is not deterministic.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,14 +10,14 @@ use raft::{Former, Seal, Sealing, salvage};
 
 use crate::support::{CALM, Cluster, Store};
 
-/// Keys in the snapshot, and in the log after it.
+/// Number of keys in the snapshot, and in total with the log after it.
 const KEYS: [u64; 2] = [5, 8];
 
 fn formats() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/golden/formats")
 }
 
-/// Without the file that says whose it is at the moment.
+/// Copies a directory without its lock file.
 fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap() {

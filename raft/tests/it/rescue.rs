@@ -1,11 +1,11 @@
-//! A quorum is lost for good: one member goes on alone, and the others cannot disturb it when they
-//! come back.
+//! Tests recovery from a permanent loss of quorum: one member continues alone, and the others
+//! cannot disrupt it when they return.
 
 use raft::{ERA, Machine as _, plant, salvage};
 
 use crate::support::{CALM, Cluster, PATIENCE, Store, encode, member};
 
-/// The id of the member that goes on.
+/// The ID of the recovered member.
 const ANEW: u64 = 100;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -36,7 +36,7 @@ async fn one_member_goes_on_with_all_that_was_acknowledged() {
     let position = rescued.await.unwrap();
     assert!(position.index > 100 && position.term < ERA, "{position:?}");
 
-    // The others come back, and are a majority of what they know.
+    // The other two return and form a majority of the old group.
     for id in [ANEW, 1, 2] {
         cluster.start(id).await;
     }
@@ -52,7 +52,7 @@ async fn one_member_goes_on_with_all_that_was_acknowledged() {
     assert_eq!(cluster.values(ANEW)[&7], 70);
     assert_eq!(cluster.values(1)[&7], 8, "they are two groups");
 
-    // It grows again, and who starts anew gets everything from it.
+    // The new group can grow, and a new member receives the whole state.
     cluster.start(ANEW + 1).await;
     let joined = alone.add_member(member(ANEW + 1), PATIENCE);
     joined.await.unwrap();

@@ -1,4 +1,4 @@
-//! Snapshots: taken, sent, and started from.
+//! Tests taking, transferring and restarting from snapshots.
 
 use std::time::Duration;
 
@@ -78,7 +78,7 @@ async fn a_snapshot_that_is_slow_to_encode_stops_no_write() {
     let holder = std::thread::spawn(move || {
         let _closed = gate.lock().unwrap();
         locked.send(()).unwrap();
-        // Also when the test fails and drops its end.
+        // Also returns if the test fails and drops the sender.
         let _ = released.recv();
     });
     is_locked.recv().unwrap();

@@ -1,4 +1,4 @@
-//! Whoever asks something of a member at the moment in which it stops hears an answer all the same.
+//! Tests that requests to a member complete even if it stops at that moment.
 
 use std::time::Instant;
 
@@ -9,7 +9,7 @@ use crate::support::{CALM, Cluster, PATIENCE, encode};
 const ROUNDS: usize = 100;
 const ASKERS: u64 = 12;
 
-/// Asks as fast as it can until nobody is there; each of the three ways goes through channels of its own.
+/// Sends requests in a tight loop until one fails. Each of the three kinds uses different channels.
 async fn ask_until_it_stops(raft: Raft, nth: u64) {
     let began = Instant::now();
     while began.elapsed() < PATIENCE {

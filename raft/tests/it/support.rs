@@ -1,5 +1,5 @@
-//! A cluster in one process: real members on real files, with a network that can be cut, slowed
-//! and made to lose things, and a machine that holds numbers under keys.
+//! A test cluster in one process: real members and files, a network that can partition, delay and
+//! drop messages, and a key-value state machine.
 
 mod net;
 mod store;
@@ -18,24 +18,24 @@ use tempfile::TempDir;
 use self::net::Net;
 pub(crate) use self::store::{Store, View, encode};
 
-/// Slow enough for a busy machine: no test depends on how fast a failover is.
+/// Timing that tolerates a busy host. No test depends on the speed of a failover.
 pub(crate) const CALM: Timing = Timing {
     heartbeat: Duration::from_millis(50),
     lease: Duration::from_millis(300),
     election_max: Duration::from_millis(900),
 };
 
-/// Longest wait for anything that must come.
+/// Timeout for any event that must happen.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
 
-/// A member of a test's cluster.
+/// A member of a test cluster.
 pub(crate) struct Node {
     pub(crate) raft: Raft,
     pub(crate) view: View,
     pub(crate) gate: Arc<Mutex<()>>,
 }
 
-/// The members of a test.
+/// A test cluster.
 pub(crate) struct Cluster {
     pub(crate) net: Net,
     pub(crate) nodes: BTreeMap<MemberId, Node>,
@@ -55,7 +55,7 @@ impl Cluster {
         Self::in_dir(timing, Dir::Own(tempfile::tempdir().unwrap()))
     }
 
-    /// A cluster whose files outlive it.
+    /// Creates a cluster in `dir`, which is not deleted afterwards.
     pub(crate) fn at(timing: Timing, dir: PathBuf) -> Self {
         Self::in_dir(timing, Dir::Given(dir))
     }
@@ -71,7 +71,7 @@ impl Cluster {
         }
     }
 
-    /// A cluster of this many voters.
+    /// Forms a cluster of `size` voters.
     pub(crate) async fn of(size: u64, timing: Timing) -> Self {
         let mut cluster = Self::new(timing);
         cluster.form(size).await;
@@ -105,7 +105,7 @@ impl Cluster {
         }
     }
 
-    /// Starts a member, or starts it again.
+    /// Starts or restarts a member.
     pub(crate) async fn start(&mut self, id: MemberId) {
         self.start_at(id, &member(id).addr).await;
     }
@@ -131,8 +131,8 @@ impl Cluster {
             .await;
     }
 
-    /// Makes a change through whoever leads, as often as it takes on a machine so busy that
-    /// leaders come and go. Returns who led at last.
+    /// Performs a change on the current leader, and retries after the leader changes that a busy
+    /// host causes. Returns the leader on which it succeeded.
     pub(crate) async fn change<F>(&self, change: impl Fn(Raft) -> F) -> MemberId
     where
         F: Future<Output = Result<(), MembershipError>>,
@@ -157,7 +157,8 @@ impl Cluster {
         }
     }
 
-    /// Takes a member out; it is fine if an earlier try has done it. Returns who led at last.
+    /// Removes a member, and also succeeds if an earlier attempt did. Returns the leader on which
+    /// it succeeded.
     pub(crate) async fn remove(&self, id: MemberId) -> MemberId {
         self.change(|raft| async move {
             match raft.remove_member(id).await {
@@ -168,7 +169,7 @@ impl Cluster {
         .await
     }
 
-    /// Ends a member without a word, as a crash would.
+    /// Stops a member abruptly, like a crash.
     pub(crate) fn kill(&mut self, id: MemberId) {
         self.net.forget(id);
         if let Some(node) = self.nodes.remove(&id) {
@@ -176,7 +177,7 @@ impl Cluster {
         }
     }
 
-    /// Waits until one of the members leads and can decide; returns its id.
+    /// Waits for a leader that has a quorum, and returns its ID.
     pub(crate) async fn leader(&self) -> MemberId {
         let deadline = Instant::now() + PATIENCE;
         loop {
@@ -208,7 +209,7 @@ impl Cluster {
         followers.map(|(id, _)| *id).collect()
     }
 
-    /// Sets a key through whoever leads, as often as it takes to know that it is set.
+    /// Sets a key on the current leader, retrying until the write is acknowledged.
     pub(crate) async fn set(&self, key: u64, value: u64) -> Applied {
         let deadline = Instant::now() + PATIENCE;
         loop {
@@ -220,7 +221,8 @@ impl Cluster {
         }
     }
 
-    /// Waits until every member's machine shows the same, and returns that.
+    /// Waits until all members have caught up, asserts that their states are equal, and returns the
+    /// state.
     pub(crate) async fn settled(&self) -> BTreeMap<u64, u64> {
         let leader = self.leader().await;
         let index = self.nodes[&leader].raft.read_barrier().await.unwrap();
@@ -264,12 +266,12 @@ pub(crate) fn member(id: MemberId) -> Member {
     }
 }
 
-/// Whether a proposal was certainly not applied.
+/// Returns whether a proposal was definitely not applied.
 pub(crate) fn was_refused(error: &ProposeError) -> bool {
     !matches!(error, ProposeError::Unknown)
 }
 
-/// The leader an error points at.
+/// Returns the leader that an error names.
 pub(crate) fn pointed_at(error: &MembershipError) -> Option<MemberId> {
     match error {
         MembershipError::NotLeader { leader } => leader.as_ref().map(|leader| leader.id),

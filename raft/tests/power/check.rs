@@ -1,4 +1,4 @@
-//! What can happen to the disk of a member, and that it has what it owes afterwards.
+//! Injects disk faults and checks that the member keeps everything that it acknowledged.
 
 use std::collections::{BTreeMap, HashSet};
 use std::fmt::Debug;
@@ -14,13 +14,14 @@ use crate::disk::{Damage, Fate, SimDisk, Unsynced, Volume};
 use crate::error::StartError;
 use crate::seal::Sealing;
 
-/// With up to so many unsynced changes every subset of them is tried, else a sample as large.
+/// With up to this many unsynced changes, every subset is tried. With more, a sample of the same
+/// size is.
 const MOST_UNSYNCED: usize = 4;
 
-/// Times that the disk of one story is damaged.
+/// Number of corruptions tried per history.
 const DAMAGES: usize = 40;
 
-/// How often each thing happened.
+/// Event counts by name.
 #[derive(Debug, Default)]
 pub(super) struct Tally(BTreeMap<String, u64>);
 
@@ -35,7 +36,7 @@ impl Tally {
         }
     }
 
-    /// Nobody learns anything from what never happened.
+    /// Asserts that each kind of event occurred, so that the test is not vacuous.
     pub(super) fn expect(&self, kinds: &[&str]) {
         println!("{:#?}", self.0);
         for kind in kinds {
@@ -44,7 +45,7 @@ impl Tally {
     }
 }
 
-/// Starts a member on a disk, and holds it to what it owes.
+/// Starts a member on `disk` and checks that it has everything that it acknowledged.
 async fn start(story: &Story, disk: &SimDisk, moment: u64, cause: &dyn Debug) -> Found {
     let found = async {
         let opened = Member::open(&dir(disk), ID, story.sealing.as_ref()).await;
@@ -57,7 +58,7 @@ async fn start(story: &Story, disk: &SimDisk, moment: u64, cause: &dyn Debug) ->
     found.unwrap_or_else(|why| panic!("after {moment} operations, {cause:?}: {why}"))
 }
 
-/// Cuts the power after each operation of a life, in many ways.
+/// Cuts the power after each disk operation of a history, with various outcomes.
 pub(super) async fn cut_power_everywhere(story: Story, mut random: StdRng) -> Tally {
     assert_eq!(story.failure, None);
     let (mut tally, mut seen) = (Tally::default(), HashSet::new());
@@ -96,7 +97,8 @@ pub(super) async fn cut_power_everywhere(story: Story, mut random: StdRng) -> Ta
     tally
 }
 
-/// What a process leaves unsynced is read by the next one. It may tell others, so it has to stay.
+/// After a process crash, the next process reads the unsynced data. It may report that data to
+/// other members, so the data must survive a later power cut.
 async fn end_process(story: &Story, volume: &Volume, moment: u64) {
     let disk = SimDisk::holding(volume.clone());
     let told = start(story, &disk, moment, &"the process ended").await;
@@ -135,7 +137,7 @@ fn fates(volume: &Volume, random: &mut StdRng) -> Vec<Vec<Fate>> {
     fates
 }
 
-/// Two disks that are the same and owe the same need to be looked at once.
+/// Returns a key that deduplicates disks with the same content and the same acknowledged state.
 fn key(story: &Story, volume: &Volume, moment: u64) -> (u64, usize, usize) {
     let mut hasher = DefaultHasher::new();
     volume.hash(&mut hasher);
@@ -143,7 +145,7 @@ fn key(story: &Story, volume: &Volume, moment: u64) -> (u64, usize, usize) {
     (hasher.finish(), owed, story.snapshot.promised(moment))
 }
 
-/// Lets each fault happen to a member that takes these steps, and starts it again.
+/// Runs `steps` with each kind of I/O error injected, then restarts the member and checks it.
 pub(super) async fn fail_somewhere(
     steps: Vec<Step>,
     sealing: Option<Sealing>,
@@ -170,7 +172,7 @@ pub(super) async fn fail_somewhere(
     tally
 }
 
-/// Damages what had been on the disk for long: that is noticed, or makes no difference.
+/// Corrupts durable data, and checks that this is either detected or harmless.
 pub(super) async fn damage_somewhere(story: Story, mut random: StdRng) -> Tally {
     let mut tally = Tally::default();
     let end = story.moments.len() as u64;
@@ -215,7 +217,7 @@ pub(super) async fn damage_somewhere(story: Story, mut random: StdRng) -> Tally 
         );
         let could_be_a_power_cut = newest == Some(path) && kind(damage) != "flip";
         if could_be_a_power_cut {
-            // The end of the newest segment may be missing, and nothing tells that it was there.
+            // A missing tail of the newest segment cannot be detected.
             let written = |entry| story.written.contains(entry);
             assert!(found.log.entries.iter().all(written), "{cause}");
         } else {
@@ -253,7 +255,7 @@ const fn kind(damage: Damage) -> &'static str {
     }
 }
 
-/// Whoever reads the error knows where to look.
+/// Asserts that the error names the location of the damage.
 fn expect_place(error: &StartError, path: &Path, damage: Damage, cause: &str) {
     match error {
         StartError::Damaged { file, offset, .. } => {

@@ -1,4 +1,4 @@
-//! The store of one member, opened as a running one opens it, and what is found in it.
+//! Opens a member's storage as a running member does, and reads its content.
 
 use std::io;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::snapshot::SnapshotStore;
 use crate::store_dir::{StoreDir, at};
 use crate::types::{Entry, LogId, SnapshotMeta, Vote};
 
-/// Next to nothing, so that every story has many of them.
+/// Small, so that every history spans many segments.
 const SEGMENT_BYTES: u64 = 1200;
 
 pub(super) struct Member {
@@ -24,7 +24,7 @@ pub(super) struct Member {
     _dir: StoreDir,
 }
 
-/// What a log holds.
+/// A log's content.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct LogState {
     pub(super) entries: Vec<Entry>,
@@ -32,7 +32,7 @@ pub(super) struct LogState {
     pub(super) vote: Option<Vote>,
 }
 
-/// A snapshot with the machine's state in it.
+/// A snapshot's metadata and state.
 pub(super) type Snapshot = (SnapshotMeta, Vec<u8>);
 
 #[derive(Clone, Debug, PartialEq)]
@@ -82,14 +82,14 @@ impl Member {
         })
     }
 
-    /// Returns when the log has written what it had, and nothing of it runs any more.
+    /// Waits until the log has flushed its queue and its writer has exited.
     pub(super) async fn stop(self) {
         drop(self);
         idle().await;
     }
 }
 
-/// Waits until nobody has anything to do: only then does time go on.
+/// Waits until all tasks are idle, which is when virtual time advances.
 pub(super) async fn idle() {
     tokio::time::sleep(Duration::from_millis(1)).await;
 }

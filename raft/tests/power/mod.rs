@@ -1,7 +1,8 @@
-//! A member's store on a disk that loses its power, fails or lies: whatever happens, the member has what
-//! it promised, or does not start.
+//! Tests a member's storage against power cuts, I/O errors and corruption. The member must either
+//! keep everything that it acknowledged or refuse to start.
 //!
-//! `SWARMR_TEST_POWER_CUTS` sets the number of lives that are tried, `PROPTEST_RNG_SEED` which ones.
+//! `SWARMR_TEST_POWER_CUTS` sets the number of random histories, and `PROPTEST_RNG_SEED` selects
+//! them.
 
 mod check;
 mod member;
@@ -19,14 +20,14 @@ use crate::seal::{Former, Seal, Sealing};
 use crate::sim::rounds::said;
 use crate::sim::steps;
 
-/// A life of a store, and the seed of all that is drawn in it.
+/// The steps of one history, and the seed for its random choices.
 struct Draft {
     seed: u64,
     steps: Vec<Step>,
 }
 
 impl Draft {
-    /// Every other one is sealed.
+    /// Returns the encryption settings. Every second history is encrypted.
     fn sealing(&self) -> Option<Sealing> {
         self.seed.is_multiple_of(2).then(|| Sealing {
             seal: Seal::new(&[1; Seal::KEY_BYTES]),
@@ -38,13 +39,13 @@ impl Draft {
         StdRng::seed_from_u64(self.seed)
     }
 
-    /// Takes the steps on a disk without faults.
+    /// Runs the steps on a disk without faults.
     async fn live(&self) -> Story {
         Story::live(&SimDisk::default(), self.sealing(), &self.steps).await
     }
 }
 
-/// Lives in which much depends on the order, and some that are drawn.
+/// Returns scripted histories that are sensitive to ordering, followed by random ones.
 fn drafts() -> Vec<Draft> {
     let seed: u64 = said("PROPTEST_RNG_SEED").unwrap_or_else(rand::random);
     let count: u64 = said("SWARMR_TEST_POWER_CUTS").unwrap_or(50);
@@ -53,7 +54,7 @@ fn drafts() -> Vec<Draft> {
     let build = |behind| Step::Snapshot { bytes: 900, behind };
     let install = |ahead| Step::Install { bytes: 900, ahead };
     let written = [
-        // Every write begins a segment, and every snapshot ends some.
+        // Every write starts a segment, and every snapshot deletes some.
         vec![
             append(1, 1300),
             append(1, 1300),
@@ -64,7 +65,7 @@ fn drafts() -> Vec<Draft> {
             build(1),
             append(1, 1300),
         ],
-        // What is undone lies in a segment that is closed.
+        // The truncated entries are in a closed segment.
         vec![
             append(3, 500),
             append(3, 10),
@@ -74,7 +75,7 @@ fn drafts() -> Vec<Draft> {
             build(0),
             Step::Restart,
         ],
-        // A leader's state takes the place of a log that had another end.
+        // A leader's snapshot replaces a log with a different tail.
         vec![
             append(2, 10),
             Step::Commit,
@@ -100,7 +101,7 @@ fn drafts() -> Vec<Draft> {
         .collect()
 }
 
-/// Tries all lives. `work` says what happens in one.
+/// Runs `work` on every history and sums the counts.
 fn in_every_life<F>(work: impl Fn(Draft) -> F) -> Tally
 where
     F: Future<Output = Tally> + 'static,

@@ -1,12 +1,12 @@
-//! Which states of something may be found after a crash.
+//! Tracks which states are valid after a crash.
 
-/// The states that something was to have, in the order in which that was asked for. After a crash it has
-/// one of them, and none that is older than what was promised.
+/// The requested states of a value, in order. After a crash it must have one of them, no older than
+/// the last acknowledged one.
 #[derive(Debug)]
 pub(super) struct Promises<T> {
-    /// With the number of operations on the disk before that was asked for.
+    /// Each state, with the number of disk operations before it was requested.
     asked: Vec<(u64, T)>,
-    /// After so many operations this one of them was promised.
+    /// Pairs of an operation count and the index of the state that was acknowledged at that point.
     promised: Vec<(u64, usize)>,
 }
 
@@ -22,7 +22,7 @@ impl<T> Promises<T> {
         self.asked.push((operations, state));
     }
 
-    /// Promises the last one.
+    /// Marks the last requested state as acknowledged.
     pub(super) fn promise(&mut self, operations: u64) {
         self.promised.push((operations, self.asked.len() - 1));
     }
@@ -35,13 +35,13 @@ impl<T> Promises<T> {
         self.asked.iter().map(|(_, state)| state)
     }
 
-    /// Which one was promised after so many operations.
+    /// Returns the index of the last state acknowledged after `operations` disk operations.
     pub(super) fn promised(&self, operations: u64) -> usize {
         let until = self.promised.partition_point(|(at, _)| *at <= operations);
         self.promised[until - 1].1
     }
 
-    /// Those that may be found then.
+    /// Returns the states that are valid after `operations` disk operations.
     pub(super) fn possible(&self, operations: u64) -> impl Iterator<Item = &T> {
         let until = self.asked.partition_point(|(at, _)| *at <= operations);
         let possible = &self.asked[self.promised(operations)..until];

@@ -1,4 +1,5 @@
-//! A rescue whose power is cut: the old log stays what it was, and the new one is whole when it is said to be.
+//! Tests power cuts during recovery: the old log is unchanged, and the new one is durable once
+//! `plant` returns.
 
 use std::io;
 
@@ -13,10 +14,10 @@ use crate::rescue::{plant, salvage};
 use crate::sim::steps;
 use crate::types::{Payload, Vote};
 
-/// The member that goes on.
+/// The ID of the recovered member.
 const ANEW: u64 = 9;
 
-/// Remembers what it was given.
+/// A state machine that concatenates its entries.
 #[derive(Default)]
 struct Memory(Vec<u8>);
 
@@ -46,7 +47,7 @@ fn a_rescue_harms_nothing_before_it_is_done() {
     }
 }
 
-/// The state in the snapshot, with what the log has beyond it.
+/// Returns the snapshot's state with the later log entries applied.
 fn everything(story: &Story) -> Vec<u8> {
     let (last, mut state) = match story.snapshot.last() {
         Some((meta, state)) => (meta.last_log_id, state.clone()),

@@ -1,4 +1,4 @@
-//! Lives of a member's store as lists of steps, and what it owes at each moment of them.
+//! Histories of a member's storage as lists of steps, with the acknowledged state at each point.
 
 use std::io;
 
@@ -27,17 +27,16 @@ pub(super) enum Step {
         bytes: usize,
     },
     Vote,
-    /// Another leader undoes so many entries that are not committed.
+    /// A new leader truncates this many uncommitted entries.
     Truncate(usize),
-    /// All entries so far are committed.
+    /// Commits all entries so far.
     Commit,
-    /// Keeps the state at the commit position, and of the log only what comes after it and so many
-    /// entries before.
+    /// Takes a snapshot at the commit position and purges the log up to `behind` entries before it.
     Snapshot {
         bytes: usize,
         behind: u64,
     },
-    /// Takes the state of a leader that is so many entries ahead.
+    /// Installs a snapshot from a leader that is `ahead` entries ahead.
     Install {
         bytes: usize,
         ahead: u64,
@@ -45,22 +44,22 @@ pub(super) enum Step {
     Restart,
 }
 
-/// What became of a member that took some steps.
+/// The record of a member's run through a list of steps.
 #[derive(Debug)]
 pub(super) struct Story {
     pub(super) sealing: Option<Sealing>,
     pub(super) log: Promises<LogState>,
     pub(super) snapshot: Promises<Option<Snapshot>>,
-    /// Everything that ever was in the log.
+    /// Every entry that was ever appended.
     pub(super) written: Vec<Entry>,
     committed: Vec<LogId>,
-    /// What was on the disk after each operation.
+    /// The disk's content after each operation.
     pub(super) moments: Vec<Volume>,
-    /// Why it ended before its last step.
+    /// The error that ended the run early, if any.
     pub(super) failure: Option<String>,
 }
 
-/// A member while it takes its steps.
+/// A member that is running its steps.
 struct Life<'a> {
     disk: &'a SimDisk,
     story: &'a mut Story,
@@ -69,7 +68,7 @@ struct Life<'a> {
     term: u64,
 }
 
-/// Some steps, begun as every member begins.
+/// Generates random steps. Like every real history, they start with a vote.
 pub(super) fn draw(random: &mut StdRng) -> Vec<Step> {
     let count = random.random_range(10..30);
     let mut steps = vec![Step::Vote];
@@ -99,7 +98,7 @@ pub(super) fn draw(random: &mut StdRng) -> Vec<Step> {
 }
 
 impl Story {
-    /// Lets a member take steps, until something is wrong with its disk.
+    /// Runs `steps` on a member, stopping at the first disk error.
     pub(super) async fn live(disk: &SimDisk, sealing: Option<Sealing>, steps: &[Step]) -> Self {
         disk.record();
         let mut story = Self {
@@ -123,7 +122,8 @@ impl Story {
         story
     }
 
-    /// Whether a member that has this after so many operations has what it owes, and nothing else.
+    /// Checks that `found` is a valid state after `moment` disk operations: it has everything
+    /// acknowledged, and nothing that was never requested.
     pub(super) fn judge(&self, found: &Found, moment: u64) -> Result<(), String> {
         if !self.log.possible(moment).any(|log| *log == found.log) {
             let wanted: Vec<_> = self.log.possible(moment).collect();
@@ -164,7 +164,8 @@ impl Life<'_> {
         self.restart().await
     }
 
-    /// Starts, after a stop where it runs. What was asked for is on the disk then.
+    /// Starts the member, stopping it first if it is running. A clean stop makes all requested
+    /// changes durable.
     async fn restart(&mut self) -> io::Result<()> {
         if let Some(member) = self.member.take() {
             member.stop().await;
@@ -237,7 +238,7 @@ impl Life<'_> {
         self.member().log.save_committed(last).await
     }
 
-    /// Up to where there is a snapshot.
+    /// Returns the last index that the snapshot covers.
     fn snapshot_index(&self) -> Option<u64> {
         let (meta, _) = self.story.snapshot.last().as_ref()?;
         meta.last_log_id.map(|id| id.index)
@@ -253,7 +254,7 @@ impl Life<'_> {
         let (meta, state) = snapshot(committed, bytes);
         let asked = Some((meta.clone(), state.clone()));
         self.story.snapshot.ask(self.disk.operations(), asked);
-        // Without one the log stays as it is.
+        // Without a snapshot the log is not purged.
         if self.member().snapshots.save(&meta, &state).is_err() {
             return Ok(());
         }
@@ -301,7 +302,7 @@ impl Life<'_> {
         self.member().log.purge(upto).await
     }
 
-    /// Once the log has failed it acknowledges nothing.
+    /// Asserts that a failed log acknowledges nothing more.
     async fn expect_nothing_more(&mut self) {
         let next = self.last().map_or(0, |id| id.index + 1);
         let entries = [entry(self.term, next, 1)];
@@ -332,7 +333,8 @@ fn snapshot(last: LogId, bytes: usize) -> Snapshot {
     (meta, filling(last.index, bytes))
 }
 
-/// Bytes that tell where they belong. None is zero, so zeros are always something that is missing.
+/// Returns bytes that depend on `seed` and their position. None is zero, so zeros always indicate
+/// missing data.
 fn filling(seed: u64, bytes: usize) -> Vec<u8> {
     (0..bytes as u64)
         .map(|at| ((seed * 31 + at * 7) % 255) as u8 + 1)

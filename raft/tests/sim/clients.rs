@@ -1,4 +1,5 @@
-//! Clients that write, replace and read registers through any member, and keep what they heard of it.
+//! Clients that write, compare-and-swap and read registers through any member, and record the
+//! results.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -15,28 +16,28 @@ use super::steps::{self, draw, pause};
 use super::witness::Event;
 use crate::{MemberId, ProposeError};
 
-/// Registers that clients use, from 0.
+/// Number of registers that clients use, numbered from 0.
 pub(super) const REGISTERS: u64 = 3;
 
-/// How long a client waits for an answer.
+/// A client's request timeout.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// What clients did with each register.
+/// The history of client operations on each register.
 pub(super) type Notes = Arc<Mutex<BTreeMap<u64, Vec<Operation>>>>;
 
 pub(super) struct Client {
     number: u64,
     cluster: Arc<Cluster>,
     notes: Notes,
-    /// Whom it takes for the leader.
+    /// The member that this client believes to be the leader.
     leader: Option<MemberId>,
-    /// How many values it has made.
+    /// Number of values that this client has generated.
     made: u64,
-    /// What it saw last in each register.
+    /// The last value that this client saw in each register.
     seen: BTreeMap<u64, u64>,
 }
 
-/// What became of a request. One that was refused has left no trace, so it is no part of the history.
+/// The outcome of a request. A refused request has no effect, so it is left out of the history.
 enum Heard {
     Done(Act),
     Nothing(Act),
@@ -55,7 +56,7 @@ impl Client {
         }
     }
 
-    /// Asks one thing after the other until then.
+    /// Sends requests one at a time until `until`.
     pub(super) async fn work(mut self, until: Instant) {
         while Instant::now() < until {
             pause(1..=80).await;
@@ -84,7 +85,7 @@ impl Client {
         }
     }
 
-    /// Mostly the one it takes for the leader, else any.
+    /// Picks the presumed leader most of the time, and a random member otherwise.
     fn choose(&self) -> Option<Up> {
         let network = &self.cluster.network;
         if let Some(leader) = self.leader.and_then(|leader| network.find(leader))
@@ -100,7 +101,7 @@ impl Client {
         Some(up.swap_remove(chosen).1)
     }
 
-    /// Puts a value that nobody else makes into a register.
+    /// Writes a unique value to a register.
     async fn change(&mut self, register: u64, from: Option<u64>, up: Up) -> Heard {
         self.made += 1;
         let to = self.number * 1_000_000 + self.made;
@@ -141,7 +142,7 @@ impl Client {
         let way = if self.cluster.clocks_go_on {
             draw(|random| random.random_range(0..3))
         } else {
-            // The only one that rests on no clock.
+            // Only the confirmed read does not depend on clocks.
             0
         };
         let read = steps::within(up.process, async move {

@@ -1,4 +1,5 @@
-//! The machines of a cluster: each has a disk, and a process that is started again whenever it ends.
+//! The hosts of a simulated cluster. Each has a disk, and a process that is restarted whenever it
+//! exits.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -23,21 +24,21 @@ pub(super) const TIMING: Timing = Timing {
     election_max: Duration::from_millis(450),
 };
 
-/// Longest time that a machine is down, and that a new member has to catch up.
+/// Maximum downtime of a host. `JOINING` is the time that a new member has to catch up.
 const DOWN_MS: u64 = 600;
 pub(super) const JOINING: Duration = Duration::from_secs(2);
 
-/// A process that is to crash does so by then, also if it has no use for its disk.
+/// A process that is scheduled to crash is killed after this long, even if it does no disk I/O.
 const CRASH_AT_LAST: Duration = Duration::from_millis(200);
 
 pub(super) struct Cluster {
     pub(super) network: Arc<Network>,
     pub(super) witness: Arc<Witness>,
-    /// Whether clocks go on while a machine stands still. Only then a lease means anything.
+    /// Whether clocks keep running while a host is paused. Leases are valid only if they do.
     pub(super) clocks_go_on: bool,
-    /// `None` once they are taken away.
+    /// `None` for a host that was removed.
     machines: Mutex<BTreeMap<MemberId, Option<Machine>>>,
-    /// What disks go back to once the processes have ended that use them.
+    /// The content that each disk is rolled back to when its process exits.
     older: Mutex<BTreeMap<MemberId, Volume>>,
 }
 
@@ -58,7 +59,7 @@ impl Cluster {
         })
     }
 
-    /// Makes a cluster of so many voters, with the numbers from 1.
+    /// Forms a cluster of `size` voters, numbered from 1.
     pub(super) async fn form(self: &Arc<Self>, size: u64) -> Result<(), String> {
         self.add(1).await;
         let first = self.network.find(1).ok_or("member 1 is not there")?;
@@ -80,15 +81,15 @@ impl Cluster {
         Ok(())
     }
 
-    /// Puts up a new machine; returns when its member runs.
+    /// Adds a host and waits until its member is running.
     pub(super) async fn add(self: &Arc<Self>, id: MemberId) {
         let (running, runs) = oneshot::channel();
         steps::spawn_in(WORLD, CONSENSUS, self.clone().keep(id, running));
-        // An error: it ended at once, and is started again.
+        // An error means that the process exited immediately and will be restarted.
         let _ = runs.await;
     }
 
-    /// Takes a machine away for good.
+    /// Removes a host permanently.
     pub(super) fn remove(&self, id: MemberId) {
         let machine = self.machines().insert(id, None);
         if let Some(machine) = machine.flatten() {
@@ -100,13 +101,13 @@ impl Cluster {
         self.machines().get(&id)?.clone()
     }
 
-    /// A number that no member had.
+    /// Returns an unused member ID.
     pub(super) fn next_id(&self) -> MemberId {
         let last = self.machines().last_key_value().map(|(id, _)| *id);
         last.map_or(1, |last| last + 1)
     }
 
-    /// Ends a process before one of the next operations on its disk.
+    /// Crashes a process after `operations` more disk operations.
     pub(super) fn crash(&self, id: MemberId, operations: u64) {
         let Some(Machine { disk, process }) = self.machine(id) else {
             return;
@@ -118,19 +119,19 @@ impl Cluster {
         });
     }
 
-    /// Ends a process; the next one finds the disk as it was earlier.
+    /// Crashes a process and rolls its disk back to `older`.
     pub(super) fn put_back(&self, id: MemberId, older: Volume) {
         self.older.lock().unwrap().insert(id, older);
         self.crash(id, 0);
     }
 
-    /// Starts a member's process whenever there is none, until the machine is taken away.
+    /// Restarts a member's process whenever it exits, until the host is removed.
     async fn keep(self: Arc<Self>, id: MemberId, running: oneshot::Sender<()>) {
         let mut disk = SimDisk::default();
         let mut running = Some(running);
         let mut life = 1;
         loop {
-            // The process has ended when what would send is dropped.
+            // The sender is dropped when the process exits.
             let _ = self.start(id, life, &disk, running.take()).await;
             self.network.disconnect(id);
             let older = self.older.lock().unwrap().remove(&id);
@@ -143,7 +144,7 @@ impl Cluster {
         }
     }
 
-    /// Starts a process; what is returned resolves when it has ended.
+    /// Starts a process. The returned receiver resolves when it exits.
     fn start(
         self: &Arc<Self>,
         id: MemberId,
@@ -174,7 +175,7 @@ impl Cluster {
         ended
     }
 
-    /// What the next process finds on a disk: everything that was written, or what a power cut left.
+    /// Returns the disk as the next process finds it: with all writes, or after a power cut.
     fn find_disk(&self, disk: &SimDisk) -> SimDisk {
         for _ in 0..failures(disk) {
             self.witness.saw(&Event::Failed(Fault::DiskFailed));
@@ -187,7 +188,7 @@ impl Cluster {
         disk.cut_power(|bound| steps::draw(|random| random.random_range(0..bound)))
     }
 
-    /// A member, from its start to its end.
+    /// Runs a member until it stops.
     async fn live(
         &self,
         id: MemberId,
@@ -213,7 +214,7 @@ impl Cluster {
         };
         self.network.connect(id, up);
         if let Some(running) = running {
-            // Whoever added the machine waits for this.
+            // `add` is waiting for this.
             let _ = running.send(());
         }
         let mut status = raft.watch();
@@ -229,7 +230,7 @@ impl Cluster {
         }
     }
 
-    /// Tells what a member knows to be decided about the members.
+    /// Reports a member's committed membership to the invariant checker.
     fn look(&self, id: MemberId, raft: &Raft) {
         let metrics = raft.consensus().metrics();
         let metrics = metrics.borrow_watched();
@@ -257,7 +258,7 @@ pub(super) fn member(id: MemberId) -> Member {
     }
 }
 
-/// Small numbers, so that short histories come to snapshots and to the ends of segments.
+/// Uses small limits, so that short histories include snapshots and segment boundaries.
 fn config(id: MemberId, disk: &SimDisk) -> Config<DiskPath> {
     Config {
         id,
@@ -270,7 +271,7 @@ fn config(id: MemberId, disk: &SimDisk) -> Config<DiskPath> {
     }
 }
 
-/// How often a disk has given a process a reason to stop.
+/// Returns how many fatal I/O errors a disk has injected.
 fn failures(disk: &SimDisk) -> u64 {
     use crate::disk::Fault::{ShortWrite, Sync, Write};
     let faults = [ShortWrite, Sync, Write].into_iter();

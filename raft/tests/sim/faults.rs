@@ -1,4 +1,4 @@
-//! What goes wrong in a simulation: one thing after the other, each for a while, drawn from the seed.
+//! Fault injection. Temporary faults are chosen one after another from the seed.
 
 use std::sync::Arc;
 
@@ -34,7 +34,7 @@ pub(super) enum Fault {
 }
 
 impl Fault {
-    /// All of them, with their names in a table.
+    /// All faults, with their labels for the summary table.
     pub(super) const ALL: [(Self, &str); 17] = [
         (Self::Lost, "messages lost"),
         (Self::Delayed, "messages delayed"),
@@ -62,7 +62,7 @@ impl Fault {
     ];
 }
 
-/// Lets things go wrong until then. What is under way ends by itself soon after.
+/// Injects faults until `until`. Faults that are still active end by themselves soon afterwards.
 pub(super) async fn torment(cluster: &Arc<Cluster>, until: Instant) {
     while Instant::now() < until {
         pause(50..=450).await;
@@ -85,7 +85,7 @@ pub(super) async fn torment(cluster: &Arc<Cluster>, until: Instant) {
     }
 }
 
-/// Any member that runs; half of the time one that leads.
+/// Picks a running member. Half of the time it is restricted to leaders.
 fn choose(cluster: &Cluster) -> Option<(MemberId, Up)> {
     let mut up = cluster.network.up();
     let leads = |(_, up): &(MemberId, Up)| up.raft.status().is_leader();
@@ -108,7 +108,7 @@ fn ids(cluster: &Cluster) -> Vec<MemberId> {
     up.into_iter().map(|(id, _)| id).collect()
 }
 
-/// Parts the members into two groups.
+/// Partitions the members into two groups.
 fn cut_both_ways(cluster: Arc<Cluster>) {
     let (one, other): (Vec<_>, Vec<_>) = ids(&cluster)
         .into_iter()
@@ -119,7 +119,7 @@ fn cut_both_ways(cluster: Arc<Cluster>) {
     cut(cluster, pairs.collect(), Fault::CutBothWays);
 }
 
-/// One member hears nothing, or is not heard.
+/// Blocks either the incoming or the outgoing messages of one member.
 fn cut_one_way(cluster: Arc<Cluster>, id: MemberId) {
     let hears: bool = draw(|random| random.random());
     let others = ids(&cluster).into_iter().filter(|other| *other != id);
@@ -160,7 +160,7 @@ fn crash_all(cluster: &Cluster) {
     }
 }
 
-/// For a while each piece of work waits for the disk.
+/// Delays a member's disk I/O for a while.
 fn slow_disk(cluster: &Cluster, up: &Up) {
     count(cluster, Fault::DiskSlow);
     let process = up.process;
@@ -188,12 +188,12 @@ fn fail_disk(cluster: &Cluster, id: MemberId) {
         let fault = faults[random.random_range(0..faults.len())];
         (random.random_range(0..6_u64), fault)
     });
-    // It counts where it strikes.
+    // The fault is counted only when it fires.
     let disk = machine.disk;
     disk.fail(disk.operations() + operations, fault);
 }
 
-/// A process takes no step for a while. Where its clock stands still too it notices nothing of that.
+/// Pauses a process for a while. If its clock stops too, it cannot detect the pause.
 fn stand_still(cluster: &Cluster, up: &Up) {
     let (process, clock_goes_on) = (up.process, cluster.clocks_go_on);
     if !steps::hold(process, None, true) {
@@ -232,7 +232,7 @@ fn move_leader(cluster: &Arc<Cluster>, up: Up) {
     });
 }
 
-/// Adds a member where there are few, else removes one.
+/// Adds a member if there are at most three, and removes one otherwise.
 async fn change_members(cluster: Arc<Cluster>, up: Up) {
     let status = up.raft.status();
     if !status.is_leader() {

@@ -1,15 +1,17 @@
-//! Whole clusters in one thread each, in virtual time, with everything that is random drawn from one seed.
+//! Deterministic simulation of whole clusters. Each runs on one thread in virtual time, with all
+//! randomness derived from one seed.
 //!
-//! What runs is this crate itself: log, snapshots, consensus, proposals, members and reads. Only what it
-//! stands on is simulated: threads and the clock (`steps`, `runtime`), the network, and the disk
+//! The crate's real code runs: log, snapshots, consensus, proposals, membership and reads. Only its
+//! environment is simulated: threads and the clock (`steps`, `runtime`), the network, and the disk
 //! ([`SimDisk`](crate::disk::SimDisk)).
 //!
-//! - `scenario` is one history: first `faults` strike while `clients` work, then everything must heal;
-//! - `cluster` has the machines, which crash and come back with what their disks kept; `registers` is
-//!   what they replicate;
-//! - `witness` sees all that happens and holds it against the `invariants`;
-//! - `rounds` plays many histories and prints a table;
-//! - `scenes` are histories that are written, for what hardly ever comes about by chance.
+//! - `scenario` runs one history: `faults` are injected while `clients` work, and then the cluster
+//!   must recover;
+//! - `cluster` has the hosts, which crash and restart with what their disks kept; `registers` is
+//!   the replicated state machine;
+//! - `witness` receives all events and checks them against the `invariants`;
+//! - `rounds` runs many histories and prints a summary;
+//! - `scenes` are scripted histories for cases that rarely occur by chance.
 
 mod clients;
 mod cluster;

@@ -1,5 +1,5 @@
-//! The network of a simulation: it loses, delays, doubles and overtakes messages as its weather is, and
-//! can be cut in either direction.
+//! The simulated network. It drops, delays, duplicates and reorders messages, and can be
+//! partitioned in either direction.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
@@ -20,10 +20,10 @@ use super::witness::{Event, Witness};
 use crate::codec::{self, Answer, Ask, Request};
 use crate::{CallKind, Member, MemberId, Raft, Transport, TransportError};
 
-/// A way that takes longer than this is a fault.
+/// A delay longer than this is counted as a fault.
 const USUAL_MS: u64 = 3;
 
-/// How messages fare.
+/// The network's delay, loss and duplication settings.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Weather {
     pub(super) slowest_ms: u64,
@@ -39,7 +39,7 @@ impl Weather {
     };
 }
 
-/// A member that runs.
+/// A running member.
 #[derive(Clone)]
 pub(super) struct Up {
     pub(super) process: Process,
@@ -54,15 +54,15 @@ pub(super) struct Network {
 
 struct State {
     weather: Weather,
-    /// Ways, from whom to whom, that nothing passes.
+    /// Blocked links, as (sender, receiver) pairs.
     cut: BTreeSet<(MemberId, MemberId)>,
     up: BTreeMap<MemberId, Up>,
-    /// Messages sent so far, and for each way the last one that arrived.
+    /// Number of messages sent. `arrived` holds the highest message number delivered on each link.
     sent: u64,
     arrived: BTreeMap<(MemberId, MemberId), u64>,
 }
 
-/// One member's end of the network.
+/// One member's transport.
 struct Wire {
     from: MemberId,
     life: u64,
@@ -86,7 +86,7 @@ impl Network {
         })
     }
 
-    /// The network for one life of a member.
+    /// Returns the transport for one incarnation of a member.
     pub(super) fn transport(self: &Arc<Self>, from: MemberId, life: u64) -> Arc<dyn Transport> {
         let network = self.clone();
         Arc::new(Wire {
@@ -96,7 +96,7 @@ impl Network {
         })
     }
 
-    /// Lets others reach a member.
+    /// Makes a member reachable.
     pub(super) fn connect(&self, id: MemberId, up: Up) {
         self.state().up.insert(id, up);
     }
@@ -105,7 +105,7 @@ impl Network {
         self.state().up.remove(&id);
     }
 
-    /// Forgets all members.
+    /// Disconnects all members.
     pub(super) fn close(&self) {
         self.state().up.clear();
     }
@@ -114,13 +114,13 @@ impl Network {
         self.state().up.get(&id).cloned()
     }
 
-    /// The members that run.
+    /// Returns the running members.
     pub(super) fn up(&self) -> Vec<(MemberId, Up)> {
         let state = self.state();
         state.up.iter().map(|(id, up)| (*id, up.clone())).collect()
     }
 
-    /// Lets nothing pass these ways any more.
+    /// Blocks the given links.
     pub(super) fn cut(&self, ways: impl IntoIterator<Item = (MemberId, MemberId)>) {
         self.state().cut.extend(ways);
     }
@@ -137,8 +137,8 @@ impl Network {
         self.state.lock().expect("nothing panics while holding it")
     }
 
-    /// Lets something travel from one member to another; `arrive` is done once for each copy of it that
-    /// does not get lost.
+    /// Sends a message between two members. `arrive` is called once for each copy that is
+    /// delivered.
     fn carry(self: &Arc<Self>, from: MemberId, to: MemberId, arrive: impl Fn() + Clone + 'static) {
         let weather = self.state().weather;
         let copies = 1 + u32::from(self.strikes(weather.doubled_percent, Fault::Doubled));
@@ -173,7 +173,7 @@ impl Network {
         strikes
     }
 
-    /// Whether a message gets through at last.
+    /// Returns whether a message is delivered at the end of its delay, and counts reordering.
     fn lets_in(&self, from: MemberId, to: MemberId, number: u64) -> bool {
         let is_overtaken = {
             let mut state = self.state();
@@ -191,7 +191,7 @@ impl Network {
         true
     }
 
-    /// Has a member answer a request, and sends the answer back.
+    /// Delivers a request to a member and sends the response back.
     fn serve(
         self: &Arc<Self>,
         (from, to): (MemberId, MemberId),
@@ -215,7 +215,7 @@ impl Network {
         });
     }
 
-    /// Tells by which vote somebody claims to lead.
+    /// Reports the vote with which the sender of an append request claims leadership.
     fn note_leader(&self, member: MemberId, life: u64, request: &[u8]) {
         if let Ok(Request {
             ask: Ask::Append(append),
@@ -228,7 +228,7 @@ impl Network {
         }
     }
 
-    /// Tells of a vote that is given with an answer.
+    /// Reports a vote if the response grants one.
     fn note_vote(&self, member: MemberId, request: &[u8], answer: &[u8]) {
         let Ok(Request {
             ask: Ask::Vote(request),
@@ -248,7 +248,7 @@ impl Network {
     }
 }
 
-/// Where the answer to a call goes. The first one counts.
+/// The destination of a call's response. Only the first response is used.
 #[derive(Clone)]
 struct Answered(Arc<Mutex<Option<oneshot::Sender<Outcome>>>>);
 
@@ -260,7 +260,7 @@ impl Answered {
             .expect("nothing panics while holding it")
             .take();
         if let Some(caller) = caller {
-            // It may have given up.
+            // The caller may have timed out.
             let _ = caller.send(outcome);
         }
     }
@@ -295,7 +295,7 @@ impl Transport for Wire {
             let answer = async {
                 match answer.await {
                     Ok(outcome) => outcome,
-                    // Nothing tells the caller that a message was lost.
+                    // The caller is not notified of a lost message.
                     Err(_) => pending().await,
                 }
             };

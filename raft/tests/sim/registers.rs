@@ -1,4 +1,4 @@
-//! The machine of a simulation: numbers in registers, which clients write, replace and read.
+//! The simulation's state machine: integer registers that clients write, compare-and-swap and read.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher as _};
@@ -10,14 +10,14 @@ use bytes::Bytes;
 use super::witness::{Event, Witness};
 use crate::{Machine, MemberId};
 
-/// What a member shows of its registers.
+/// A member's published register values.
 pub(super) type View = Arc<Mutex<BTreeMap<u64, u64>>>;
 
-/// What a client asks of a register.
+/// A write or compare-and-swap on a register.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Change {
     pub(super) register: u64,
-    /// Changes nothing unless the register holds this.
+    /// If set, the change applies only when the register holds this value.
     pub(super) from: Option<u64>,
     pub(super) to: u64,
 }
@@ -45,7 +45,7 @@ impl Change {
     }
 }
 
-/// An entry in one number.
+/// Hashes an entry's term and data.
 pub(super) fn hash_of_entry(term: u64, data: &[u8]) -> u64 {
     hash(&(term, data))
 }

@@ -1,7 +1,7 @@
-//! Many histories, on all cores, and one table of what they came to.
+//! Runs many histories on all cores and prints a summary table.
 //!
-//! `SWARMR_TEST_CLUSTERS` says how many; `PROPTEST_RNG_SEED` which ones, and is drawn where nothing is
-//! said. `SWARMR_TEST_SEED` is the one history to look at, which is then told event by event.
+//! `SWARMR_TEST_CLUSTERS` sets their number. `PROPTEST_RNG_SEED` selects them, and is random by
+//! default. `SWARMR_TEST_SEED` runs a single history and prints each of its events.
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -19,27 +19,27 @@ use super::faults::Fault;
 use super::scenario::{self, Report};
 use super::witness::Lines;
 
-/// What all histories came to.
+/// Totals over all histories.
 #[derive(Default)]
 struct Total {
     clusters: u64,
     operations: u64,
-    /// In the time of the clusters.
+    /// Elapsed virtual time.
     took: Duration,
     faults: BTreeMap<Fault, u64>,
-    /// The lowest seed whose history was wrong, and what was.
+    /// The lowest failing seed, and its failure.
     wrong: Option<(u64, String)>,
 }
 
-/// Plays as many histories as is usual, unless something else is asked for. Panics if one was wrong, or if
-/// in the usual number of them a fault never came.
+/// Runs `usual` histories, unless the environment overrides that. Panics if one fails, or if a kind
+/// of fault never occurs in a run of at least the usual size.
 pub(super) fn play(usual: u64) {
     if let Some(seed) = said("SWARMR_TEST_SEED") {
         return look_at(seed);
     }
     let count = said("SWARMR_TEST_CLUSTERS").unwrap_or(usual);
     let which: u64 = said("PROPTEST_RNG_SEED").unwrap_or_else(rand::random);
-    // Those of two numbers that follow each other have none in common.
+    // Consecutive base seeds yield disjoint sets of histories.
     let (first, next) = (which.wrapping_shl(24), AtomicU64::new(0));
     let (total, begin) = (Mutex::<Total>::default(), Instant::now());
     let work = || {
@@ -62,7 +62,7 @@ pub(super) fn play(usual: u64) {
     if let Some((seed, why)) = &total.wrong {
         panic!("{why}\nto see how it came to that:\n  {}", command(*seed));
     }
-    // Past what captures the output of tests that pass.
+    // Write to stderr directly to bypass the test harness's output capture.
     let _ = write!(io::stderr(), "{total}  in {:.0?}\n\n", begin.elapsed());
     let missing = Fault::ALL
         .iter()
@@ -71,7 +71,7 @@ pub(super) fn play(usual: u64) {
     assert!(count < usual || missing.is_empty(), "never: {missing:?}");
 }
 
-/// Tells one history event by event.
+/// Runs one history and prints each event.
 fn look_at(seed: u64) {
     let lines = Lines::default();
     let outcome = attempt(seed, Some(lines.clone()));
@@ -84,7 +84,7 @@ fn look_at(seed: u64) {
     }
 }
 
-/// A panic anywhere is as wrong as what an invariant says.
+/// Runs one history, and treats a panic like an invariant violation.
 fn attempt(seed: u64, lines: Option<Lines>) -> Result<Report, String> {
     let play = AssertUnwindSafe(|| scenario::play(seed, lines));
     catch_unwind(play).unwrap_or_else(|panic| Err(format!("panicked: {}", words(&*panic))))
@@ -107,7 +107,7 @@ fn command(seed: u64) -> String {
     )
 }
 
-/// The number that a variable of the environment holds.
+/// Parses a number from an environment variable.
 pub(crate) fn said<T: FromStr>(variable: &str) -> Option<T> {
     let text = env::var(variable).ok()?;
     let number = text.parse().ok();

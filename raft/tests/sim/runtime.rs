@@ -1,5 +1,5 @@
-//! What openraft runs on in tests: tokio, except that in a simulation its tasks are steps, its
-//! randomness comes from the seed, and its clock may stand still.
+//! openraft's runtime in tests. It is tokio, except in a simulation, where the simulator schedules
+//! the tasks, randomness comes from the seed, and the clock can be paused.
 
 use std::ops::{Add, AddAssign, Sub, SubAssign};
 use std::pin::Pin;
@@ -17,14 +17,14 @@ use crate::types::Tokio;
 #[derive(Debug)]
 pub(crate) struct Runtime(Tokio);
 
-/// Resolves to what a task returned.
+/// Resolves to a task's output.
 #[derive(Debug)]
 pub(crate) enum JoinHandle<T> {
     Task(tokio::task::JoinHandle<T>),
     Steps(oneshot::Receiver<T>),
 }
 
-/// Why a task returned nothing.
+/// The reason why a task produced no output.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum JoinError {
     #[error(transparent)]
@@ -47,7 +47,7 @@ impl<T> Future for JoinHandle<T> {
     }
 }
 
-/// A time by the clock of the process that asks.
+/// An instant on the calling process's clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Time(tokio::time::Instant);
 
@@ -116,7 +116,7 @@ impl AsyncRuntime for Runtime {
         }
         let (done, outcome) = oneshot::channel();
         steps::spawn(async move {
-            // Most tasks have nobody who waits for them.
+            // Most tasks are never joined.
             let _ = done.send(future.await);
         });
         JoinHandle::Steps(outcome)

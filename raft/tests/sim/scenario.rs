@@ -1,5 +1,5 @@
-//! One history, from one seed: a cluster is formed and used while things go wrong, then nothing does any
-//! more, and soon everything must be in order.
+//! Runs one history from one seed. A cluster is formed and used while faults are injected. The
+//! faults then stop, and the cluster must recover in time.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -17,26 +17,26 @@ use super::registers::Change;
 use super::steps::{self, WORLD, draw, pause};
 use super::witness::{Event, Lines, Witness};
 
-/// How long things go wrong.
+/// Duration of the fault injection phase.
 const TORMENT: Duration = Duration::from_secs(4);
 
-/// By then a cluster without faults must be in order.
+/// Deadline for recovery after the faults stop.
 const HEALING: Duration = Duration::from_secs(60);
 
 const CLIENTS: u64 = 3;
 
-/// What a history came to.
+/// The result of one history.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Report {
-    /// In the time of the cluster.
+    /// Elapsed virtual time.
     pub(super) took: Duration,
     pub(super) operations: u64,
     pub(super) faults: BTreeMap<Fault, u64>,
-    /// Which steps were taken, in one number.
+    /// A hash of the schedule.
     pub(super) trace: u64,
 }
 
-/// Plays the history of a seed; an error says what was wrong with it.
+/// Runs the history for `seed`. An error describes the failure.
 pub(super) fn play(seed: u64, lines: Option<Lines>) -> Result<Report, String> {
     steps::run(seed, unfold(lines)).flatten()
 }
@@ -71,7 +71,7 @@ async fn unfold(lines: Option<Lines>) -> Result<Report, String> {
             history,
         });
     }
-    // Members hold the network, which holds them.
+    // Break the reference cycle between the members and the network.
     cluster.network.close();
     Ok(Report {
         took: began.elapsed(),
@@ -81,7 +81,7 @@ async fn unfold(lines: Option<Lines>) -> Result<Report, String> {
     })
 }
 
-/// Waits until everything is in order.
+/// Waits until the cluster has recovered.
 async fn heal(cluster: &Cluster) -> Result<(), String> {
     let give_up = Instant::now() + HEALING;
     loop {
@@ -99,8 +99,8 @@ async fn heal(cluster: &Cluster) -> Result<(), String> {
     }
 }
 
-/// Whether there is a leader that takes writes, no change of the members is half done, and all of them have
-/// everything. That they have the same is seen to all the time.
+/// Checks that a leader accepts writes, no membership change is pending, and all members have
+/// caught up. The invariants check continuously that their states agree.
 async fn settle(cluster: &Cluster) -> Result<(), String> {
     let up = cluster.network.up();
     let leads = up.into_iter().find(|(_, up)| up.raft.status().is_leader());

@@ -1,4 +1,4 @@
-//! Histories that are written and not drawn, for what hardly ever comes about by chance.
+//! Scripted histories for cases that rarely occur by chance.
 
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -19,7 +19,7 @@ use crate::codec::{self, Answer, Ask, Request};
 use crate::types::{LogId, Vote, log_id};
 use crate::{MemberId, MembershipError};
 
-/// Lets this happen to a cluster of three, which member 1 leads.
+/// Runs `scene` on a cluster of three that member 1 leads.
 fn play<F>(scene: impl FnOnce(Arc<Cluster>) -> F + 'static)
 where
     F: Future<Output = Result<(), String>> + 'static,
@@ -28,7 +28,7 @@ where
         let cluster = Cluster::new(Arc::new(Witness::new(None)), false);
         cluster.form(3).await?;
         let outcome = scene(cluster.clone()).await;
-        // Members hold the network, which holds them.
+        // Break the reference cycle between the members and the network.
         cluster.network.close();
         outcome
     });
@@ -44,7 +44,7 @@ fn find(cluster: &Cluster, id: MemberId) -> Result<Up, String> {
 fn a_leader_whose_clock_stood_still_confirms_no_read() {
     play(|cluster| async move {
         let old = find(&cluster, 1)?;
-        // Nobody can tell it that another leads.
+        // Isolate the old leader, so that it cannot learn of its successor.
         cluster.network.cut([(1, 2), (2, 1), (1, 3), (3, 1)]);
         steps::hold(old.process, None, true);
         let began = Instant::now();
@@ -88,7 +88,7 @@ fn a_follower_reads_nothing_before_its_machine_is_there() {
 fn who_was_started_again_gives_no_vote_while_a_lease_may_rest_on_its_last() {
     play(|cluster| async move {
         let before = find(&cluster, 2)?.process;
-        // It hears of no leader any more.
+        // Member 2 receives nothing more from the leader.
         cluster.network.cut([(1, 2)]);
         cluster.crash(2, 0);
         let again = next_life(&cluster, 2, before).await;
@@ -100,7 +100,7 @@ fn who_was_started_again_gives_no_vote_while_a_lease_may_rest_on_its_last() {
             }
             pause(1..=10).await;
         }
-        // Or the question was none.
+        // It must vote eventually, or the check above proves nothing.
         while !would_vote(&again, all).await? {
             pause(1..=10).await;
         }
@@ -128,7 +128,7 @@ fn a_member_whose_disk_went_back_helps_nobody_to_lead_who_lacks_what_it_lost() {
     play(|cluster| async move {
         let leader = find(&cluster, 1)?;
         let (before, _) = lose_writes(&cluster, &leader).await?;
-        // It hears the leader, which does not hear that anything is missing.
+        // Member 2 receives from the leader, but cannot report that entries are missing.
         cluster.network.cut([(2, 1)]);
         let again = next_life(&cluster, 2, before).await;
         while again.raft.last_contact().is_none() {
@@ -137,7 +137,7 @@ fn a_member_whose_disk_went_back_helps_nobody_to_lead_who_lacks_what_it_lost() {
         cluster.network.cut([(1, 2)]);
         let metrics = again.raft.consensus().data_metrics();
         let left = metrics.borrow_watched().last_log;
-        // Before that it helps nobody at all.
+        // Wait out the period after a restart in which it refuses all votes.
         while !would_vote(&again, Some(log_id(99, 3, 999))).await? {
             pause(1..=10).await;
         }
@@ -157,7 +157,7 @@ fn a_member_whose_snapshot_was_lost_on_the_way_has_soon_another() {
         while leader.raft.status().purged <= follower.raft.status().last_log {
             written = write(&leader).await?;
         }
-        // Let it be sent into the void.
+        // Let the snapshot be sent and lost.
         pause(400..=500).await;
         cluster.network.mend();
         let reached = follower.raft.wait_applied(written, Duration::from_secs(10));
@@ -205,7 +205,7 @@ fn proposals_wait_for_the_batch_before_them_but_not_for_long() {
         let before = write(&leader).await?;
         let metrics = leader.raft.consensus().data_metrics();
         let appended = || Some(metrics.borrow_watched().last_log?.index - before);
-        // No batch is answered from now on.
+        // No batch can be committed from here on.
         cluster.network.cut([(1, 2), (1, 3)]);
         for _ in 0..3 {
             let leader = leader.clone();
@@ -221,8 +221,8 @@ fn proposals_wait_for_the_batch_before_them_but_not_for_long() {
     });
 }
 
-/// Writes something through the leader, then puts the disk of member 2 back to before that. Returns the
-/// process of it that ends, and the last entry.
+/// Writes through the leader, then rolls member 2's disk back to before the writes. Returns member
+/// 2's old process and the last index written.
 async fn lose_writes(cluster: &Cluster, leader: &Up) -> Result<(Process, u64), String> {
     let up = find(cluster, 2)?;
     let machine = cluster.machine(2).ok_or("member 2 has no machine")?;
@@ -243,7 +243,7 @@ async fn lose_writes(cluster: &Cluster, leader: &Up) -> Result<(Process, u64), S
     Ok((up.process, written))
 }
 
-/// Writes something; returns its index.
+/// Writes an entry and returns its index.
 async fn write(leader: &Up) -> Result<u64, String> {
     let change = Change {
         register: 0,
@@ -258,7 +258,7 @@ async fn write(leader: &Up) -> Result<u64, String> {
     }
 }
 
-/// A member once it runs in another process.
+/// Waits until a member has restarted in a new process.
 async fn next_life(cluster: &Cluster, id: MemberId, before: Process) -> Up {
     loop {
         match find(cluster, id) {
@@ -268,7 +268,7 @@ async fn next_life(cluster: &Cluster, id: MemberId, before: Process) -> Up {
     }
 }
 
-/// Whether member 2 would help member 3 to lead, whose log ends there.
+/// Returns whether member 2 grants a pre-vote to member 3 with a log that ends at `last`.
 async fn would_vote(up: &Up, last: Option<LogId>) -> Result<bool, String> {
     let vote = Vote::new(99, 3);
     let request = codec::encode(&Request {

@@ -1,10 +1,11 @@
-//! The tasks of a whole cluster, taken as steps of one thread, in an order that is drawn from a seed.
+//! A deterministic scheduler that runs the tasks of a whole cluster on one thread, in an order
+//! derived from a seed.
 //!
-//! tokio only keeps the time, which stands still while any task can go on. Which of them does so
-//! next is drawn here. So a seed is always the same history, whatever the order in which tasks were
-//! woken (tokio draws that one itself in places), and another seed is another one.
+//! tokio provides only the clock, which is paused while any task is runnable. This module picks the
+//! next task. A seed therefore always yields the same history, regardless of wake-up order (which
+//! tokio randomizes in places), and different seeds yield different histories.
 //!
-//! Tasks belong to processes, which end, or are held up, with all that they do.
+//! Tasks belong to simulated processes, which are killed or paused as a whole.
 
 mod awake;
 
@@ -27,19 +28,20 @@ use tokio::task::coop::unconstrained;
 
 use self::awake::{Awake, Wakeup};
 
-/// The number of a process.
+/// The ID of a simulated process.
 pub(crate) type Process = usize;
 
-/// Where clients and the network are. It never ends.
+/// The process that runs the clients and the network. It never exits.
 pub(crate) const WORLD: Process = 0;
 
-/// Lanes of a process that wait for its disk. The first has the name of the log's thread.
+/// Lanes (simulated threads) that do disk I/O. `LOG` matches the name of the log's thread.
 pub(crate) const LOG: &str = "raft-log";
 pub(crate) const FILES: &str = "files";
-/// Everything else that it does.
+/// The lane for all other tasks of a process.
 pub(crate) const CONSENSUS: &str = "raft";
 
-/// Steps and time of one history, at most. With more it goes in circles, or waits for what never comes.
+/// Limits on the steps and the virtual time of one history. Exceeding them indicates a livelock or
+/// a deadlock.
 const MOST_STEPS: u64 = 50_000_000;
 const LONGEST: Duration = Duration::from_secs(3_600);
 
@@ -49,17 +51,17 @@ thread_local! {
 
 struct Steps {
     random: SmallRng,
-    /// By their numbers, which are never used again.
+    /// Indexed by task number. Numbers are never reused.
     tasks: Vec<Option<Task>>,
     processes: Vec<Running>,
-    /// Processes, or lanes of them, that cannot go on for now.
+    /// The paused processes and lanes.
     held: BTreeSet<(Process, Option<&'static str>)>,
-    /// The one whose step is being taken.
+    /// The process whose task is being polled.
     current: Process,
     awake: Arc<Awake>,
     able: Vec<usize>,
     taken: u64,
-    /// Says in one number which steps were taken.
+    /// A hash of the schedule so far.
     trace: u64,
     moment: u64,
     failure: Option<String>,
@@ -68,7 +70,7 @@ struct Steps {
 struct Task {
     process: Process,
     lane: &'static str,
-    /// `None` while it takes a step.
+    /// `None` while the task is being polled.
     work: Option<Work>,
     waker: Waker,
 }
@@ -76,18 +78,18 @@ struct Task {
 type Work = Pin<Box<dyn Future<Output = ()>>>;
 
 struct Running {
-    /// Asked after each step. `None` once the process has ended.
+    /// Checked after each step. `None` once the process has exited.
     can_go_on: Option<Box<dyn Fn() -> bool>>,
-    /// How far its clock is behind.
+    /// How far the process's clock lags.
     lag: Duration,
 }
 
-/// Whether a simulation runs on this thread.
+/// Returns whether a simulation is running on this thread.
 pub(crate) fn are_taken() -> bool {
     STEPS.with_borrow(Option::is_some)
 }
 
-/// Takes steps until `main` is done, or somebody says why the history is [wrong](fail).
+/// Runs tasks until `main` completes or [`fail`] is called.
 pub(crate) fn run<T: 'static>(
     seed: u64,
     main: impl Future<Output = T> + 'static,
@@ -101,7 +103,7 @@ pub(crate) fn run<T: 'static>(
     let _simulation = Simulation::begin(seed);
     let (done, mut outcome) = oneshot::channel();
     spawn_in(WORLD, CONSENSUS, async move {
-        // Whoever started it waits for it.
+        // The loop below holds the receiver.
         let _ = done.send(main.await);
     });
     spawn_in(WORLD, CONSENSUS, async {
@@ -124,14 +126,14 @@ pub(crate) fn run<T: 'static>(
     })))
 }
 
-/// Ends the simulation, for what was seen cannot be.
+/// Ends the simulation with a failure.
 pub(crate) fn fail(why: String) {
     with(|steps| {
         steps.failure.get_or_insert(why);
     });
 }
 
-/// Begins a process that goes on for as long as `can_go_on` says after each step.
+/// Starts a process that is killed as soon as `can_go_on` returns `false` after a step.
 pub(crate) fn begin(can_go_on: impl Fn() -> bool + 'static) -> Process {
     with(|steps| {
         steps.processes.push(Running {
@@ -142,17 +144,17 @@ pub(crate) fn begin(can_go_on: impl Fn() -> bool + 'static) -> Process {
     })
 }
 
-/// The process that is asking.
+/// Returns the calling process.
 pub(crate) fn current() -> Process {
     with(|steps| steps.current)
 }
 
-/// Starts a task of the process that is asking.
+/// Spawns a task in the calling process.
 pub(crate) fn spawn(work: impl Future<Output = ()> + 'static) {
     spawn_in(current(), CONSENSUS, work);
 }
 
-/// Starts a task. Nothing comes of it if its process has ended.
+/// Spawns a task. Does nothing if the process has exited.
 pub(crate) fn spawn_in(
     process: Process,
     lane: &'static str,
@@ -178,20 +180,20 @@ pub(crate) fn spawn_in(
     });
 }
 
-/// Has a process do something, beginning now. Resolves to `None` if that ended before.
+/// Spawns `work` in a process immediately. Resolves to `None` if the process exits first.
 pub(crate) fn within<T: 'static>(
     process: Process,
     work: impl Future<Output = T> + 'static,
 ) -> impl Future<Output = Option<T>> {
     let (done, outcome) = oneshot::channel();
     spawn_in(process, CONSENSUS, async move {
-        // Who asked may not wait any more.
+        // The caller may have stopped waiting.
         let _ = done.send(work.await);
     });
     async move { outcome.await.ok() }
 }
 
-/// Does file work in a step of its own, as a thread for such work would.
+/// Runs file I/O in a separate step, as a blocking thread would.
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<T> {
@@ -202,7 +204,7 @@ pub(crate) async fn blocking<T: Send + 'static>(
     outcome.await.map_err(io::Error::other)
 }
 
-/// Ends a process: none of its tasks takes another step.
+/// Kills a process and drops all of its tasks.
 pub(crate) fn kill(process: Process) {
     let ended: Vec<Task> = with(|steps| {
         steps.processes[process].can_go_on = None;
@@ -210,11 +212,11 @@ pub(crate) fn kill(process: Process) {
         let of_it = tasks.filter_map(|task| task.take_if(|task| task.process == process));
         of_it.collect()
     });
-    // What it drops may wake others.
+    // Drop them outside the borrow, because that may wake other tasks.
     drop(ended);
 }
 
-/// Holds up a process, or one lane of it, or lets it go on. Says whether that is anything new.
+/// Pauses or resumes a process or one of its lanes. Returns whether that changed anything.
 pub(crate) fn hold(process: Process, lane: Option<&'static str>, is_held: bool) -> bool {
     with(|steps| {
         if is_held {
@@ -225,12 +227,12 @@ pub(crate) fn hold(process: Process, lane: Option<&'static str>, is_held: bool) 
     })
 }
 
-/// Sets the clock of a process back, as if it had stood still for a while.
+/// Sets a process's clock back, as if it had been paused for `by`.
 pub(crate) fn set_back(process: Process, by: Duration) {
     with(|steps| steps.processes[process].lag += by);
 }
 
-/// How far the clock of whoever is asking is behind.
+/// Returns how far the calling process's clock lags.
 pub(crate) fn lag() -> Duration {
     STEPS.with_borrow(|steps| {
         let steps = steps.as_ref();
@@ -238,18 +240,18 @@ pub(crate) fn lag() -> Duration {
     })
 }
 
-/// Lets a while pass, in milliseconds.
+/// Sleeps for a random number of milliseconds in `range`.
 pub(crate) async fn pause(range: RangeInclusive<u64>) {
     let millis = draw(|random| random.random_range(range));
     tokio::time::sleep(Duration::from_millis(millis)).await;
 }
 
-/// Draws from the randomness of the seed.
+/// Generates a value with the seeded random number generator.
 pub(crate) fn draw<T>(draw: impl FnOnce(&mut SmallRng) -> T) -> T {
     with(|steps| draw(&mut steps.random))
 }
 
-/// A time that comes only once: of two moments it says which was first.
+/// Returns a unique, strictly increasing logical timestamp.
 pub(crate) fn moment() -> u64 {
     with(|steps| {
         steps.moment += 1;
@@ -257,7 +259,7 @@ pub(crate) fn moment() -> u64 {
     })
 }
 
-/// A number that says which steps were taken so far.
+/// Returns a hash of the schedule so far.
 pub(crate) fn trace() -> u64 {
     with(|steps| steps.trace)
 }
@@ -266,7 +268,7 @@ fn with<T>(work: impl FnOnce(&mut Steps) -> T) -> T {
     STEPS.with_borrow_mut(|steps| work(steps.as_mut().expect("a simulation runs")))
 }
 
-/// Lets a task take a step.
+/// Polls a task once.
 fn take(number: usize) {
     let (process, mut work, waker) = with(|steps| {
         let task = steps.tasks[number].as_mut().expect("it was chosen");
@@ -285,7 +287,7 @@ fn take(number: usize) {
                 task.work = Some(work);
                 None
             }
-            // It is done, or has ended its own process.
+            // The task has completed, or has killed its own process.
             task => {
                 *task = None;
                 Some(work)
@@ -320,7 +322,7 @@ impl Steps {
         }
     }
 
-    /// Draws the task that goes on. Where none can, `waker` is called as soon as one may.
+    /// Picks a runnable task at random. If there is none, `waker` is woken when there may be one.
     fn next(&mut self, waker: &Waker) -> Option<usize> {
         let Self {
             tasks, held, able, ..
@@ -359,7 +361,7 @@ impl Task {
     }
 }
 
-/// The steps of this thread belong to one simulation at a time.
+/// A guard that reserves this thread's scheduler for one simulation.
 struct Simulation;
 
 impl Simulation {
@@ -375,11 +377,11 @@ impl Simulation {
 impl Drop for Simulation {
     fn drop(&mut self) {
         if thread::panicking() {
-            // Whatever a panic left half done is better not touched again.
+            // Leak the state, because a panic may have left it inconsistent.
             mem::forget(STEPS.take());
             return;
         }
-        // Those that end last may still start tasks of the others.
+        // Tasks that are dropped late may still spawn tasks in other processes.
         let count = with(|steps| steps.processes.len());
         (0..count).rev().for_each(kill);
         drop(STEPS.take());

@@ -1,4 +1,4 @@
-//! Sees everything that happens in a simulation, and holds it against what must always be true.
+//! Receives every event in a simulation and checks it against the invariants.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -11,24 +11,24 @@ use super::invariants::{self, Invariant};
 use super::steps;
 use crate::{CallKind, MemberId};
 
-/// A term and whom the vote is for: the order in which votes follow each other.
+/// A term and a candidate. Votes are ordered by this pair.
 pub(super) type Ballot = (u64, MemberId);
 
-/// Something that happened. Entries and states of the machine are told by their hashes.
+/// A simulation event. Entries and machine states are represented by their hashes.
 #[allow(dead_code, reason = "some of it is only told in words")]
 #[derive(Debug)]
 pub(super) enum Event<'a> {
-    /// A process of a member begins. The first life of a member is 1.
+    /// A member's process starts. `life` counts its incarnations from 1.
     Started {
         member: MemberId,
         life: u64,
     },
-    /// The vote that it knows of once it runs.
+    /// The vote that a member recovered at startup.
     Recalls {
         member: MemberId,
         vote: Ballot,
     },
-    /// Another member was told that it has the vote.
+    /// A member granted its vote to a candidate.
     Voted {
         member: MemberId,
         vote: Ballot,
@@ -38,31 +38,31 @@ pub(super) enum Event<'a> {
         life: u64,
         vote: Ballot,
     },
-    /// A committed configuration has two sets of voters while a change of them is under way.
+    /// A configuration was committed. It has two sets of voters during a membership change.
     Configured {
         member: MemberId,
         index: u64,
         voters: &'a [BTreeSet<MemberId>],
     },
-    /// The machine has taken an entry.
+    /// The state machine applied an entry.
     Applied {
         member: MemberId,
         index: u64,
         entry: u64,
         state: u64,
     },
-    /// The machine shows its state, after a batch of entries or a snapshot.
+    /// The state machine published its state, after a batch of entries or a snapshot.
     Shows {
         member: MemberId,
         index: u64,
         state: u64,
     },
-    /// A client was told that its entry is applied.
+    /// A client was notified that its entry was applied.
     Acknowledged {
         index: u64,
         entry: u64,
     },
-    /// At the end: all that clients did with one register.
+    /// The complete client history of one register, reported at the end.
     Used {
         register: u64,
         history: &'a [Operation],
@@ -76,7 +76,7 @@ pub(super) enum Event<'a> {
     Failed(Fault),
 }
 
-/// Every event in words.
+/// A text trace of all events.
 pub(super) type Lines = Arc<Mutex<Vec<String>>>;
 
 pub(super) struct Witness(Mutex<Seen>);
@@ -85,7 +85,7 @@ struct Seen {
     began: Instant,
     invariants: Vec<Box<dyn Invariant>>,
     faults: BTreeMap<Fault, u64>,
-    /// Where somebody wants to read them.
+    /// Set if a trace was requested.
     lines: Option<Lines>,
 }
 
@@ -99,7 +99,7 @@ impl Witness {
         }))
     }
 
-    /// Takes note of an event. One that cannot be ends the simulation.
+    /// Records an event. An invariant violation ends the simulation.
     pub(super) fn saw(&self, event: &Event<'_>) {
         let mut seen = self.lock();
         let Seen {
@@ -122,7 +122,7 @@ impl Witness {
         }
     }
 
-    /// How often each fault came.
+    /// Returns how many times each fault occurred.
     pub(super) fn faults(&self) -> BTreeMap<Fault, u64> {
         self.lock().faults.clone()
     }

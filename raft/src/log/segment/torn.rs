@@ -1,12 +1,14 @@
-//! Whether the end of a segment is a write that was cut off, or damage.
+//! Distinguishes a torn write at the end of a segment from corruption.
 
 use super::{Damage, HOLE_BYTES, SECTOR_BYTES, damage};
 use crate::log::record::{self, Fault, Frame, HEADER_BYTES};
 
-/// Says why the bad record at `offset` is the torn end of the last write, or that it is not.
+/// Returns why the invalid record at `offset` is part of a torn last write, or an error if it is
+/// corruption.
 ///
-/// `batch` is the batch that record must have belonged to. A later batch proves that it had been
-/// on disk. A torn write ends early or leaves whole sectors unwritten, which read as zeros.
+/// `batch` is the batch that the record must have belonged to. A later batch proves that the record
+/// had been durable. A torn write ends early or leaves whole sectors unwritten, which read as
+/// zeros.
 pub(super) fn judge_tail(
     number: u64,
     bytes: &[u8],
@@ -38,7 +40,7 @@ pub(super) fn judge_tail(
     }
 }
 
-/// The first intact record at or after `from`, at whatever byte it begins.
+/// Returns the first intact record that starts at any byte at or after `from`.
 fn next_record(number: u64, bytes: &[u8], from: usize) -> Option<Frame<'_>> {
     let last = bytes.len().checked_sub(HEADER_BYTES)?;
     (from..=last)
@@ -46,13 +48,14 @@ fn next_record(number: u64, bytes: &[u8], from: usize) -> Option<Frame<'_>> {
         .find_map(|offset| record::frame(&bytes[offset..], number, offset as u64).ok())
 }
 
-/// Where the sector begins that holds the kind of the record at `offset`, which is never zero: that sector
-/// was written.
+/// Returns the start of the sector that holds the kind byte of the record at `offset`. The kind is
+/// never zero, so that sector was written.
 const fn sector_of_kind(offset: usize) -> usize {
     (offset + record::KIND_AT) / SECTOR_BYTES * SECTOR_BYTES
 }
 
-/// Whether the rest of the file is a record whose length alone is wrong, as no write leaves it.
+/// Returns whether the rest of the file is a record with only its length field wrong. A torn write
+/// cannot cause that.
 fn is_whole_but_for_its_length(number: u64, bytes: &[u8], offset: usize) -> bool {
     let mut whole = bytes[offset..].to_vec();
     let length = whole.len().checked_sub(HEADER_BYTES);
@@ -63,7 +66,7 @@ fn is_whole_but_for_its_length(number: u64, bytes: &[u8], offset: usize) -> bool
     record::frame(&whole, number, offset as u64).is_ok()
 }
 
-/// Whether a sector's share of `from..to` is all zeros.
+/// Returns whether the part of `from..to` in any one sector is all zeros.
 fn has_hole(bytes: &[u8], from: usize, to: usize) -> bool {
     let mut start = from;
     while start < to {

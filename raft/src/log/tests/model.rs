@@ -1,4 +1,4 @@
-//! Any life of a log against a list that models it.
+//! Property tests that compare the log with an in-memory model under random operations.
 
 use std::collections::VecDeque;
 
@@ -6,7 +6,7 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// One step of a life of a log, and of the list that models it.
+/// An operation applied to both the log and the model.
 #[derive(Clone, Debug)]
 enum Step {
     Append { count: u64, bytes: usize },

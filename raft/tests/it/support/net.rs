@@ -1,4 +1,4 @@
-//! A network that can be cut, slowed and made to lose things.
+//! A test network that can partition, delay and drop messages.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -20,7 +20,7 @@ pub(crate) struct Net {
 }
 
 struct NetState {
-    /// Who listens where.
+    /// The listening members, by address.
     listening: BTreeMap<String, (MemberId, Raft)>,
     cut: HashSet<(MemberId, MemberId)>,
     delay: Duration,
@@ -28,7 +28,7 @@ struct NetState {
     random: StdRng,
 }
 
-/// One member's way into the network.
+/// One member's transport.
 struct Wire {
     from: MemberId,
     net: Net,
@@ -89,7 +89,7 @@ impl Net {
         state.loss_percent = loss_percent;
     }
 
-    /// How long something takes from one to the other; `None` if it never arrives.
+    /// Returns a message's delay, or `None` if it is dropped.
     fn travel(&self, from: MemberId, to: MemberId) -> Option<Duration> {
         let mut state = self.state();
         let lost = state.random.random_range(0..100) < state.loss_percent;
@@ -125,7 +125,7 @@ impl Transport for Wire {
             let Some(raft) = net.find(&to) else {
                 return Err(TransportError::Unreachable("nobody listens".into()));
             };
-            // What has arrived is worked on, also when the caller has given up.
+            // A delivered request is processed even if the caller has timed out.
             let serving = net.runtime.spawn(async move { raft.serve(request).await });
             let Ok(answer) = serving.await else {
                 return never().await;

@@ -1,4 +1,4 @@
-//! A machine that holds numbers under keys, and what a test sees of it.
+//! A key-value state machine that tests can inspect.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 use raft::Machine;
 
-/// What a test sees of a machine.
+/// The part of a state machine that tests inspect.
 #[derive(Debug, Default)]
 pub(crate) struct Numbers {
     pub(crate) values: BTreeMap<u64, u64>,
@@ -17,11 +17,11 @@ pub(crate) struct Numbers {
 
 pub(crate) type View = Arc<Mutex<Numbers>>;
 
-/// Sets keys to values; replies with the value before.
+/// Sets a key and replies with its previous value.
 #[derive(Default)]
 pub(crate) struct Store {
     pub(super) view: View,
-    /// Encoding a snapshot waits for this.
+    /// Holding this lock blocks snapshot encoding.
     pub(super) gate: Arc<Mutex<()>>,
 }
 

@@ -1,5 +1,4 @@
-//! From one committed configuration to the next, whoever decides by the new one has a member in common
-//! with whoever decided by the old one.
+//! Invariant: the quorums of consecutive committed configurations intersect.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +10,7 @@ type Voters = Vec<BTreeSet<MemberId>>;
 
 #[derive(Default)]
 pub(super) struct IntersectingQuorums {
-    /// By index.
+    /// The committed configurations, by log index.
     configurations: BTreeMap<u64, Voters>,
 }
 
@@ -47,8 +46,8 @@ impl Invariant for IntersectingQuorums {
     }
 }
 
-/// Whether two majorities, one of each, always have a member in common. A configuration decides by a
-/// majority of every set in it, so one pair of sets is enough.
+/// Returns whether every quorum of `one` intersects every quorum of `other`. A quorum needs a
+/// majority of each set in its configuration, so one such pair of sets is enough.
 fn always_meet(one: &[BTreeSet<MemberId>], other: &[BTreeSet<MemberId>]) -> bool {
     let majority = |voters: &BTreeSet<MemberId>| voters.len() / 2 + 1;
     one.iter().any(|one| {

@@ -1,4 +1,4 @@
-//! A vote that was given is known for good: no member comes back with an older one.
+//! Invariant: a granted vote is durable, so no member restarts with an older one.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! What a client was told is done stays done: no member gets past its place in the log without it,
-//! also none that was started again.
+//! Invariant: acknowledged writes are never lost. No member advances past such an entry's index
+//! without applying it, even after a restart.
 
 use std::collections::BTreeMap;
 
@@ -11,12 +11,12 @@ use crate::sim::witness::Event;
 pub(super) struct KeptWrites {
     /// Acknowledged entries by index.
     acknowledged: BTreeMap<u64, u64>,
-    /// Indexes that the members' machines have reached.
+    /// The index that each member's state machine has reached.
     reached: BTreeMap<MemberId, u64>,
 }
 
 impl KeptWrites {
-    /// A member goes on to `next`, and knows of nothing in between.
+    /// Advances a member to `next`, and fails if that skips an acknowledged entry.
     fn go_on(&mut self, member: MemberId, next: u64) -> Result<(), String> {
         let reached = self.reached.insert(member, next).unwrap_or(0);
         match self.acknowledged.range(..next).next_back() {
@@ -52,7 +52,7 @@ impl Invariant for KeptWrites {
                 }
                 return self.go_on(member, index);
             }
-            // What a snapshot holds is compared by its state.
+            // A snapshot's content is checked by comparing states.
             Event::Shows { member, index, .. } => {
                 self.reached.insert(member, index);
             }

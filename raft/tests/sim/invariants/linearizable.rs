@@ -1,4 +1,4 @@
-//! All that clients did with a register can be put in one order in which each saw what the last one left.
+//! Invariant: the history of each register is linearizable.
 
 use super::Invariant;
 use crate::sim::witness::Event;

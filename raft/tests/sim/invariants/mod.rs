@@ -1,4 +1,4 @@
-//! What is true at every moment of every history, a file for each.
+//! The invariants that must hold throughout every history, one per file.
 
 mod intersecting_quorums;
 mod kept_votes;
@@ -11,7 +11,7 @@ mod same_state;
 use super::witness::Event;
 
 pub(super) trait Invariant: Send {
-    /// Looks at an event; an error says why it cannot be.
+    /// Checks an event. An error describes the violation.
     fn see(&mut self, event: &Event<'_>) -> Result<(), String>;
 }
 

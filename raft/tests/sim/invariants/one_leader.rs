@@ -1,7 +1,7 @@
-//! Whoever leads does so by a vote for itself, and by each vote only one leads, once: a member that was
-//! started again may have lost what it had sent, so it must be elected anew.
+//! Invariant: a leader holds a vote for itself, and each vote elects one leader, once. A restarted
+//! member may have lost entries that it had sent, so it must be re-elected.
 //!
-//! Several members may lead in one term, one after the other, each by a greater vote than the last.
+//! Several members may lead in succession within one term, each with a greater vote than the last.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::sim::witness::{Ballot, Event};
 
 #[derive(Default)]
 pub(super) struct OneLeader {
-    /// In which of its lives the member has led.
+    /// For each vote, the process incarnation that led with it.
     lives: BTreeMap<Ballot, u64>,
 }
 

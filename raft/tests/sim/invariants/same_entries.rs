@@ -1,4 +1,4 @@
-//! Members that have applied an entry have all applied the same one at that index.
+//! Invariant: all members apply the same entry at each index.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use crate::sim::witness::Event;
 
 #[derive(Default)]
 pub(super) struct SameEntries {
-    /// By index, with the member that was first.
+    /// By index: the entry's hash and the first member that applied it.
     entries: BTreeMap<u64, (u64, MemberId)>,
 }
 

@@ -1,5 +1,5 @@
-//! Machines that are at the same index are in the same state, whether they came there entry by entry
-//! or by a snapshot.
+//! Invariant: state machines at the same index have the same state, whether they reached it through
+//! entries or a snapshot.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use crate::sim::witness::Event;
 
 #[derive(Default)]
 pub(super) struct SameState {
-    /// By index, with the member that was first.
+    /// By index: the state's hash and the first member that reached it.
     states: BTreeMap<u64, (u64, MemberId)>,
 }
 

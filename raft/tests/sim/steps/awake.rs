@@ -1,10 +1,10 @@
-//! Who can go on.
+//! The scheduler's run queue.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Wake, Waker};
 
-/// The tasks that can go on, and what is to be woken when there are any.
+/// The runnable tasks, and the waker to call when one is added.
 #[derive(Default)]
 pub(super) struct Awake(Mutex<(BTreeSet<usize>, Option<Waker>)>);
 
