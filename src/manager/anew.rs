@@ -1,4 +1,5 @@
-//! The directory of a manager that goes on alone, from what is left of a cluster.
+//! Creates the Raft directory of a new single-manager group from what remains of a cluster, for
+//! `recover` and `restore`.
 
 use std::path::Path;
 
@@ -9,7 +10,7 @@ use crate::spec::Timestamp;
 use crate::state::command::{AddNode, Op, Recovery};
 use crate::state::{Command, Reply, codec};
 
-/// Why a cluster cannot go on from there.
+/// An error creating the new group.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum AnewError {
     #[error("{}", swarmr_net::in_words(.0))]
@@ -18,17 +19,17 @@ pub(crate) enum AnewError {
     State(String),
 }
 
-/// What is left.
+/// The source of the state.
 #[derive(Debug)]
 pub(crate) enum Left<'a> {
-    /// The log of a manager that has stopped, and its number in the group that is over.
+    /// The log of a stopped manager, and its Raft ID in the old group.
     Log { dir: &'a Path, raft_id: u64 },
-    /// A state that was written down, in this term.
+    /// A serialized state, and the term in which it was taken.
     Snapshot { term: u64, state: &'a [u8] },
 }
 
-/// Writes the log of a group whose only member is that node, and returns its number in there. Blocks
-/// on the disk.
+/// Writes the log of a group whose only member is `node`, and returns its Raft ID. Blocks on the
+/// disk.
 pub(crate) fn begin(
     left: Left<'_>,
     into: &Path,
@@ -47,8 +48,8 @@ pub(crate) fn begin(
             Position { term, index }
         }
     };
-    // Somebody may have gone on from there before, and nodes follow nobody whose era is over. So eras are
-    // numbered by the clock.
+    // The same state may have been recovered before, and nodes never follow an older recovery
+    // epoch. The epoch is therefore derived from the clock.
     let seconds = u64::try_from(now.0 / 1_000_000_000).unwrap_or(0);
     let newest = seconds.saturating_mul(swarmr_raft::ERA);
     let at = Position {
@@ -56,7 +57,7 @@ pub(crate) fn begin(
         index: found.index + 1,
     };
     let at = at.in_next_era();
-    // Above every number that was ever given, and that the old group may still give.
+    // Greater than every ID that the old group has assigned or may still assign.
     let raft_id = at.term + at.index;
     let member = Member {
         id: raft_id,

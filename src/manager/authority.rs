@@ -1,4 +1,4 @@
-//! Signing certificates with the cluster's authority, and judging join tokens.
+//! Issues certificates from the cluster's CA and validates join tokens.
 
 use std::time::{Duration, SystemTime};
 
@@ -7,7 +7,7 @@ use swarmr_net::identity::{Ca, PeerIdentity, Role as CertificateRole, Token};
 use crate::spec::{NodeId, Role, Timestamp, TokenId};
 use crate::state::Cluster;
 
-/// Why no certificate was issued.
+/// An error issuing a certificate.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum AuthorityError {
     #[error("the cluster's authority cannot be used: {0}")]
@@ -16,27 +16,28 @@ pub(crate) enum AuthorityError {
     Request(String),
 }
 
-/// A certificate and what goes with it.
+/// An issued certificate and its trust roots.
 #[derive(Debug, Clone)]
 pub(crate) struct Issued {
-    /// PEM. The node's certificate comes first, then what others need to see to trust it.
+    /// The chain in PEM: the node's certificate first, then those that peers need to verify it.
     pub(crate) chain_pem: String,
-    /// PEM of the roots that the node is to trust.
+    /// The roots that the node should trust, in PEM.
     pub(crate) roots_pem: String,
-    /// The log index of the newest change to certificates that it follows.
+    /// Log index of the latest certificate change that this certificate reflects.
     pub(crate) since: u64,
 }
 
-/// Whom a token lets in.
+/// The access that a join token grants.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Ticket {
     pub(super) role: Role,
-    /// The one that is counted when the node comes in; `None` for Docker's two, which last.
+    /// The token whose use is counted on admission; `None` for Docker's two permanent tokens.
     pub(super) token: Option<TokenId>,
 }
 
-/// A certificate for the key in the request, valid from now on, for the cluster's usual time or `life`. With the
-/// role goes the log index at which the node has it; `None` where it is to have it.
+/// Issues a certificate for the key in the request. It is valid from now for the cluster's
+/// configured lifetime, or for `life` if that is shorter. `as_of` is the log index at which the
+/// node has `role`, or `None` if it has not been admitted yet.
 pub(crate) fn issue(
     cluster: &Cluster,
     csr_pem: &str,
@@ -62,8 +63,8 @@ pub(crate) fn issue(
     let former = &cluster.authority.root_pem;
     let (chain_pem, roots_pem) = match rotation {
         None => (chain, former.clone()),
-        // Who trusts the former root alone needs the new one as signed by it; who joins with a token looks
-        // for the former root itself.
+        // Peers that trust only the old root need the cross-signed new one. A node that joins with
+        // a token looks for the old root itself.
         Some(rotation) => (
             format!("{chain}{}{former}", rotation.next.cross_signed_pem),
             format!("{former}{}", authority.root_pem),
@@ -90,13 +91,13 @@ pub(crate) const fn role_of(role: CertificateRole) -> Role {
     }
 }
 
-/// Whom a token lets into this cluster, or why nobody.
+/// Validates a join token. Returns the access that it grants, or the reason for refusing it.
 pub(super) fn judge_token(cluster: &Cluster, text: &str, now: Timestamp) -> Result<Ticket, String> {
     let token = Token::parse(text).map_err(|error| error.to_string())?;
     let ours = |text: &str| Token::parse(text).ok();
     let manager = ours(&cluster.join_tokens.manager);
     let worker = ours(&cluster.join_tokens.worker);
-    // All are compared, whichever matches, so that the time taken tells nothing.
+    // Compare against every token, even after a match, to avoid a timing side channel.
     let is_manager = manager
         .as_ref()
         .is_some_and(|ours| ours.same_secret(&token));

@@ -1,4 +1,4 @@
-//! What a manager answers to other nodes' calls.
+//! The manager's handlers for control requests from other nodes.
 
 use swarmr_net::identity::requested_key;
 
@@ -13,10 +13,11 @@ use super::authority;
 use super::returning::hexadecimal;
 use super::store::{HereError, Proposal, Store};
 
-/// For the tasks of a machine that goes down to leave it one after the other. Nobody waits much longer for a restart.
+/// Time limit for moving tasks one at a time off a host that is shutting down. Users will not wait
+/// much longer for a reboot.
 const LEAVE_IN_TURN: Nanos = Nanos::from_secs(30);
 
-/// Answers one call of `from`, which may make it.
+/// Handles one request from `from`, which has already been authorized.
 pub(super) async fn answer(store: &Store, from: NodeId, question: Ask) -> Answer {
     match question {
         Ask::Propose(op) => {
@@ -67,7 +68,7 @@ pub(super) async fn answer(store: &Store, from: NodeId, question: Ask) -> Answer
 async fn propose(store: &Store, proposal: Proposal) -> Answer {
     match store.propose_for(proposal).await {
         Ok((reply, index)) => {
-            // Who asks answers its client when it has applied the entry.
+            // The forwarding manager responds to its client only after applying the entry itself.
             store.raft().announce(index);
             Answer::Proposed { reply, index }
         }
@@ -129,7 +130,7 @@ async fn renew(store: &Store, from: NodeId, csr_pem: &str) -> Answer {
     }
 }
 
-/// A node that goes: a manager is demoted first, which takes it out of the Raft group.
+/// Handles a node that leaves. A manager is demoted first, which removes it from the Raft group.
 async fn leave(store: &Store, from: NodeId, force: bool) -> Answer {
     let state = store.state();
     let Some(node) = state.node(from).filter(|node| !node.status.has_left()) else {
@@ -167,7 +168,7 @@ async fn leave(store: &Store, from: NodeId, force: bool) -> Answer {
     }
 }
 
-/// Lets the tasks of a node go elsewhere whose machine is being shut down, and says how many are left.
+/// Starts draining a node whose host is shutting down, and returns the number of tasks left.
 async fn shut_down(store: &Store, from: NodeId) -> Answer {
     let state = match store.read().await {
         Ok(state) => state,
@@ -185,7 +186,7 @@ async fn shut_down(store: &Store, from: NodeId) -> Answer {
             Err(error) => return Answer::Unknown(error.to_string()),
         }
     }
-    // None is put there any more.
+    // No new tasks are scheduled on the node from here on.
     let state = store.state();
     let left = state.tasks_on(from).filter(|task| !task.has_ended());
     Answer::TasksLeft(left.count() as u64)

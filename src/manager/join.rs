@@ -1,5 +1,5 @@
-//! Taking nodes in: a certificate for whoever shows a token, then a place in the cluster for whoever
-//! answers on the address it gave.
+//! The manager's side of a join. A node with a valid token gets a certificate, and is admitted once
+//! it responds on its advertised address.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -19,19 +19,19 @@ use crate::state::command::{AddNode, Op};
 use crate::state::node::NodeDescription;
 use crate::state::{Origin, Reply, codec};
 
-/// How long a fresh certificate may be used to be admitted.
+/// How long a newly issued certificate can be used for admission.
 const GRANT_LIVES: Duration = Duration::from_secs(120);
-/// Certificates that may wait for admission here; more are refused until some are used or expire.
+/// Maximum number of pending admissions. Further joins are refused until some complete or expire.
 const GRANTS_MAX: usize = 1_000;
-/// How long the node that wants to be admitted may take to answer when dialled back.
+/// Deadline for a joining node to respond when the manager dials it back.
 const DIAL_BACK: Duration = Duration::from_secs(3);
-/// Of the first certificate: who shows a token and never comes in has one all the same, and it must not
-/// outlive the token by much. Members get another in time.
+/// Lifetime of a node's first certificate. A client that presents a token gets one even if it never
+/// completes the join, so it must not outlive the token by much. Members renew it in time.
 const FIRST_LIFE: Duration = Duration::from_secs(600);
 const REQUEST_BYTES_MAX: usize = 64 << 10;
 
-/// Certificates granted here to nodes that are no members yet. A removed node's certificate is not
-/// among them, so it is not let in again.
+/// Certificates that this manager has issued to nodes that are not admitted yet. A removed node's
+/// certificate is not among them, so it cannot be used to rejoin.
 #[derive(Debug, Default)]
 pub(super) struct Grants {
     waiting: Mutex<BTreeMap<NodeId, (Ticket, Instant)>>,
@@ -64,7 +64,7 @@ impl Grants {
     }
 }
 
-/// Answers one joining node that has nothing but a token.
+/// Serves a joining node that has only a token.
 pub(super) async fn serve_join(
     connection: Connection,
     store: Store,
@@ -100,7 +100,7 @@ async fn grant(
     request: &JoinRequest,
     node: NodeId,
 ) -> JoinReply {
-    // A rotated token is refused from the moment its rotation was acknowledged.
+    // Use a linearizable read, so that a token is refused as soon as its rotation is acknowledged.
     let state = match store.read().await {
         Ok(state) => state,
         Err(error) => return JoinReply::Unavailable(error.to_string()),
@@ -135,7 +135,7 @@ async fn grant(
     }
 }
 
-/// Answers one node that has its certificate and wants its place.
+/// Serves a joining node that has its certificate and requests admission.
 pub(super) async fn serve_admit(connection: Connection, store: Store, grants: Arc<Grants>) {
     serve_calls(connection, 1, REQUEST_BYTES_MAX, move |peer, request| {
         let (store, grants) = (store.clone(), grants.clone());
@@ -178,7 +178,7 @@ async fn admit(store: &Store, grants: &Grants, peer: &Peer, request: AdmitReques
         availability: request.availability,
         addr: request.addr,
         data_path_addr: request.data_path_addr,
-        // Which tunnel keys are its own is judged when it has a place.
+        // Its tunnel keys are validated after it is admitted.
         description: NodeDescription {
             tunnel: None,
             ..request.description

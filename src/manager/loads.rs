@@ -1,5 +1,5 @@
-//! What nodes use, as a manager learns it: by asking them, when somebody wants to know. What a node said
-//! is good for a few seconds, so that many who look cost it one question.
+//! Fetches the nodes' resource usage on demand. Responses are cached for a few seconds, so that
+//! many readers cause only one request per node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -16,26 +16,27 @@ use crate::plan::{Figures, Measured};
 use crate::spec::{NodeId, ServiceId};
 use crate::state::{State, Task};
 
-/// Nodes measure every 5 s.
+/// How long a response is cached. Nodes sample every 5 s.
 const GOOD_FOR: Duration = Duration::from_secs(3);
-/// Whoever looks waits no longer: nodes that have not answered by then are named.
+/// Deadline for a node's response. Nodes that miss it are reported as missing.
 const DEADLINE: Duration = Duration::from_secs(2);
-/// Nodes that are asked at once.
+/// Number of nodes that are queried concurrently.
 const AT_ONCE: usize = 64;
 
-/// The way to a node.
+/// The transport for resource usage requests.
 #[async_trait]
 pub(crate) trait LoadSource: Send + Sync + fmt::Debug {
-    /// What the node at that address uses; else why that is not known.
+    /// Fetches the resource usage of the node at `addr`.
     async fn load(&self, node: NodeId, addr: &str) -> Result<NodeLoad, String>;
 }
 
-/// Asks nodes what they use.
+/// A caching reader of the nodes' resource usage.
 #[derive(Debug)]
 pub(crate) struct LoadReader {
     source: Arc<dyn LoadSource>,
     states: watch::Receiver<Arc<State>>,
-    /// What each node said last. Who asks holds its lock, so that others wait for the same answer.
+    /// Each node's last response. A caller holds the node's lock while querying it, so that
+    /// concurrent callers share the response.
     answers: Mutex<BTreeMap<NodeId, Arc<LastAnswer>>>,
 }
 
@@ -51,7 +52,7 @@ impl LoadReader {
         }
     }
 
-    /// What these nodes and their tasks use, as far as they say so within 2 s.
+    /// Returns the resource usage of those of `nodes` that respond within 2 s, and of their tasks.
     pub(crate) async fn of(&self, nodes: &[NodeId]) -> Loads {
         let state = self.states.borrow().clone();
         let asked = futures::stream::iter(nodes.iter().copied()).map(|node| {
@@ -71,8 +72,8 @@ impl LoadReader {
         loads
     }
 
-    /// What the tasks of these services have to do, as the planner reads it. Of nodes that say nothing nothing is
-    /// known.
+    /// Returns the metrics of these services' tasks for the planner. Tasks on unresponsive nodes
+    /// are omitted.
     pub(crate) async fn of_tasks(&self, state: &State, services: &[ServiceId]) -> Measured {
         let tasks = services.iter().flat_map(|id| state.tasks_of(*id));
         let serving = tasks.filter(|task| state.is_serving(task));
@@ -98,7 +99,7 @@ impl LoadReader {
         let asked = timeout(DEADLINE, self.source.load(id, &node.addr)).await;
         let answer = asked.unwrap_or_else(|_| Err(format!("no answer within {DEADLINE:?}")));
         let answer = answer.map(|mut load| {
-            // Tasks of others are not its to speak of, and those that have ended use nothing.
+            // Ignore tasks that belong to other nodes or have exited.
             let is_its = |task: &Arc<Task>| task.node == Some(id) && !task.has_ended();
             load.tasks
                 .retain(|load| state.task(load.task).is_some_and(is_its));
@@ -109,7 +110,7 @@ impl LoadReader {
     }
 
     fn last_answers(&self) -> std::sync::MutexGuard<'_, BTreeMap<NodeId, Arc<LastAnswer>>> {
-        // Every change of it is a whole one.
+        // Poisoning is harmless, because no update leaves the map inconsistent.
         self.answers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -141,7 +142,7 @@ mod tests {
     const DOWN: NodeId = NodeId::from_bits(3);
     const STRANGE: NodeId = NodeId::from_bits(4);
 
-    /// Counts questions.
+    /// A source that counts requests.
     #[derive(Debug, Default)]
     struct Nodes(AtomicUsize);
 
@@ -150,7 +151,7 @@ mod tests {
         async fn load(&self, node: NodeId, _addr: &str) -> Result<NodeLoad, String> {
             self.0.fetch_add(1, Ordering::Relaxed);
             tokio::task::yield_now().await;
-            // Of no task that it has.
+            // Usage for a task that the node does not run.
             let strange = TaskLoad {
                 task: TaskId::from_bits(9),
                 usage: Usage::default(),
@@ -205,7 +206,7 @@ mod tests {
             ];
             assert_eq!(missing, wanted);
         }
-        // One of each that can be asked, unless this machine stood still meanwhile.
+        // One request per reachable node, unless this host stalled and the cache expired.
         let asked = nodes.0.load(Ordering::Relaxed);
         assert!((2..10).contains(&asked), "{asked}");
     }

@@ -1,5 +1,5 @@
-//! The replicated state as the `raft` crate sees it: bytes in, bytes out, one published snapshot
-//! after every batch.
+//! Adapts the replicated state to the `raft` crate. It decodes commands, encodes replies, and
+//! publishes a snapshot after every batch.
 
 use std::io;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ pub(super) struct StateMachine {
 }
 
 impl StateMachine {
-    /// The machine, and where it publishes.
+    /// Creates the state machine and a receiver for the states that it publishes.
     pub(super) fn new() -> (Self, watch::Receiver<Arc<State>>) {
         let (published, watch) = watch::channel(Arc::new(State::default()));
         let machine = Self {
@@ -32,8 +32,8 @@ impl StateMachine {
 }
 
 impl Machine for StateMachine {
-    /// Nothing is proposed that not all managers understand. One that comes upon such an entry all the same
-    /// stops, for it would have another state than the others from then on.
+    /// Only entries that all managers understand are proposed. A manager that still meets an
+    /// unknown one stops, because its state would diverge.
     fn apply(&mut self, index: u64, _term: u64, data: &[u8]) -> io::Result<Bytes> {
         let command = codec::decode::<Command>(data).map_err(|error| {
             let why = in_words(&error);
@@ -63,7 +63,7 @@ impl Machine for StateMachine {
     }
 }
 
-/// The manager takes no part any more from then on.
+/// Logs a fatal error, after which this manager no longer participates.
 fn refuse(why: impl ToString) -> io::Error {
     let why = why.to_string();
     tracing::error!(why, "this manager stops");

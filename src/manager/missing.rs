@@ -1,4 +1,4 @@
-//! Which nodes this manager misses, and since when: what gossip says, with the times that it leaves out.
+//! Tracks which nodes gossip reports as unresponsive, and adds the time since when.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,19 +12,20 @@ use tokio_util::sync::CancellationToken;
 use crate::clock::Clock;
 use crate::spec::{NodeId, Timestamp};
 
-/// What a request waits for while too few managers are there.
+/// How long a request waits while a majority of managers is missing.
 const WITHOUT_MAJORITY: Duration = Duration::from_millis(1_800);
-/// What it waits for in any case, and after the news too: gossip may be wrong, and take it back in this time.
+/// The minimum wait, counted from both the request and the loss of the majority. Gossip may be
+/// wrong and retract its report within this time.
 const ATTEMPT: Duration = Duration::from_millis(300);
 
-/// Nodes that do not answer.
+/// The nodes that are unresponsive.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Missing(BTreeMap<NodeId, Since>);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Since {
     instant: Instant,
-    /// The same for people.
+    /// The same moment as wall-clock time, for messages.
     time: Timestamp,
 }
 
@@ -33,7 +34,7 @@ impl Missing {
         self.0.get(&node).map(|since| since.time)
     }
 
-    /// Whether that was news.
+    /// Replaces the set of missing nodes and returns whether it changed.
     fn take(&mut self, absent: impl Iterator<Item = NodeId>, now: Since) -> bool {
         let before = std::mem::take(&mut self.0);
         self.0 = absent
@@ -42,14 +43,14 @@ impl Missing {
         self.0 != before
     }
 
-    /// When a request of that moment is not to wait for a leader any longer, if these managers are to
-    /// choose one.
+    /// Returns when a request made at `asked` should stop waiting for a leader, or `None` while a
+    /// majority of `managers` is present.
     ///
-    /// Elections take a fraction of a second, and several of them may fail where the processor is busy: so
-    /// as long as a majority is there a request waits for seconds, and a client hears nothing of a leader
-    /// that dies. Without a majority waiting is in vain. Gossip misses a manager 1 to 1.5 s after its last
-    /// word, so that even who asks at the moment of the loss hears of it within 2 s. Who comes later is not
-    /// made to wait for what has been known for long.
+    /// Elections take a fraction of a second, but several may fail on a busy host. With a majority,
+    /// a request therefore waits for seconds, and clients do not notice a leader's failure. Without
+    /// one, waiting is pointless. Gossip reports a manager 1 to 1.5 s after its last message, so
+    /// even a request made at the moment of the loss fails within 2 s. Later requests fail sooner,
+    /// because the loss is already known.
     pub(super) fn refuse_at(
         &self,
         asked: Instant,
@@ -69,7 +70,7 @@ impl Missing {
     }
 }
 
-/// Follows the gossip until the manager stops.
+/// Updates `missing` from gossip until the manager stops.
 pub(super) async fn follow(
     mut view: watch::Receiver<Arc<View>>,
     clock: Arc<dyn Clock>,
@@ -133,14 +134,15 @@ mod tests {
             let refused = missing(&[(2, second_gone), (3, third_gone)]);
             refused.refuse_at(asked, managers(3)).unwrap() - asked
         };
-        // The first one alone was no loss.
+        // Losing only the first manager does not lose the majority.
         assert_eq!(refused(asked, asked + second, asked), WITHOUT_MAJORITY);
         assert_eq!(
             refused(asked, asked + second, asked + 2 * second),
             WITHOUT_MAJORITY - second
         );
         assert_eq!(refused(asked, asked, asked + 60 * second), ATTEMPT);
-        // It has waited for a leader for long when another manager is missed, perhaps for a moment only.
+        // The request has already waited a long time when another manager goes missing, perhaps
+        // only briefly.
         assert_eq!(
             refused(asked, asked + 3 * second, asked),
             3 * second + ATTEMPT

@@ -1,17 +1,18 @@
-//! The manager half of a node: a member of the Raft group that leads when elected. Layer: shell.
+//! The manager role of a node: a member of the Raft group that runs the leader's tasks when
+//! elected. Layer: shell.
 //!
-//! | task                 | owner        | what it does                                            |
-//! |----------------------|--------------|---------------------------------------------------------|
-//! | `follow_leadership`  | `Manager`    | starts and ends a `leader` as terms begin and end       |
-//! | `missing::follow`    | `Manager`    | notes which nodes are missed, and since when            |
-//! | `leader::Leader`     | one term     | plan, propose, assign; nothing else decides             |
-//! | `leader::members`    | one term     | keeps the Raft group in step with the nodes' roles      |
-//! | `leader::autopilot`  | one term     | changes roles where the cluster chooses its managers    |
-//! | `leader::reporter`   | one term     | proposes what agents report, in batches                 |
-//! | `leader::scaling`    | one term     | changes numbers of tasks where services scale           |
-//! | `leader::room`       | one term     | lets another manager lead while the disk is nearly full |
-//! | `session`            | a connection | an agent's stream                                       |
-//! | `join`, `control`    | a connection | nodes coming in; proposals and reads of other managers  |
+//! | Task                | Lifetime     | Purpose                                                 |
+//! |---------------------|--------------|---------------------------------------------------------|
+//! | `follow_leadership` | `Manager`    | starts and stops a `leader` as terms begin and end      |
+//! | `missing::follow`   | `Manager`    | tracks which nodes are unresponsive, and since when     |
+//! | `leader::Leader`    | one term     | plans, proposes and assigns; nothing else schedules     |
+//! | `leader::members`   | one term     | reconciles the Raft group with the nodes' roles         |
+//! | `leader::autopilot` | one term     | changes roles when managers are chosen automatically    |
+//! | `leader::reporter`  | one term     | proposes the agents' status reports in batches          |
+//! | `leader::scaling`   | one term     | changes the replica counts of autoscaled services       |
+//! | `leader::room`      | one term     | transfers leadership when the disk is nearly full       |
+//! | `session`           | a connection | serves an agent's session                               |
+//! | `join`, `control`   | a connection | serves joins, and other managers' proposals and reads   |
 
 pub(crate) mod anew;
 pub(crate) mod authority;
@@ -56,31 +57,32 @@ use crate::spec::NodeId;
 use crate::state::command::{InitCluster, Op};
 use crate::state::{Reply, State};
 
-/// Entries between snapshots, as Docker's default.
+/// Entries between snapshots; the same as Docker's default.
 const SNAPSHOT_EVERY: u64 = 10_000;
 /// Entries kept behind a snapshot for members that lag.
 const KEEP_BEHIND: u64 = 5_000;
 pub(crate) const SEGMENT_BYTES: u64 = 16 << 20;
-/// How long stopping may take before it is given up.
+/// Deadline for the manager's tasks to exit during shutdown.
 const STOP_DEADLINE: Duration = Duration::from_secs(3);
 
-/// What a manager is started with.
+/// A manager's startup configuration.
 #[derive(Debug, Clone)]
 pub(crate) struct ManagerConfig {
     pub(crate) node: NodeId,
-    /// Its number in the Raft group.
+    /// The manager's ID in the Raft group.
     pub(crate) raft_id: u64,
-    /// Where the log and the snapshots are.
+    /// Directory for the log and the snapshots.
     pub(crate) dir: PathBuf,
     pub(crate) timing: Timing,
-    /// Fresh randomness for ids.
+    /// Generates random bits for IDs.
     pub(crate) fresh_id: fn() -> u128,
-    /// What the log and the snapshots are sealed with, if they are.
+    /// Encryption for the log and the snapshots, if any.
     pub(crate) sealing: Option<Sealing>,
-    /// How nodes are asked what they use.
+    /// The transport for fetching the nodes' resource usage.
     pub(crate) loads: Arc<dyn LoadSource>,
-    /// Whether another manager has found this one where it is known to be. Before that it asks nobody for votes:
-    /// another machine may run with the same disk, and both would be one candidate.
+    /// Whether another manager has reached this one at its recorded address. Until then it requests
+    /// no votes, because another host may run with a copy of its disk and both would count as one
+    /// candidate.
     pub(crate) introduced: watch::Sender<bool>,
 }
 
@@ -105,7 +107,7 @@ impl std::fmt::Debug for Manager {
 }
 
 impl Manager {
-    /// Starts from what is on disk; a new member waits to be added.
+    /// Starts the manager from its directory. A new member waits to be added to the group.
     pub(crate) async fn start(
         config: ManagerConfig,
         pool: Pool,
@@ -153,7 +155,7 @@ impl Manager {
         }))
     }
 
-    /// Makes a Raft group of this one member and the cluster in it.
+    /// Forms a single-member Raft group and initializes the cluster in it.
     pub(crate) async fn initialize(&self, addr: &str, init: InitCluster) -> Result<(), String> {
         let member = Member {
             id: self.config.raft_id,
@@ -177,7 +179,7 @@ impl Manager {
         &self.store
     }
 
-    /// What nodes and their tasks use.
+    /// Returns the reader for the resource usage of nodes and tasks.
     pub(crate) const fn loads(&self) -> &Arc<LoadReader> {
         &self.loads
     }
@@ -194,7 +196,7 @@ impl Manager {
         if returning::is_impostor(&self.state(), connection.peer()) {
             return connection.close("this is not the key of that node");
         }
-        // Managers dial each other where they know them to be.
+        // Managers dial each other at their recorded addresses, so this confirms our identity.
         self.config.introduced.send_replace(true);
         transport::serve(connection, self.raft.subscribe()).await;
     }
@@ -221,8 +223,8 @@ impl Manager {
         returning::serve(connection, self.store.clone()).await;
     }
 
-    /// A certificate for this manager itself, from the authority as it is known here. For when all
-    /// managers' have expired, so that none can ask another.
+    /// Issues this manager a certificate from its local copy of the CA. Used when all managers'
+    /// certificates have expired, so that none can contact another.
     pub(crate) fn certify_itself(&self, csr_pem: &str) -> Result<Issued, String> {
         let (state, me) = (self.state(), self.config.node);
         match (state.cluster(), state.node(me)) {
@@ -235,7 +237,7 @@ impl Manager {
         }
     }
 
-    /// Nodes that vote, or are about to, as far as this manager knows.
+    /// Returns the voters and learners, as far as this manager knows.
     pub(crate) fn group(&self) -> BTreeSet<NodeId> {
         let status = self.store.status();
         let members = status.members.iter().chain(&status.learners);
@@ -244,7 +246,7 @@ impl Manager {
             .collect()
     }
 
-    /// Answers another node's call, which it may make.
+    /// Handles an authorized request from another node.
     pub(crate) async fn answer(&self, from: NodeId, question: Ask) -> Answer {
         match question {
             Ask::PrepareMember { .. } => Answer::Prepared {
@@ -254,7 +256,8 @@ impl Manager {
         }
     }
 
-    /// Stops. One that leads lets another manager take over first, for which it has to hear that one.
+    /// Stops the manager. A leader first transfers leadership, so it must still be able to receive
+    /// from its successor.
     pub(crate) async fn stop(&self) {
         self.store.raft().leave_gracefully().await;
         self.raft.send_replace(None);
@@ -269,8 +272,8 @@ impl Manager {
     }
 }
 
-/// Starts a leader when this member is elected, and ends it when the term is over. When another one
-/// leads no more, that is a reason to look whether its node lives.
+/// Starts the leader's tasks when this member is elected, and stops them when the term ends. When
+/// another leader is lost, has gossip check whether its node is alive.
 async fn follow_leadership(
     store: Store,
     clock: Arc<dyn Clock>,

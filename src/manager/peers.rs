@@ -1,4 +1,4 @@
-//! Asking another node something: one question, one answer, one deadline.
+//! Request-response calls to other nodes, each with a deadline.
 
 use std::time::Duration;
 
@@ -12,17 +12,17 @@ use crate::message::{ANSWER_BYTES_MAX, CONTROL};
 use crate::spec::NodeId;
 use crate::state::codec;
 
-/// Why there is no answer.
+/// A call that got no response.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum AskError {
-    /// It never left: nothing was done.
+    /// The request was never sent, so it had no effect.
     #[error("cannot reach node {node} at {addr}: {why}")]
     Unreachable {
         node: NodeId,
         addr: String,
         why: String,
     },
-    /// It left and no answer came: whether it was done is unknown.
+    /// The request was sent, so it may have taken effect.
     #[error("no answer from node {node} at {addr}: {why}")]
     Silent {
         node: NodeId,
@@ -31,7 +31,7 @@ pub(crate) enum AskError {
     },
 }
 
-/// Makes sure of a connection for [`ask`], so that it is known whether a question has left.
+/// Establishes a connection for [`ask`], so that the caller can tell whether a request was sent.
 pub(crate) async fn connect(
     pool: &Pool,
     node: NodeId,
@@ -48,9 +48,9 @@ pub(crate) async fn connect(
     })
 }
 
-/// Which start of its daemon answers as that node at `addr`; `None` where nobody does, or an older swarmr. It is dialled
-/// anew: a connection that stands may be left of the start before, and who has just started is not kept waiting for
-/// the attempts that failed until then.
+/// Returns the start ID of the daemon that responds as `node` at `addr`, or `None` if there is no
+/// response or the release is too old. Dials a new connection, because a pooled one may lead to the
+/// previous daemon, and the pool's backoff would delay one that has just started.
 pub(crate) async fn start_of(
     door: &Door,
     node: NodeId,
@@ -70,7 +70,7 @@ pub(crate) async fn start_of(
     }
 }
 
-/// Asks `node`, which listens on `addr`.
+/// Sends a request to `node` at `addr` and returns its response.
 pub(crate) async fn ask(
     pool: &Pool,
     node: NodeId,

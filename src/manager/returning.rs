@@ -1,4 +1,5 @@
-//! Members whose certificate expired while they were off: known again by their key, they get another.
+//! Reissues certificates to members whose certificate expired while they were offline. They are
+//! identified by their key.
 
 use bytes::Bytes;
 use swarmr_net::identity::requested_key;
@@ -13,8 +14,8 @@ use crate::state::{Node, State, codec};
 
 const REQUEST_BYTES_MAX: usize = 64 << 10;
 
-/// Answers one node that cannot show a valid certificate. What it gets is of use to the holder of the
-/// key alone, so nobody else need be kept from asking.
+/// Serves a node that has no valid certificate. The result is useful only to the holder of the key,
+/// so the request needs no authentication.
 pub(super) async fn serve(connection: Connection, store: Store) {
     serve_calls(connection, 1, REQUEST_BYTES_MAX, move |_, request| {
         let store = store.clone();
@@ -67,7 +68,7 @@ async fn welcome_back(store: &Store, request: &ReturnRequest) -> ReturnReply {
     }
 }
 
-/// Whether a member with this key gets another certificate.
+/// Checks whether a member with this key may get a new certificate.
 fn may_return(node: &Node, key: &str, now: Timestamp) -> Result<(), String> {
     let again =
         "run swarmr leave --force on it and swarmr node rm on a manager, then join it again";
@@ -89,8 +90,8 @@ fn may_return(node: &Node, key: &str, now: Timestamp) -> Result<(), String> {
     Ok(())
 }
 
-/// Whether somebody has a certificate of a node for another key than that node's. Only who has the root's key can
-/// make one: it may be stolen.
+/// Returns whether the peer has a node's certificate for a key other than that node's. Issuing one
+/// requires the root key, which may have been stolen.
 pub(crate) fn is_impostor(state: &State, peer: &Peer) -> bool {
     let id = peer.node_id().and_then(|id| id.parse::<NodeId>().ok());
     let node = id.and_then(|id| state.node(id));
@@ -99,7 +100,7 @@ pub(crate) fn is_impostor(state: &State, peer: &Peer) -> bool {
         .is_some_and(|(node, key)| !node.is_known_by(&key))
 }
 
-/// As nodes tell of their keys.
+/// Formats a key digest as nodes report it.
 pub(crate) fn hexadecimal(digest: &[u8; 32]) -> String {
     digest.iter().map(|byte| format!("{byte:02x}")).collect()
 }

@@ -1,4 +1,5 @@
-//! The manager's end of an agent's session: a task for each, between the stream and the leader loop.
+//! The manager's side of an agent session. One task per session relays between the stream and the
+//! leader's loop.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -17,26 +18,27 @@ use crate::spec::{NodeId, Timestamp};
 use crate::state::assignment::ManagerAddr;
 use crate::state::{State, codec};
 
-/// How long a node may take to say who it is.
+/// Deadline for a node to send its first message.
 const HELLO_DEADLINE: Duration = Duration::from_secs(3);
-/// How often an agent hears that its leader lives.
+/// Interval between the leader's heartbeats to an agent.
 const HEARTBEAT: Duration = Duration::from_millis(400);
-/// The same of the agent in this process.
+/// The heartbeat interval for the agent in this process.
 const HEARTBEAT_OWN: Duration = Duration::from_millis(700);
-/// An agent says something every 250 ms; after this much silence its stream is given up.
+/// A session is closed after this long without a message. Agents send a heartbeat every 250 ms.
 const SILENCE_MAX: Duration = Duration::from_secs(6);
 
-/// The time that a message of an agent takes up, and how much of it may be taken ahead: a thousand are heard
-/// at once, then 200 a second. Agents gather what they have to say; one that says more holds up the others.
+/// Rate limit for an agent's messages, as the cost of one message and the burst allowance: 1,000 at
+/// once, then 200 per second. Agents batch their messages, and one that sent more would delay the
+/// others.
 const MESSAGE: Duration = Duration::from_millis(5);
 const AHEAD: Duration = Duration::from_secs(5);
 
-/// How long a last word may take to be read.
+/// How long to wait for the agent to read a final message.
 const PARTING: Duration = Duration::from_millis(500);
 
 static NEXT_SESSION: AtomicU64 = AtomicU64::new(1);
 
-/// Serves one session until either side ends it or leadership moves.
+/// Serves one session until either side closes it or leadership changes.
 pub(super) async fn serve(
     connection: Connection,
     store: Store,
@@ -58,7 +60,7 @@ pub(super) async fn serve(
         part(&connection, &mut sender, ToAgent::Redirect { leader }).await;
         return;
     };
-    // A leader knows every node there is: it read all there was before it took its first session.
+    // After a linearizable read, a node that is not in the state has really been removed.
     let knows_all = |state: &State| state.cluster().is_some();
     if store
         .read()
@@ -98,7 +100,7 @@ pub(super) async fn serve(
         session,
         message: Box::new(hello),
     };
-    // An error shows below, too.
+    // A closed inbox is also detected below.
     let _ = handle.inbox.send(said).await;
     let own = leader_of(&store).is_some_and(|leader| leader.node == node);
     let beat = if own { HEARTBEAT_OWN } else { HEARTBEAT };
@@ -133,11 +135,11 @@ async fn first_word(receiver: &mut FramedReceiver) -> Option<ToManager> {
     codec::decode(&frame).ok()
 }
 
-/// A last word.
+/// Sends a final message.
 pub(super) async fn part(connection: &Connection, sender: &mut FramedSender, word: ToAgent) {
     if let Ok(frame) = codec::encode(&word) {
         let _ = sender.send(Bytes::from(frame)).await;
-        // Until the agent has read it and hung up: closing at once could overtake the frame.
+        // Wait for the agent to read it and close, because closing first could overtake the frame.
         let _ = timeout(PARTING, connection.closed()).await;
     }
 }
@@ -177,7 +179,7 @@ async fn hear(
     }
 }
 
-/// How long the next message of an agent has to wait, if it is there already.
+/// Returns how long the rate limit delays an agent's next message.
 fn wait(heard_until: &mut Instant, now: Instant) -> Duration {
     *heard_until = now.max(*heard_until) + MESSAGE;
     heard_until.duration_since(now).saturating_sub(AHEAD)

@@ -1,8 +1,8 @@
-//! The replicated state as this manager uses it: proposing and reading from wherever it stands.
+//! Reads and writes of the replicated state from any manager.
 //!
-//! A manager that does not lead hands the operation itself to the leader, which stamps the time;
-//! when the leader has answered, it waits until it has applied that entry, so that whoever wrote
-//! through it reads its own write.
+//! A follower forwards the operation to the leader, which adds the timestamp. After the leader
+//! responds, the follower waits until it has applied the entry, so that its clients read their own
+//! writes.
 
 mod propose;
 
@@ -25,24 +25,24 @@ use crate::state::State;
 
 pub(super) use self::propose::{HereError, Proposal};
 
-/// How long a client's request may wait for a leader, and for its answer. Well under what clients
-/// wait for, so that they read a reason and not a silence.
+/// Total time that a request may wait for a leader and its response. Well below the clients' own
+/// timeouts, so that they get an error message instead.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// How long a request waits for a leader that takes it. Elections take a fraction of a second, but
-/// on a machine without a processor to spare several of them may fail. Where no majority is left to
-/// elect one it waits for less ([`Missing::refuse_at`]).
+/// How long a request waits for a leader to accept it. Elections take a fraction of a second, but
+/// several may fail on a host that is short of CPU. The wait is shorter if no majority is left
+/// ([`Missing::refuse_at`]).
 const LEADER_PATIENCE: Duration = Duration::from_secs(5);
 
-/// Between two attempts while leadership moves.
+/// Delay between attempts during a leader change.
 const RETRY_AFTER: Duration = Duration::from_millis(20);
 
-/// Whom Raft has heard in this time is there, whatever gossip says: where the processor is busy, pings are
-/// answered late. Raft's heartbeats come each 50 ms.
+/// Raft contact within this time overrides gossip, whose pings are answered late on a busy host.
+/// Raft sends a heartbeat every 50 ms.
 const HEARD_LATELY: Duration = Duration::from_secs(1);
-/// How often it is asked again while the two disagree.
+/// Interval between checks while Raft and gossip disagree.
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(100);
 
-/// Handle on the replicated state; clones share it.
+/// A handle to the replicated state. Clones share it.
 #[derive(Clone)]
 pub(crate) struct Store {
     here: NodeId,
@@ -80,7 +80,7 @@ impl Store {
         }
     }
 
-    /// This manager's node.
+    /// Returns this manager's node ID.
     pub(crate) const fn here(&self) -> NodeId {
         self.here
     }
@@ -105,29 +105,29 @@ impl Store {
         self.raft.status()
     }
 
-    /// Nodes that do not answer.
+    /// Returns the nodes that are unresponsive.
     pub(crate) fn missing(&self) -> Missing {
         self.missing.borrow().clone()
     }
 
-    /// The newest state applied here.
+    /// Returns the latest locally applied state.
     pub(crate) fn state(&self) -> Arc<State> {
         self.state.borrow().clone()
     }
 
-    /// Every state from now on, newest only.
+    /// Subscribes to the state. A slow receiver sees only the latest one.
     pub(crate) fn watch(&self) -> watch::Receiver<Arc<State>> {
         self.state.clone()
     }
 
-    /// Whether a request of that moment may go on waiting.
+    /// Returns whether a request made at `asked` may keep waiting.
     fn may_wait(&self, asked: Instant, patience: Duration) -> bool {
         let refuse_at = self.missing.borrow().refuse_at(asked, || self.voters());
         let is_in_vain = refuse_at.is_some_and(|at| at <= Instant::now()) && !self.hears_majority();
         asked.elapsed() < patience && !is_in_vain
     }
 
-    /// Returns when a request of that moment is not to wait any longer, for too few managers are there.
+    /// Resolves when a request made at `asked` should fail because the majority is missing.
     async fn majority_lost(&self, asked: Instant) {
         let mut missing = self.missing.clone();
         loop {
@@ -136,7 +136,8 @@ impl Store {
                 .refuse_at(asked, || self.voters());
             tokio::select! {
                 biased;
-                // An error means that this manager stops: whoever waits hears so by another way.
+                // An error means that this manager is stopping, which the caller detects
+                // separately.
                 Ok(()) = missing.changed() => {}
                 () = sleep_until(refuse_at.unwrap_or(asked)), if refuse_at.is_some() => {
                     if !self.hears_majority() {
@@ -149,7 +150,8 @@ impl Store {
         }
     }
 
-    /// Whether Raft has heard a leader lately, or as the leader a majority.
+    /// Returns whether Raft has had recent contact with a leader or, on the leader, with a
+    /// majority.
     fn hears_raft(&self) -> bool {
         let contact = self.raft.last_contact();
         contact.is_some_and(|at| at.elapsed() < HEARD_LATELY)
@@ -157,11 +159,11 @@ impl Store {
 
     fn hears_majority(&self) -> bool {
         let status = self.raft.status();
-        // Of more than three, a follower and its leader are none.
+        // With more than three voters, a follower and its leader are not a majority.
         (status.is_leader() || status.members.len() <= 3) && self.hears_raft()
     }
 
-    /// Whether a node that is said to lead does not answer any more.
+    /// Returns whether the presumed leader has stopped responding.
     fn is_silent(&self, leader: NodeId) -> bool {
         self.missing.borrow().since(leader).is_some() && !self.hears_raft()
     }
@@ -174,7 +176,7 @@ impl Store {
         nodes.collect()
     }
 
-    /// Whether another manager leads, as far as this one knows. One that has failed follows nobody.
+    /// Returns whether this manager knows of another leader. A failed manager follows none.
     fn follows(&self) -> bool {
         let status = self.raft.watch();
         let status = status.borrow();
@@ -182,7 +184,7 @@ impl Store {
         status.failed.is_none() && leader.is_some_and(|leader| leader.id != status.id)
     }
 
-    /// Returns when that node is no longer the leader that this manager follows.
+    /// Resolves when `node` is no longer this manager's leader.
     async fn leads_no_more(&self, node: NodeId) {
         let label = node.to_string();
         let mut status = self.raft.watch();
@@ -192,11 +194,11 @@ impl Store {
                 .as_ref()
                 .is_some_and(|leader| leader.label == label)
         };
-        // An error means that Raft stopped here: nobody is followed any more.
+        // An error means that the local Raft member has stopped, so it has no leader.
         let _ = status.wait_for(|status| !follows(status)).await;
     }
 
-    /// Waits until it may be known who leads now.
+    /// Waits for a status change, or for the retry delay.
     async fn leadership_moves(&self) {
         let mut status = self.raft.watch();
         status.mark_unchanged();
@@ -206,13 +208,13 @@ impl Store {
         }
     }
 
-    /// Why this manager has stopped for good, if it has.
+    /// Returns the fatal error that stopped this manager, if any.
     fn failure(&self) -> Option<String> {
         let failed = self.status().failed?;
         Some(format!("this manager takes no part any more: {failed}"))
     }
 
-    /// A state that holds every write acknowledged before the call.
+    /// Performs a linearizable read: the state includes every write acknowledged before the call.
     pub(crate) async fn read(&self) -> Result<Arc<State>, Unavailable> {
         let asked = Instant::now();
         tokio::select! {
@@ -240,7 +242,7 @@ impl Store {
         }
     }
 
-    /// Lets that manager lead, from wherever this one stands.
+    /// Transfers leadership to `to`. Works on any manager.
     pub(crate) async fn hand_over(&self, to: NodeId) -> Result<(), Unavailable> {
         let deadline = Instant::now() + PATIENCE;
         let failed =
@@ -272,7 +274,7 @@ impl Store {
         transferred.map_err(|error| error.to_string())
     }
 
-    /// The leader, when it is another manager; `None` when it is this one after all.
+    /// Waits for a leader. Returns `None` if it is this manager.
     async fn leader_elsewhere(&self, deadline: Instant) -> Result<Option<Leader>, Unavailable> {
         let deadline = deadline.min(Instant::now() + LEADER_PATIENCE);
         let mut status = self.raft.watch();
@@ -304,8 +306,8 @@ impl Store {
         }))
     }
 
-    /// Who is missing, since when, and what to do, in words: "The swarm does not have a leader" is what
-    /// clients match.
+    /// Builds the error message for a missing leader: which managers are missing, since when, and
+    /// what to do. Clients match on "The swarm does not have a leader".
     pub(super) fn no_leader(&self) -> String {
         let (members, state) = (self.raft.status().members, self.state());
         let (missing, now) = (self.missing(), self.now());

@@ -1,4 +1,4 @@
-//! What a manager counts of its own work, and how it tells that.
+//! A manager's metrics.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -9,7 +9,7 @@ use super::store::Store;
 use crate::api::figures::ManagerFigures;
 use crate::metrics::{Distribution, Histogram};
 
-/// Since this manager started.
+/// Counters and histograms since this manager started.
 #[derive(Debug, Default)]
 pub(super) struct Tally {
     proposals: Histogram,
@@ -21,7 +21,7 @@ pub(super) struct Tally {
     changes_skipped: AtomicU64,
 }
 
-/// A part of what the leader does about a change.
+/// A stage of the leader's pass.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stage {
     Plan,
@@ -33,7 +33,7 @@ impl Tally {
     pub(super) fn proposed(&self, took: Duration, outcome: &Result<Applied, ProposeError>) {
         match outcome {
             Ok(_) => self.proposals.note(took),
-            // Somebody else is asked.
+            // Not a failure: the proposal is forwarded to the leader.
             Err(ProposeError::NotLeader { .. }) => {}
             Err(_) => {
                 self.proposals_failed.fetch_add(1, Relaxed);
@@ -57,7 +57,7 @@ impl Tally {
 }
 
 impl Store {
-    /// What this manager has counted, and its log.
+    /// Returns the metrics of this manager and its log.
     pub(crate) fn figures(&self) -> ManagerFigures {
         let (status, log, tally) = (self.status(), self.raft().log_stats(), self.tally());
         ManagerFigures {

@@ -1,4 +1,4 @@
-//! Raft's calls over the one door.
+//! Carries Raft's calls over the node's QUIC endpoint.
 
 use std::future::ready;
 use std::time::Duration;
@@ -14,27 +14,27 @@ use tokio::sync::watch;
 use crate::message::RAFT;
 use swarmr_net::in_words;
 
-/// The largest request: a batch of entries, or a piece of a snapshot.
+/// Maximum size of a request: a batch of entries or a snapshot chunk.
 const REQUEST_BYTES_MAX: usize = 64 << 20;
-/// Answers say how far a member is; they are small.
+/// Maximum size of a response. Responses carry only a member's progress.
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
-/// Calls of one peer that are answered at once: a few of each kind.
+/// Maximum concurrent calls per peer: a few of each kind.
 const CONCURRENT: usize = 64;
 
-/// Carries Raft's calls over standing connections. QUIC gives each call a stream of its own, so an
-/// urgent one does not queue behind a large one.
+/// Sends Raft's calls over pooled connections. Each call has its own QUIC stream, so an urgent one
+/// does not queue behind a large one.
 #[derive(Debug, Clone)]
 pub(super) struct QuicTransport {
     pool: Pool,
-    /// Where connections are driven. A call that is made there costs one packet and one wake-up, where it takes some from
-    /// Raft's own thread.
+    /// The runtime that drives the connections. A call made there costs one packet and one wake-up,
+    /// and one from Raft's own thread costs several.
     runtime: Handle,
     /// See [`ManagerConfig::introduced`](super::ManagerConfig).
     introduced: watch::Receiver<bool>,
 }
 
 impl QuicTransport {
-    /// To be called on the runtime that connections are driven on.
+    /// Must be called on the runtime that drives the connections.
     pub(super) fn new(pool: Pool, introduced: watch::Receiver<bool>) -> Self {
         Self {
             pool,
@@ -58,7 +58,7 @@ impl Transport for QuicTransport {
         }
         let (pool, to) = (self.pool.clone(), to.clone());
         pool.set_address(&to.label, to.addr.as_str());
-        // Whoever does not wait any more leaves it to its deadline.
+        // If the caller is cancelled, the call runs until its deadline.
         let called = self.runtime.spawn(async move {
             let called = pool.call(&to.label, RAFT, request, deadline, RESPONSE_BYTES_MAX);
             called.await.map_err(|error| match error {
@@ -77,8 +77,8 @@ impl Transport for QuicTransport {
     }
 }
 
-/// Answers the Raft calls of one peer for as long as this node has a Raft of its own. Then the
-/// connection ends: a peer that kept it would not find the Raft that the node may have later.
+/// Serves one peer's Raft calls while this node's Raft member runs. The connection is then closed,
+/// because a peer that kept it could not reach a member that the node starts later.
 pub(super) async fn serve(connection: Connection, mut raft: watch::Receiver<Option<Raft>>) {
     let mut stopped = raft.clone();
     if raft.wait_for(Option::is_some).await.is_err() {

@@ -1,9 +1,10 @@
-//! Two machines with one disk: the image of a virtual machine was copied after it had joined. Both have the node's
-//! id, certificate and keys.
+//! Detects cloned nodes. If a VM's image is copied after it has joined, two hosts have the node's
+//! ID, certificate and keys.
 //!
-//! Each start of a daemon draws a number, and the node is who answers at its address. So a start that nobody knows
-//! yet is looked for there before it gets anything to do. A mere restart is found at once; where nobody answers, the
-//! node has moved; packets that come twice bring no other number.
+//! Each daemon start generates a random start ID, and the real node is the one that responds at the
+//! node's address. Before a session with an unknown start ID gets any work, the leader dials that
+//! address. After a plain restart it finds the same ID there. If nothing responds, the node has
+//! moved. Duplicated packets cannot produce a different ID.
 
 use std::time::Duration;
 
@@ -19,23 +20,24 @@ use crate::message::control::Ask;
 use crate::message::session::{ToAgent, ToManager};
 use crate::state::{Node, codec};
 
-/// Less than an agent bears its leader's silence, with the pause.
+/// Deadline for one probe. Together with `PAUSE`, it is shorter than the agent's timeout for its
+/// leader.
 const ANSWERS_WITHIN: Duration = Duration::from_millis(500);
-/// For how long a node may fail to answer at its address before somebody else is taken for it.
+/// Number of unanswered probes after which the caller is accepted as the node.
 const ATTEMPTS: u32 = 5;
 const PAUSE: Duration = Duration::from_millis(200);
 const TELL_WITHIN: Duration = Duration::from_secs(2);
 
-/// Who wants a session.
+/// The peer that is opening a session.
 pub(super) struct Caller<'a> {
     pub(super) connection: &'a Connection,
     pub(super) sender: &'a mut FramedSender,
-    /// Its first word.
+    /// Its first message.
     pub(super) hello: &'a ToManager,
 }
 
-/// Turns away whoever is not the node that its certificate names, and says so. Returns whether it did, or there is
-/// nobody left to be turned away.
+/// Rejects and notifies a caller that is not the node named in its certificate. Returns `true` if
+/// it was rejected or has disconnected.
 pub(super) async fn is_turned_away(
     store: &Store,
     leader: &LeaderHandle,
@@ -64,7 +66,7 @@ pub(super) async fn is_turned_away(
     if !is_twin && !is_another(store, node, description.start, caller.sender).await {
         return caller.connection.lost().is_some();
     }
-    // One that was started again meanwhile is no other machine.
+    // A daemon that restarted in the meantime is not a clone.
     if caller.connection.lost().is_some() {
         return true;
     }
@@ -73,8 +75,8 @@ pub(super) async fn is_turned_away(
         tracing::error!(node = %id, addr = %node.addr, twin, "another machine runs with a copy of this node's disk");
         let told = Ask::HasTwin { twin: twin.clone() };
         let tell = || ask(store.pool(), id, &node.addr, &told, TELL_WITHIN);
-        // The first attempt may only show that a connection is one to the daemon before. It loses nothing by not
-        // knowing.
+        // The first attempt may fail on a stale connection to the previous daemon. The notification
+        // is only informational.
         if tell().await.is_err() {
             let _ = tell().await;
         }
@@ -85,7 +87,8 @@ pub(super) async fn is_turned_away(
     true
 }
 
-/// Whether the node lives at its address, and this start is another machine's.
+/// Returns whether the node is alive at its address with another start ID, which makes the caller a
+/// clone.
 async fn is_another(store: &Store, node: &Node, start: u64, sender: &mut FramedSender) -> bool {
     let known = node.description.start;
     if start == 0 || known == 0 || start == known {
@@ -96,7 +99,7 @@ async fn is_another(store: &Store, node: &Node, start: u64, sender: &mut FramedS
         if found == Some(start) || found.is_none() && node.is_down() {
             return false;
         }
-        // The agent waits, and must not take this for silence. Where it has ended since, this finds it out.
+        // Keep the waiting agent from timing out. This also detects whether it has exited.
         if let Ok(heartbeat) = codec::encode(&ToAgent::Heartbeat) {
             let _ = sender.send(Bytes::from(heartbeat)).await;
         }

@@ -1,5 +1,5 @@
-//! Carries out how the cluster chooses its managers: one change of a role after the other. All that a later
-//! leader must know of it is in the state; `members` lets the Raft group follow.
+//! Applies the automatic choice of managers, one role change at a time. All progress is in the
+//! replicated state, so a new leader can continue. `members` updates the Raft group to match.
 
 use std::time::Duration;
 
@@ -11,9 +11,9 @@ use crate::spec::{NodeId, NodeSpec};
 use crate::state::command::Op;
 use crate::state::{Reply, State};
 
-/// After a change, or one that was not taken.
+/// Delay after an attempted role change, whether or not it succeeded.
 const AGAIN_AFTER: Duration = Duration::from_millis(300);
-/// Where nothing but another state gives a reason to look.
+/// The wait when only a state change can create new work.
 const RARELY: Duration = Duration::from_secs(3_600);
 
 pub(super) async fn run(store: Store, over: CancellationToken) {
@@ -32,7 +32,7 @@ pub(super) async fn run(store: Store, over: CancellationToken) {
     }
 }
 
-/// One look, and what is to be done. Gives for how long there is nothing to do unless the state changes.
+/// Runs one reconciliation pass. Returns how long to wait unless the state changes.
 async fn look(store: &Store, state: &State) -> Duration {
     match outlook(store, state) {
         None => return RARELY,
@@ -42,8 +42,8 @@ async fn look(store: &Store, state: &State) -> Duration {
         }
         Some(_) => {}
     }
-    // What is changed is decided by a leader that a majority follows, on a state that misses nothing of
-    // what earlier ones did.
+    // Decide only after confirming leadership, on a state that includes all earlier leaders'
+    // changes.
     if store.raft().read_barrier().await.is_ok() {
         change(store, &store.state()).await;
     }

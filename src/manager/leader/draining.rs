@@ -1,10 +1,11 @@
-//! Which stopping tasks are out of every node's tables, so that they may be signalled.
+//! Tracks which stopping tasks have been removed from every node's load balancer and may be
+//! signalled.
 //!
-//! A task that is to stop leaves the backends of all assignments first. Only when every node that
-//! answers has confirmed tables made after that does its own node hear "stop": no new connection
-//! can reach a task that was told to end. Confirmations are waited for, not slept for; a node that
-//! is silent is soon not ready any more, and one that answers but does not confirm is not waited for
-//! beyond [`PATIENCE`].
+//! A stopping task is first removed from the backends in all assignments. Its own node is
+//! instructed to stop it only after every ready node has confirmed such an assignment, so no new
+//! connection can reach a task that was signalled. The leader waits for confirmations, not for a
+//! fixed delay. An unresponsive node soon stops being ready, and a responsive one that does not
+//! confirm is waited for at most [`PATIENCE`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,27 +19,28 @@ use crate::state::assignment::Stamp;
 use crate::state::node::NodeState;
 use crate::state::task::{DesiredState, TaskState};
 
-/// How long a node that does not confirm can hold up a stop. One that is only busy does within it.
+/// How long a node that does not confirm can delay a stop. A node that is merely busy confirms
+/// within this time.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
 pub(super) struct Draining {
     tasks: BTreeMap<TaskId, Drain>,
-    /// The index up to which tasks were looked at.
+    /// The log index up to which tasks have been checked.
     looked_at: u64,
 }
 
 #[derive(Debug, Clone, Copy)]
 struct Drain {
-    /// Tables made at this stamp or later do not name it.
+    /// Assignments with this stamp or a later one do not list the task as a backend.
     since: Stamp,
     deadline: Instant,
     done: bool,
 }
 
 impl Draining {
-    /// Takes note of the tasks that stop in this state; assignments stamped `stamp` or later leave
-    /// them out.
+    /// Records the tasks that are stopping in `state`. Assignments stamped `stamp` or later omit
+    /// them from the backends.
     pub(super) fn note(&mut self, state: &State, stamp: Stamp) {
         let mut touched: BTreeSet<TaskId> = self.tasks.keys().copied().collect();
         for service in state.touched().services_since(self.looked_at) {
@@ -56,13 +58,13 @@ impl Draining {
             self.tasks.entry(id).or_insert_with(|| Drain {
                 since: stamp,
                 deadline: Instant::now() + PATIENCE,
-                // One that never served is in nobody's tables.
+                // A task that never ran is in no load balancer.
                 done: task.status.state < TaskState::Running,
             });
         }
     }
 
-    /// The tasks that may be signalled.
+    /// Returns the tasks that may be signalled.
     pub(super) fn drained(&self) -> BTreeSet<TaskId> {
         self.tasks
             .iter()
@@ -71,7 +73,7 @@ impl Draining {
             .collect()
     }
 
-    /// Looks at what sessions have confirmed; whether a task may be signalled that could not before.
+    /// Checks the sessions' confirmations. Returns whether any task has newly finished draining.
     pub(super) fn confirm(&mut self, state: &State, sessions: &Sessions) -> bool {
         if self.tasks.values().all(|drain| drain.done) {
             return false;
@@ -97,7 +99,7 @@ impl Draining {
         news
     }
 
-    /// When a task stops being waited for, if any is.
+    /// Returns the earliest deadline of a task that is still draining.
     pub(super) fn next_deadline(&self) -> Option<Instant> {
         self.tasks
             .values()
@@ -106,7 +108,7 @@ impl Draining {
             .min()
     }
 
-    /// Whether a task's patience has run out.
+    /// Returns whether a draining task's deadline has passed.
     pub(super) fn is_due(&self) -> bool {
         self.next_deadline()
             .is_some_and(|deadline| Instant::now() >= deadline)

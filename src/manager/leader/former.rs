@@ -1,5 +1,5 @@
-//! Tells managers of a group that lost its quorum for good that it is over, as soon as they come back:
-//! two of them could otherwise lead a cluster of their own.
+//! Notifies the managers of a group that was replaced by a recovery, as soon as they return.
+//! Otherwise two of them could form a separate cluster.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::state::cluster::FormerManager;
 use crate::state::command::Op;
 
 const EVERY: Duration = Duration::from_secs(1);
-/// It stops its own part in the old group before it answers.
+/// Deadline for the response. The manager stops its member of the old group before it responds.
 const ANSWER_DEADLINE: Duration = Duration::from_secs(10);
 
 pub(super) async fn run(store: Store, term: u64, over: CancellationToken) {

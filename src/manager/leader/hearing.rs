@@ -1,4 +1,4 @@
-//! What sessions say, as the leader takes it in.
+//! The leader's handling of events from agent sessions.
 
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -10,7 +10,7 @@ use crate::spec::NodeId;
 use crate::state::node::NodeDescription;
 
 impl Leader {
-    /// Takes in what sessions said, and whatever else is waiting in the same breath.
+    /// Handles `first` and the session events that are already queued behind it.
     pub(super) fn hear(&mut self, events: &mut mpsc::Receiver<Event>, first: Event) {
         let mut next = Some(first);
         let mut budget = INBOX;
@@ -52,7 +52,7 @@ impl Leader {
                     ToManager::MayRun(sent) => {
                         self.asking.insert(node, sent);
                     }
-                    // What finds no place now is told again.
+                    // If the channel is full, the agent reports these again.
                     ToManager::Called(services) => drop(self.calls.try_send(services)),
                     ToManager::Hello {
                         addr,

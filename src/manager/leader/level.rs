@@ -1,5 +1,6 @@
-//! Raises the cluster's level as soon as all managers understand the next one. Each first writes its disk in
-//! it, so that none can go back to a release that would misread what is proposed then.
+//! Raises the cluster's level (its format version) as soon as all managers support the next one.
+//! Each manager first upgrades its disk format, so that none can be downgraded to a release that
+//! would misread later entries.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,9 +14,9 @@ use crate::spec::NodeId;
 use crate::state::command::{Op, RaiseLevel};
 use crate::state::{Level, Named as _, Reply, State};
 
-/// After a manager that could not be asked, or a node that has changed meanwhile.
+/// Delay before retrying, after a manager was unreachable or a node changed concurrently.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
-/// A manager may write its whole log anew.
+/// Deadline for a manager to prepare, which may rewrite its whole log.
 const PREPARE_DEADLINE: Duration = Duration::from_secs(60);
 
 pub(super) async fn run(store: Store, me: NodeId, over: CancellationToken) {
@@ -54,7 +55,8 @@ pub(super) async fn run(store: Store, me: NodeId, over: CancellationToken) {
 
 async fn raise(store: &Store, state: &Arc<State>, me: NodeId, level: Level) -> Result<(), String> {
     let mut managers: Vec<_> = state.managers().collect();
-    // One after the other, for each may be away for a moment; this one at last, for then another leads.
+    // Prepare one at a time, because each may be briefly unavailable. This manager goes last,
+    // because it then loses leadership.
     managers.sort_by_key(|manager| manager.id == me);
     for manager in managers {
         let question = Ask::PrepareLevel { level };

@@ -1,8 +1,8 @@
-//! Which nodes answer: their sessions weighed with what gossip says of them.
+//! Decides which nodes are alive, by combining their sessions with gossip.
 //!
-//! Gossip is told by others, and what a member says of a third is not signed. So it never decides
-//! alone: a node is down when the leader itself misses it as well, whose session is the leader's own
-//! evidence. And a node that misses only its leader, but is heard by its neighbours, is given longer.
+//! Gossip is relayed, and one member's claims about another are not signed, so it never decides
+//! alone. A node is down only if its session, the leader's own evidence, is silent too. A node that
+//! has lost only the leader, but still reaches its neighbours, gets a longer timeout.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,52 +19,53 @@ use crate::state::fence::FENCED_AFTER;
 use crate::state::node::{Node, NodeDescription, NodeState, NodeStatus};
 use crate::state::{Level, State};
 
-/// Agents say something every 250 ms (of the leader's own node every 700); who said nothing for so
-/// long is missed here too.
+/// A session that is silent for this long confirms gossip. Agents send a heartbeat every 250 ms, or
+/// every 700 ms on the leader's own node.
 const MISSED_AFTER: Duration = Duration::from_millis(750);
-/// The agents that live find a new leader in this time.
+/// The time in which live agents connect to a new leader.
 const MET_WITHIN: Duration = Duration::from_millis(500);
-/// A leader is followed by another after at least so long a silence (`Timing`'s longest election time).
+/// The minimum time that a leader has been silent when it is replaced (`Timing`'s longest election
+/// timeout).
 const SILENT_BEFORE_ELECTION: Duration = Duration::from_millis(300);
-/// A node that said so little as nothing for so long is not known to be well.
+/// A node that has sent no heartbeat for this long is no longer counted as healthy.
 const SILENT_AFTER: Duration = Duration::from_millis(1_000);
 /// A node is down when both its session and its neighbours have missed it for this long. If its host is
 /// known to be running, it is only unreachable. A missing session alone is not enough: with packet loss,
 /// agents need seconds to find a new leader.
 const DOWN_AFTER: Duration = Duration::from_secs(5);
-/// Neighbours have heard nothing for so long when they begin to say so.
+/// How long a node has already been silent when its neighbours first suspect it.
 const SILENT_BEFORE_SUSPICION: Duration = Duration::from_secs(1);
-/// One that its neighbours hear, though it has no session, after this.
+/// A node without a session is down after this long, even if its neighbours still reach it.
 const HEARD_ELSEWHERE: Duration = Duration::from_secs(20);
 
-/// What is known of the nodes' silences in this term.
+/// The liveness of each node, as observed in this term.
 #[derive(Debug)]
 pub(in crate::manager) struct Liveness {
-    /// What gossip says, as the node of this leader hears it.
+    /// The gossip view of the leader's own node.
     view: watch::Receiver<Arc<View>>,
-    /// When the nodes were last looked at, or the term began. One that is not known has joined since.
+    /// The time of the last check, or the start of the term. An unknown node has joined since then.
     looked: Instant,
     nodes: BTreeMap<NodeId, Known>,
 }
 
 #[derive(Debug)]
 struct Known {
-    /// When it last said something, or since when this leader could have heard it.
+    /// When its last message arrived, or since when this leader could have received one.
     heard: Instant,
-    /// It has said something in this term.
+    /// Whether it has sent a message in this term.
     met: bool,
-    /// Since when its neighbours miss it, as this leader has heard.
+    /// When this leader learned that the node's neighbours suspect it.
     missed_since: Option<Instant>,
     news: Option<(Option<String>, NodeDescription)>,
-    /// It was proposed that it is down, and not yet written that it is back. Whether the proposal was
-    /// taken may be unknown.
+    /// Marking the node down or unreachable was proposed, and its return is not committed yet. The
+    /// outcome of that proposal may be unknown.
     given_up: bool,
-    /// Since when this leader knows that it is down.
+    /// Since when this leader has known that the node is down or unreachable.
     down_since: Option<Instant>,
 }
 
 impl Liveness {
-    /// `former`: who led before, if its term is over because it was silent.
+    /// `former` is the previous leader, if it was replaced for being unresponsive.
     pub(in crate::manager) fn new(
         view: watch::Receiver<Arc<View>>,
         former: Option<NodeId>,
@@ -88,10 +89,10 @@ impl Liveness {
         }
     }
 
-    /// Waits until gossip has something new to say.
+    /// Waits until the gossip view changes.
     pub(super) async fn rumour(&mut self) {
         if self.view.changed().await.is_err() {
-            // This node stops.
+            // This node is shutting down.
             std::future::pending::<()>().await;
         }
     }
@@ -114,7 +115,7 @@ impl Liveness {
         *news = Some((addr.or(pending), description));
     }
 
-    /// News that were written down.
+    /// Records that these observations were committed.
     pub(super) fn taken(&mut self, news: &[NodeObservation]) {
         for observation in news {
             if matches!(observation.state, Some((NodeState::Ready, _))) {
@@ -123,14 +124,14 @@ impl Liveness {
         }
     }
 
-    /// Whether a node may go on with the tasks of strict services, as far as this leader knows.
-    /// Once it was given up it may not, until it is written that it is back.
+    /// Returns whether this leader may extend the node's lease for strict services. Once the node
+    /// was proposed as down, it gets none until its return is committed.
     pub(super) fn may_run(&mut self, node: &Node) -> bool {
         node.status.state == NodeState::Ready && !self.known(node.id).given_up
     }
 
-    /// Nodes that have been down for so long that they have stopped the tasks of strict services by
-    /// themselves. Counted by this leader alone: managers' clocks may differ.
+    /// Returns operations for the nodes that have been down long enough to have fenced their strict
+    /// tasks. This leader measures the time itself, because managers' clocks may differ.
     pub(super) fn fenced(&mut self, state: &State) -> Vec<Op> {
         let mut fenced = Vec::new();
         for node in state.nodes() {
@@ -163,7 +164,7 @@ impl Liveness {
         .collect()
     }
 
-    /// News that no quorum took: they are told again.
+    /// Requeues observations that were not committed.
     pub(super) fn not_taken(&mut self, news: Vec<NodeObservation>) {
         for observation in news {
             if let Some(description) = observation.description {
@@ -173,7 +174,7 @@ impl Liveness {
         }
     }
 
-    /// What has to be written about nodes now. `remark` is what there is to say of one that is ready.
+    /// Returns the node observations to commit. `remark` gives the status message for a ready node.
     pub(super) fn look(
         &mut self,
         state: &State,
@@ -239,7 +240,7 @@ impl Liveness {
                 known.given_up = true;
                 Some((NodeState::Unknown, NodeStatus::UNREACHABLE.to_owned()))
             }
-            // What was heard of one that left was said before it went.
+            // Messages from a node that has left were sent before it left.
             Verdict::Ready
                 if (is != NodeState::Ready || known.given_up || node.status.message != remark)
                     && !node.status.has_left() =>
@@ -270,14 +271,14 @@ impl Liveness {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Verdict {
     Ready,
-    /// Too silent to be well, not silent enough to be down.
+    /// Silent for too long to be ready, but not long enough to be down.
     Unsure,
-    /// Only its daemon is missing.
+    /// The host is running, but its daemon does not respond.
     Unreachable,
     Down(&'static str),
 }
 
-/// `grace` is the time that a node has if its host is known to be running.
+/// Softens `Down` to `Unreachable` during `grace`, which is set if the host is known to be running.
 fn with_grace(verdict: Verdict, silence: Duration, grace: Option<Duration>) -> Verdict {
     match verdict {
         Verdict::Down(_) if grace.is_some_and(|grace| silence < grace) => Verdict::Unreachable,
@@ -285,15 +286,16 @@ fn with_grace(verdict: Verdict, silence: Duration, grace: Option<Duration>) -> V
     }
 }
 
-/// What a silence means: in the session since a node was last heard, or since the term began when it
-/// was not `met` in it, and among its neighbours, which have missed it for as long as it says.
+/// Evaluates a node's silence. `silence` counts from its last message, or from the start of the
+/// term if it has sent none (`met` is false). `absence` is its neighbours' report and that report's
+/// age.
 fn judge(silence: Duration, met: bool, absence: Option<(Absence, Duration)>) -> Verdict {
     let missed = silence >= if met { MISSED_AFTER } else { MET_WITHIN };
     match absence.map(|(absence, _)| absence) {
         Some(Absence::Silent) if missed => {
             return Verdict::Down("no answer from the node or its kernel");
         }
-        // Its neighbours have given it its time before this leader came.
+        // Its neighbours already waited out the grace period before this leader was elected.
         Some(Absence::Unresponsive) if missed && !met => return Verdict::Down(HEARTBEAT_FAILURE),
         _ => {}
     }

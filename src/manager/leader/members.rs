@@ -1,7 +1,6 @@
-//! Keeps the Raft group in step with the nodes' roles, one change at a time: a node that is to be a
-//! manager is prepared, added as a learner, and made a voter once it has caught up; one that is no
-//! longer to be a manager, or no longer exists, is taken out. Leadership moves first when it is the
-//! leader's own.
+//! Reconciles the Raft group with the nodes' roles, one change at a time. A new manager is
+//! prepared, added as a learner, and promoted once it has caught up. A demoted or deleted one is
+//! removed. If that is the leader itself, it transfers leadership first.
 
 mod next;
 
@@ -19,9 +18,9 @@ use crate::spec::NodeId;
 use crate::state::State;
 use crate::state::command::Op;
 
-/// After a change that failed.
+/// Delay before retrying a failed change.
 const RETRY_AFTER: Duration = Duration::from_millis(300);
-/// How long a new member may take to get the log.
+/// Deadline for a new member to catch up with the log.
 const CATCH_UP_DEADLINE: Duration = Duration::from_secs(60);
 const PREPARE_DEADLINE: Duration = Duration::from_secs(3);
 
@@ -59,7 +58,7 @@ async fn carry_out(store: &Store, state: &Arc<State>, next: &Next) -> Result<(),
     match next {
         Next::Nothing => Ok(()),
         Next::Add { node, addr } => {
-            // Log indexes only grow, and one change is carried out at a time: the id is new.
+            // The ID is unused, because log indexes only grow and changes happen one at a time.
             let raft_id = next_raft_id(store, state);
             let prepared = ask(
                 store.pool(),
@@ -74,7 +73,7 @@ async fn carry_out(store: &Store, state: &Arc<State>, next: &Next) -> Result<(),
             .await;
             let raft_id = match prepared.map_err(|error| error.to_string())? {
                 Answer::Done => raft_id,
-                // It was prepared before, by an attempt whose end nobody saw.
+                // An earlier attempt with an unknown outcome already prepared it.
                 Answer::Prepared { raft_id } => raft_id,
                 other => return Err(format!("it answered {other:?}")),
             };
@@ -126,7 +125,7 @@ async fn carry_out(store: &Store, state: &Arc<State>, next: &Next) -> Result<(),
     }
 }
 
-/// Above every id given before: those were log indexes of earlier moments.
+/// Returns an ID greater than all earlier ones, which were derived from earlier log indexes.
 fn next_raft_id(store: &Store, state: &State) -> u64 {
     let given = store
         .status()

@@ -1,8 +1,8 @@
-//! The leader: one loop that watches the state and the nodes, asks the planner what should change,
-//! proposes it, and tells every node its part. Nothing else proposes desired state.
+//! The leader's loop. It watches the state and the nodes, runs the planner, proposes the resulting
+//! changes, and sends each node its assignment. Nothing else proposes desired state.
 //!
-//! It keeps no memory that matters: whatever a new leader must know is in the replicated state, and
-//! sessions and silences it learns anew.
+//! It keeps no essential state in memory. Everything that a new leader needs is replicated, and it
+//! rebuilds sessions and liveness itself.
 
 mod autopilot;
 mod draining;
@@ -49,14 +49,14 @@ use crate::state::{Level, Reply, State};
 pub(super) use self::liveness::Liveness;
 pub(super) use self::sessions::{Outbox, SessionId};
 
-/// Events of sessions that may wait for the loop: a burst of every node of a large cluster.
+/// Capacity of the session event queue: enough for a burst from every node of a large cluster.
 const INBOX: usize = 4_096;
-/// How often silences are looked at.
+/// Interval between liveness checks.
 const LIVENESS_EVERY: Duration = Duration::from_millis(100);
-/// How long to wait before trying again when a proposal found no quorum.
+/// Delay before retrying a proposal that found no quorum.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 
-/// What sessions tell the loop.
+/// An event from a session to the leader's loop.
 #[derive(Debug)]
 pub(super) enum Event {
     Opened {
@@ -73,20 +73,20 @@ pub(super) enum Event {
         node: NodeId,
         session: SessionId,
     },
-    /// Another machine has a copy of its disk.
+    /// Another host runs with a copy of this node's disk.
     Twin {
         node: NodeId,
         twin: String,
     },
 }
 
-/// How sessions reach the loop of the current term.
+/// The sessions' handle to the current term's loop.
 #[derive(Debug, Clone)]
 pub(super) struct LeaderHandle {
     pub(super) inbox: mpsc::Sender<Event>,
 }
 
-/// One term of leadership.
+/// The leader's state for one term.
 pub(super) struct Leader {
     store: Store,
     clock: Arc<dyn Clock>,
@@ -98,19 +98,19 @@ pub(super) struct Leader {
     liveness: Liveness,
     reporter: Reporter,
     transfers: TransferReporter,
-    /// Nodes that ask whether tasks of strict services may go on, each with when it asked.
+    /// Pending lease requests for strict services, with each node's send time.
     asking: BTreeMap<NodeId, u64>,
-    /// Who is to wake.
+    /// Services to wake from zero replicas.
     calls: Calls,
-    /// The last look at the assignments: the index they were made from.
+    /// The log index from which assignments were last computed.
     assigned_at: u64,
-    /// Looks at the assignments in this term so far.
+    /// Number of assignment passes in this term.
     looks: u64,
-    /// Something other than the state changed what nodes must be told.
+    /// Whether assignments must be recomputed for a reason other than a state change.
     assign_again: bool,
 }
 
-/// Leads until the term is over: the handle for sessions, and the loop to run.
+/// Spawns the leader's tasks, which run until `over` is cancelled. Returns the handle for sessions.
 pub(super) fn lead(
     store: Store,
     clock: Arc<dyn Clock>,
@@ -156,7 +156,7 @@ pub(super) fn lead(
 impl Leader {
     async fn run(mut self, mut events: mpsc::Receiver<Event>, over: CancellationToken) {
         tracing::info!(term = self.term, "leading");
-        // Nothing is planned from a state that misses what earlier leaders committed.
+        // Plan only on a state that includes everything that earlier leaders committed.
         while self.store.raft().read_barrier().await.is_err() {
             tokio::select! {
                 () = over.cancelled() => return,
@@ -186,11 +186,11 @@ impl Leader {
         tracing::info!(term = self.term, "leading no more");
     }
 
-    /// Lets nodes go on with the tasks of strict services that this leader has not given up, if it is
-    /// still the leader: another one may have given them up.
+    /// Grants the pending lease requests of nodes that this leader has not declared down.
+    /// Leadership is confirmed first, because another leader may have declared them down.
     async fn answer(&mut self) {
         if self.asking.is_empty() || self.store.raft().read_barrier().await.is_err() {
-            // They ask again every second.
+            // Nodes retry every second.
             self.asking.clear();
             return;
         }
@@ -202,7 +202,8 @@ impl Leader {
         }
     }
 
-    /// One look: plan, propose, assign. Returns when to look again if nothing happens.
+    /// Runs one pass: plan, propose, assign. Returns when the next pass is due if nothing else
+    /// happens.
     async fn turn(&mut self, state: &Arc<State>) -> Option<Instant> {
         let (now, begun) = (self.clock.now(), Instant::now());
         let plan = self.agenda.pass(state, now);
@@ -214,7 +215,8 @@ impl Leader {
                 index = state.index(),
                 "planned"
             );
-            // A plan that is not taken is made again: its services stay on the agenda.
+            // If the plan is not committed, its services stay in the work queue and are planned
+            // again.
             let begun = Instant::now();
             match self.store.propose_here(Op::Plan(plan.changes)).await {
                 Ok((Reply::Planned { taken, skipped }, _)) => {
@@ -227,7 +229,7 @@ impl Leader {
                 }
             }
             self.store.tally().worked(Stage::Propose, begun.elapsed());
-            // The next look sees what came of it; nodes are told at once all the same.
+            // The next pass sees the result, but assignments are sent right away.
         }
         let (state, begun) = (self.store.state(), Instant::now());
         self.assign(&state);
@@ -241,9 +243,10 @@ impl Leader {
             .min()
     }
 
-    /// Proposes what the silences and descriptions of nodes have come to mean.
+    /// Proposes changes to the nodes' liveness and descriptions.
     async fn watch_nodes(&mut self, events: &mut mpsc::Receiver<Event>, state: &State) {
-        // What was said while a proposal was under way waits here: not silence.
+        // Handle messages that were queued during a proposal first, so that the delay does not
+        // count as silence.
         if let Ok(event) = events.try_recv() {
             self.hear(events, event);
         }
@@ -275,7 +278,7 @@ impl Leader {
                     self.note_silences(state, &news).await;
                 }
                 Ok((Reply::Rejected(why), _)) => tracing::warn!(%why, "news of nodes was refused"),
-                // More than the log takes at once.
+                // Too large for one log entry.
                 Err(HereError::TooLarge(_)) if news.len() > 1 => {
                     let rest = news.split_off(news.len() / 2);
                     waiting.extend([rest, news]);
@@ -304,7 +307,7 @@ impl Leader {
         }
     }
 
-    /// Tells every node its part, when that has changed.
+    /// Recomputes assignments if necessary, and sends those that changed.
     fn assign(&mut self, state: &State) {
         if state.touched().assignments() <= self.assigned_at
             && !self.assign_again
@@ -322,18 +325,18 @@ impl Leader {
             for node in self.sessions.nodes() {
                 match state.assignment(node, stamp, &drained) {
                     Some(assignment) => self.sessions.tell(node, assignment),
-                    // Removed from the cluster: it hears so when it comes again.
+                    // The node was removed from the cluster, and is notified when it reconnects.
                     None => self.sessions.drop_node(node),
                 }
             }
-            // Nodes that a stopping task never concerned have nothing to confirm.
+            // Nodes that never had a stopping task as a backend have nothing to confirm.
             if !self.draining.confirm(state, &self.sessions) {
                 break;
             }
         }
     }
 
-    /// The stamp of the next assignments: later looks of a term, and later terms, win.
+    /// Returns the stamp for the next assignments. Stamps are ordered by term, then by pass.
     const fn next_stamp(&self) -> Stamp {
         Stamp {
             term: self.term,

@@ -1,5 +1,5 @@
-//! What agents report of their tasks, proposed many at a time: while one batch is on its way to the
-//! disks, the next one gathers.
+//! Proposes the agents' task status reports in batches. The next batch accumulates while one is
+//! being committed.
 
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -9,10 +9,10 @@ use super::HereError;
 use crate::manager::store::Store;
 use crate::state::command::{Op, TaskReport};
 
-/// Batches of reports that may wait. Agents repeat all they know on a new session, so one that
-/// finds the queue full loses nothing but time.
+/// Capacity of the report queue. Agents resend all statuses on a new session, so a dropped report
+/// is only delayed.
 const QUEUE: usize = 4_096;
-/// Reports in one log entry.
+/// Target number of reports per log entry.
 const BATCH: usize = 2_000;
 
 #[derive(Debug)]
@@ -62,8 +62,7 @@ async fn run(store: Store, mut queue: mpsc::Receiver<Vec<TaskReport>>, over: Can
                 waiting.extend([rest, batch]);
                 continue;
             }
-            // A batch that no quorum took is tried again as long as this term lasts: the agents believe
-            // it was heard.
+            // Retry for the rest of the term, because the agents consider these reports delivered.
             tracing::debug!(?error, "reports were not taken");
             if matches!(error, HereError::NotLeader) || over.is_cancelled() {
                 return;

@@ -1,4 +1,5 @@
-//! A leader whose disk is nearly full lets another manager lead: all changes pass through its log first.
+//! Transfers leadership when the leader's disk is nearly full, because all changes go through its
+//! log first.
 
 use std::time::Duration;
 
@@ -7,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 use crate::manager::store::Store;
 use crate::spec::NodeId;
 
-/// After an attempt that failed.
+/// Delay before retrying a failed transfer.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
 pub(super) async fn run(store: Store, me: NodeId, over: CancellationToken) {
@@ -25,7 +26,7 @@ pub(super) async fn run(store: Store, me: NodeId, over: CancellationToken) {
                 }
                 Err(error) => tracing::debug!(to = %heir, error, "leadership was not handed over"),
             }
-            // It is over with the term, if it went well.
+            // After a successful transfer, the term ends during this wait.
             tokio::select! {
                 () = over.cancelled() => return,
                 () = tokio::time::sleep(RETRY_AFTER) => continue,

@@ -1,6 +1,6 @@
-//! Ends the replacement of the cluster's root once every node has a certificate under the new one, or in an
-//! emergency every node that answers.
-//! All that a later leader must know of it is in the state.
+//! Completes a root CA rotation once every node has a certificate under the new root. In an
+//! emergency rotation, only responsive nodes are waited for. All progress is in the replicated
+//! state, so a new leader can continue.
 
 use std::time::Duration;
 
@@ -12,9 +12,9 @@ use crate::spec::Timestamp;
 use crate::state::State;
 use crate::state::command::Op;
 
-/// After a proposal that was not taken.
+/// Delay before retrying a failed proposal.
 const RETRY_AFTER: Duration = Duration::from_millis(300);
-/// How often it is looked whether an emergency has waited for long enough.
+/// Interval between checks of whether an emergency rotation has waited long enough.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(store: Store, over: CancellationToken) {
@@ -48,7 +48,7 @@ pub(super) async fn run(store: Store, over: CancellationToken) {
     }
 }
 
-/// What ends the rotation that goes on, if no node holds it up.
+/// Returns the operation that completes the current rotation, unless a node still blocks it.
 fn end_of_rotation(state: &State, now: Timestamp) -> Option<Op> {
     let rotation = state.cluster()?.rotation.as_ref()?;
     if !state.former_root_can_go(now) {

@@ -1,5 +1,6 @@
-//! Lets services scale by themselves: asks the nodes of their tasks what these have to do, hears whom somebody
-//! calls in vain, and proposes what the planner makes of it. All that a later leader must know of it is in the state.
+//! The autoscaling loop. It polls the nodes for their tasks' resource usage, receives wake-up
+//! requests for services that are scaled to zero, and proposes the planner's decisions. All
+//! progress is in the replicated state, so a new leader can continue.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,12 +17,12 @@ use crate::spec::ServiceId;
 use crate::state::command::{Op, ServiceScaling};
 use crate::state::{Reply, State};
 
-/// As often as nodes measure.
+/// Polling interval, equal to the nodes' sampling interval.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
-/// Calls that may wait. They are told again every second.
+/// Capacity of the wake-up queue. Nodes repeat their requests every second.
 const CALLS: usize = 64;
 
-/// Services without a task that somebody waits for, as a node says.
+/// Wake-up requests: services without tasks for which a node has waiting clients.
 pub(super) type Calls = mpsc::Sender<BTreeSet<ServiceId>>;
 
 pub(super) fn calls() -> (Calls, mpsc::Receiver<BTreeSet<ServiceId>>) {
@@ -34,7 +35,7 @@ pub(super) async fn run(
     called: mpsc::Receiver<BTreeSet<ServiceId>>,
     over: CancellationToken,
 ) {
-    // Whoever calls does not wait for nodes that are asked.
+    // Run both concurrently, so that a wake-up does not wait for the polling of nodes.
     let working = async { tokio::join!(look_again(&store, &loads), wake_called(&store, called)) };
     tokio::select! {
         () = over.cancelled() => {}
@@ -67,7 +68,7 @@ async fn wake_called(store: &Store, mut called: mpsc::Receiver<BTreeSet<ServiceI
     }
 }
 
-/// The services that have not the number of tasks that somebody said.
+/// Returns the services that have autoscaling enabled.
 fn scaling(state: &State) -> Vec<ServiceId> {
     let services = state.services();
     let scaling = services.filter(|service| service.spec.autoscale().is_some());
@@ -86,7 +87,7 @@ async fn propose(store: &Store, found: Vec<ServiceScaling>) {
     match store.propose_here(Op::ScaleServices(found)).await {
         Ok((Reply::Rejected(refusal), _)) => tracing::warn!(%refusal, "no service was scaled"),
         Ok(_) => {}
-        // The next look finds the same.
+        // The next pass reaches the same decision.
         Err(error) => tracing::debug!(?error, "no service was scaled"),
     }
 }

@@ -1,4 +1,5 @@
-//! The sessions of this term: who is connected, what each was told last, what each has in force.
+//! The agent sessions of this term: which nodes are connected, and which assignment each was last
+//! sent and has applied.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,15 +12,15 @@ use crate::spec::NodeId;
 use crate::state::assignment::{Assignment, Stamp};
 use crate::state::codec;
 
-/// Tells a node's sessions apart: one that reconnects has two for a moment.
+/// Distinguishes a node's sessions. A node that reconnects briefly has two.
 pub(in crate::manager) type SessionId = u64;
-/// What is to be told to a node. A slow node misses some, which costs nothing: the newest of each is
-/// all there is to know.
+/// The pending messages for a node. A slow node skips some, which is harmless because only the
+/// newest of each kind matters.
 #[derive(Debug, Clone, Default)]
 pub(in crate::manager) struct Outbox {
-    /// Its assignment, as a frame.
+    /// The node's assignment, encoded as a frame.
     pub(in crate::manager) assignment: Arc<watch::Sender<Option<Bytes>>>,
-    /// When it sent the newest question that is answered: whether tasks of strict services may go on.
+    /// The send time of the node's newest granted lease request for strict services.
     pub(in crate::manager) may_run: Arc<watch::Sender<Option<u64>>>,
 }
 
@@ -33,7 +34,7 @@ pub(super) struct Sessions {
 struct Session {
     id: SessionId,
     outbox: Outbox,
-    /// What was sent last, with its stamp.
+    /// The last assignment sent.
     sent: Option<Assignment>,
     applied: Stamp,
 }
@@ -55,7 +56,7 @@ impl Sessions {
         }
     }
 
-    /// Forgets a node's session, whichever it is.
+    /// Removes a node's session, regardless of its ID.
     pub(super) fn drop_node(&mut self, node: NodeId) {
         self.sessions.remove(&node);
     }
@@ -76,7 +77,7 @@ impl Sessions {
         }
     }
 
-    /// Sends an assignment, unless it says what the last one said.
+    /// Sends an assignment, unless its content equals that of the last one.
     pub(super) fn tell(&mut self, node: NodeId, assignment: Assignment) {
         let Some(session) = self.sessions.get_mut(&node) else {
             return;
@@ -101,15 +102,15 @@ impl Sessions {
         }
     }
 
-    /// Lets a node go on with the tasks of strict services.
+    /// Grants a node's lease request for strict services.
     pub(super) fn let_run(&self, node: NodeId, sent: u64) {
         if let Some(session) = self.sessions.get(&node) {
             session.outbox.may_run.send_replace(Some(sent));
         }
     }
 
-    /// Whether what was true at `revision` of this term is in force on `node`: it has applied an
-    /// assignment at least as new, or none had to be sent to it since.
+    /// Returns whether `node` is up to date as of the stamp `at`: it has applied an assignment at
+    /// least that new, or has not needed one since.
     pub(super) fn has_in_force(&self, node: NodeId, at: Stamp) -> bool {
         self.sessions.get(&node).is_some_and(|session| {
             session

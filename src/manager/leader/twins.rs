@@ -1,4 +1,5 @@
-//! Machines that run with copies of nodes' disks, for as long as they say that they are there.
+//! Tracks hosts that run with a copy of a node's disk (cloned nodes), for as long as they keep
+//! reporting.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,10 +9,10 @@ use tokio::time::Instant;
 use crate::spec::NodeId;
 use crate::state::State;
 
-/// They say so every 10 s.
+/// How long a clone is remembered. Clones report every 10 s.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(35);
 
-/// What each is called and where it is, and when it was last heard of.
+/// For each cloned node, the clone's host name and address, and the time of its last report.
 #[derive(Debug, Default)]
 pub(super) struct Twins(BTreeMap<NodeId, (String, Instant)>);
 
@@ -20,7 +21,7 @@ impl Twins {
         self.0.insert(of, (twin, now));
     }
 
-    /// What there is to say of a node that has one.
+    /// Returns the status message for a node that has a clone.
     pub(super) fn remark(&self, state: &State, node: NodeId, now: Instant) -> Option<String> {
         let (twin, heard) = self.0.get(&node)?;
         let addr = &state.node(node)?.addr;

@@ -1,5 +1,5 @@
-//! Proposals from wherever this manager stands: here if it leads, else through the leader, again while
-//! leadership moves.
+//! Proposes operations locally on the leader or forwards them to it, and retries during leader
+//! changes.
 
 use std::time::Duration;
 
@@ -13,22 +13,23 @@ use crate::manager::peers::{AskError, ask, connect};
 use crate::message::control::{Answer, Ask};
 use crate::state::{Command, Op, Origin, Rejected, Reply, codec};
 
-/// What Raft has not refused in this time it has taken: the longest election time, and some more.
+/// A proposal that Raft has not refused within this time has been appended. Slightly more than the
+/// longest election timeout.
 const UNTAKEN: Duration = Duration::from_millis(700);
 
-/// What is proposed, and for whom.
+/// An operation and the client request that it came from.
 #[derive(Debug, Clone)]
 pub(in crate::manager) struct Proposal {
     pub(in crate::manager) op: Op,
     pub(in crate::manager) origin: Option<Box<Origin>>,
 }
 
-/// Why this member itself could not take a proposal.
+/// An error proposing on the local Raft member.
 #[derive(Debug)]
 pub(in crate::manager) enum HereError {
-    /// Nothing was done.
+    /// Not applied.
     NotLeader,
-    /// Nothing was done: this leader does not hear from a majority.
+    /// Not applied: this leader has no contact with a majority.
     NoQuorum,
     Refused(String),
     TooLarge(String),
@@ -38,18 +39,18 @@ pub(in crate::manager) enum HereError {
 /// The outcome of one attempt.
 enum Once {
     Replied(Reply),
-    /// Nothing was done; another attempt may succeed.
+    /// Not applied; a retry may succeed.
     NotTaken(String),
-    /// It may or may not have been done.
+    /// The outcome is unknown.
     Lost(String),
-    /// Another attempt would not help.
+    /// A retry would not help.
     Failed(ProposeError),
 }
 
 impl Store {
-    /// Proposes from wherever this manager stands. When a leader is lost before it answered, the
-    /// operation is proposed again to the next one. With an origin it is done once all the same; without
-    /// one, ids and versions inside it tell a repetition.
+    /// Proposes an operation from any manager. If the leader is lost before it responds, the
+    /// operation is retried on the next one. With an origin it is still applied only once. Without
+    /// one, the IDs and versions in the operation detect the duplicate.
     pub(crate) async fn propose(
         &self,
         op: Op,
@@ -59,7 +60,7 @@ impl Store {
             op,
             origin: origin.map(Box::new),
         };
-        // Managers of an older release know no names.
+        // Managers of older releases do not deduplicate by origin.
         let is_named = proposal.origin.is_some() && self.state().level() >= Origin::LEVEL;
         let (asked, mut lost) = (Instant::now(), None);
         loop {
@@ -89,20 +90,21 @@ impl Store {
                 }
                 Once::Lost(why) => ProposeError::Unknown(why),
             };
-            // An earlier attempt may have been carried out, whatever became of the last one.
+            // An earlier attempt may have been applied, regardless of the last one's result.
             return Err(lost.map_or(failed, ProposeError::Unknown));
         }
     }
 
     async fn propose_once(&self, proposal: &Proposal, asked: Instant) -> Once {
-        // A follower's own Raft would turn it away, but only after a way through its thread.
+        // Skip the local Raft member on a follower, which would refuse only after a round trip to
+        // its thread.
         if !self.follows()
             && let Some(outcome) = self.propose_as_leader(proposal, asked).await
         {
             return outcome;
         }
         let deadline = asked + PATIENCE;
-        // Nothing has left this manager before there is a connection.
+        // Nothing is sent until there is a connection, so a failure here is safe to retry.
         let found = tokio::select! {
             biased;
             found = self.reach_leader(deadline) => found,
@@ -115,7 +117,7 @@ impl Store {
         }
     }
 
-    /// What comes of proposing it here; `None` when this manager does not lead.
+    /// Proposes locally. Returns `None` if this manager is not the leader.
     async fn propose_as_leader(&self, proposal: &Proposal, asked: Instant) -> Option<Once> {
         let begun = Instant::now();
         let in_vain = async {
@@ -142,13 +144,13 @@ impl Store {
         })
     }
 
-    /// The leader with a connection to it; `None` when it is this manager after all.
+    /// Finds the leader and connects to it. Returns `None` if it is this manager.
     async fn reach_leader(&self, deadline: Instant) -> Result<Option<Leader>, String> {
         let leader = self.leader_elsewhere(deadline).await;
         let Some(leader) = leader.map_err(|error| error.to_string())? else {
             return Ok(None);
         };
-        // An old connection would take what nobody reads.
+        // A stale connection would accept the request without delivering it.
         if self.is_silent(leader.node) {
             return Err(format!("the leader, node {}, does not answer", leader.node));
         }
@@ -186,13 +188,13 @@ impl Store {
         match answer {
             Ok(Answer::Proposed { reply, index }) => {
                 let left = deadline.saturating_duration_since(Instant::now());
-                // The write is durable; that this manager lags does not make it less so.
+                // The write is durable even if this manager lags behind.
                 let _ = self.raft.wait_applied(index, left).await;
                 Once::Replied(reply)
             }
             Ok(Answer::NotLeader { .. }) => Once::NotTaken("the leader just changed".to_owned()),
             Err(error @ AskError::Unreachable { .. }) => Once::NotTaken(error.to_string()),
-            // A leader of an older release cannot even read it.
+            // A leader of an older release cannot decode the operation.
             Ok(Answer::Refused(why)) => match self.state().permits(&proposal.op) {
                 Ok(()) => Once::Failed(Unavailable::NoQuorum(why).into()),
                 Err(why) => Once::Replied(Reply::Rejected(why)),
@@ -205,18 +207,19 @@ impl Store {
         }
     }
 
-    /// Proposes as the leader, for the managers themselves.
+    /// Proposes an internal operation. Works only on the leader.
     pub(in crate::manager) async fn propose_here(&self, op: Op) -> Result<(Reply, u64), HereError> {
         self.propose_for(Proposal { op, origin: None }).await
     }
 
-    /// Proposes as the leader, if all managers understand it. Stamps the time.
+    /// Timestamps and proposes an operation on the leader, provided that all managers understand
+    /// it.
     pub(in crate::manager) async fn propose_for(
         &self,
         mut proposal: Proposal,
     ) -> Result<(Reply, u64), HereError> {
         if self.state().permits(&proposal.op).is_err() {
-            // A leader of this moment may have yet to apply what says otherwise.
+            // A new leader may not yet have applied the entry that permits it.
             let caught_up = self.raft.read_barrier().await;
             caught_up.map_err(|error| match error {
                 ReadError::NotLeader { .. } | ReadError::Stopped => HereError::NotLeader,
@@ -271,8 +274,7 @@ impl Store {
     }
 }
 
-/// What a reply means when an earlier attempt was lost, where nothing but the operation itself tells a
-/// repetition.
+/// Interprets the reply to a retry without an origin, where the lost attempt may have been applied.
 fn settle(op: &Op, reply: Reply, lost: String) -> Result<Reply, ProposeError> {
     match (&reply, op) {
         (
@@ -284,7 +286,7 @@ fn settle(op: &Op, reply: Reply, lost: String) -> Result<Reply, ProposeError> {
             | Op::RemoveClient { .. }
             | Op::RemoveNode { .. },
         ) => Ok(Reply::Done),
-        // It may be the lost attempt itself that moved the version on.
+        // The lost attempt itself may have advanced the version.
         (Reply::Rejected(Rejected::Stale { .. }), _) => Err(ProposeError::Unknown(lost)),
         _ => Ok(reply),
     }

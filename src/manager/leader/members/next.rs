@@ -1,4 +1,4 @@
-//! What the Raft group is to become next. Pure.
+//! Decides the next change to the Raft group. Pure.
 
 use swarmr_raft::Member;
 
@@ -6,16 +6,16 @@ use crate::spec::NodeId;
 use crate::state::State;
 use crate::state::node::{Node, NodeState};
 
-/// The next change of the group.
+/// The next change to the group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Next {
-    /// Nobody is to change.
+    /// The group matches the roles.
     Nothing,
     Add {
         node: NodeId,
         addr: String,
     },
-    /// In the group already, but the state does not say so yet.
+    /// The group has changed, but the state does not record that yet.
     Record {
         node: NodeId,
         raft_id: Option<u64>,
@@ -24,7 +24,7 @@ pub(super) enum Next {
         raft_id: u64,
         node: Option<NodeId>,
     },
-    /// This leader itself is to go.
+    /// The leader itself must leave the group.
     HandOver,
     ChangeAddr {
         raft_id: u64,
@@ -33,7 +33,7 @@ pub(super) enum Next {
     },
 }
 
-/// What the group should become, from what the state wants and who votes now.
+/// Compares the roles in the state with the current voters and returns the next change.
 pub(super) fn decide(state: &State, voters: &[Member], me: NodeId) -> Next {
     let Some(cluster) = state.cluster() else {
         return Next::Nothing;
@@ -91,8 +91,8 @@ pub(super) fn decide(state: &State, voters: &[Member], me: NodeId) -> Next {
             };
         }
         let is_wanted = node.is_manager() && node.member.is_none();
-        // One that is too old would have another state than the others before long. One that has not heard
-        // that its group is over still votes there, maybe in a cluster that is well.
+        // A node with too old a release would soon diverge from the others. A manager that does not
+        // yet know that its group was replaced still votes there, possibly in a healthy cluster.
         let mut former = cluster.former_managers.iter();
         let can_follow =
             node.description.level() >= state.level() && !former.any(|it| it.node == node.id);
@@ -137,7 +137,7 @@ mod tests {
         }
     }
 
-    /// Managers with these numbers, all of them ready, those in `recorded` with their Raft id.
+    /// Builds a cluster of ready managers. Those in `recorded` have their Raft ID in the state.
     fn cluster(managers: &[u128], recorded: &[u128]) -> State {
         let mut state = State::default();
         let mut index = 0;
