@@ -1,10 +1,10 @@
-//! From what an operator writes (`eth0`, `10.0.0.1:2377`, nothing) to addresses.
+//! Resolves address options (`eth0`, `10.0.0.1:2377` or empty) to addresses.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use crate::state::host_network::HostAddress;
 
-/// Docker's port for the cluster; ours is UDP.
+/// Docker's cluster port. swarmr uses it for UDP.
 pub(crate) const DEFAULT_PORT: u16 = 2377;
 
 /// An interface and one of its addresses.
@@ -14,7 +14,7 @@ pub(crate) struct Interface {
     pub(crate) address: IpAddr,
 }
 
-/// Why a text gives no address: what, got, allowed, what to do.
+/// An invalid address option. Messages name the flag, the value, what is allowed and what to do.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum AddressError {
     #[error("{flag}: {got:?} is neither an address nor an interface of this machine; it has {has}")]
@@ -45,7 +45,7 @@ pub(crate) enum AddressError {
     NotIpv4 { flag: &'static str, got: String },
 }
 
-/// All addresses of this machine.
+/// Returns all addresses of this host.
 pub(crate) fn interfaces() -> Vec<Interface> {
     let Ok(addresses) = nix::ifaddrs::getifaddrs() else {
         return Vec::new();
@@ -74,7 +74,7 @@ pub(crate) fn interface_of(address: IpAddr) -> Option<HostAddress> {
     Some(HostAddress { address, device })
 }
 
-/// Where to listen: all addresses unless told otherwise.
+/// Resolves `--listen-addr`. Defaults to all addresses.
 pub(crate) fn listen(text: &str, interfaces: &[Interface]) -> Result<SocketAddr, AddressError> {
     if text.is_empty() {
         return Ok(SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), DEFAULT_PORT));
@@ -82,7 +82,8 @@ pub(crate) fn listen(text: &str, interfaces: &[Interface]) -> Result<SocketAddr,
     parse("--listen-addr", text, DEFAULT_PORT, interfaces)
 }
 
-/// What others dial. `listen` gives the port, and the address when it names one.
+/// Resolves `--advertise-addr`, the address that other nodes dial. The port defaults to that of
+/// `listen`, and so does the address if `listen` names one.
 pub(crate) fn advertise(
     text: &str,
     listen: SocketAddr,
@@ -115,7 +116,8 @@ pub(crate) fn advertise(
     Ok(address)
 }
 
-/// Where the overlay's traffic goes: as advertised unless told otherwise.
+/// Resolves `--data-path-addr`, the address for overlay traffic. Defaults to the advertised
+/// address.
 pub(crate) fn data_path(
     text: &str,
     advertise: SocketAddr,
@@ -136,7 +138,7 @@ pub(crate) fn data_path(
     }
 }
 
-/// `ADDRESS`, `ADDRESS:PORT`, `INTERFACE` or `INTERFACE:PORT`.
+/// Parses `ADDRESS`, `ADDRESS:PORT`, `INTERFACE` or `INTERFACE:PORT`.
 fn parse(
     flag: &'static str,
     text: &str,
@@ -179,7 +181,8 @@ fn parse(
         })
 }
 
-/// Addresses that others could dial: not loopback, not link-local, not the engine's own bridges.
+/// Returns the IPv4 addresses that other nodes could dial, excluding loopback, link-local and the
+/// engine's own bridges.
 fn candidates(interfaces: &[Interface]) -> Vec<Interface> {
     interfaces
         .iter()

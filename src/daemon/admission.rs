@@ -1,5 +1,5 @@
-//! What others are to this node now, and whom its door turns away although the certificate is good: nodes
-//! that were removed, and those that are managers no more.
+//! Authorizes peers by their current role. Removed nodes and demoted managers are refused even
+//! though their certificates are still valid.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,10 +17,11 @@ use crate::manager::authority::role_of;
 use crate::spec::NodeId;
 use crate::state::State;
 
-/// How soon it is looked again whether a manager that goes is out of the Raft group.
+/// Interval between checks of whether a demoted manager has left the Raft group.
 const AGAIN: Duration = Duration::from_millis(200);
 
-/// What is known of other nodes: as the managers have told, and, on a manager, as of now.
+/// This node's knowledge of its peers' roles: from its assignment and, on a manager, from the
+/// current state.
 #[derive(Clone)]
 pub(super) struct Admission {
     agent: Arc<Agent>,
@@ -41,7 +42,7 @@ impl Admission {
         }
     }
 
-    /// What a node with this certificate is now, as far as this one has heard.
+    /// Returns the current rank of the node with this certificate, as far as this node knows.
     pub(super) fn rank(&self, peer: &PeerIdentity) -> Rank {
         let Ok(node) = peer.node_id.parse::<NodeId>() else {
             return Rank::Stranger;
@@ -58,7 +59,7 @@ impl Admission {
         Rank::of(certified, known)
     }
 
-    /// Asked by the door about everybody who comes or is dialled.
+    /// Installs the check that the QUIC endpoint runs on every incoming and outgoing connection.
     pub(super) fn guard(&self, door: &Door) {
         let this = self.clone();
         door.set_admission(move |peer, access, protocol| {
@@ -79,8 +80,9 @@ impl Admission {
         });
     }
 
-    /// Ends the connections of nodes as they are removed, and those of managers as they cease to be some; also what was
-    /// opened under a root that was given up, where this node got its certificate before it heard of that.
+    /// Closes the connections of nodes that are removed or demoted. Also closes those opened under
+    /// a revoked root, in case this node got its new certificate before it learned of the
+    /// revocation.
     pub(super) async fn follow(mut self, door: Door, stopping: CancellationToken) {
         let mut assignments = self.agent.assignments();
         let mut looked_at = (None, None);
@@ -91,7 +93,7 @@ impl Admission {
             let cluster = self.states.borrow_and_update().cluster().cloned();
             let sources = (self.agent.assignment(), cluster);
             let (mut differs, mut ended) = (false, 0);
-            // Most states differ in other things.
+            // Most state changes affect neither source.
             if !same(&sources.0, &looked_at.0) || !same(&sources.1, &looked_at.1) {
                 let trust = sources.0.as_ref().map(|it| it.trust.clone());
                 let trust = trust.unwrap_or_default();
@@ -125,7 +127,7 @@ impl Admission {
         }
     }
 
-    /// The newest word on a node's role.
+    /// Returns the most recent information on a node's role.
     fn told(&self, node: NodeId) -> Option<Told> {
         let here = Told::by_state(&self.states.borrow(), node);
         let assignment = self.agent.assignment();
@@ -149,13 +151,13 @@ impl Admission {
         told.chain(known).collect()
     }
 
-    /// The Raft group, if this node is in it.
+    /// Returns the members of the Raft group, or an empty set if this node is not one.
     fn group(&self) -> BTreeSet<NodeId> {
         let manager = self.manager.borrow().clone();
         manager.map_or_else(BTreeSet::new, |manager| manager.group())
     }
 
-    /// The same, with whether each is to stay in it.
+    /// Returns the members of the Raft group, each with whether it is to remain one.
     fn voters(&self) -> BTreeMap<NodeId, bool> {
         let stays = |node| self.told(node).is_none_or(|told| told.is_manager);
         let group = self.group().into_iter();

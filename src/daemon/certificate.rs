@@ -1,5 +1,6 @@
-//! This node's certificate: another one in time, when the cluster wants it otherwise, or when it
-//! expired while the node was off. Connections that stand go on with the one they were opened with.
+//! Renews this node's certificate: before it expires, when the cluster requires a change, or after
+//! it expired while the node was offline. Open connections keep the certificate that they were
+//! opened with.
 
 use std::time::{Duration, SystemTime};
 
@@ -23,28 +24,28 @@ use crate::state::codec;
 
 const DEADLINE: Duration = Duration::from_secs(5);
 
-/// What a manager gave.
+/// A certificate that a manager issued.
 struct Renewed {
     chain_pem: String,
     roots_pem: String,
     since: u64,
 }
 
-/// Why one manager gave none.
+/// A manager's refusal to renew.
 enum Refused {
-    /// Another may.
+    /// Another manager may succeed.
     Here(String),
-    /// No other will either.
+    /// Every manager would refuse.
     Everywhere(String),
 }
 
-/// Whether it is time for another certificate. `since` is the log index at which the cluster last
-/// changed what certificates are to be.
+/// Returns whether the certificate should be renewed. `since` is the log index of the cluster's
+/// last change to certificates.
 pub(super) fn is_due(node: &Node, identity: &NodeIdentity, since: u64) -> bool {
     identity.renew_at() <= SystemTime::now() || node.settings().certificates_since < since
 }
 
-/// A new certificate for the same key, from the first manager that gives one.
+/// Gets a new certificate for the same key from the first manager that issues one.
 pub(super) async fn renew(
     node: &Node,
     identity: &NodeIdentity,
@@ -53,13 +54,13 @@ pub(super) async fn renew(
     let csr_pem = identity.key().csr().map_err(|error| in_words(&error))?;
     let has_expired = identity.not_after() <= SystemTime::now();
     let mut managers = managers.to_vec();
-    // Where all nodes ask at once, no manager has to answer all of them.
+    // Spread the load when all nodes renew at once.
     managers.shuffle(&mut rand::rng());
     let mut why = "no manager is known".to_owned();
     for manager in &managers {
         let renewed = match has_expired {
             false => ask_for_another(node, manager, &csr_pem).await,
-            // It trusts its own no more than others do.
+            // This node rejects its own expired certificate, as others do.
             true if manager.node == node.id => continue,
             true => come_back(node, identity, manager, &csr_pem).await,
         };
@@ -72,7 +73,7 @@ pub(super) async fn renew(
         }
     }
     if has_expired && let Some(manager) = node.manager() {
-        // The whole cluster may have been off for long: then no manager can ask another.
+        // If the whole cluster was offline for long, no manager can contact another.
         match manager.certify_itself(&csr_pem) {
             Ok(issued) => {
                 let renewed = Renewed {
@@ -88,7 +89,7 @@ pub(super) async fn renew(
     Err(format!("the certificate could not be renewed: {why}"))
 }
 
-/// Has managers hear of this node's certificate, and of why there is no other, if it is time for one.
+/// Reports this node's certificate to the managers, with the reason if a due renewal keeps failing.
 pub(super) fn tell(node: &Node, trouble: &str) {
     let Some(identity) = node.identity() else {
         return;
@@ -129,8 +130,8 @@ async fn ask_for_another(
     }
 }
 
-/// Without a certificate that is worth anything: the manager must be under a root that this node
-/// trusts, and knows the node by its key.
+/// Renews an expired certificate. The manager must be under a root that this node trusts, and
+/// identifies the node by its key.
 async fn come_back(
     node: &Node,
     identity: &NodeIdentity,
@@ -139,7 +140,8 @@ async fn come_back(
 ) -> Result<Renewed, Refused> {
     let here = |why: String| Refused::Here(why);
     let mut connection = Err(DialError::NoIdentity);
-    // The newest first: while the root is replaced there are two, and managers show one or both.
+    // Try the newest root first. During a rotation there are two, and a manager presents one or
+    // both.
     for digest in identity.trusted().into_iter().rev() {
         connection = node
             .door
@@ -153,8 +155,8 @@ async fn come_back(
     ask_to_return(node, &connection, csr_pem).await
 }
 
-/// For a node that trusts no manager any more, since the root was replaced in an emergency while it did not answer:
-/// `digest` is that of the present root, as a join token has it.
+/// Renews the certificate of a node that missed an emergency root rotation and so trusts no
+/// manager. `digest` identifies the current root, as in a join token.
 pub(super) async fn come_back_under(
     node: &Node,
     identity: &NodeIdentity,
@@ -173,7 +175,7 @@ pub(super) async fn come_back_under(
     Ok(())
 }
 
-/// The manager knows the node by its key.
+/// Requests a certificate from a manager that identifies this node by its key.
 async fn ask_to_return(
     node: &Node,
     connection: &Connection,
@@ -203,7 +205,7 @@ async fn ask_to_return(
     }
 }
 
-/// On disk first, then for the next handshakes.
+/// Saves the new certificate, then uses it for future handshakes.
 fn adopt(
     node: &Node,
     identity: &NodeIdentity,
@@ -226,7 +228,7 @@ fn adopt(
     node.remember(|settings| settings.certificates_since = renewed.since)
         .map_err(|error| format!("{error:#}"))?;
     if (before, node.role()) == (Role::Worker, Role::Manager) {
-        // A connection keeps the certificate that it was opened with: as a worker.
+        // Open connections still use the worker certificate.
         for manager in managers {
             node.pool.remove(&manager.node.to_string());
         }

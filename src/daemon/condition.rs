@@ -1,5 +1,6 @@
-//! What this node's operator should know of its machine: room for a manager's log, and keys that lie beside what they
-//! open. Managers hear of it with all else that the node says of itself.
+//! Monitors the host for problems that the operator should know of: low disk space for a manager's
+//! log, and key files stored next to the data that they protect. The findings reach the managers in
+//! the node's description.
 
 use std::fs;
 use std::io;
@@ -17,26 +18,27 @@ use crate::manager::SEGMENT_BYTES;
 use crate::spec::UnlockKey;
 use crate::state::condition::{Condition, Room, Shortage};
 
-/// Between two looks at the disk.
+/// Interval between disk space checks.
 const EVERY: Duration = Duration::from_secs(2);
-/// Looks at the disk for one at the files beside the data.
+/// Number of disk space checks per scan for key files.
 const KEYS_EVERY: u32 = 30;
-/// Files with a key are short.
+/// Larger files are not scanned for keys.
 const KEY_FILE_BYTES_MAX: u64 = 4 << 10;
-/// More files than this in one folder are no place where somebody looks for a key.
+/// Maximum number of entries scanned per directory. A larger directory is an unlikely place to look
+/// for a key.
 const FILES_MAX: usize = 1_000;
 const KEYS_MAX: usize = 5;
 
-/// What is to be looked at.
+/// The inputs of one check.
 struct Look {
     log: PathBuf,
     root: PathBuf,
-    /// What was found last.
+    /// The previous findings.
     before: Condition,
     is_manager: bool,
 }
 
-/// Looks until the node stops.
+/// Runs the checks until the node stops.
 pub(super) async fn watch(node: Weak<Node>, stopping: CancellationToken) {
     let mut looks: u32 = 0;
     while let Some(look) = node.upgrade().map(|node| Look::at(&node)) {
@@ -87,16 +89,17 @@ impl Look {
     }
 }
 
-/// What is found stays as it was where it cannot be looked.
+/// Checks the free space for the log. Keeps the previous result if the file system cannot be
+/// queried.
 fn look_for_room(log: &Path, before: Option<Shortage>) -> Option<Shortage> {
     let Ok(disk) = statvfs(log) else {
         return before;
     };
-    // Some file systems count nothing.
+    // Some file systems report no capacity.
     if disk.blocks() == 0 {
         return None;
     }
-    // The superuser writes where others cannot any more.
+    // Root can also use the reserved blocks.
     let blocks = match Uid::effective().is_root() {
         true => disk.blocks_free(),
         false => disk.blocks_available(),
@@ -110,11 +113,11 @@ fn look_for_room(log: &Path, before: Option<Shortage>) -> Option<Shortage> {
     Shortage::find(&path, room, snapshot_bytes, SEGMENT_BYTES, before.as_ref())
 }
 
-/// The size of the newest file in a folder.
+/// Returns the size of the newest file in a directory.
 fn newest_bytes(folder: &Path) -> io::Result<u64> {
     let mut newest = (SystemTime::UNIX_EPOCH, 0);
     for entry in fs::read_dir(folder)? {
-        // One that goes meanwhile is none.
+        // Skip files that are deleted concurrently.
         if let Ok(file) = entry.and_then(|entry| entry.metadata()) {
             newest = newest.max((file.modified()?, file.len()));
         }
@@ -122,7 +125,7 @@ fn newest_bytes(folder: &Path) -> io::Result<u64> {
     Ok(newest.1)
 }
 
-/// Files with an unlock key, or the key of backups, in the state directory or beside it.
+/// Finds files that contain an unlock key or a backup key, in the state directory or its parent.
 fn exposed_keys(root: &Path) -> Vec<String> {
     let folders = [Some(root), root.parent()];
     let files = folders.into_iter().flatten().flat_map(files_in);

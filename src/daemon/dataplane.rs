@@ -1,5 +1,5 @@
-//! The process that holds what must not stop when the daemon does: a small program of the same
-//! binary, started and told what to serve by the daemon.
+//! The data plane process, which holds the sockets that must survive a daemon restart. It runs from
+//! the same binary, and the daemon starts and configures it.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -11,21 +11,21 @@ use tokio_util::sync::CancellationToken;
 use super::options::LogFormat;
 use super::{logging, socket};
 
-/// The command's name, and what tells its processes from others.
+/// The subcommand's name, which also identifies its processes.
 const COMMAND: &str = "dataplane";
 
-/// What the process is told when it starts.
+/// Startup options of the data plane process.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DataplaneOptions {
-    /// Where its socket is.
+    /// The directory of its control socket.
     pub folder: PathBuf,
     pub log_level: String,
     pub log_format: LogFormat,
 }
 
-/// Runs until a daemon or a signal ends it.
+/// Runs until a daemon or a signal stops it.
 pub fn run(options: &DataplaneOptions) -> anyhow::Result<()> {
-    // A session of its own: what ends its daemon's does not end it.
+    // Start a new session, so that signals to the daemon's session do not stop this process.
     if let Err(error) = nix::unistd::setsid() {
         eprintln!("swarmr: this session cannot be left: {error}");
     }
@@ -49,7 +49,7 @@ pub fn run(options: &DataplaneOptions) -> anyhow::Result<()> {
         })
 }
 
-/// How a daemon of this program starts the process.
+/// Returns the command with which the daemon starts the process.
 pub(super) fn launch(
     state_dir: &Path,
     log_level: &str,
@@ -74,7 +74,7 @@ pub(super) fn launch(
     })
 }
 
-/// This program; after an upgrade, the one that has taken its place.
+/// Returns the path of this executable. After an upgrade, that is the new binary.
 fn program() -> anyhow::Result<PathBuf> {
     let path = std::env::current_exe().context("cannot find this program")?;
     let replaced = path

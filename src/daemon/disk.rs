@@ -1,8 +1,8 @@
-//! The state directory: `node/ tls/ raft/ agent/`, a VERSION, and a lock held while the daemon runs.
-//! What is secret in it is sealed by the `keyring`.
+//! The state directory: `node/ tls/ raft/ agent/`, a VERSION file, and a lock that is held while
+//! the daemon runs. The `keyring` encrypts the secrets in it.
 //!
-//! VERSION is the level of the cluster that the node is in: an older swarmr, which would misread what
-//! managers write since, does not start on the directory.
+//! VERSION holds the level of the node's cluster. An older swarmr, which would misread what
+//! managers have written since, refuses to start on the directory.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::Write as _;
@@ -23,25 +23,25 @@ use crate::state::assignment::ManagerAddr;
 use crate::state::host_network::HostAddress;
 
 const VERSION: &str = "VERSION";
-/// The log of a group that is over.
+/// The directory that keeps the log of a replaced Raft group.
 const FORMER_RAFT: &str = "raft.before";
 const PARTS: [&str; 4] = ["node", "tls", "raft", "agent"];
 
-/// What a node must remember of itself to come back.
+/// The settings that a node needs to rejoin after a restart.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Settings {
     pub(crate) listen: SocketAddr,
-    /// What other nodes dial.
+    /// The address that other nodes dial.
     pub(crate) advertise: SocketAddr,
     pub(crate) data_path_addr: Ipv4Addr,
-    /// This node's number in the Raft group, once it has one.
+    /// This node's ID in the Raft group, once it has one.
     pub(crate) raft_id: Option<u64>,
-    /// Where managers were last known to be.
+    /// The last known addresses of the managers.
     pub(crate) managers: Vec<ManagerAddr>,
-    /// The log index of the newest change to certificates that this node's follows.
+    /// Log index of the latest certificate change that this node's certificate reflects.
     #[serde(default)]
     pub(crate) certificates_since: u64,
-    /// Where the node lives whose disk this one is a copy of.
+    /// If this host is a clone, the address of the original node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) twin_of: Option<String>,
     /// The address that was first advertised, and its interface; `None` if no interface ever had it.
@@ -52,19 +52,20 @@ pub(crate) struct Settings {
     pub(crate) data_path_interface: Option<HostAddress>,
 }
 
-/// The directory, locked.
+/// The state directory, locked by this process.
 #[derive(Debug, Clone)]
 pub(crate) struct StateDirectory {
     root: PathBuf,
     keyring: Keyring,
     level: Arc<Mutex<Level>>,
-    /// Set while a smaller file may still be as it was before the newest key.
+    /// Set while a small file may still be encrypted with the previous key, or unencrypted.
     is_behind: Arc<AtomicBool>,
     _lock: Arc<nix::fcntl::Flock<File>>,
 }
 
 impl StateDirectory {
-    /// Opens or makes it. Refuses one of another format, and one that another daemon uses.
+    /// Opens or creates the directory. Fails if its format is unknown or another daemon is using
+    /// it.
     pub(crate) fn open(root: &Path) -> anyhow::Result<Self> {
         let what = || format!("state directory {}", root.display());
         fs::DirBuilder::new()
@@ -108,13 +109,13 @@ impl StateDirectory {
         Ok(directory)
     }
 
-    /// What the directory is written in.
+    /// Returns the directory's format level.
     pub(super) fn level(&self) -> Level {
         *self.level.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Writes the directory in that level from now on, if it is not already. What is in it is still to be
-    /// sealed anew.
+    /// Raises the directory's level, unless it is already as high. Existing files still have to be
+    /// re-encrypted.
     pub(super) fn raise_level(&self, level: Level) -> anyhow::Result<()> {
         self.set_level(level.max(self.level()))
     }
@@ -137,7 +138,7 @@ impl StateDirectory {
         self.root.join("tls")
     }
 
-    /// Keeps the certificate, with its private key under the keyring's seal.
+    /// Saves the certificate, and its private key encrypted by the keyring.
     pub(super) fn save_identity(&self, identity: &NodeIdentity) -> anyhow::Result<()> {
         let key = self.keyring.seal_private_key(&identity.key().to_pem())?;
         identity
@@ -145,18 +146,18 @@ impl StateDirectory {
             .context("cannot keep the certificate")
     }
 
-    /// What was saved; the keyring must be open.
+    /// Loads the saved identity. The keyring must be unlocked.
     pub(super) fn load_identity(&self) -> anyhow::Result<Option<NodeIdentity>> {
         NodeIdentity::load(&self.tls(), |key| self.keyring.open_private_key(key))
             .context("cannot read the certificate")
     }
 
-    /// Writes the smaller files anew that are not sealed with the newest key; the manager does it with
-    /// its log. Before anything else reads them.
+    /// Re-encrypts the small files that do not use the newest key; the manager does the same for
+    /// its log. Must run before anything else reads them.
     pub(super) fn seal_anew(&self) -> anyhow::Result<()> {
         self.is_behind.store(true, Ordering::Relaxed);
         if self.keyring.renew()? {
-            // Its key goes, and may have lain here for anybody.
+            // The old log's key is being discarded, and may have been stored unprotected.
             remove(&self.root.join(FORMER_RAFT))?;
             for name in agent::SEALED {
                 self.seal_file_anew(name)?;
@@ -169,7 +170,7 @@ impl StateDirectory {
         Ok(())
     }
 
-    /// One of the agent's.
+    /// Re-encrypts one of the agent's files.
     fn seal_file_anew(&self, name: &str) -> anyhow::Result<()> {
         let path = self.root.join("agent").join(name);
         let what = || format!("cannot seal {}", path.display());
@@ -182,7 +183,7 @@ impl StateDirectory {
                 let sealed = self.keyring.seal(name, &bytes).with_context(what)?;
                 write_atomically(&path, &sealed)
             }
-            // To the agent it is as good as absent.
+            // The agent treats an unreadable file as absent.
             Err(error) => {
                 tracing::warn!(path = %path.display(), %error, "cannot be read, left as it is");
                 Ok(())
@@ -190,8 +191,8 @@ impl StateDirectory {
         }
     }
 
-    /// Gives up the former key once the log is sealed with the newest too, or there is none. Where a smaller
-    /// file could not be, the next start tries it again.
+    /// Discards the previous key. Call this once the log uses the newest key, or if there is no
+    /// log. If a small file could not be re-encrypted, the key is kept and the next start retries.
     pub(super) fn settle(&self) -> anyhow::Result<()> {
         match self.is_behind.load(Ordering::Relaxed) {
             true => Ok(()),
@@ -199,7 +200,7 @@ impl StateDirectory {
         }
     }
 
-    /// Who this node is, also while its keys are locked.
+    /// Returns this node's identity, even while its keys are locked.
     pub(super) fn subject(&self) -> anyhow::Result<Option<PeerIdentity>> {
         NodeIdentity::saved_subject(&self.tls()).context("cannot read the certificate")
     }
@@ -208,7 +209,8 @@ impl StateDirectory {
         self.root.join("raft")
     }
 
-    /// Where the log of another group is written before it takes the place of this one's.
+    /// Returns the directory in which a new group's log is written before it replaces the current
+    /// one.
     pub(crate) fn next_raft(&self) -> PathBuf {
         self.root.join("raft.next")
     }
@@ -217,18 +219,19 @@ impl StateDirectory {
         &self.root
     }
 
-    /// Where a manager writes the audit trail. In the clear, for there is no secret in it and others may
-    /// want to collect it.
+    /// Returns the directory of a manager's audit log. It is unencrypted, because it holds no
+    /// secrets and other tools may collect it.
     pub(crate) fn audit(&self) -> PathBuf {
         self.root.join("audit")
     }
 
-    /// Where secrets and configs are mounted from memory while tasks have them.
+    /// Returns the directory in which the tasks' secrets and configs are mounted from memory.
     pub(crate) fn memory(&self) -> PathBuf {
         self.root.join("memory")
     }
 
-    /// What the fake engine keeps of its containers; beside the parts, for an engine outlives them.
+    /// Returns the fake engine's state directory. It is not one of `PARTS`, because an engine
+    /// outlives them.
     pub(crate) fn fake_engine(&self) -> PathBuf {
         self.root.join("fake-engine")
     }
@@ -237,7 +240,7 @@ impl StateDirectory {
         self.root.join("node").join("settings.json")
     }
 
-    /// What was saved, `None` for a machine that is in no cluster.
+    /// Loads the saved settings. Returns `None` if this host is not in a cluster.
     pub(crate) fn load_settings(&self) -> anyhow::Result<Option<Settings>> {
         let path = self.settings_path();
         match fs::read(&path) {
@@ -256,13 +259,13 @@ impl StateDirectory {
         write_atomically(&self.settings_path(), &serde_json::to_vec_pretty(settings)?)
     }
 
-    /// Forgets a Raft group that this node is no longer in.
+    /// Deletes the log of a Raft group that this node has left.
     pub(crate) fn clear_raft(&self) -> anyhow::Result<()> {
         self.clear("raft")
     }
 
-    /// Puts the log of this member in its place, if it was written beside it; what a crash left of an
-    /// attempt at another goes.
+    /// Moves a newly written log into place if it belongs to `raft_id`. Otherwise deletes it as the
+    /// remains of an interrupted attempt.
     pub(crate) fn settle_raft(&self, raft_id: u64) -> anyhow::Result<()> {
         let (next, path) = (self.next_raft(), self.raft());
         if !next.exists() {
@@ -278,7 +281,7 @@ impl StateDirectory {
         sync(&self.root)
     }
 
-    /// Lays the log of a group that is over aside: something may have to be looked up in it.
+    /// Moves the log of a replaced group aside, in case it has to be inspected.
     pub(crate) fn shelve_raft(&self) -> anyhow::Result<()> {
         let path = self.raft();
         if swarmr_raft::member_of(&path).is_none() {
@@ -289,7 +292,7 @@ impl StateDirectory {
         fs::rename(&path, former).with_context(|| format!("cannot lay {} aside", path.display()))
     }
 
-    /// The same for the audit trail: the group that goes on may have other records of the same numbers.
+    /// Moves the audit log aside too, because the new group may use the same record numbers.
     pub(crate) fn shelve_audit(&self) -> anyhow::Result<()> {
         let former = self.root.join(FORMER_RAFT).join("audit");
         match fs::rename(self.audit(), former) {
@@ -300,8 +303,8 @@ impl StateDirectory {
         }
     }
 
-    /// Forgets the cluster. What makes a start take up a place in it goes first: after a crash in
-    /// between the node is in no cluster, and not in one without its keys or its log.
+    /// Deletes all cluster data. The settings go first, so that a crash in between leaves the node
+    /// outside any cluster, not inside one without its keys or its log.
     pub(crate) fn clear_all(&self) -> anyhow::Result<()> {
         let settings = self.settings_path();
         match fs::remove_file(&settings) {
@@ -317,11 +320,12 @@ impl StateDirectory {
         remove(&self.next_raft())?;
         remove(&self.root.join(FORMER_RAFT))?;
         remove(&self.audit())?;
-        // The directories are new, and the next cluster's files must not vanish with them.
+        // Make the new directories durable, or a crash could lose the next cluster's files with
+        // them.
         sync(&self.root)?;
         self.keyring.forget();
         self.is_behind.store(false, Ordering::Relaxed);
-        // The next cluster may be one of an older release.
+        // The next cluster may run an older release.
         self.set_level(Level::FIRST)
     }
 
@@ -335,7 +339,7 @@ impl StateDirectory {
     }
 }
 
-/// What a directory is written in; a new one is nobody's yet.
+/// Reads the directory's level. A new directory starts at the first level.
 fn read_level(path: &Path) -> anyhow::Result<Level> {
     let text = match fs::read_to_string(path) {
         Ok(text) => text,
@@ -360,7 +364,7 @@ fn read_level(path: &Path) -> anyhow::Result<Level> {
     })
 }
 
-/// Removes a directory, if it is there.
+/// Removes a directory if it exists.
 fn remove(path: &Path) -> anyhow::Result<()> {
     match fs::remove_dir_all(path) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
@@ -370,7 +374,7 @@ fn remove(path: &Path) -> anyhow::Result<()> {
     }
 }
 
-/// Writes a file whole or not at all, and makes it last.
+/// Replaces a file atomically and durably.
 pub(super) fn write_atomically(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
     let what = || format!("cannot write {}", path.display());
     let directory = path.parent().with_context(what)?;
@@ -381,7 +385,7 @@ pub(super) fn write_atomically(path: &Path, bytes: &[u8]) -> anyhow::Result<()> 
     sync(directory)
 }
 
-/// Makes the names in a directory last.
+/// Makes a directory's entries durable.
 fn sync(directory: &Path) -> anyhow::Result<()> {
     File::open(directory)
         .and_then(|directory| directory.sync_all())

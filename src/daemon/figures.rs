@@ -1,4 +1,4 @@
-//! What this node counts, gathered from those who count it.
+//! Collects this node's metrics from its components.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,7 +11,8 @@ use crate::agent::Agent;
 use crate::api::figures::{Figures, GossipFigures, TaskFigures};
 use crate::message::load::NodeLoad;
 
-/// The data path may be at work; who collects figures waits a few seconds at most, for all nodes.
+/// Deadline for the data path's metrics. It may be busy, and a collector waits only a few seconds
+/// for all nodes.
 const NETWORK_WITHIN: Duration = Duration::from_secs(2);
 
 impl Daemon {
@@ -43,7 +44,7 @@ fn gossip(view: &View) -> GossipFigures {
     }
 }
 
-/// What tasks use, by names that people know.
+/// Returns the tasks' resource usage, labelled with service and task names.
 fn tasks(agent: &Agent, load: &NodeLoad) -> Vec<TaskFigures> {
     let Some(assignment) = agent.assignment() else {
         return Vec::new();

@@ -1,4 +1,4 @@
-//! What a node remembers of itself.
+//! Fuzzing entry points for a node's settings and keys.
 
 use super::disk::Settings;
 use crate::fuzzing::again_in_json;

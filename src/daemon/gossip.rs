@@ -1,5 +1,5 @@
-//! This node's part in the gossip: who belongs to the cluster comes from its assignments, what died
-//! here goes out, and what others say goes to the agent's tables and to the manager.
+//! Connects this node to gossip. The member list comes from its assignments. Local task failures
+//! are announced, and other nodes' reports go to the agent's load balancer and to the manager.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,13 +19,13 @@ use crate::spec::{NodeId, TaskId};
 use crate::state::assignment::Assignment;
 use crate::state::members::ClusterMembers;
 
-/// That a task has died is said for so long after it has left this node's tables: others may get
-/// their next assignment later.
+/// How long a dead task is still announced after it has left this node's load balancer. Other nodes
+/// may get their next assignment later.
 const LINGER: Duration = Duration::from_secs(10);
-/// Dead tasks that are told of.
+/// Maximum number of dead tasks that are announced.
 const MOST_DEAD: usize = 2_000;
 
-/// Starts to take part, with what is known from before a restart.
+/// Starts gossip with the membership known from before a restart.
 pub(super) fn start(
     agent: &Arc<Agent>,
     pool: &Pool,
@@ -61,8 +61,8 @@ pub(super) fn start(
     membership
 }
 
-/// Later starts of this node's daemon have larger numbers; where its clock was put back, others tell
-/// it of the number that they know, and it goes beyond that.
+/// Returns a start number that increases with each daemon start. If the clock was set back, peers
+/// report the number that they know and this node advances past it.
 fn milliseconds_now() -> u64 {
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
     u64::try_from(since.unwrap_or_default().as_millis()).unwrap_or(u64::MAX)
@@ -111,7 +111,8 @@ struct Say {
     agent: Arc<Agent>,
     listed: ClusterMembers,
     members: watch::Sender<Arc<Members>>,
-    /// Tasks that others hear are dead, and until when of those that are in no table here any more.
+    /// The tasks announced as dead. Those that have left the local load balancer have an expiry
+    /// time.
     dead: BTreeMap<TaskId, Option<Instant>>,
     told: watch::Sender<Arc<Told>>,
 }

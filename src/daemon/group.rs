@@ -1,6 +1,6 @@
-//! Whether this node is out of the Raft group. Asked of those who stay, for a member that was taken
-//! out may never hear of it; and waited for, since a voter that stops while it still counts may cost
-//! the others their quorum.
+//! Checks whether this node has left the Raft group. It queries the remaining managers, because a
+//! removed member may never learn of its removal. Callers wait for the result, because a voter that
+//! stops while it still counts can cost the others their quorum.
 
 use std::time::Duration;
 
@@ -8,11 +8,12 @@ use super::node::Node;
 use crate::manager::peers::ask;
 use crate::message::control::{Answer, Ask};
 
-/// Between two questions.
+/// Interval between queries.
 pub(super) const ASK_EVERY: Duration = Duration::from_millis(100);
 const ANSWER_DEADLINE: Duration = Duration::from_secs(1);
 
-/// Whether the leader says that this node is in the group no more, or it never was.
+/// Returns whether the leader confirms that this node has left the group, or the node is not a
+/// manager.
 pub(super) async fn is_out(node: &Node) -> bool {
     match node.manager() {
         Some(manager) => is_member(node, manager.raft_id()).await == Some(false),
@@ -20,7 +21,8 @@ pub(super) async fn is_out(node: &Node) -> bool {
     }
 }
 
-/// What another manager says that leads: whether that number is in the group. `None` where none does with a quorum.
+/// Queries the other managers for whether `raft_id` is in the group. Returns `None` if none of them
+/// leads with a quorum.
 pub(super) async fn is_member(node: &Node, raft_id: u64) -> Option<bool> {
     let question = Ask::IsMember { raft_id };
     for other in node.known_managers() {

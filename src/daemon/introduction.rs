@@ -1,10 +1,11 @@
-//! A manager that has just started asks nothing of the Raft group before another one has found it.
+//! Keeps a newly started manager from sending Raft requests until another manager has verified its
+//! identity.
 //!
-//! Another machine may run with a copy of its disk: then both have its number in the group, and each could get a vote
-//! from somebody for the same term, as one and the same candidate. So the others are asked whom they find at the
-//! address where they know this node. Only one machine can answer there, so whoever is called by the group has been
-//! found, too. A majority has to answer before anything is decided, so waiting for one of them costs nothing but the
-//! question.
+//! Another host may run with a copy of its disk. Both would then have the same Raft ID, and each
+//! could collect votes in the same term as one candidate. The manager therefore has the others
+//! check who responds at its recorded address. Only one host can respond there, so an incoming Raft
+//! connection also counts as verification. Nothing can be committed without a majority anyway, so
+//! the wait costs only the extra request.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -23,21 +24,21 @@ use crate::spec::NodeId;
 use crate::state::Level;
 
 const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
-/// For the one who is looked for to answer.
+/// Deadline for the probed node to respond.
 const FOUND_WITHIN: Duration = Duration::from_millis(700);
-/// Twice as long after each further attempt.
+/// Initial retry delay, doubled after each attempt.
 const RETRY: Duration = Duration::from_millis(20);
 const RETRY_MAX: Duration = Duration::from_millis(500);
-/// The operator hears of it when it takes longer.
+/// A warning is logged if verification takes longer than this.
 const TOLD_AFTER: Duration = Duration::from_secs(10);
 
-/// Ends when it is known who this node is, or with the node.
+/// Runs until this node's identity is settled or the node stops.
 pub(super) async fn follow(
     node: Weak<Node>,
     mut manager: watch::Receiver<Option<Arc<Manager>>>,
     stopping: CancellationToken,
 ) {
-    // Workers vote for nobody.
+    // Workers do not vote.
     tokio::select! {
         () = stopping.cancelled() => return,
         started = manager.wait_for(Option::is_some) => if started.is_err() { return },
@@ -81,11 +82,11 @@ pub(super) async fn follow(
 }
 
 impl Node {
-    /// What the first manager says that knows it; `None` where none answers.
+    /// Returns the first conclusive result from another manager, or `None` if none responds.
     async fn is_found(&self) -> Option<Found> {
         let mut others = self.known_managers();
         others.retain(|manager| manager.node != self.id);
-        // Managers of an older release cannot tell.
+        // Managers of older releases do not support the check.
         if others.is_empty() || self.disk.level() < Level::SECOND {
             return Some(Found::You);
         }
@@ -107,7 +108,8 @@ impl Node {
         said
     }
 
-    /// Who answers as that node where this one knows it. `start` is that of whoever wants to know.
+    /// Probes `node` at its recorded address, and compares the start ID found there with the
+    /// requester's `start`.
     pub(super) async fn find(&self, node: NodeId, start: u64) -> Found {
         let state = self.manager().map(|manager| manager.state());
         let known = state.and_then(|state| Some(state.node(node)?.addr.clone()));

@@ -1,9 +1,9 @@
-//! The keys of what lies in the state directory, in one file.
+//! The encryption keys for the state directory, stored in one file.
 //!
-//! One key seals the log, the snapshots, the private key of the certificate and what the agent keeps. It
-//! lies in `node/keys`, and that file alone is sealed with the cluster's unlock key, when there is one.
-//! So locking, another unlock key and unlocking for good each replace one small file as a whole: no
-//! crash leaves half of it.
+//! One data key encrypts the log, the snapshots, the certificate's private key and the agent's
+//! files. It is stored in `node/keys`, and only that file is encrypted with the cluster's unlock
+//! key, if there is one. Locking, rotating the unlock key and disabling the lock therefore each
+//! replace one small file atomically.
 
 mod following;
 pub(super) mod fuzzing;
@@ -25,38 +25,40 @@ use crate::state::Level;
 
 pub(super) use self::following::{follow, keep_following};
 
-/// What it is sealed for, so that nothing else passes for it.
+/// The associated data for the private key, so that no other ciphertext can be substituted for it.
 const PRIVATE_KEY: &str = "tls/node.pem";
 
-/// Begins a file that is sealed whole. No other file here begins so.
+/// The prefix of a file that is encrypted as a whole. No other file here starts with it.
 const MAGIC: &[u8] = b"SEALED 1\n";
 
 const BEGIN: &str = "-----BEGIN SEALED PRIVATE KEY-----\n";
 const END: &str = "\n-----END SEALED PRIVATE KEY-----\n";
 
-/// For whoever has one part of a state directory without the others.
+/// Advice for an operator whose state directory is incomplete.
 const WAYS_OUT: &str =
     "put back the whole state directory as it was at one time, or begin anew with an empty one";
 
-/// The unlock key does not open this node's keys.
+/// The unlock key does not decrypt this node's keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct WrongKey;
 
-/// This node's keys. Clones are the same ones.
+/// This node's keys. Clones share them.
 #[derive(Debug, Clone)]
 pub(super) struct Keyring {
     path: PathBuf,
-    /// Of a log and of a certificate: where one is and no keys are, there are files from before.
+    /// Marker files of a log and a certificate. If either exists without keys, the directory has
+    /// unencrypted files.
     signs: [PathBuf; 2],
     held: Arc<Mutex<Held>>,
 }
 
 enum Held {
-    /// An older swarmr, which knows of no keys, may come back to this disk: all lies open on it.
+    /// Nothing is encrypted, because the node may still be downgraded to a release without
+    /// encryption.
     Unwanted,
-    /// None were needed so far.
+    /// No keys have been needed yet.
     Nothing,
-    /// As they lie in the file.
+    /// The encrypted keys, as stored in the file.
     Locked(Vec<u8>),
     Open(Box<Keys>),
 }
@@ -73,7 +75,7 @@ impl std::fmt::Debug for Held {
 }
 
 impl Held {
-    /// Where there are no keys.
+    /// Returns the state for a directory without keys.
     fn none_at(level: Level) -> Self {
         match level >= Level::SECOND {
             true => Self::Nothing,
@@ -83,7 +85,7 @@ impl Held {
 }
 
 impl Keyring {
-    /// Reads what is there; no keys are made before they are needed.
+    /// Loads the existing keys. New keys are created only when they are needed.
     pub(super) fn load(root: &Path, level: Level) -> anyhow::Result<Self> {
         let path = root.join("node").join("keys");
         let held = match Stored::read(&path)? {
@@ -98,17 +100,18 @@ impl Keyring {
         })
     }
 
-    /// Whether the unlock key is needed before anything else can be read.
+    /// Returns whether the unlock key is needed before anything else can be read.
     pub(super) fn is_locked(&self) -> bool {
         matches!(*self.held(), Held::Locked(_))
     }
 
-    /// Whether everything is sealed with the newest key.
+    /// Returns whether everything is encrypted with the newest key.
     pub(super) fn is_settled(&self) -> bool {
         matches!(&*self.held(), Held::Open(keys) if keys.before == Before::Nothing)
     }
 
-    /// Whether keys are made, where there are none, follows from what the disk is written in.
+    /// Enables or disables key creation according to the directory's level. Existing keys are
+    /// unaffected.
     pub(super) fn follow_level(&self, level: Level) {
         let mut held = self.held();
         if matches!(*held, Held::Unwanted | Held::Nothing) {
@@ -116,7 +119,7 @@ impl Keyring {
         }
     }
 
-    /// Opens the keys, for as long as this process runs.
+    /// Unlocks the keys for the lifetime of this process.
     pub(super) fn unlock(&self, key: &UnlockKey) -> Result<(), WrongKey> {
         let mut held = self.held();
         match &*held {
@@ -131,7 +134,8 @@ impl Keyring {
         }
     }
 
-    /// Locks the keys as that version of the cluster says, which is on disk when this returns.
+    /// Applies the lock setting of the given cluster version. The change is durable when this
+    /// returns.
     pub(super) fn follow(&self, lock: Option<&UnlockKey>, version: u64) -> anyhow::Result<()> {
         let mut held = self.held();
         let Held::Open(keys) = &mut *held else {
@@ -152,8 +156,8 @@ impl Keyring {
         Ok(())
     }
 
-    /// Makes the first key, or one that never lay on the disk without a lock, if there is a lock.
-    /// Whether files may be there that are not sealed with the newest.
+    /// Creates the first key, or replaces a key that was once stored unlocked if there is a lock
+    /// now. Returns whether some files may not use the newest key.
     pub(super) fn renew(&self) -> anyhow::Result<bool> {
         self.change(|keys| {
             if keys.lock.is_some() && keys.lay_open && keys.before == Before::Nothing {
@@ -166,7 +170,8 @@ impl Keyring {
         Ok(has_older == Some(true))
     }
 
-    /// How a manager's log is sealed, if it is. From now on its keys follow the cluster's lock.
+    /// Returns the encryption settings for a manager's log, if any. From then on, the keys follow
+    /// the cluster's lock.
     pub(super) fn sealing(&self) -> anyhow::Result<Option<Sealing>> {
         self.change(|keys| keys.of_manager = true)?;
         self.with_keys(|keys| Sealing {
@@ -179,13 +184,13 @@ impl Keyring {
         })
     }
 
-    /// Says that everything is sealed with the newest key.
+    /// Records that everything is encrypted with the newest key.
     pub(super) fn settle(&self) -> anyhow::Result<()> {
         self.change(|keys| keys.before = Before::Nothing)
     }
 
-    /// Takes the lock away from the keys of a manager that becomes a worker: workers start by
-    /// themselves, and hold nothing of the cluster's.
+    /// Removes the lock when a manager becomes a worker. Workers start unattended and hold no
+    /// cluster state.
     pub(super) fn follow_no_more(&self) -> anyhow::Result<()> {
         self.change(|keys| {
             keys.of_manager = false;
@@ -194,12 +199,12 @@ impl Keyring {
         })
     }
 
-    /// The keys of a cluster that this node has left.
+    /// Drops the keys of a cluster that this node has left.
     pub(super) fn forget(&self) {
         *self.held() = Held::Nothing;
     }
 
-    /// What stands for a private key in a file.
+    /// Returns the stored form of a private key.
     pub(super) fn seal_private_key(&self, pem: &str) -> anyhow::Result<String> {
         let sealed = self.seal(PRIVATE_KEY, pem.as_bytes())?;
         Ok(match sealed.starts_with(MAGIC) {
@@ -208,7 +213,7 @@ impl Keyring {
         })
     }
 
-    /// The private key that stands in a file, also one that was written before there were keys.
+    /// Decodes a stored private key, including one written before encryption was enabled.
     pub(super) fn open_private_key(&self, written: &str) -> Result<String, String> {
         let sealed = written.strip_prefix(BEGIN);
         let Some(sealed) = sealed.and_then(|rest| rest.strip_suffix(END)) else {
@@ -225,7 +230,7 @@ impl Keyring {
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Reads the keys, if there are to be any.
+    /// Calls `read` on the keys. Returns `None` if encryption is disabled.
     fn with_keys<T>(&self, read: impl FnOnce(&Keys) -> T) -> anyhow::Result<Option<T>> {
         self.change(|_| {})?;
         match &*self.held() {
@@ -235,7 +240,7 @@ impl Keyring {
         }
     }
 
-    /// Changes the keys, on disk first; makes them where there are none, unless none are wanted.
+    /// Changes the keys, on disk first. Creates them if necessary, unless encryption is disabled.
     fn change(&self, change: impl FnOnce(&mut Keys)) -> anyhow::Result<()> {
         let mut held = self.held();
         let before = match &*held {

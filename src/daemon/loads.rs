@@ -1,4 +1,4 @@
-//! What nodes use, to managers: of this node by its own agent, of others by a question at their doors.
+//! Provides resource usage to managers: this node's from its agent, and other nodes' over QUIC.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ impl Measured for Agent {
     }
 }
 
-/// Asks any node.
+/// Fetches the resource usage of any node.
 #[derive(Debug)]
 pub(super) struct Meters {
     pub(super) agent: Arc<Agent>,

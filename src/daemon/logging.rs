@@ -1,4 +1,5 @@
-//! Where log lines go: standard error, in the journal's form where that reads it; levels per module.
+//! Logging to standard error, with per-module levels, in the journal's format when systemd reads
+//! it.
 
 use std::fmt;
 use std::io::IsTerminal as _;
@@ -14,7 +15,7 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 
 use super::options::LogFormat;
 
-/// Starts logging for the whole process. `RUST_LOG` wins over `--log-level`.
+/// Starts logging for the whole process. `RUST_LOG` overrides `--log-level`.
 pub(super) fn start(level: &str, format: LogFormat) -> anyhow::Result<()> {
     let filter = match std::env::var("RUST_LOG") {
         Ok(levels) if !levels.is_empty() => EnvFilter::try_new(levels).context("RUST_LOG")?,
@@ -48,7 +49,8 @@ pub(super) fn start(level: &str, format: LogFormat) -> anyhow::Result<()> {
     started.context("logging cannot be started")
 }
 
-/// systemd names its stream by device and inode, for the variable is also inherited by those who write elsewhere.
+/// Returns whether standard error is the journal. The device and inode are compared, because
+/// processes that write elsewhere also inherit the variable.
 fn is_read_by_journal() -> bool {
     let Ok(stream) = std::env::var("JOURNAL_STREAM") else {
         return false;
@@ -57,8 +59,8 @@ fn is_read_by_journal() -> bool {
         .is_ok_and(|file| stream == format!("{}:{}", file.st_dev, file.st_ino))
 }
 
-/// A line with its priority before it, as sd-daemon(3) has it. The fields are in the text: `journalctl` shows
-/// nothing else, and they say which node it was and what went wrong.
+/// Formats a line with a priority prefix, as in sd-daemon(3). The fields are part of the text,
+/// because `journalctl` shows nothing else and they identify the node and the error.
 struct JournalLine;
 
 impl<S, N> FormatEvent<S, N> for JournalLine
@@ -84,8 +86,8 @@ where
     }
 }
 
-/// A plain level is meant for swarmr: the consensus library tells each step at `info`, and each
-/// heartbeat that a dead member does not answer at `warn`; the name server tells each question.
+/// Applies a plain level to swarmr and quiets its libraries. openraft logs every step at `info` and
+/// every failed heartbeat at `warn`, and the DNS server logs every query.
 fn levels(text: &str) -> String {
     match text {
         "info" => "info,openraft=error,hickory_server=warn".to_owned(),

@@ -1,5 +1,5 @@
-//! What runs while this machine is part of a cluster: the door, the agent, its session, and the
-//! manager when this node is one.
+//! The components that run while this host is in a cluster: the QUIC endpoint, the agent, its
+//! session, and the manager if this node is one.
 
 mod door;
 mod manager;
@@ -32,10 +32,11 @@ use crate::spec::{ClusterId, NodeId, Role};
 use crate::state::State;
 use crate::state::assignment::ManagerAddr;
 
-/// For the last packets of a daemon that ends. A peer that misses them is reset by the next daemon.
+/// How long an exiting daemon waits for its last packets to be sent. A peer that misses them is
+/// reset by the next daemon.
 const FAREWELL: Duration = Duration::from_millis(200);
 
-/// What a node is built from.
+/// The inputs for starting a node.
 pub(super) struct NodeParts<'a> {
     pub(super) door: Door,
     pub(super) identity: Arc<NodeIdentity>,
@@ -45,7 +46,7 @@ pub(super) struct NodeParts<'a> {
     pub(super) clock: Arc<dyn Clock>,
     /// Where the manager's states are published.
     pub(super) states: watch::Sender<Arc<State>>,
-    /// Where it is said that another machine is this node: the address that it has.
+    /// Receives the original node's address if this host turns out to be a clone.
     pub(super) original: watch::Sender<Option<String>>,
 }
 
@@ -61,15 +62,15 @@ pub(super) struct Node {
     membership: Arc<Membership>,
     settings: Mutex<Settings>,
     manager: watch::Sender<Option<Arc<Manager>>>,
-    /// Where managers are, as the session learns it.
+    /// The managers' addresses, as learned from the session.
     managers: watch::Sender<Vec<ManagerAddr>>,
     states: watch::Sender<Arc<State>>,
-    /// Whether this node's manager may take part in the Raft group: see `introduction`.
+    /// Whether this node's manager may participate in the Raft group; see `introduction`.
     pub(super) introduced: watch::Sender<bool>,
     pub(super) original: watch::Sender<Option<String>>,
     pub(super) tracker: TaskTracker,
     pub(super) stopping: CancellationToken,
-    /// One start or stop of the manager at a time.
+    /// Serializes starting and stopping the manager.
     changing: tokio::sync::Mutex<()>,
 }
 
@@ -83,7 +84,7 @@ impl std::fmt::Debug for Node {
 }
 
 impl Node {
-    /// Starts everything. The door is bound already; it opens here.
+    /// Starts all components. The QUIC endpoint is already bound, and starts serving here.
     pub(super) async fn start(parts: NodeParts<'_>) -> anyhow::Result<Arc<Self>> {
         let NodeParts {
             door,
@@ -131,7 +132,7 @@ impl Node {
         if let Some(raft_id) = settings.raft_id
             && let Err(error) = node.start_manager(raft_id).await
         {
-            // What runs already would hold the port against the next attempt.
+            // Stop what has started, or it would hold the port during the next attempt.
             node.stop(STOP_DEADLINE).await;
             return Err(error);
         }
@@ -206,7 +207,7 @@ impl Node {
             .clone()
     }
 
-    /// Changes what is remembered across restarts, on disk first.
+    /// Changes the persistent settings, on disk first.
     pub(super) fn remember(&self, change: impl FnOnce(&mut Settings)) -> anyhow::Result<()> {
         let mut settings = self.settings.lock().unwrap_or_else(PoisonError::into_inner);
         let mut changed = settings.clone();
@@ -218,7 +219,7 @@ impl Node {
         Ok(())
     }
 
-    /// Where managers are, as this node heard last.
+    /// Returns the last known addresses of the managers.
     pub(super) fn known_managers(&self) -> Vec<ManagerAddr> {
         self.managers.borrow().clone()
     }
@@ -232,7 +233,7 @@ impl Node {
         }
     }
 
-    /// Who is there, as far as this node hears.
+    /// Returns this node's gossip view.
     pub(super) fn view(&self) -> Arc<View> {
         self.membership.view().borrow().clone()
     }
@@ -241,7 +242,7 @@ impl Node {
         self.door.credentials().identity()
     }
 
-    /// What the certificate says now.
+    /// Returns the role in the current certificate.
     pub(super) fn role(&self) -> Role {
         self.identity()
             .map_or(Role::Worker, |identity| role_of(identity.role()))
@@ -255,7 +256,7 @@ impl Node {
         self.manager.subscribe()
     }
 
-    /// What a node that was just admitted learns: where the managers are.
+    /// Sets and saves the managers' addresses, for example after admission.
     pub(super) fn meet(&self, managers: Vec<ManagerAddr>) -> anyhow::Result<()> {
         self.managers.send_replace(managers.clone());
         let mut settings = self.settings.lock().unwrap_or_else(PoisonError::into_inner);
@@ -263,22 +264,23 @@ impl Node {
         self.disk.save_settings(&settings)
     }
 
-    /// Ends everything, and frees the port; containers go on.
+    /// Stops all components and releases the port. Containers keep running.
     pub(super) async fn stop(&self, deadline: Duration) {
         self.end(deadline, deadline).await;
     }
 
-    /// The same for a process that ends, perhaps to be started again. A node that is silent for five seconds loses
-    /// its tasks, so connections are not waited for.
+    /// Like `stop`, for a process that exits and may restart. It barely waits for connections to
+    /// close, because a node that is unresponsive for five seconds loses its tasks.
     pub(super) async fn stop_to_exit(&self, deadline: Duration) {
         self.end(deadline, FAREWELL).await;
     }
 
     async fn end(&self, deadline: Duration, door_deadline: Duration) {
         {
-            // One that is just starting is stopped as well.
+            // Wait for a manager that is starting, so that it is stopped too.
             let _one_at_a_time = tokio::time::timeout(deadline, self.changing.lock()).await;
-            // Handing over can take long, so session and gossip go on meanwhile.
+            // The leadership transfer can take a while, so the session and gossip keep running
+            // meanwhile.
             if let Some(manager) = self.manager.send_replace(None) {
                 manager.stop().await;
             }

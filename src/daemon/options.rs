@@ -1,4 +1,4 @@
-//! What the daemon is told when it starts. Made by `main` from the command line.
+//! The daemon's startup options, which `main` builds from the command line.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -10,36 +10,36 @@ use crate::spec::Nanos;
 /// Settings of one daemon.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DaemonOptions {
-    /// Everything that is kept over a restart.
+    /// Directory for all data that survives a restart.
     pub state_dir: PathBuf,
-    /// Where the API listens.
+    /// The API's Unix socket.
     pub socket: PathBuf,
-    /// Group that may use the socket; where it does not exist, root alone may.
+    /// Group that may use the socket. If it does not exist, only root may.
     pub group: String,
     /// The Docker engine's socket; `None` runs the fake runtime.
     pub engine: Option<PathBuf>,
-    /// Goes on beside Docker's own swarm mode on the same engine.
+    /// Whether to run even if the engine's own swarm mode is active.
     pub alongside_swarm: bool,
-    /// Does without the kernel's WireGuard, also where it has it.
+    /// Whether to encrypt in user space even if the kernel has WireGuard.
     pub encrypt_in_user_space: bool,
-    /// What the machine has beyond what its engine tells.
+    /// Host resources beyond those that the engine reports.
     pub inventory: Inventory,
-    /// How long certificates are valid in clusters that it makes, where their settings do not say.
+    /// Default certificate lifetime for clusters that this daemon creates.
     pub certificate_life: Option<Nanos>,
-    /// Where `/metrics` is answered to anybody, beside the API.
+    /// An additional address that serves `/metrics` without authentication.
     pub metrics: Option<SocketAddr>,
-    /// Who is told how long changes take.
+    /// The destination for traces of changes.
     pub traces: Option<Target>,
     /// `info`, or levels per module: `info,swarmr::api=debug`.
     pub log_level: String,
     pub log_format: LogFormat,
 }
 
-/// How log lines look.
+/// The format of log lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LogFormat {
-    /// For people; to the journal where it is the daemon's standard error.
+    /// Human-readable text, in the journal's format if that is the daemon's standard error.
     Text,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
 }

@@ -1,5 +1,5 @@
-//! How large packets to other nodes may be. What is larger than a tunnel or a cloud on the way carries
-//! vanishes there without a word, so it is measured, and this node's networks follow.
+//! Path MTU discovery to the other nodes. Tunnels and cloud networks silently drop oversized
+//! packets, so the MTU is measured and this node's networks are adjusted to it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,17 +16,17 @@ use crate::message::PATH;
 use crate::spec::NodeId;
 use crate::state::assignment::Assignment;
 
-/// Nodes that are measured at a time, and in all. Those with a network in common come first.
+/// Number of nodes measured concurrently, and in total. Nodes that share a network come first.
 const AT_ONCE: usize = 8;
 const MOST: usize = 256;
-/// How long what was found holds, and how long nothing that was.
+/// Time until the next measurement, after a success and after a failure.
 const AGAIN: Duration = Duration::from_secs(10 * 60);
 const RETRY: Duration = Duration::from_secs(30);
 const DIAL_DEADLINE: Duration = Duration::from_secs(2);
-/// What nearly all ways carry, in bytes.
+/// The MTU of nearly all paths, in bytes.
 const USUAL: u16 = 1_500;
 
-/// Measures the ways to the other nodes, again and again, until `stopping`.
+/// Measures the paths to the other nodes periodically, until `stopping` is cancelled.
 pub(super) async fn follow(agent: Arc<Agent>, pool: Pool, stopping: CancellationToken) {
     let mut assignments = agent.assignments();
     let mut paths = Paths::new();
@@ -69,7 +69,7 @@ pub(super) async fn follow(agent: Arc<Agent>, pool: Pool, stopping: Cancellation
 
 async fn measure(pool: &Pool, node: NodeId) -> (NodeId, Option<u16>) {
     let first = measure_once(pool, node).await;
-    // A busy network loses packets of any size: what is unusual must be found twice.
+    // A congested network drops packets of any size, so a low MTU must be measured twice.
     let path = match first {
         Some(path) if path < USUAL => measure_once(pool, node).await.max(first),
         _ => first,
@@ -87,7 +87,7 @@ async fn measure_once(pool: &Pool, node: NodeId) -> Option<u16> {
     path
 }
 
-/// Those on this node's networks first.
+/// Returns the nodes to measure, starting with those on this node's networks.
 fn others(assignment: &Assignment) -> Vec<NodeId> {
     let peers = assignment.networks.iter().flat_map(|it| &it.peers);
     let members = assignment.members.0.iter().map(|member| member.node);

@@ -1,4 +1,4 @@
-//! What the planner tells of a service, in the API's words.
+//! Converts the planner's explanations of a service to the API's types.
 
 use crate::api::wire::planning::{
     Explanation, NodeVerdict, Obstacle, Rehearsal, Step, StillWaiting, WaitingTasks,
@@ -9,7 +9,7 @@ use crate::spec::{Nanos, NodeId, ServiceId, Timestamp};
 use crate::state::task::Slot;
 use crate::state::{Op, Rejected, Service, State};
 
-/// Why a service's tasks wait, and what would let them run.
+/// Explains why a service's tasks are pending, and what would let them run.
 pub fn explain(state: &State, service: &Service, now: Timestamp) -> Explanation {
     let found = plan::explain(state, service.id, now);
     let waiting = found.waiting.into_iter().map(|tasks| WaitingTasks {
@@ -39,7 +39,7 @@ pub fn explain(state: &State, service: &Service, now: Timestamp) -> Explanation 
     }
 }
 
-/// Why a service stays as it is although not all of its tasks run.
+/// Returns why a service is stable although not all of its tasks are running.
 pub fn settled(state: &State, service: &Service, now: Timestamp) -> Option<Settled> {
     Some(match plan::settled(state, service.id, now)? {
         plan::Settled::Completed => Settled::Completed,
@@ -48,7 +48,7 @@ pub fn settled(state: &State, service: &Service, now: Timestamp) -> Option<Settl
     })
 }
 
-/// What follows from the figures of a service that scales by itself, and what followed from them lately.
+/// Describes the autoscaler's current evaluation of a service and its recent decisions.
 pub fn scaling(
     state: &State,
     service: &Service,
@@ -65,7 +65,7 @@ pub fn scaling(
     advice.lines().into_iter().chain(steps).collect()
 }
 
-/// What a change of a service would do.
+/// Simulates a change to a service (a dry run).
 pub fn rehearse(
     state: &State,
     op: Op,

@@ -1,4 +1,5 @@
-//! Both ends of `swarmr/engine/1`: a stream for each request to the engine of another node.
+//! Both sides of `swarmr/engine/1`, which carries each request to another node's engine on its own
+//! stream.
 
 use std::time::Duration;
 
@@ -12,13 +13,13 @@ use crate::api::control::Pipe;
 use crate::message::ENGINE;
 use crate::spec::NodeId;
 
-/// To get a connection, and on it a stream.
+/// Deadline for getting a connection and opening a stream on it.
 const REACH_DEADLINE: Duration = Duration::from_secs(2);
-/// As much as all streams of a connection may be ahead of their readers (256 of 4 MiB): somebody who
-/// pages through a log must not hold up those who work in other containers.
+/// The connection's flow control window, equal to the sum of all stream windows (256 of 4 MiB). A
+/// user who pages through a log must not block streams to other containers.
 pub(super) const WINDOW_BYTES: u32 = 1 << 30;
 
-/// Answers a manager until it goes away.
+/// Serves a manager's requests until it disconnects.
 pub(super) async fn serve(connection: Connection, proxy: EngineProxy) {
     connection.set_window(WINDOW_BYTES);
     let mut requests = JoinSet::new();
@@ -29,12 +30,12 @@ pub(super) async fn serve(connection: Connection, proxy: EngineProxy) {
     }
 }
 
-/// A stream to the engine of `node`, whose door is at `addr`.
+/// Opens a stream to the engine of `node`, which listens on `addr`.
 pub(super) async fn open(pool: &Pool, node: NodeId, addr: &str) -> Result<Pipe, String> {
     open_protocol(pool, node, addr, ENGINE).await
 }
 
-/// A stream of any protocol.
+/// Opens a stream of any protocol.
 pub(super) async fn open_protocol(
     pool: &Pool,
     node: NodeId,
@@ -52,7 +53,7 @@ pub(super) async fn open_protocol(
             tries += 1;
             match connection.open_duplex().await {
                 Ok(stream) => return Ok(Box::new(stream) as Pipe),
-                // It was dead before anybody knew; the next one is new.
+                // The pooled connection was already dead. The retry dials a new one.
                 Err(_) if tries == 1 => {}
                 Err(lost) => return Err(in_words(&lost)),
             }

@@ -1,5 +1,5 @@
-//! Keeps this node what the cluster wants it to be: its certificate fresh and of the right role, its
-//! manager running or not, its memory of where managers are up to date.
+//! Reconciles this node with its assigned role. It renews the certificate, starts or stops the
+//! manager, and saves the managers' addresses.
 
 use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime};
@@ -14,17 +14,18 @@ use crate::spec::Role;
 use crate::state::Level;
 use crate::state::assignment::{Assignment, ManagerAddr};
 
-/// How often the certificate's age is looked at: clocks may be set.
+/// Maximum interval between checks of the certificate's age, because the clock may be changed.
 const EVERY: Duration = Duration::from_secs(60);
-/// After a failure; twice as long after each further one.
+/// Initial retry delay, doubled after each failure.
 const RETRY: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(30);
-/// Failures in a row before managers are told: an election is over by then.
+/// Number of consecutive failures before they are reported to the managers. An election is over by
+/// then.
 const TELL_AFTER: u32 = 4;
-/// How long a demoted manager waits to be out of the Raft group before it says that it is not.
+/// How long a demoted manager waits to leave the Raft group before it reports an error.
 const LEAVE_GROUP: Duration = Duration::from_secs(10);
 
-/// Follows assignments and the clock until the node stops.
+/// Reconciles on every new assignment and on a timer, until the node stops.
 pub(super) async fn follow(
     node: Weak<Node>,
     mut managers: watch::Receiver<Vec<ManagerAddr>>,
@@ -70,7 +71,7 @@ pub(super) async fn follow(
     }
 }
 
-/// Gives for how long there is nothing to do, unless something changes.
+/// Runs one reconciliation pass. Returns how long to wait unless something changes.
 async fn settle(
     node: &Arc<Node>,
     managers: &[ManagerAddr],
@@ -82,7 +83,7 @@ async fn settle(
             .map_err(|error| format!("{error:#}"))?;
     }
     let level = wanted.map_or(Level::FIRST, |wanted| wanted.level);
-    // Managers of a later release may have gone on further than this node can follow.
+    // Managers of a later release may be at a level that this node does not support.
     let level = level.min(Level::NEWEST);
     if level > node.disk.level() {
         node.prepare_level(level).await?;
@@ -104,8 +105,9 @@ async fn settle(
 
 fn certificate_is_due(node: &Node, wanted: Option<&Assignment>) -> bool {
     let since = wanted.map_or(0, |wanted| wanted.trust.since);
-    // A manager's first certificate does not tell since when it is one: who has yet to hear of it would turn
-    // it away. Managers of an older release give no others.
+    // A manager's first certificate lacks the index since which it has that role, so nodes that
+    // have not learned of it yet would refuse it. Managers of older releases issue only such
+    // certificates.
     let are_told = wanted.is_some_and(|wanted| wanted.level >= Level::SECOND);
     let identity = node.identity();
     identity.is_some_and(|identity| {
@@ -114,7 +116,7 @@ fn certificate_is_due(node: &Node, wanted: Option<&Assignment>) -> bool {
     })
 }
 
-/// Stops this node's manager once the others do without it.
+/// Stops this node's manager once it has left the Raft group.
 async fn step_down(
     node: &Node,
     assigned: &watch::Receiver<Option<Arc<Assignment>>>,
@@ -123,7 +125,7 @@ async fn step_down(
     while !group::is_out(node).await {
         let wanted = assigned.borrow().as_ref().map(|assignment| assignment.role);
         if wanted == Some(Role::Manager) {
-            // Promoted again before it was out: it goes on as it is, under a new certificate.
+            // Promoted again before it left the group. It keeps running and gets a new certificate.
             return Ok(());
         }
         if Instant::now() >= give_up {

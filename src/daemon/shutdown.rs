@@ -1,9 +1,9 @@
-//! A machine that is shut down or restarted: its tasks go elsewhere first, so that no request is lost with them.
+//! Drains the node when its host shuts down or reboots, so that no requests are lost.
 //!
-//! systemd ends this daemon in the same way when only swarmr is restarted or upgraded, and then containers and their
-//! traffic go on untouched. What tells the two apart is `shutdown.target`: it has a job while the whole machine
-//! stops, and at no other time. Until the daemon has ended, the engine and the network stay: the unit comes after
-//! theirs, so it stops before them.
+//! systemd stops the daemon in the same way when only swarmr is restarted or upgraded, and
+//! containers and their traffic must then be left alone. `shutdown.target` distinguishes the two
+//! cases: it has a job only while the whole host stops. The engine and the network stay up until
+//! the daemon has exited, because its unit is ordered after theirs.
 
 use std::process::Stdio;
 use std::time::Duration;
@@ -16,19 +16,23 @@ use super::{Daemon, socket};
 use crate::manager::peers::ask;
 use crate::message::control::{Answer, Ask};
 
-/// For systemd to answer. Everything on the machine stops at once then, so that a small one takes seconds.
+/// Deadline for systemd's response. Everything on the host stops at once, so a small host takes
+/// seconds.
 const SYSTEMD_WITHIN: Duration = Duration::from_secs(10);
-/// How long all of it may take: what the unit waits for, less what the daemon takes to end.
+/// Deadline for the whole drain: the unit's stop timeout, minus the time that the daemon needs to
+/// exit.
 const LIMIT: Duration = Duration::from_secs(60);
-/// Between two looks at what is left.
+/// Interval between checks of the remaining tasks.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
-/// For one manager to answer: another may have to be found that leads.
+/// Deadline for one manager's response. It may have to find a leader first.
 const ANSWER_WITHIN: Duration = Duration::from_millis(1_500);
-/// Without managers that can agree on it nobody takes the tasks over.
+/// Deadline for any manager to confirm the drain. Without a quorum, the tasks cannot be
+/// rescheduled.
 const AGREED_WITHIN: Duration = Duration::from_secs(5);
 
 impl Daemon {
-    /// Returns when this daemon may end: at once, unless it ends with its machine. A second signal is obeyed.
+    /// Returns when the daemon may exit, which is immediately unless the host is shutting down. A
+    /// second signal aborts the drain.
     pub(super) async fn see_tasks_off(&self) -> anyhow::Result<()> {
         let node = self.node.borrow().clone();
         let Some(node) = node else { return Ok(()) };
@@ -49,7 +53,7 @@ impl Daemon {
     }
 }
 
-/// Whether systemd is stopping everything. Where there is no systemd, nobody can tell.
+/// Returns whether systemd is shutting the host down. Always `false` without systemd.
 async fn machine_goes_down() -> bool {
     let asked = Command::new("systemctl")
         .args(["show", "--property=Job", "--value", "shutdown.target"])
@@ -69,13 +73,13 @@ async fn machine_goes_down() -> bool {
     }
 }
 
-/// Whether that is the number of a job; there is none, or nothing, where a unit has no job.
+/// Returns whether systemd's output is a job ID. It is zero or empty if the unit has no job.
 fn has_job(said: &[u8]) -> bool {
     let said = String::from_utf8_lossy(said);
     said.trim().parse::<u32>().is_ok_and(|job| job > 0)
 }
 
-/// Returns when nothing of the cluster's runs here any more. An error where no managers are left to see to it.
+/// Waits until no task runs on this node. Fails if no manager can perform the drain.
 async fn clear(node: &Node) -> Result<(), String> {
     let_another_lead(node).await;
     loop {
@@ -88,7 +92,7 @@ async fn clear(node: &Node) -> Result<(), String> {
     }
 }
 
-/// Writes go on without a pause then, and what follows is not held up by an election.
+/// Transfers leadership first, so that no election pauses writes or delays the drain.
 async fn let_another_lead(node: &Node) {
     let Some(manager) = node.manager() else {
         return;
@@ -101,7 +105,7 @@ async fn let_another_lead(node: &Node) {
     }
 }
 
-/// Tells the managers, or reminds them, and asks how many tasks are left here.
+/// Requests the drain, which is idempotent, and returns the number of tasks left on this node.
 async fn tasks_left(node: &Node) -> Result<u64, String> {
     if let Some(manager) = node.manager() {
         return count(manager.answer(node.id, Ask::ShutDown).await);

@@ -1,4 +1,4 @@
-//! A manager comes back and finds that the others went on without it, in a group that it is not in.
+//! Handles a returning manager whose Raft group was replaced by a recovery.
 
 use std::sync::Arc;
 
@@ -8,8 +8,8 @@ use crate::spec::NodeId;
 use crate::state::assignment::ManagerAddr;
 
 impl Node {
-    /// Gives up this node's place in a group that is over, on the word of a manager of the one that
-    /// replaced it in that term. What becomes of the node is theirs to say.
+    /// Leaves the replaced group at the request of `from`, a manager of the new group in `term`.
+    /// The new group decides this node's role.
     pub(super) async fn supersede(
         self: &Arc<Self>,
         manager: Option<&Manager>,
@@ -28,8 +28,8 @@ impl Node {
                 %from, term,
                 "the managers had lost their quorum, and {from} went on alone: this node starts anew as one of its nodes"
             );
-            // To its end, also when whoever asked for it does not wait: half of it would bring the old group
-            // back with the next start.
+            // Run to completion even if the caller is cancelled. A partial retirement would revive
+            // the old group at the next start.
             let node = self.clone();
             let retiring = self
                 .tracker
@@ -43,7 +43,7 @@ impl Node {
     }
 }
 
-/// Elections alone never lead from one era into another.
+/// Returns whether `term` is in a later recovery epoch. Elections alone never change the epoch.
 const fn is_later_era(term: u64, than: u64) -> bool {
     term / swarmr_raft::ERA > than / swarmr_raft::ERA
 }

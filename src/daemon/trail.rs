@@ -1,5 +1,5 @@
-//! The audit trail on a manager's disk: all records as they come, while the replicated state keeps the
-//! last of them only. Files named by the number of their first record; the oldest go to make room.
+//! The audit log on a manager's disk. It receives all records, while the replicated state keeps
+//! only the latest. Files are named after their first record's number, and the oldest are deleted.
 
 use std::fs::{self, DirBuilder, OpenOptions};
 use std::io::{self, Write as _};
@@ -14,39 +14,39 @@ use tokio_util::sync::CancellationToken;
 
 use crate::state::{State, Trail, audit};
 
-/// A file that has so much is followed by another one.
+/// Size at which a new file is started.
 const FILE_BYTES: u64 = 4 << 20;
-/// Some 50,000 records.
+/// Number of files kept, about 50,000 records in total.
 const FILES_MAX: usize = 4;
-/// Between two looks: what comes in this time is written at once.
+/// Minimum interval between writes. Records that arrive meanwhile are written together.
 const PAUSE: Duration = Duration::from_millis(50);
-/// With more than that the next look is due: twenty thousand writes a second fill what the state remembers
-/// in 100 ms, and what it has forgotten is missing here.
+/// Number of pending records that triggers an early write. At 20,000 writes per second the state's
+/// buffer fills in 100 ms, and records that it drops would be missing here.
 const MOST_WAITING: u64 = Trail::LENGTH as u64 / 8;
-/// After a write that failed: the disk may be full.
+/// Delay after a failed write. The disk may be full.
 const RETRY: Duration = Duration::from_secs(10);
 
-/// Writes down whatever the state has that is not there yet, until the node stops.
+/// Appends new records from the state until the node stops.
 pub(super) async fn keep_writing(
     folder: PathBuf,
     mut states: watch::Receiver<Arc<State>>,
     stopping: CancellationToken,
 ) {
-    // The number of the last record on the disk, once that was looked at.
+    // The number of the last record on disk, once it is known.
     let mut written = None;
     loop {
         let state = states.borrow_and_update().clone();
         let head = state.trail().head().number;
         let mut pause = None;
         if state.cluster().is_none() {
-            // This node is no manager (any more): what comes next may be another group's.
+            // This node is not a manager, and the next records may belong to another group.
             written = None;
         } else if written.is_none_or(|written| written < head) {
             let folder = folder.clone();
             let writing =
                 tokio::task::spawn_blocking(move || write(&folder, written, state.trail()));
             pause = Some(PAUSE);
-            // How much of it is there after a failure, the disk tells.
+            // After a failure, the last record's number is read from the disk again.
             written = match writing.await {
                 Ok(Ok(last)) => Some(last),
                 Ok(Err(error)) => {
@@ -65,7 +65,7 @@ pub(super) async fn keep_writing(
         let news = async {
             match (pause, written) {
                 (None, _) => states.changed().await.is_ok(),
-                // The disk has refused the last ones.
+                // The last write failed, so wait for the full retry delay.
                 (Some(_), None) => std::future::pending().await,
                 (Some(_), Some(written)) => {
                     let most = written.saturating_add(MOST_WAITING);
@@ -82,7 +82,7 @@ pub(super) async fn keep_writing(
     }
 }
 
-/// Adds the records after `last`, and tells which is the last one then.
+/// Appends the records after `last` and returns the new last record's number.
 fn write(folder: &Path, last: Option<u64>, trail: &Trail) -> anyhow::Result<u64> {
     let what = || format!("{}", folder.display());
     DirBuilder::new()
@@ -124,7 +124,8 @@ fn write(folder: &Path, last: Option<u64>, trail: &Trail) -> anyhow::Result<u64>
     Ok(newest)
 }
 
-/// Takes off what a crash or a full disk left of a line, and tells the number of the last whole one.
+/// Truncates a partial line left by a crash or a full disk, and returns the last complete record's
+/// number.
 fn settle(files: &[PathBuf]) -> io::Result<u64> {
     for path in files.iter().rev() {
         let mut bytes = fs::read(path)?;
@@ -135,7 +136,7 @@ fn settle(files: &[PathBuf]) -> io::Result<u64> {
             file.set_len(whole as u64)?;
             bytes.truncate(whole);
         }
-        // A new file may have got no further than its first line.
+        // A new file may hold only a torn first line.
         if let Some(last) = audit::last_number(&String::from_utf8_lossy(&bytes)) {
             return Ok(last);
         }
@@ -143,7 +144,7 @@ fn settle(files: &[PathBuf]) -> io::Result<u64> {
     Ok(0)
 }
 
-/// All of it, oldest first.
+/// Reads the whole audit log, oldest first.
 pub(super) fn read(folder: &Path) -> anyhow::Result<String> {
     let mut text = String::new();
     let what = || format!("{}", folder.display());
@@ -235,7 +236,7 @@ mod tests {
             write(folder, Some(last), state_of(u128::from(last) + 1).trail()).unwrap();
             let path = files(folder).unwrap().pop().unwrap();
             let file = OpenOptions::new().write(true).open(path).unwrap();
-            // Holes take up no room on the disk.
+            // The file is sparse, so it uses no disk space.
             file.set_len(FILE_BYTES).unwrap();
         }
         write(folder, Some(7), state.trail()).unwrap();

@@ -1,6 +1,6 @@
-//! This machine runs with a copy of a node's disk, and that node is another one: the image of a virtual machine was
-//! copied after it had joined. It takes part in nothing until it leaves and joins as a node of its own, and tells the
-//! managers that it is there, so that they can name it.
+//! Handles this host being a clone of another node, as when a VM's image was copied after it had
+//! joined. A clone does not participate until it leaves and joins as a new node. It reports its
+//! presence to the managers, so that they can show it.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
@@ -20,12 +20,13 @@ use crate::state::assignment::{ManagerAddr, Stamp};
 use crate::state::node::NodeDescription;
 use crate::state::{Level, codec};
 
-/// Managers forget it after three times as long.
+/// Interval between reports. Managers forget a clone after about three times as long.
 const TELL_EVERY: Duration = Duration::from_secs(10);
-/// For one manager.
+/// Deadline for one manager's response.
 const TELL_WITHIN: Duration = Duration::from_secs(3);
 
-/// Sees to it that this machine is no other one's node, until the daemon stops.
+/// Stops the node and reports to the managers whenever this host is found to be a clone. Runs until
+/// the daemon stops.
 pub(super) async fn follow(daemon: Arc<Daemon>, stop: CancellationToken) {
     let mut original = daemon.original.subscribe();
     loop {
@@ -53,12 +54,12 @@ pub(super) async fn follow(daemon: Arc<Daemon>, stop: CancellationToken) {
 }
 
 impl Daemon {
-    /// The address of the node whose disk this machine has a copy of.
+    /// Returns the original node's address if this host is a clone.
     pub(super) fn original(&self) -> Option<String> {
         self.original.borrow().clone()
     }
 
-    /// Ends all that runs here as that node, its containers too: the node has them.
+    /// Stops the node and removes its containers, which the original node runs.
     async fn stand_aside(&self, of: &str) {
         let _one_at_a_time = self.lifecycle.write().await;
         let Some(node) = self.node.borrow().clone() else {
@@ -70,13 +71,14 @@ impl Daemon {
              join, and it is a node of its own"
         );
         if let Err(error) = node.remember(|settings| settings.twin_of = Some(of.to_owned())) {
-            // The next start finds it out again.
+            // The next start detects the clone again.
             tracing::warn!(error = format!("{error:#}"), "that is not written down");
         }
         self.retire(node).await;
     }
 
-    /// Forgets the cluster without a word to it: whose node leaves is not for a twin to say.
+    /// Deletes the cluster data without notifying the managers, because a clone must not make the
+    /// original node leave.
     pub(super) async fn leave_as_twin(&self) -> Result<(), LifecycleError> {
         let node = self.node.borrow().clone();
         if let Some(node) = node {
@@ -89,7 +91,7 @@ impl Daemon {
     }
 
     async fn tell_managers(&self) -> anyhow::Result<()> {
-        // Older ones would take it for the node.
+        // Older managers would mistake the clone for the node.
         anyhow::ensure!(self.disk.level() >= Level::SECOND, "they may be too old");
         let settings = self.disk.load_settings()?.context("no settings")?;
         let identity = self.disk.load_identity()?.context("no certificate")?;
@@ -124,7 +126,7 @@ impl Daemon {
     }
 }
 
-/// What a manager says to that, if it is there.
+/// Sends `hello` to a manager and returns its response, if any.
 async fn say(door: &Door, manager: &ManagerAddr, hello: &Bytes) -> Option<ToAgent> {
     let id = manager.node.to_string();
     let said = async {

@@ -1,4 +1,4 @@
-//! A state directory through levels, keys and settings.
+//! Tests the state directory's levels, keys and settings.
 
 use golden::{Form, Group};
 

@@ -1,4 +1,4 @@
-//! A manager's keys follow the lock that the cluster's state tells of.
+//! Keeps a manager's keys in step with the cluster's lock setting.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,10 +9,10 @@ use tokio_util::sync::CancellationToken;
 use crate::daemon::disk::StateDirectory;
 use crate::state::State;
 
-/// After a disk has refused them.
+/// Delay before retrying a failed write.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// Locks this manager's keys as a state of the cluster says.
+/// Applies the lock setting in `state` to this manager's keys.
 pub(in crate::daemon) fn follow(disk: &StateDirectory, state: &State) -> anyhow::Result<()> {
     state.cluster().map_or(Ok(()), |cluster| {
         let lock = cluster.unlock_key.as_ref();
@@ -20,7 +20,7 @@ pub(in crate::daemon) fn follow(disk: &StateDirectory, state: &State) -> anyhow:
     })
 }
 
-/// Follows every state, until the node stops.
+/// Applies every new state until the node stops.
 pub(in crate::daemon) async fn keep_following(
     disk: StateDirectory,
     mut states: watch::Receiver<Arc<State>>,

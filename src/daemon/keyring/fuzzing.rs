@@ -1,4 +1,4 @@
-//! The file of a node's keys.
+//! Fuzzing entry point for a node's key file.
 
 use super::keys::Stored;
 use crate::fuzzing::again;

@@ -1,4 +1,4 @@
-//! `node/keys`: a node's keys as they lie on its disk, open or sealed with the unlock key.
+//! The format of `node/keys`: a node's keys, in plain text or encrypted with the unlock key.
 
 use std::path::Path;
 use std::{fs, io};
@@ -11,31 +11,33 @@ use crate::daemon::disk::write_atomically;
 use crate::spec::UnlockKey;
 use crate::state::codec;
 
-/// What the file is sealed for, so that nothing else passes for it.
+/// The file's associated data, so that no other ciphertext can be substituted for it.
 const PLACE: &[u8] = b"node/keys";
 
-/// What the file holds.
+/// The file's content.
 #[derive(Serialize, Deserialize)]
 pub(super) enum Stored {
-    /// For whoever has the disk.
+    /// Readable by anyone with access to the disk.
     Open(Keys),
-    /// The same as bytes, sealed with the unlock key.
+    /// The encoded keys, encrypted with the unlock key.
     Locked(Vec<u8>),
 }
 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Keys {
     pub(super) data: [u8; 32],
-    /// What older files are in, until all of them are written anew.
+    /// The encryption of older files, until all of them are rewritten.
     pub(super) before: Before,
-    /// Whether the key lay on the disk without a lock: what is deleted there may be found again.
+    /// Whether the key was ever stored without a lock. Deleted data may be recoverable from the
+    /// disk.
     pub(super) lay_open: bool,
-    /// What the file is sealed with.
+    /// The unlock key that encrypts the file.
     #[serde(skip)]
     pub(super) lock: Option<UnlockKey>,
-    /// The version of the cluster that says so. A manager that starts sees older ones again.
+    /// The cluster version that `lock` came from. A restarting manager replays older versions,
+    /// which must be ignored.
     pub(super) lock_version: u64,
-    /// Whether the cluster's lock is this node's: workers have none.
+    /// Whether the cluster's lock applies to this node. Workers have no lock.
     #[serde(skip)]
     pub(super) of_manager: bool,
 }
@@ -48,7 +50,7 @@ pub(super) enum Before {
 }
 
 impl Stored {
-    /// `None` where there is no such file.
+    /// Reads the file. Returns `None` if it does not exist.
     pub(super) fn read(path: &Path) -> anyhow::Result<Option<Self>> {
         match fs::read(path) {
             Ok(bytes) => codec::decode(&bytes).map(Some).map_err(|error| {
@@ -65,7 +67,7 @@ impl Stored {
 }
 
 impl Keys {
-    /// A new key, on a disk with such files.
+    /// Generates a key. `before` is the encryption of the existing files.
     pub(super) fn fresh(before: Before) -> Self {
         Self {
             data: rand::random(),
@@ -77,16 +79,16 @@ impl Keys {
         }
     }
 
-    /// Opens those of a locked file; `None` when it was sealed with another unlock key.
+    /// Decrypts a locked file. Returns `None` if it was encrypted with another unlock key.
     pub(super) fn unlock(sealed: &[u8], key: &UnlockKey) -> Option<Self> {
         let opened = Seal::new(key.expose()).open(PLACE, sealed).ok()?;
-        // Sealed by a version that wrote more than this one reads: as good as another key.
+        // Content from a newer version that cannot be decoded is treated like a wrong key.
         let mut keys: Self = codec::decode(&opened).ok()?;
         keys.lock = Some(key.clone());
         Some(keys)
     }
 
-    /// Replaces the file, whole; it is on disk when this returns.
+    /// Replaces the file atomically and durably.
     pub(super) fn write(&mut self, path: &Path) -> anyhow::Result<()> {
         self.lay_open |= self.lock.is_none();
         let stored = match &self.lock {

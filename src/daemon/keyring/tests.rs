@@ -1,4 +1,4 @@
-//! Keys on a disk: made, locked, rotated, given up.
+//! Tests creating, locking, rotating and discarding keys.
 
 use std::fs;
 
@@ -45,7 +45,7 @@ fn keys_are_locked_rotated_and_opened_with_what_the_node_knew() {
     let (bytes, file) = (sealed(&keyring), keyring.seal("file", b"text").unwrap());
     assert!(!disk.start().is_locked() && !keyring.renew().unwrap());
     keyring.follow(Some(&key(1)), 5).unwrap();
-    // A manager that starts sees again what was.
+    // A restarting manager replays older states.
     keyring.follow(None, 4).unwrap();
     let restarted = disk.start();
     assert!(restarted.is_locked() && restarted.sealing().is_err());

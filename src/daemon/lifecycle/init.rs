@@ -1,4 +1,4 @@
-//! A cluster of this one node.
+//! Initializes a single-node cluster.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -22,7 +22,7 @@ use crate::state::command::{AddNode, InitCluster};
 use crate::state::node::NodeState;
 
 const FIRST_RAFT_ID: u64 = 1;
-/// For the first node to be heard of by its own manager.
+/// Deadline for the first node to be marked ready by its own manager.
 const READY_DEADLINE: Duration = Duration::from_secs(5);
 const DEFAULT_DATA_PATH_PORT: u16 = 4789;
 
@@ -109,7 +109,7 @@ impl Daemon {
         }
     }
 
-    /// Who is told of a cluster gives it work at once, and wants to see a node that takes it.
+    /// Waits until the node is ready, because clients deploy work as soon as the cluster exists.
     pub(super) async fn becomes_ready(&self, id: NodeId) {
         let mut states = self.states.subscribe();
         let ready = states.wait_for(|state| {
@@ -121,7 +121,8 @@ impl Daemon {
         }
     }
 
-    /// Starts the first node of a cluster, which is made if it is not on the disk already.
+    /// Starts the first node of a cluster. With `init`, also creates the cluster; otherwise it must
+    /// be on disk already.
     pub(super) async fn make_cluster(
         &self,
         door: Door,
@@ -140,7 +141,8 @@ impl Daemon {
             (Some(_), None) => Ok(()),
             (None, _) => Err("the manager did not start".to_owned()),
         };
-        // Only a cluster that exists is one to come back to.
+        // Save the identity and settings only once the cluster exists, because a restart resumes
+        // from them.
         let kept = made.and_then(|()| {
             self.disk.save_identity(&identity).map_err(tell)?;
             self.disk.save_settings(&settings).map_err(tell)?;
@@ -154,7 +156,7 @@ impl Daemon {
     }
 }
 
-/// The authority of a new cluster, and its first node's certificate.
+/// Creates a new cluster's CA and its first node's certificate.
 fn found(cluster: ClusterId, node: NodeId, life: Nanos) -> Result<(Ca, NodeIdentity), String> {
     let now = SystemTime::now();
     let (cluster, node) = (cluster.to_string(), node.to_string());

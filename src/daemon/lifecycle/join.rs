@@ -1,4 +1,4 @@
-//! Into a cluster that others have made.
+//! Joins an existing cluster.
 
 use std::net::{Ipv6Addr, SocketAddr};
 use std::sync::Arc;
@@ -22,13 +22,14 @@ use crate::spec::{Nanos, NodeId, Role, Timestamp};
 use crate::state::assignment::ManagerAddr;
 use crate::state::{Level, codec};
 
-/// What `join` may take to reach the manager: it answers at once or not at all.
+/// Deadline for reaching the manager, which responds quickly or not at all.
 const JOIN_DEADLINE: Duration = Duration::from_secs(5);
-/// Dialling back included.
+/// Deadline for admission, including the manager's dial-back.
 const ADMIT_DEADLINE: Duration = Duration::from_secs(10);
-/// How long a new manager may take to become one; it goes on in the background after that.
+/// How long `join` waits for a new manager to become a voter. After that it continues in the
+/// background.
 const PROMOTION_DEADLINE: Duration = Duration::from_secs(15);
-/// Clocks that differ by more let nobody in: as far back as certificates are valid when they are made.
+/// Maximum clock skew for joining. It equals the backdating of new certificates.
 const MOST_APART: Nanos = Nanos::from_secs(3600);
 
 impl Daemon {
@@ -82,7 +83,7 @@ impl Daemon {
         let key = NodeKey::generate().map_err(|error| failed(in_words(&error)))?;
         let description = self.engine.describe().await.map_err(failed)?;
         let grant = ask_for_certificate(door, token, remote, &key, self.clock.now()).await?;
-        // What it is too old for, the managers tell it when it asks to be admitted.
+        // If this node is too old for the cluster, the managers report that at admission.
         let raised = self.disk.raise_level(grant.level.min(Level::NEWEST));
         raised.map_err(|error| failed(format!("{error:#}")))?;
         let identity = NodeIdentity::from_pem(&grant.chain_pem, key, &grant.roots_pem)
@@ -90,7 +91,7 @@ impl Daemon {
         compare_clocks(self.clock.now(), timestamp(identity.signed_at())).map_err(failed)?;
         let advertise = match addresses.advertise {
             Some(advertise) => advertise,
-            // The manager saw where we come from: that is an address others can dial.
+            // Advertise the source address that the manager observed.
             None if addresses.listen.ip().is_unspecified() => {
                 SocketAddr::new(grant.observed, addresses.listen.port())
             }
@@ -119,7 +120,8 @@ impl Daemon {
             description,
         };
         let identity = Arc::new(identity);
-        // The manager dials back before it admits, so the door must be open by then.
+        // The manager dials back before it admits the node, so the endpoint must already be
+        // serving.
         let node = self
             .start_node(door.clone(), identity.clone(), settings)
             .await
@@ -139,7 +141,7 @@ impl Daemon {
         Ok(node)
     }
 
-    /// A node that joined as a manager is one when it votes and has the state.
+    /// Waits until a node that joined as a manager is a voter and has the state.
     async fn wait_for_promotion(&self, node: &Node) {
         if node.role() != Role::Manager {
             return;
@@ -157,9 +159,9 @@ impl Daemon {
     }
 }
 
-/// What joining means to a member: nothing, but for one that trusts no manager any more, since the cluster's root was
-/// replaced in an emergency. The token names the present root to it, and managers know it by its key, so it stays who
-/// it is, with all that runs on it.
+/// Handles `join` on an existing member. That is an error, unless the node missed an emergency root
+/// rotation and trusts no manager. The token then identifies the current root and the managers
+/// identify the node by its key, so it keeps its ID and its tasks.
 async fn come_back(node: &Node, request: &JoinRequest) -> Result<NodeId, LifecycleError> {
     let token = Token::parse(&request.token).ok();
     let (Some(token), Some(identity)) = (token, node.identity()) else {
@@ -207,7 +209,7 @@ async fn ask_for_certificate(
                     "the join token is of another cluster than the one at {remote}, or has a typo in its first part: \
                      get that one's with swarmr join-token worker (or manager) there"
                 )),
-                // Whoever looks at a certificate at another time than its maker finds it expired, or not valid yet.
+                // With clock skew, the certificate appears expired or not yet valid.
                 DialError::NotTrusted { ref reason, .. } if reason.contains("verification time") => {
                     failed(format!(
                         "{error}. This machine's clock says {}: if that is wrong, set it and join again",
@@ -271,7 +273,7 @@ async fn ask_for_admission(
     }
 }
 
-/// A manager has just signed this node's certificate, and so told its time.
+/// Checks the clock skew. `there` is the time at which the manager signed this node's certificate.
 fn compare_clocks(here: Timestamp, there: Timestamp) -> Result<(), String> {
     let (here, there) = (here.whole_seconds(), there.whole_seconds());
     let (length, word) = match here > there {
@@ -287,10 +289,10 @@ fn compare_clocks(here: Timestamp, there: Timestamp) -> Result<(), String> {
     ))
 }
 
-/// Whether the address of the manager to join is this node's own, in whichever way it is written.
+/// Returns whether the address to join resolves to this node itself.
 async fn leads_here(remote: &str, own: &Addresses) -> bool {
     let found = timeout(JOIN_DEADLINE, tokio::net::lookup_host(remote)).await;
-    // What cannot be looked up is told by the attempt to connect.
+    // The connection attempt reports resolution errors.
     let Ok(Ok(mut found)) = found else {
         return false;
     };
@@ -303,7 +305,7 @@ async fn leads_here(remote: &str, own: &Addresses) -> bool {
     })
 }
 
-/// The address of the manager to join, with Docker's port unless it names one.
+/// Returns the address of the manager to join, with Docker's port by default.
 fn remote(addrs: &[String]) -> Result<String, LifecycleError> {
     let Some(text) = addrs
         .iter()

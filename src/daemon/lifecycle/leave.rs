@@ -1,4 +1,4 @@
-//! Out of a cluster.
+//! Leaves a cluster.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,9 +12,9 @@ use crate::daemon::{Daemon, STOP_DEADLINE, group};
 use crate::manager::peers::ask;
 use crate::message::control::{Answer, Ask};
 
-/// How long the cluster may take to let a manager go.
+/// Deadline for the cluster to remove a manager from the Raft group.
 const LEAVE_DEADLINE: Duration = Duration::from_secs(15);
-/// How long one manager may take to answer.
+/// Deadline for one manager's response.
 const ASK_DEADLINE: Duration = Duration::from_secs(5);
 
 impl Daemon {
@@ -47,7 +47,8 @@ impl Daemon {
             .map_err(|error| failed(format!("{error:#}")))
     }
 
-    /// Ends a node and all that runs here for its cluster. What it knows stays on the disk.
+    /// Stops the node and removes the cluster's containers and networks from the engine. The state
+    /// directory is kept.
     pub(in crate::daemon) async fn retire(&self, node: Arc<Node>) {
         self.node.send_replace(None);
         let cluster = node.cluster;
@@ -58,7 +59,7 @@ impl Daemon {
     }
 }
 
-/// Tells the managers, and as one of them waits to be out of their group.
+/// Notifies the managers. A manager also waits until it has left the Raft group.
 async fn say_goodbye(node: &Node) -> Result<(), String> {
     let managers = node.settings().managers;
     let deadline = Instant::now() + LEAVE_DEADLINE;
@@ -95,7 +96,8 @@ async fn say_goodbye(node: &Node) -> Result<(), String> {
     Err(why)
 }
 
-/// `chosen` where the cluster chooses its managers itself.
+/// Builds the warning for a manager that leaves without `--force`. `chosen` is set if managers are
+/// chosen automatically.
 fn leaving_manager(voters: usize, chosen: bool) -> String {
     let intro =
         "You are attempting to leave the swarm on a node that is participating as a manager.";

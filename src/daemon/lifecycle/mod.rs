@@ -1,4 +1,4 @@
-//! Into a cluster, back into it after a restart, and out of it.
+//! Cluster membership of this node: init, join, resuming after a restart, recovery and leave.
 
 mod init;
 mod join;
@@ -28,23 +28,23 @@ use crate::spec::NodeId;
 use crate::state::Level;
 use crate::state::assignment::ManagerAddr;
 
-/// How long the port of a cluster that was just left may take to be free again.
+/// How long to wait for the port to be released after leaving a cluster.
 const RELEASE_DEADLINE: Duration = Duration::from_secs(1);
 const RELEASE_POLL: Duration = Duration::from_millis(20);
 
-/// 128 fresh bits.
+/// Returns 128 random bits.
 pub(super) fn fresh_id() -> u128 {
     rand::random()
 }
 
-/// Where a node will be.
+/// A node's listen and advertise addresses.
 struct Addresses {
     listen: SocketAddr,
     advertise: Option<SocketAddr>,
 }
 
 impl Daemon {
-    /// After a restart: takes up the place that the state directory tells of.
+    /// Rejoins the cluster that the state directory records, after a restart.
     pub(super) async fn resume(&self) -> anyhow::Result<()> {
         let Some(mut settings) = self.disk.load_settings()? else {
             return Ok(());
@@ -59,7 +59,7 @@ impl Daemon {
         }
         let is_worker = settings.raft_id.is_none();
         if is_worker {
-            // It may have been a manager, and a crash have come before all of that was gone.
+            // A crash during a demotion may have left a log behind.
             self.disk.clear_raft()?;
         }
         self.disk.seal_anew()?;
@@ -115,8 +115,8 @@ impl Daemon {
         }
     }
 
-    /// What an attempt that a crash ended has left must not become part of another cluster, which is of
-    /// that level.
+    /// Clears the state directory for a new cluster of `level`, so that nothing from an interrupted
+    /// attempt becomes part of it.
     fn begin_anew(&self, level: Level) -> Result<(), LifecycleError> {
         let cleared = self.disk.clear_all();
         cleared
@@ -124,7 +124,8 @@ impl Daemon {
             .map_err(|error| failed(format!("{error:#}")))
     }
 
-    /// After an attempt that failed: nothing of it may be taken up by the next start.
+    /// Clears the state directory after a failed attempt, so that the next start does not resume
+    /// it.
     fn forget(&self) {
         if let Err(error) = self.disk.clear_all() {
             tracing::error!(
@@ -135,7 +136,7 @@ impl Daemon {
     }
 }
 
-/// Where the first node of a cluster will be.
+/// The addresses of a cluster's first node.
 struct Place {
     listen: SocketAddr,
     advertise: SocketAddr,
@@ -187,7 +188,8 @@ fn addresses(listen: &str, advertise: &str) -> Result<Addresses, LifecycleError>
     Ok(Addresses { listen, advertise })
 }
 
-/// Binds the port, which connections of a cluster that was just left may hold for a moment more.
+/// Binds the port, retrying briefly because connections of a cluster that was just left may still
+/// hold it.
 async fn bind(open: impl Fn() -> Result<Door, BindError>) -> Result<Door, LifecycleError> {
     let until = Instant::now() + RELEASE_DEADLINE;
     loop {

@@ -1,4 +1,4 @@
-//! On with one manager after the others were lost for good.
+//! Recovers a cluster from one manager after a permanent loss of quorum.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,12 +19,12 @@ use crate::state::assignment::ManagerAddr;
 use crate::state::command::AddNode;
 use crate::state::{Level, State};
 
-/// A majority that is there answers sooner, also while it elects a leader.
+/// Deadline for the quorum check. A live majority responds sooner, even during an election.
 const QUORUM_PATIENCE: Duration = Duration::from_secs(3);
 
 impl Daemon {
-    /// Makes this manager the only one, with all that is on its disk. Its containers and those of all
-    /// nodes go on.
+    /// Makes this manager the only one, with the state on its disk. Containers on all nodes keep
+    /// running.
     pub(in crate::daemon) async fn recover_cluster(
         &self,
         request: &InitRequest,
@@ -54,7 +54,8 @@ impl Daemon {
         node.halt_manager().await;
         let went_on = self.go_on_alone(&node, former).await;
         if let Err(why) = went_on {
-            // As it was: without a quorum, but with its log. Unless the new one has taken its place.
+            // Restart the manager on its old log, without a quorum, unless the new log has already
+            // replaced it.
             let in_place = swarmr_raft::member_of(&self.disk.raft()).or(node.settings().raft_id);
             let raft_id = in_place.unwrap_or(former);
             if let Err(error) = node.start_manager(raft_id).await {
@@ -82,7 +83,7 @@ impl Daemon {
             description: self.engine.describe().await?,
         };
         let (log, into, now) = (self.disk.raft(), self.disk.next_raft(), self.clock.now());
-        // The others no longer matter: what this one understands is the cluster's level.
+        // The other managers no longer count, so the cluster takes this one's level.
         self.disk.raise_level(Level::NEWEST).map_err(tell)?;
         self.disk.seal_anew().map_err(tell)?;
         let sealing = self.disk.keyring().sealing().map_err(tell)?;
@@ -97,7 +98,7 @@ impl Daemon {
             .await
             .map_err(|error| error.to_string())?
             .map_err(|error| error.to_string())?;
-        // From here on a restart goes on with the new log.
+        // From here on, a restart uses the new log.
         node.remember(|settings| settings.raft_id = Some(raft_id))
             .map_err(tell)?;
         node.start_manager(raft_id).await.map_err(tell)?;
@@ -183,8 +184,9 @@ fn refuse_changes(
     Ok(())
 }
 
-/// A leader's lease outlives its quorum for a moment, so it asks the others. Where none of them has found this manager
-/// at its address, Raft does not ask for it: they may well have a leader.
+/// Returns whether the managers have a quorum. The read is confirmed, because a leader's lease
+/// briefly outlives its quorum. The others are also queried directly, because an unverified manager
+/// sends no Raft requests although they may have a leader.
 async fn has_quorum(node: &Node, manager: &Manager) -> bool {
     let raft = manager.store().raft();
     let answered = async {

@@ -1,4 +1,4 @@
-//! A cluster that goes on from a backup, on this node.
+//! Restores a cluster from a backup on this node.
 
 use std::sync::Arc;
 
@@ -84,14 +84,14 @@ impl Daemon {
     }
 }
 
-/// The manager that others will look for at this address.
+/// Returns the manager that the backup records at `addr`.
 fn manager_at(state: &State, addr: &str) -> Option<NodeId> {
     let mut managers = state.nodes().filter(|node| node.is_manager());
     managers.find(|node| node.addr == addr).map(|node| node.id)
 }
 
-/// A manager's certificate, which the cluster's authority in the backup signs, and the log index of
-/// the newest change to certificates that it follows.
+/// Issues a manager certificate from the backup's CA. Also returns the log index of the latest
+/// certificate change that it reflects.
 fn identity(cluster: &Cluster, node: NodeId) -> Result<(NodeIdentity, u64), String> {
     let key = NodeKey::generate().map_err(|error| in_words(&error))?;
     let csr = key.csr().map_err(|error| in_words(&error))?;

@@ -1,4 +1,4 @@
-//! A node whose keys are locked: back into its cluster with the unlock key, or out of it without.
+//! Handles a locked node, which can rejoin its cluster with the unlock key or leave without it.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use crate::daemon::Daemon;
 use crate::spec::UnlockKey;
 use crate::state::Level;
 
-/// After a wrong key, before the next one is looked at.
+/// Delay after a wrong key, before the next one is checked.
 const WRONG_KEY_PAUSE: Duration = Duration::from_secs(1);
 
 impl Daemon {
@@ -17,7 +17,7 @@ impl Daemon {
         self.locked.load(Ordering::Relaxed)
     }
 
-    /// Answers clients, and otherwise lets everything be as it is: containers go on.
+    /// Enters the locked state. The daemon still responds to clients, and containers keep running.
     pub(super) fn wait_for_key(&self) {
         self.locked.store(true, Ordering::Relaxed);
         tracing::warn!(
@@ -45,7 +45,7 @@ impl Daemon {
         Ok(())
     }
 
-    /// Leaves without a word to the others: that would take the private key.
+    /// Leaves without notifying the managers, which would require the private key.
     pub(super) async fn leave_locked(&self, force: bool) -> Result<(), LifecycleError> {
         if !self.is_locked() {
             return Err(LifecycleError::NotMember);

@@ -1,4 +1,5 @@
-//! Who comes through a node's door, and what is answered there.
+//! Routes and authorizes the incoming connections on a node's QUIC endpoint, and handles control
+//! requests.
 
 use std::sync::Arc;
 
@@ -21,12 +22,13 @@ use crate::message::{
 use crate::spec::{NodeId, Role};
 use crate::state::codec;
 
-/// Calls of one connection that are answered at once, and how long each may be. Managers propose for many.
+/// Maximum concurrent calls per connection, and maximum request size. Managers get more, because
+/// they forward many clients' proposals.
 const OF_MANAGER: (usize, usize) = (256, 8 << 20);
 const OF_WORKER: (usize, usize) = (16, 64 << 10);
 
 impl Node {
-    /// Lets others in, each to what it may ask for.
+    /// Starts serving all protocols, each restricted to the peers that may use it.
     pub(super) fn open_door(self: &Arc<Self>, proxy: EngineProxy) -> anyhow::Result<()> {
         let admission = Admission::new(
             self.agent.clone(),
@@ -113,7 +115,8 @@ impl Node {
             .context("the QUIC port cannot be opened")
     }
 
-    /// A protocol that only managers serve. A node that is none (yet) ends the connection.
+    /// Wraps the handler of a protocol that only managers serve. Any other node closes the
+    /// connection.
     fn handler<F>(
         self: &Arc<Self>,
         serve: impl Fn(Arc<Manager>, Connection) -> F + Send + Sync + Clone + 'static,
@@ -167,8 +170,9 @@ impl Node {
         }
     }
 
-    /// Whether somebody with a stolen root asks as a node whose key is known here. Of managers that were restored from a
-    /// backup another key is known, too: they only tell those of the lost group that it is over.
+    /// Returns whether the peer claims to be a node with a different known key, which suggests a
+    /// stolen root key. Managers restored from a backup have a different key too, so the few
+    /// requests that they send to the replaced group are exempt.
     fn knows_as_another(&self, peer: &Peer, request: &[u8]) -> bool {
         let state = self.states.borrow().clone();
         let asks_for = || codec::decode::<Ask>(request).ok();
@@ -222,7 +226,8 @@ impl Node {
             }
             (_, Ask::Missing { paths }) => Answer::Missing(self.agent.missing_paths(paths).await),
             (_, Ask::PrepareLevel { level }) => done(self.prepare_level(level).await),
-            // What runs here is about to stop and to forget its log: it must not be added again.
+            // The running manager is about to stop and delete its log, so it must not be added
+            // again.
             (Some(_), Ask::PrepareMember { .. }) if self.role() == Role::Worker => {
                 Answer::Refused("this node is just ceasing to be a manager".to_owned())
             }
@@ -243,7 +248,7 @@ impl Node {
     }
 }
 
-/// Who may open a protocol, as far as certificates tell.
+/// Returns the certificate role that is required to open a protocol.
 fn access(protocol: &str) -> Access {
     match nodes::least(protocol) {
         Rank::Stranger => Access::Anonymous,

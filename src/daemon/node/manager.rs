@@ -1,4 +1,4 @@
-//! The manager of a node that is one: it comes, is started anew in another level, and goes.
+//! Starts and stops a node's manager, and restarts it when the level is raised.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,12 +13,12 @@ use crate::manager::{Manager, ManagerConfig};
 use crate::state::level::NotUnderstood;
 use crate::state::{Level, State};
 
-/// Leaders of the first release read for nearly so long without asking anybody, so that until all managers are of a
-/// later one, none may help another to lead before.
+/// The lease to use until all managers have a later release. Leaders of the first release serve
+/// lease reads for nearly this long, so no member may vote for another earlier.
 const FIRST_LEASE: Duration = Duration::from_millis(200);
 
 impl Node {
-    /// Starts the manager under this number in the Raft group; one that runs already is left alone.
+    /// Starts the manager with this Raft ID. Does nothing if one is already running.
     pub(in crate::daemon) async fn start_manager(
         &self,
         raft_id: u64,
@@ -33,7 +33,7 @@ impl Node {
     async fn launch_manager(&self, raft_id: u64) -> anyhow::Result<Arc<Manager>> {
         anyhow::ensure!(!self.stopping.is_cancelled(), "this node is stopping");
         if self.settings().raft_id.is_none() {
-            // An attempt that failed may have left a log under another number.
+            // A failed attempt may have left a log with another ID.
             self.disk.clear_raft()?;
         }
         self.disk.settle_raft(raft_id)?;
@@ -64,12 +64,12 @@ impl Node {
         )
         .await
         .context("the replicated store cannot be started")?;
-        // All of its log is sealed with the newest key by now.
+        // The whole log is encrypted with the newest key at this point.
         let settled = self.disk.settle();
         let kept =
             settled.and_then(|()| self.remember(|settings| settings.raft_id = Some(raft_id)));
         if let Err(error) = kept {
-            // Nobody else would.
+            // The manager is not published yet, so nothing else would stop it.
             manager.stop().await;
             return Err(error);
         }
@@ -79,7 +79,7 @@ impl Node {
         self.tracker.spawn(async move {
             loop {
                 let state = published.borrow_and_update().clone();
-                // One that was started again goes through what it knew already.
+                // A restarted manager replays states that were already published.
                 states.send_if_modified(|known| {
                     let is_news = state.index() >= known.index();
                     if is_news {
@@ -96,8 +96,8 @@ impl Node {
         Ok(manager)
     }
 
-    /// Writes this node's disk in that level, from which no older swarmr can take over any more. Goes on when
-    /// whoever asked for it does not wait.
+    /// Upgrades this node's disk to `level`, after which no older swarmr can use it. Continues if
+    /// the caller is cancelled.
     pub(in crate::daemon) async fn prepare_level(
         self: &Arc<Self>,
         level: Level,
@@ -121,7 +121,7 @@ impl Node {
         if self.disk.keyring().is_settled() && is_whole {
             return Ok(());
         }
-        // A log is sealed when its manager starts.
+        // A log is re-encrypted when its manager starts.
         if let Some(manager) = self.manager.send_replace(None) {
             manager.stop().await;
         }
@@ -133,7 +133,7 @@ impl Node {
         sealed
     }
 
-    /// Stops being a manager and forgets the log.
+    /// Stops the manager and deletes its log.
     pub(in crate::daemon) async fn stop_manager(&self) -> anyhow::Result<()> {
         let _one_at_a_time = self.changing.lock().await;
         if !self.end_manager().await {
@@ -144,8 +144,8 @@ impl Node {
         self.disk.keyring().follow_no_more()
     }
 
-    /// The same for a manager whose group is over: others may have gone on without it, so its log is
-    /// laid aside.
+    /// Stops a manager whose group was replaced. Its log is moved aside, because the new group may
+    /// have continued without its entries.
     pub(in crate::daemon) async fn retire_manager(&self) -> anyhow::Result<()> {
         let _one_at_a_time = self.changing.lock().await;
         if !self.end_manager().await {
@@ -157,7 +157,7 @@ impl Node {
         self.disk.keyring().follow_no_more()
     }
 
-    /// Stops the manager and leaves everything where it is.
+    /// Stops the manager and leaves its files in place.
     pub(in crate::daemon) async fn halt_manager(&self) {
         let _one_at_a_time = self.changing.lock().await;
         self.end_manager().await;
@@ -172,7 +172,7 @@ impl Node {
         true
     }
 
-    /// Locks this manager's keys as the newest state here says, now and not a moment later.
+    /// Applies the latest state's lock setting to this manager's keys synchronously.
     pub(in crate::daemon) fn follow_lock(&self) -> anyhow::Result<()> {
         let state = self.manager().map(|manager| manager.state());
         state.map_or(Ok(()), |state| keyring::follow(&self.disk, &state))
