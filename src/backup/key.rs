@@ -1,4 +1,4 @@
-//! The key of a backup: 256 random bits, written so that they can be copied.
+//! The backup key: 256 random bits, with a text form that can be copied.
 
 use std::fmt;
 use std::str::FromStr;
@@ -8,22 +8,22 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
 const PREFIX: &str = "SWMBAK-1-";
 
-/// Opens what was sealed with it. Never printed but by [`BackupKey::reveal`].
+/// The key that encrypts a backup. Only [`BackupKey::reveal`] prints it.
 #[derive(Clone, PartialEq, Eq)]
 pub struct BackupKey([u8; 32]);
 
-/// What was given is no key.
+/// The text is not a valid backup key.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("this is no key of a backup: want {PREFIX} and 43 characters")]
 pub struct InvalidKey;
 
 impl BackupKey {
-    /// From fresh random bytes.
+    /// Creates a key from newly generated random bytes.
     pub const fn new(random: [u8; 32]) -> Self {
         Self(random)
     }
 
-    /// As people keep it.
+    /// Returns the key's text form, for the user to store.
     pub fn reveal(&self) -> String {
         format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(self.0))
     }

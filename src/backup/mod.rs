@@ -1,4 +1,4 @@
-//! A cluster written down: its whole state in one file, sealed with a key. Layer: pure.
+//! The backup format: a cluster's whole state in one encrypted file. Layer: pure.
 
 mod key;
 mod sealed;
@@ -15,22 +15,22 @@ use crate::spec::{ClusterId, Timestamp};
 use crate::state::State;
 use crate::state::codec;
 
-/// What a backup holds, before it is sealed.
+/// A backup's content before encryption.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Backup {
     pub taken_at: Timestamp,
-    /// Of the leader then: whatever goes on from here begins above it.
+    /// The leader's term at the time of the backup. A restored cluster starts above it.
     pub term: u64,
     pub state: Bytes,
 }
 
-/// What is in a backup, in numbers.
+/// A summary of a backup's content.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct Contents {
     pub cluster: ClusterId,
     pub taken_at: Timestamp,
-    /// Of the last entry in it.
+    /// Index of the last log entry that the backup includes.
     pub index: u64,
     pub nodes: usize,
     pub services: usize,
@@ -40,7 +40,7 @@ pub struct Contents {
     pub configs: usize,
 }
 
-/// Why a backup is none that can be used.
+/// An error writing or reading a backup.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
     #[error(transparent)]
@@ -52,7 +52,7 @@ pub enum BackupError {
 }
 
 impl Backup {
-    /// The state as it is, sealed. The salt is fresh random bytes.
+    /// Serializes and encrypts `state`. `salt` must be newly generated random bytes.
     pub fn write(
         state: &State,
         term: u64,
@@ -71,13 +71,13 @@ impl Backup {
         Ok(seal(&bytes, key, salt)?)
     }
 
-    /// Reads a backup to its end: what it returns can be restored.
+    /// Decrypts and fully validates a backup, so that the result can be restored.
     pub fn read(bytes: &[u8], key: &BackupKey) -> Result<(Self, State), BackupError> {
         let plain = open(bytes, key)?;
         let unreadable = |error: codec::DecodeError| BackupError::Unreadable(error.to_string());
         let backup: Self = codec::decode(&plain).map_err(unreadable)?;
         let state = State::from_snapshot(&backup.state).map_err(unreadable)?;
-        // It may hold what this version would leave out without a word.
+        // A newer state may hold data that this version would silently drop.
         let understood = state.check_level();
         understood.map_err(|error| BackupError::Unreadable(error.to_string()))?;
         match state.cluster() {
@@ -113,7 +113,7 @@ mod tests {
 
     const KEY: BackupKey = BackupKey::new([7; 32]);
 
-    /// A cluster whose managers understand all up to that level.
+    /// Builds a cluster whose manager supports levels up to `level`.
     fn cluster(level: &str) -> State {
         let release = Release {
             level: level.parse().unwrap(),

@@ -1,11 +1,11 @@
-//! Bytes under a key, in pieces that can neither be changed, left out nor moved.
+//! Authenticated encryption in chunks, which cannot be modified, omitted or reordered undetected.
 //!
 //! ```text
 //!  0 "SWARMR BACKUP 1\n"
-//! 16 32 random bytes, from which and the key this file's own key is derived
-//! 48 pieces of 1 MiB, the last one shorter, each with its tag of 16 bytes
+//! 16 a salt of 32 random bytes, from which and the backup key the file's key is derived
+//! 48 chunks of 1 MiB, the last one shorter, each with a 16-byte tag
 //! ```
-//! AES-256-GCM. A piece's nonce is its number, and whether it is the last.
+//! The cipher is AES-256-GCM. A chunk's nonce consists of its number and a flag for the last chunk.
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use aws_lc_rs::hkdf::{HKDF_SHA256, Salt};
@@ -13,13 +13,13 @@ use aws_lc_rs::hkdf::{HKDF_SHA256, Salt};
 use super::BackupKey;
 
 const MAGIC: &[u8; 16] = b"SWARMR BACKUP 1\n";
-/// Length of the random bytes in each file.
+/// Length of each file's random salt.
 pub const SALT_BYTES: usize = 32;
 const HEAD_BYTES: usize = MAGIC.len() + SALT_BYTES;
 const PIECE_BYTES: usize = 1 << 20;
 const TAG_BYTES: usize = 16;
 
-/// Why bytes cannot be opened.
+/// An error encrypting or decrypting a backup.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SealedError {
     #[error("this is no backup of swarmr, or of a later version")]
@@ -34,7 +34,7 @@ pub enum SealedError {
     Library,
 }
 
-/// Seals bytes. No two files may have the same salt.
+/// Encrypts `plain`. The salt must be unique per file.
 pub(super) fn seal(
     plain: &[u8],
     key: &BackupKey,
@@ -56,7 +56,7 @@ pub(super) fn seal(
     Ok(sealed)
 }
 
-/// Opens what [`seal`] made: all of it, or nothing.
+/// Decrypts the output of [`seal`]. Fails unless all of it is intact.
 pub(super) fn open(sealed: &[u8], key: &BackupKey) -> Result<Vec<u8>, SealedError> {
     let (head, mut rest) = sealed
         .split_at_checked(HEAD_BYTES)

@@ -1,4 +1,4 @@
-//! Calls between nodes, one question and one answer each.
+//! Request-response calls between nodes.
 
 use serde::{Deserialize, Serialize};
 
@@ -12,52 +12,55 @@ use crate::state::{Level, Op, Origin, Reply};
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum Ask {
-    /// Is somebody there? Asked by a manager of a node that wants to be admitted.
+    /// From a manager to a joining node: a reachability check.
     Ping,
-    /// From a manager that does not lead: propose this for me.
+    /// From a follower to the leader: propose this operation.
     Propose(Box<Op>),
-    /// From any node: a certificate for the key in this request, with the role the state says.
+    /// From any node to a manager: issue a certificate for the key in this request, with the role
+    /// that the state records.
     Renew { csr_pem: String },
-    /// From the leader to a new manager: start Raft under this id; you are about to be added to a
-    /// cluster of that level.
+    /// From the leader to a new manager: start Raft with this ID, before being added to a cluster
+    /// of this level.
     PrepareMember {
         raft_id: u64,
         #[serde(default)]
         level: Level,
     },
-    /// From a manager that is to be none: am I still in the Raft group? Only the leader knows.
+    /// From a departing manager: check whether it is still in the Raft group. Only the leader can
+    /// answer.
     IsMember { raft_id: u64 },
-    /// From a manager that shuts down or leaves: take me out of the voters (or the cluster).
+    /// From a node that shuts down or leaves: remove it from the voters or from the cluster.
     Leave { force: bool },
-    /// From the leader to a manager of a group that lost its quorum for good: it goes on without you
-    /// since this term, with these managers. Forget yours.
+    /// From the leader to a manager of a group that a recovery replaced in `term`: abandon that
+    /// group and follow these managers.
     Superseded {
         term: u64,
         managers: Vec<ManagerAddr>,
     },
-    /// From any manager to the leader: let that one lead.
+    /// From any manager to the leader: transfer leadership to `to`.
     HandOver { to: NodeId },
-    /// From a manager to any node: how do your networks compare with what is wanted? Mend them, too.
+    /// From a manager to any node: report how its networks differ from the desired state, and
+    /// repair them if `mend` is set.
     Examine { mend: bool },
-    /// From a manager to any node: which images does your engine have?
+    /// From a manager to any node: list the images of its engine.
     Images,
-    /// From a manager to any node: take this image, or this name of it, away.
+    /// From a manager to any node: remove an image or one of its tags.
     RemoveImage { image: String },
-    /// From a manager to any node: which of these paths are not on your machine?
+    /// From a manager to any node: report which of these paths do not exist on its host.
     Missing { paths: Vec<String> },
-    /// From the leader to a manager: the cluster is about to rise to that level. Write your disk in it: there
-    /// is no way back.
+    /// From the leader to a manager: upgrade its disk to the level that the cluster is about to
+    /// adopt. This is irreversible.
     PrepareLevel { level: Level },
-    /// From a manager that does not lead: propose this for me, for whom a client asked it.
+    /// From a follower to the leader: propose this operation on behalf of a client.
     ProposeFor { op: Box<Op>, origin: Box<Origin> },
-    /// From any node: which start of your daemon is this? No two machines answer the same.
+    /// From any node: return the daemon's start ID, which differs between hosts.
     Start,
-    /// From a manager that has just started: does this start answer you where you know me?
+    /// From a newly started manager: check whether this start ID responds at its recorded address.
     FindMe { start: u64 },
-    /// From the leader: another machine, which is described so, runs with a copy of your disk.
+    /// From the leader: the host described by `twin` runs with a copy of the recipient's disk.
     HasTwin { twin: String },
-    /// From any node: my machine is being shut down. Have my tasks go elsewhere; how many are left? Asked again
-    /// until there are none.
+    /// From any node to a manager: drain this node because its host is shutting down, and return
+    /// the number of tasks left. Repeated until that is zero.
     ShutDown,
     /// From any node to a manager: reserve an address for a standalone container of this node.
     ReserveAttachment(AttachRequest),
@@ -72,12 +75,12 @@ pub enum Ask {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum Answer {
     Done,
-    /// The reply, and the log index after which it shows.
+    /// The reply, and the log index from which the change is visible.
     Proposed {
         reply: Reply,
         index: u64,
     },
-    /// It runs already, under this id.
+    /// The manager is already running with this Raft ID.
     Prepared {
         raft_id: u64,
     },
@@ -87,30 +90,30 @@ pub enum Answer {
     Renewed {
         chain_pem: String,
         roots_pem: String,
-        /// The log index of the newest change to certificates that it follows.
+        /// Log index of the latest certificate change that the certificate reflects.
         #[serde(default)]
         since: u64,
     },
     NotLeader {
         leader: Option<NodeId>,
     },
-    /// Nothing was done.
+    /// The request had no effect.
     Refused(String),
-    /// It may or may not have been done.
+    /// The request may or may not have taken effect.
     Unknown(String),
     Missing(Vec<String>),
     Start(u64),
     Found(Found),
-    /// Those of the node that asks which have not ended.
+    /// Number of the requesting node's tasks that have not exited.
     TasksLeft(u64),
     Volumes(Vec<HeldVolume>),
 }
 
-/// Who answers where a node is known to be.
+/// The result of probing a node at its recorded address.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Found {
     You,
-    /// Another machine: whoever asks runs with a copy of its disk.
+    /// Another host responded, so the requester is a clone of it.
     Another {
         addr: String,
     },

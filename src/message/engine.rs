@@ -1,28 +1,29 @@
-//! What a manager may ask of another node's container engine: what concerns the containers of tasks,
-//! and nothing else. Both ends read requests by this one table. That a container is a task's is for
-//! the node itself to check. What tasks use the node knows without its engine.
+//! The requests that a manager may send to another node's engine, limited to the containers of
+//! tasks. Both sides parse requests with this one table. The receiving node checks that a container
+//! belongs to a task, and serves resource usage itself, without the engine.
 
-/// A request that may go to another node's engine. Names and ids are as the client wrote them.
+/// A request that may be forwarded to another node's engine. Names and IDs are as the client wrote
+/// them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Errand<'a> {
-    /// Which containers of tasks there are.
+    /// Lists the containers of tasks.
     List,
-    /// What happens to containers of tasks.
+    /// Streams the events of those containers.
     Events,
-    /// What the node and its tasks use.
+    /// Returns the current resource usage of the node and its tasks.
     Load,
-    /// What they have used.
+    /// Returns their usage history.
     LoadHistory,
-    /// Something with one container.
+    /// An action on one container.
     Container {
         container: &'a str,
         action: &'static str,
     },
-    /// Something with a command that was started in a container.
+    /// An action on an exec instance.
     Exec { exec: &'a str, action: &'static str },
 }
 
-/// What can be done with a container.
+/// The methods and actions allowed on a container.
 const WITH_CONTAINER: [(&str, &str); 16] = [
     ("GET", "json"),
     ("GET", "logs"),
@@ -32,7 +33,8 @@ const WITH_CONTAINER: [(&str, &str); 16] = [
     ("GET", "archive"),
     ("PUT", "archive"),
     ("POST", "attach"),
-    // To one of its ports. The node itself answers this: engines know nothing of it.
+    // Connects to one of its ports. The node serves this itself, because engines have no such
+    // endpoint.
     ("POST", "connect"),
     ("POST", "exec"),
     ("POST", "resize"),
@@ -43,11 +45,11 @@ const WITH_CONTAINER: [(&str, &str); 16] = [
     ("POST", "restart"),
 ];
 
-/// What can be done with a command in a container.
+/// The methods and actions allowed on an exec instance.
 const WITH_EXEC: [(&str, &str); 3] = [("GET", "json"), ("POST", "start"), ("POST", "resize")];
 
 impl<'a> Errand<'a> {
-    /// Reads a request whose path has lost its version; `None` is not allowed.
+    /// Parses a request whose path has no version prefix. Returns `None` if it is not allowed.
     pub fn read(method: &str, path: &'a str) -> Option<Self> {
         let find = |table: &[(&str, &'static str)], action: &str| {
             let mut allowed = table.iter();
@@ -72,8 +74,8 @@ impl<'a> Errand<'a> {
         }
     }
 
-    /// Whether its answer begins at once, however long it lasts. The others answer when something is
-    /// done: a container has stopped, an upload is through.
+    /// Returns whether the response starts immediately, however long it lasts. Other requests
+    /// respond only on completion, such as when a container has stopped or an upload has finished.
     pub fn begins_at_once(self) -> bool {
         match self {
             Self::List | Self::Events | Self::Load | Self::LoadHistory | Self::Exec { .. } => true,
@@ -84,8 +86,8 @@ impl<'a> Errand<'a> {
     }
 }
 
-/// Whether a text can be the name or id of a container: what else stood there could be read as
-/// another path by somebody further on.
+/// Returns whether `text` is a valid container name or ID. Other characters could be interpreted as
+/// a different path downstream.
 fn is_reference(text: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'.' | b'-');
     text.starts_with(|first: char| first.is_ascii_alphanumeric()) && text.bytes().all(is_allowed)

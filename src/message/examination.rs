@@ -1,34 +1,35 @@
-//! How a node's network compares with what is wanted of it.
+//! The drift report, which compares a node's networking with its desired state.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::spec::Timestamp;
 
-/// What a node found, and what is left of it.
+/// The drift that a node found in its networking, and what remains of it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Examination {
-    /// What was not as wanted at first.
+    /// Differences from the desired state at the start of the check.
     pub found: Vec<Drift>,
-    /// What is not as wanted in the end.
+    /// Differences that remain at the end of the check.
     pub remaining: Vec<Drift>,
-    /// What the node has mended lately without being asked, oldest first.
+    /// Recent automatic repairs, oldest first.
     pub mended: Vec<Mended>,
-    /// Why something could not be looked at.
+    /// Errors that prevented parts of the check.
     pub problems: Vec<String>,
-    /// How it encrypts networks: `by the kernel`, `in user space`; empty where none is encrypted.
+    /// How the node encrypts networks: `by the kernel` or `in user space`. Empty if no network is
+    /// encrypted.
     pub encryption: String,
 }
 
-/// One difference.
+/// One difference from the desired state.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Drift {
     /// `overlay`, `tunnel`, `rules`, `firewall`, `port`, `data-plane`, `engine-network`, `container`,
     /// `host-network` or `probe`.
     pub part: String,
-    /// What has to be done about it.
+    /// The action that repairs it.
     pub what: String,
 }
 

@@ -1,6 +1,7 @@
-//! Images from node to node: calls of one question and one answer, for nodes that lack an image.
+//! Request-response calls for copying images between nodes.
 //!
-//! Layers come in pieces, so that a node can pass on what it has while the rest is still on its way.
+//! Layers are sent in chunks, so that a node can forward what it has while it is still receiving
+//! the rest.
 
 mod holder;
 mod platform;
@@ -15,15 +16,16 @@ pub use self::holder::{
 pub use self::platform::ImagePlatform;
 use crate::spec::{Digest, Timestamp};
 
-/// Bytes in one piece of a layer; the last one is shorter.
+/// Size of a layer's chunks. The last one may be shorter.
 pub const PIECE_BYTES: u64 = 1 << 20;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum Ask {
-    /// Which image does your engine have under this reference?
+    /// Looks up the image that the node's engine has under this reference.
     Find { reference: String },
-    /// What is it made of? Where the engine has to be asked, the answer takes as long as that hands the
-    /// image out; `with_layers` demands that they can be had from there afterwards.
+    /// Returns an image's contents. If the node has to export the image from its engine, the
+    /// response takes that long. `with_layers` requires the layers to be available from the node
+    /// afterwards.
     Describe {
         image: Digest,
         with_layers: bool,
@@ -31,9 +33,9 @@ pub enum Ask {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         platform: Option<ImagePlatform>,
     },
-    /// How much of this layer could you send me?
+    /// Returns how much of this layer the node could send.
     Offer { layer: Digest },
-    /// The piece of the layer that begins there.
+    /// Returns the layer's chunk that starts at `offset`.
     Piece { layer: Digest, offset: u64 },
 }
 
@@ -43,9 +45,9 @@ pub enum Answer {
     Described(Box<ImageContents>),
     Offered(LayerOffer),
     Piece(Bytes),
-    /// Ask again: the piece is not here yet, or the layer goes to another node just now.
+    /// Retry later: the chunk has not arrived yet, or the layer is being sent to another node.
     Later,
-    /// There is no such thing here.
+    /// The node does not have it.
     Nothing,
     Refused(String),
 }
@@ -60,13 +62,13 @@ pub struct Found {
     pub details: Option<ImageDetails>,
 }
 
-/// An image, taken apart. All of it follows from the image's id, which is the digest of the first
+/// The parts of an image. All are determined by the image's ID, which is the digest of the first
 /// manifest, or of `config` if there is no manifest.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImageContents {
-    /// JSON, as it was written when the image was built.
+    /// The image's configuration in JSON, exactly as it was built.
     pub config: Bytes,
-    /// From the lowest to the uppermost.
+    /// The layers, from bottom to top.
     pub layers: Vec<ImageLayer>,
     /// From the containerd image store: the indexes that lead to the manifest of one platform, and
     /// then that manifest.
@@ -81,16 +83,16 @@ pub struct ImageLayer {
     pub bytes: u64,
 }
 
-/// What a node could send of a layer.
+/// The part of a layer that a node can send.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LayerOffer {
-    /// From the beginning.
+    /// Number of bytes available from the start of the layer.
     pub bytes: u64,
-    /// That is all of it.
+    /// Whether that is the complete layer.
     pub is_whole: bool,
-    /// It goes to another node just now.
+    /// Whether the layer is being sent to another node.
     pub is_busy: bool,
-    /// How many nodes have had it from there.
+    /// Number of nodes that have fetched the layer from this one.
     pub served: u32,
 }
 
@@ -100,7 +102,7 @@ pub struct LayerOffer {
 pub struct HeldImage {
     #[serde(rename = "ID")]
     pub id: String,
-    /// With their tags.
+    /// The image's names, including tags.
     pub names: Vec<String>,
     pub bytes: u64,
     pub created_at: Timestamp,

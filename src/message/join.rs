@@ -1,4 +1,5 @@
-//! Joining: from a token to a certificate, from a certificate to a place in the cluster.
+//! The join protocol: a token is exchanged for a certificate, and the certificate for admission to
+//! the cluster.
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -9,10 +10,10 @@ use crate::state::Level;
 use crate::state::assignment::ManagerAddr;
 use crate::state::node::NodeDescription;
 
-/// The first message of a joining node, which has nothing but a token.
+/// The first message from a joining node, which has only a token.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct JoinRequest {
-    /// In Docker's written form.
+    /// The join token, in Docker's text format.
     pub token: String,
     /// A certificate signing request, PEM. Its subject is ignored.
     pub csr_pem: String,
@@ -27,12 +28,12 @@ impl std::fmt::Debug for JoinRequest {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum JoinReply {
     Granted(Box<Grant>),
-    /// The token is not (or no longer) this cluster's.
+    /// The token is not valid for this cluster.
     Denied(String),
     Unavailable(String),
 }
 
-/// A certificate, and what goes with it.
+/// The identity and certificate issued to a joining node.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Grant {
     pub node: NodeId,
@@ -40,17 +41,17 @@ pub struct Grant {
     pub role: Role,
     pub chain_pem: String,
     pub roots_pem: String,
-    /// The log index of the newest change to certificates that this one follows.
+    /// Log index of the latest certificate change that this certificate reflects.
     #[serde(default)]
     pub since: u64,
-    /// The cluster's.
+    /// The cluster's level.
     #[serde(default)]
     pub level: Level,
-    /// The joining node's address as the manager saw it: what it advertises unless told otherwise.
+    /// The joining node's address as the manager observed it, which the node advertises by default.
     pub observed: IpAddr,
 }
 
-/// The second message, under the new certificate, from a node that listens on its own address.
+/// The second message, sent with the new certificate once the node is listening on its own address.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct AdmitRequest {
     pub addr: String,
@@ -69,11 +70,12 @@ pub enum AdmitReply {
     Refused(String),
 }
 
-/// From a member whose certificate expired while it was off: it has nothing but its key.
+/// A request from a member whose certificate expired while it was offline, and which has only its
+/// key.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ReturnRequest {
     pub node: NodeId,
-    /// Made with the key that the cluster knows.
+    /// A certificate signing request for the key that the cluster knows.
     pub csr_pem: String,
 }
 
@@ -84,8 +86,8 @@ pub enum ReturnReply {
         roots_pem: String,
         since: u64,
     },
-    /// No manager will say otherwise.
+    /// Every manager would refuse.
     Refused(String),
-    /// Another manager may know.
+    /// Another manager may succeed.
     Unavailable(String),
 }

@@ -1,7 +1,7 @@
-//! What a node and its tasks use, as the node tells it to a manager that asks. Nothing of it is in the
-//! replicated state.
+//! The resource usage of a node and its tasks, which the node reports to managers on request. None
+//! of it is in the replicated state.
 //!
-//! There is no latency: connections are balanced by the kernel, which sees no requests.
+//! There is no latency metric, because the kernel balances connections and does not see requests.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,24 +11,24 @@ use serde::{Deserialize, Serialize};
 
 use crate::spec::{NodeId, ServiceId, TaskId, Timestamp};
 
-/// Seconds between two looks of a node at what it uses.
+/// Sampling interval, in seconds.
 pub const WINDOW_S: u64 = 5;
-/// Nodes remember so many seconds look by look,
+/// How long nodes keep individual samples, in seconds.
 pub const DETAILED_S: u64 = 3600;
-/// and these by the minute.
+/// How long nodes keep per-minute averages, in seconds.
 pub const REMEMBERED_S: u64 = 24 * 3600;
-/// Steps of a history that a node tells at once.
+/// Maximum number of steps in one history response.
 pub const STEPS_MAX: u64 = 1_500;
 
-/// What something uses. Rates are averages over the last few seconds. A figure that nobody knows is missing,
-/// never 0.
+/// Resource usage. Rates are averages over the last few seconds. An unknown value is omitted, never
+/// 0.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Usage {
-    /// 0.5 is half of one.
+    /// CPU use in cores; 0.5 is half of one core.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cores: Option<f64>,
-    /// Without what the kernel only keeps of files and would give back, as `docker stats` counts it.
+    /// Memory use without reclaimable page cache, as `docker stats` counts it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub memory_bytes: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -37,29 +37,29 @@ pub struct Usage {
     pub received_bytes_per_s: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sent_bytes_per_s: Option<u64>,
-    /// From disks.
+    /// Disk read rate.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub read_bytes_per_s: Option<u64>,
-    /// To disks.
+    /// Disk write rate.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub written_bytes_per_s: Option<u64>,
-    /// TCP connections that it accepted, whoever made them.
+    /// Rate of accepted TCP connections, from any source.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub connections_per_s: Option<f64>,
-    /// TCP connections that stand, those that it made itself included.
+    /// Open TCP connections, including outgoing ones.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub connections: Option<u64>,
-    /// Connections of any kind that others made to it, and that stand or have ended within the last two minutes. Only
-    /// known where a service may be left without a task while nobody calls it.
+    /// Incoming connections of any protocol that are open or were closed within the last two
+    /// minutes. Reported only for services that can scale to zero.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub callers: Option<u64>,
-    /// Figures that the task itself tells in Prometheus' format, of those that its service scales by. Counters are
-    /// told by how much they grow each second. None is infinite.
+    /// The metrics that the task exports in Prometheus' format and that its service scales by.
+    /// Counters are reported as rates per second. All values are finite.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub custom: BTreeMap<String, f64>,
 }
 
-/// What one task uses. Its limits are in its spec.
+/// The resource usage of one task. Its limits are in its spec.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct TaskLoad {
@@ -68,61 +68,61 @@ pub struct TaskLoad {
     pub usage: Usage,
 }
 
-/// What one node uses, and each of its tasks that runs.
+/// The resource usage of one node and of each of its running tasks.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct NodeLoad {
-    /// By the node's own clock.
+    /// Time of the sample, by the node's clock.
     pub at: Timestamp,
-    /// Of the whole machine; connections are those of its tasks.
+    /// Usage of the whole host. Connections are those of its tasks only.
     #[serde(flatten)]
     pub usage: Usage,
-    /// What there is, used or not.
+    /// Number of CPU cores, used or not.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cores_total: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub memory_total_bytes: Option<u64>,
-    /// Where the engine keeps images and containers.
+    /// The file system on which the engine stores images and containers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub engine_disk: Option<DiskLoad>,
-    /// Where swarmr keeps its state. May be the same disk.
+    /// The file system of swarmr's state directory, which may be the same one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub state_disk: Option<DiskLoad>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub tasks: Vec<TaskLoad>,
 }
 
-/// How full a file system is.
+/// The space used on a file system.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct DiskLoad {
     pub used_bytes: u64,
-    /// What can be used by those who are not root, in all.
+    /// Total capacity for users other than root.
     pub total_bytes: u64,
 }
 
-/// What several nodes said, and who said nothing.
+/// The resource usage of several nodes.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Loads {
     pub nodes: BTreeMap<NodeId, Arc<NodeLoad>>,
-    /// Why the others are missing.
+    /// The nodes that did not report, each with the reason.
     pub missing: BTreeMap<NodeId, String>,
 }
 
-/// What something has used over time.
+/// Resource usage over time.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct LoadHistory {
-    /// When the first step begins.
+    /// Start time of the first step.
     pub since: Timestamp,
-    /// The length of a step.
+    /// Length of a step, in seconds.
     pub step_s: u32,
-    /// Averages, oldest first; of a step in which nothing was measured all is missing. Only cores, memory,
-    /// network and new connections are remembered.
+    /// Averages, oldest first. A step without samples has no values. Only cores, memory, network
+    /// traffic and new connections are recorded.
     pub steps: Vec<Usage>,
 }
 
-/// Whose history a manager asks a node for, and since when.
+/// A manager's request for a usage history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct HistoryWant {
@@ -131,20 +131,20 @@ pub struct HistoryWant {
     pub step_s: u32,
 }
 
-/// What has a history.
+/// The subject of a usage history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Subject {
-    /// The node that is asked.
+    /// The node that receives the request.
     Node,
-    /// The service's tasks there, together.
+    /// The sum of the service's tasks on that node.
     Service(ServiceId),
     Task(TaskId),
 }
 
 impl Usage {
-    /// Puts what something else uses to it. A figure that only one of the two has stays as it is.
+    /// Adds `other` to this usage. A value that only one side has is kept unchanged.
     pub fn add(&mut self, other: &Self) {
-        // Another node may say anything.
+        // Values from other nodes are untrusted and could overflow.
         let whole = u64::saturating_add;
         join(&mut self.cores, other.cores, finite_sum);
         join(&mut self.memory_bytes, other.memory_bytes, whole);
@@ -166,7 +166,8 @@ impl Usage {
     }
 }
 
-/// JSON has no infinite numbers: with one of them nothing of a message could be read.
+/// Adds two numbers and clamps the sum. JSON cannot represent infinity, which would make the whole
+/// message unreadable.
 pub fn finite_sum(one: f64, other: f64) -> f64 {
     (one + other).clamp(f64::MIN, f64::MAX)
 }
@@ -179,7 +180,7 @@ fn join<T>(sum: &mut Option<T>, more: Option<T>, add: fn(T, T) -> T) {
 }
 
 impl NodeLoad {
-    /// The machine alone.
+    /// Returns the host's usage without that of its tasks.
     #[must_use]
     pub fn without_tasks(&self) -> Self {
         Self {
@@ -191,7 +192,7 @@ impl NodeLoad {
 }
 
 impl LoadHistory {
-    /// Puts another one of the same steps to it.
+    /// Adds another history with the same steps to this one.
     pub fn add(&mut self, other: &Self) {
         if self.steps.len() < other.steps.len() {
             self.steps.resize(other.steps.len(), Usage::default());
@@ -203,7 +204,7 @@ impl LoadHistory {
 }
 
 impl Loads {
-    /// Every task that was told of.
+    /// Returns the usage of all reported tasks.
     pub fn tasks(&self) -> impl Iterator<Item = &TaskLoad> {
         self.nodes.values().flat_map(|node| &node.tasks)
     }

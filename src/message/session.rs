@@ -10,56 +10,60 @@ use crate::state::command::TaskReport;
 use crate::state::node::NodeDescription;
 use crate::state::volume::TransferReport;
 
-/// From the agent.
+/// A message from the agent to the leader.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum ToManager {
-    /// First on every session: who I am, and the newest assignment in force here.
+    /// The first message of every session: the node's description and its latest applied
+    /// assignment.
     Hello {
         addr: String,
         description: NodeDescription,
         applied: Stamp,
-        /// It knows that it runs with a copy of the node's disk, and only says that it is there.
+        /// Whether the sender knows that it is a clone of the node and is only reporting its
+        /// presence.
         #[serde(default)]
         is_twin: bool,
     },
-    /// Nothing new; I am alive.
+    /// Shows that the agent is alive.
     Heartbeat,
     Reports(Vec<TaskReport>),
-    /// This assignment's tables (balancing, names) are in force here.
+    /// The node has applied this assignment's load balancing and DNS tables.
     Applied(Stamp),
     Described(NodeDescription),
-    /// Tasks of strict services are here: they go on while this is answered. Holds when it was sent,
-    /// on the node's own clock.
+    /// Requests a lease for the node's strict tasks, which keep running only while these requests
+    /// are granted. Carries the send time on the node's own clock.
     MayRun(u64),
-    /// What time is it there? Here it is that. Sent to managers that know it: `Assignment::level` tells.
+    /// Requests the leader's time, and carries the node's. Sent only if `Assignment::level` shows
+    /// that managers support it.
     AskTime(Timestamp),
-    /// Somebody waits here for these services, which have no task. Said again while they do. Only services that
-    /// may sleep are called, and where one is all managers know this.
+    /// Clients on this node are waiting for these services, which have no task. Repeated while they
+    /// wait. Only services that can scale to zero are reported, and if one exists, all managers
+    /// support this message.
     Called(BTreeSet<ServiceId>),
     /// The progress of a volume that this node receives.
     Transfer(TransferReport),
 }
 
-/// From the leader.
+/// A message from the leader to the agent.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum ToAgent {
-    /// I do not lead; try there.
+    /// This manager is not the leader; connect to `leader` instead.
     Redirect {
         leader: Option<ManagerAddr>,
     },
     Assign(Box<Assignment>),
-    /// Nothing new; I still lead.
+    /// Shows that the sender is still the leader.
     Heartbeat,
-    /// This node is no (longer a) part of the cluster.
+    /// This node is not part of the cluster.
     Removed,
-    /// The answer to `MayRun`: this node has not been given up.
+    /// Grants a `MayRun` request: this node has not been declared down.
     MayRun(u64),
-    /// Another machine is this node, at that address: yours runs with a copy of its disk. Sent to those that say
-    /// which start of theirs it is.
+    /// The recipient is a clone of the node at the address `of`. Sent only to agents that report a
+    /// start ID.
     Twin {
         of: String,
     },
-    /// The answer to `AskTime`.
+    /// The response to `AskTime`.
     Time {
         asked: Timestamp,
         now: Timestamp,
