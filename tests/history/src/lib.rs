@@ -1,10 +1,11 @@
-//! Whether what clients saw of a register is linearizable: whether one order of their operations explains
-//! it, in which each takes effect at one moment between its beginning and its end.
+//! A linearizability checker for a register. A history is linearizable if its operations can be
+//! ordered so that each takes effect at one instant between its invocation and its response.
 //!
-//! The search is that of Wing and Gong, with Lowe's memory of the configurations that it has been in. It knows
-//! of registers that whoever changes nothing can come as soon as it fits, that a value can only be left for
-//! good by the last who saw it, and when the way back need not be kept (`search.rs`). So it is quick, also
-//! where the answer is no, if each value is written once. Where few values come again and again it may take long.
+//! The search is Wing and Gong's, with Lowe's memoization of visited configurations. It adds three
+//! optimizations for registers (`search.rs`): a read-only operation is placed as soon as it fits, a
+//! value is overwritten for good only after its last reader, and backtracking state is dropped when
+//! it cannot be needed. If each value is written once, the check is fast even when it fails. With a
+//! few values that repeat, it may take long.
 
 mod search;
 mod settle;
@@ -17,14 +18,14 @@ use search::Search;
 
 pub use unexplained::Unexplained;
 
-/// What a client asked of the register, and what it heard.
+/// A client's request and its result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Act {
     Write(u64),
     /// `None` before anything was written.
     Read(Option<u64>),
-    /// Writes `to` if the register holds `from`; `done` says whether it did. It means nothing where nobody
-    /// heard of the end.
+    /// Compare-and-swap: writes `to` if the register holds `from`. `done` is the result, and is
+    /// meaningless if the outcome is unknown.
     Replace {
         from: u64,
         to: u64,
@@ -32,22 +33,22 @@ pub enum Act {
     },
 }
 
-/// Something that a client did. Times are of any clock that all clients share; operations that touch in
-/// time may have come in either order.
+/// One client operation. Times come from any clock that all clients share. Operations that touch in
+/// time may be ordered either way.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Operation {
-    /// Only for messages: a client may do several things at once.
+    /// Used only in messages. A client may have several operations in flight.
     pub client: u64,
     pub began: u64,
-    /// `None`: nobody heard how it ended, so it may take effect at any later time, or never.
+    /// `None` if the outcome is unknown: the operation may take effect at any later time, or never.
     pub ended: Option<u64>,
     pub act: Act,
 }
 
-/// Looks for an order that explains all operations on one register, which is empty at first.
+/// Checks that the operations on one initially empty register are linearizable.
 ///
 /// # Errors
-/// Names operations that no order explains, of those in the order that gets furthest.
+/// Returns the operations that cannot be linearized, taken from the order that gets furthest.
 pub fn check(register: &[Operation]) -> Result<(), Unexplained> {
     let (steps, values) = step::steps(&settle::settled(register));
     let search = Search::new(steps, values.len());

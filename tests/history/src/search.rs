@@ -1,4 +1,4 @@
-//! The search for an order of all operations.
+//! The backtracking search for a linearization.
 
 use std::collections::HashSet;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -7,24 +7,25 @@ use crate::step::{NOTHING, Needs, Step};
 use crate::timeline::Timeline;
 use crate::value::Value;
 
-/// So many configurations are remembered. Then they are forgotten, which costs time and changes no answer.
+/// Maximum number of memoized configurations. The cache is then cleared, which costs time but does
+/// not change the result.
 const REMEMBERED: usize = 1 << 20;
 
-/// An order as far as it goes, and what has no place in it yet.
+/// A partial linearization and the operations that are not placed yet.
 #[derive(Debug)]
 pub(crate) struct Search {
     steps: Vec<Step>,
     values: Vec<Value>,
-    /// By value, whether any operation asks for it.
+    /// For each value, whether any operation depends on it.
     known: Vec<bool>,
     timeline: Timeline,
-    /// The value that the register holds at the end of the order.
+    /// The register's value at the end of the partial order.
     held: usize,
-    /// Operations that must have a place and have none.
+    /// Number of completed operations that are not placed yet.
     missing: i64,
-    /// The end of the order, as far as there is a way back.
+    /// The tail of the partial order that can still be backtracked.
     order: Vec<Placed>,
-    /// Stands for the set of all that have a place: the exclusive sum of their marks.
+    /// A hash of the set of placed operations: the XOR of their marks.
     sum: u128,
     marks: Vec<u128>,
     seen: HashSet<(u128, usize)>,
@@ -34,27 +35,27 @@ pub(crate) struct Search {
 #[derive(Debug, Clone, Copy)]
 struct Placed {
     operation: usize,
-    /// What the register held before it.
+    /// The register's value before this operation.
     before: usize,
 }
 
-/// Where an order cannot go on.
+/// The point at which a partial order cannot be extended.
 #[derive(Debug, Default)]
 pub(crate) struct DeadEnd {
-    /// The place in time of the first end that it does not reach.
+    /// The timeline position of the first response that the order does not reach.
     reached: usize,
     pub(crate) held: usize,
-    /// The one that ended there, and those that stand in its way.
+    /// The operation with that response, followed by those that block it.
     pub(crate) operations: Vec<usize>,
 }
 
-/// When an operation's turn to be tried comes: those that must have happened first, by their beginning.
+/// The order in which operations are tried: completed ones first, then by invocation time.
 type Turn = (bool, usize);
 
 const FIRST: Turn = (false, 0);
 
 impl Search {
-    /// `values` is the count of different ones.
+    /// `values` is the number of distinct values.
     pub(crate) fn new(steps: Vec<Step>, values: usize) -> Self {
         let mut known = vec![false; values];
         for step in &steps {
@@ -107,7 +108,8 @@ impl Search {
         Ok(())
     }
 
-    /// Who changes nothing comes as soon as it fits: whatever follows would follow without it too.
+    /// Places every read-only operation that fits. This is safe, because it does not affect what
+    /// can follow.
     fn place_observers(&mut self) {
         while let Some(operation) = self.next_observer() {
             self.place(operation);
@@ -121,7 +123,7 @@ impl Search {
         })
     }
 
-    /// The next operation to try that changes the register.
+    /// Returns the next operation to try that changes the register.
     fn next_change(&self, tried: Turn) -> Option<usize> {
         self.timeline
             .free()
@@ -137,8 +139,9 @@ impl Search {
         )
     }
 
-    /// Whether it is a write that need not have happened, and an earlier one can do the same: bring the same
-    /// value, or another that nobody asks for either. Then trying that one is enough.
+    /// Returns whether this is a write with an unknown outcome for which an equivalent earlier one
+    /// exists: one that writes the same value, or another value on which no operation depends.
+    /// Trying the earlier one is enough.
     fn has_double(&self, operation: usize) -> bool {
         let kind = |one: usize| {
             let step = &self.steps[one];
@@ -151,14 +154,15 @@ impl Search {
         own.0 && earlier.any(|one| kind(one) == own)
     }
 
-    /// Whether a change fits here, and does not end for good a value that others must find.
+    /// Returns whether a change fits here without permanently overwriting a value that other
+    /// operations must read.
     fn may_follow(&self, operation: usize) -> bool {
         let step = &self.steps[operation];
         let Some(value) = step.brings.filter(|_| step.fits(self.held)) else {
             return false;
         };
         let held = &self.values[self.held];
-        // All that it could do is to end a value that others must not find.
+        // Its only use would be to overwrite a value that another operation must not find.
         if step.is_open() && !self.values[value].is_asked_for() && held.refused == 0 {
             return false;
         }
@@ -175,7 +179,8 @@ impl Search {
         self.held = self.steps[operation].brings.unwrap_or(before);
     }
 
-    /// Takes back the last change and what came after it; `None` if there is no way back.
+    /// Undoes the last change and everything after it. Returns `None` if there is nothing to
+    /// backtrack.
     fn take_back(&mut self) -> Option<usize> {
         while let Some(Placed { operation, before }) = self.order.pop() {
             self.timeline.put_back(operation);
@@ -189,7 +194,7 @@ impl Search {
         None
     }
 
-    /// Adds an operation to those that have no place, or takes it from them.
+    /// Adds an operation to the counts of unplaced operations, or removes it.
     fn count(&mut self, operation: usize, by: i64) {
         let step = self.steps[operation];
         if let Some(value) = step.brings {
@@ -222,13 +227,14 @@ impl Search {
         self.seen.insert((self.sum, self.held))
     }
 
-    /// Whether no other order of what has a place could be continued if this one cannot, so that the way back
-    /// need not be kept.
+    /// Returns whether no other order of the placed operations can be extended if this one cannot,
+    /// so that the backtracking state can be dropped.
     ///
-    /// Take any order that explains everything, and out of it what has a place here. The others still find what
-    /// they found, if nobody asks for a value that was there since the way back began: theirs are from each other.
-    /// Only who must not find a value may miss a write that ended it. For that, the write must have come after
-    /// one that brings such a value, which then began before the write had ended.
+    /// Take any complete linearization and remove the operations that are placed here. If none of
+    /// the rest depends on a value held since the last such point, they still read what they read
+    /// before, because their values come from each other. Only an operation that must not find a
+    /// value could lose the write that overwrote it. That write must then have followed one that
+    /// wrote such a value, which therefore began before the write ended.
     fn is_as_good_as_any(&self) -> bool {
         let is_past = |value: usize| {
             let value = &self.values[value];
@@ -253,7 +259,7 @@ impl Search {
             .any(|one| self.steps[one].brings.is_some_and(is_in_the_way))
     }
 
-    /// Remembers why it does not go on here, if no order went further.
+    /// Records why the order cannot be extended here, unless another order got further.
     fn note_dead_end(&mut self) {
         let Some(blocked) = self.timeline.first_ended() else {
             return;
@@ -262,7 +268,8 @@ impl Search {
         if reached <= self.furthest.reached {
             return;
         }
-        // Somebody could help it, but for those who must find the value that is there now.
+        // Check whether a write could unblock it, were it not for operations that must read the
+        // current value.
         let is_kept = self.timeline.free().any(|one| {
             let step = &self.steps[one];
             let helps = |value| one == blocked || self.steps[blocked].fits(value);
@@ -284,7 +291,7 @@ impl Search {
     }
 }
 
-/// Two hashes that no two sets of operations are to be expected to agree in.
+/// Returns a 128-bit hash, wide enough that two sets of operations are unlikely to collide.
 fn mark(operation: usize) -> u128 {
     let half = |salt: u64| {
         let mut hasher = DefaultHasher::new();

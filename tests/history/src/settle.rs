@@ -1,11 +1,12 @@
-//! What became of operations whose end nobody heard, where others saw it.
+//! Infers the outcome of operations without a response from what other operations observed.
 
 use std::collections::BTreeMap;
 
 use crate::{Act, Operation};
 
-/// The same operations. Where a value was seen that only one can have brought, that one did, and before the
-/// answer that shows it: so it is as good as heard of, and the search has less to try.
+/// Returns the history with inferred outcomes. If an observed value has only one possible writer,
+/// that write took effect before the response that showed the value. Treating it as completed
+/// shrinks the search.
 pub(crate) fn settled(register: &[Operation]) -> Vec<Operation> {
     let mut settled = register.to_vec();
     let mut bringers: BTreeMap<u64, usize> = BTreeMap::new();
@@ -18,7 +19,7 @@ pub(crate) fn settled(register: &[Operation]) -> Vec<Operation> {
             note(&mut seen, value, ended);
         }
     }
-    // Each that is settled may show the value of another.
+    // Each resolved compare-and-swap may reveal another operation's value.
     loop {
         let mut found = false;
         for operation in settled.iter_mut().filter(|one| one.ended.is_none()) {
@@ -40,13 +41,13 @@ pub(crate) fn settled(register: &[Operation]) -> Vec<Operation> {
     }
 }
 
-/// Keeps the earliest end of an answer that shows a value.
+/// Keeps the time of the earliest response that shows a value.
 fn note(seen: &mut BTreeMap<u64, u64>, value: u64, ended: u64) {
     let earliest = seen.entry(value).or_insert(ended);
     *earliest = ended.min(*earliest);
 }
 
-/// The value that an operation has written, or may have.
+/// Returns the value that an operation wrote, or may have written.
 fn brought(operation: &Operation) -> Option<u64> {
     match operation.act {
         Act::Write(value) => Some(value),
@@ -55,7 +56,7 @@ fn brought(operation: &Operation) -> Option<u64> {
     }
 }
 
-/// The value that was there, as the answer says.
+/// Returns the register's value that the operation's response shows.
 fn shown(operation: &Operation) -> Option<u64> {
     match operation.act {
         Act::Read(value) => value,

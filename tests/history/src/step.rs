@@ -1,13 +1,14 @@
-//! Operations as the search sees them: what each needs of the register, and what it leaves there.
+//! The search's view of an operation: its precondition on the register and the value that it
+//! writes.
 
 use std::collections::BTreeMap;
 
 use crate::{Act, Operation};
 
-/// The number of what the register holds at first.
+/// The number of the register's initial, empty value.
 pub(crate) const NOTHING: usize = 0;
 
-/// An operation. Values are numbered.
+/// An operation, with its values replaced by numbers.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Step {
     pub(crate) began: u64,
@@ -26,7 +27,7 @@ pub(crate) enum Needs {
 }
 
 impl Step {
-    /// Whether it need not have happened.
+    /// Returns whether the outcome is unknown, so that the operation need not have happened.
     pub(crate) const fn is_open(&self) -> bool {
         self.ended.is_none()
     }
@@ -40,7 +41,7 @@ impl Step {
     }
 }
 
-/// The operations as steps, in the same order, and what the numbers of values stand for.
+/// Converts operations to steps, in the same order. Also returns the value for each number.
 pub(crate) fn steps(register: &[Operation]) -> (Vec<Step>, Vec<Option<u64>>) {
     let mut values = vec![None];
     let mut numbers = BTreeMap::new();

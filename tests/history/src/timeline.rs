@@ -1,24 +1,24 @@
-//! Beginnings and ends of the operations that have no place in the order yet, by time.
+//! The invocations and responses of the unplaced operations, in time order.
 
 use std::iter::successors;
 
 use crate::step::Step;
 
-/// A list from which operations are taken, and put back in the reverse order. A place in it is a number
-/// that never changes, larger for what came later.
+/// A doubly linked list from which operations are removed, and restored in reverse order. Positions
+/// are stable, and increase with time.
 #[derive(Debug)]
 pub(crate) struct Timeline {
     events: Vec<Event>,
     next: Vec<usize>,
     previous: Vec<usize>,
-    /// Places by operation.
+    /// The position of each operation's invocation and response.
     began: Vec<usize>,
     ended: Vec<Option<usize>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Event {
-    /// Before the first and after the last.
+    /// The sentinel before the first and after the last event.
     Edge,
     Began(usize),
     Ended(usize),
@@ -30,7 +30,7 @@ impl Timeline {
     pub(crate) fn new(steps: &[Step]) -> Self {
         let mut timed = Vec::new();
         for (operation, step) in steps.iter().enumerate() {
-            // Nobody heard what it read.
+            // A read with an unknown result constrains nothing.
             if step.is_open() && step.brings.is_none() {
                 continue;
             }
@@ -39,7 +39,7 @@ impl Timeline {
                 timed.push((ended.max(step.began), true, Event::Ended(operation)));
             }
         }
-        // Of what is told with the same time the beginnings come first, so that either order is possible.
+        // At equal times invocations sort first, so that either order is possible.
         timed.sort_by_key(|(time, is_end, _)| (*time, *is_end));
         let mut events = vec![Event::Edge];
         events.extend(timed.into_iter().map(|(_, _, event)| event));
@@ -64,17 +64,17 @@ impl Timeline {
         }
     }
 
-    /// Where an operation began.
+    /// Returns the position of an operation's invocation.
     pub(crate) fn began(&self, operation: usize) -> usize {
         self.began[operation]
     }
 
-    /// Where it ended; after everything if nobody heard of that.
+    /// Returns the position of an operation's response, or `usize::MAX` if it has none.
     pub(crate) fn ended(&self, operation: usize) -> usize {
         self.ended[operation].unwrap_or(usize::MAX)
     }
 
-    /// Those that may come next: they began before any other ended.
+    /// Returns the operations that may come next: those invoked before any other's response.
     pub(crate) fn free(&self) -> impl Iterator<Item = usize> {
         self.places()
             .map_while(move |place| match self.events[place] {
@@ -83,7 +83,7 @@ impl Timeline {
             })
     }
 
-    /// Those that began before a place.
+    /// Returns the operations invoked before the position `end`.
     pub(crate) fn begun_before(&self, end: usize) -> impl Iterator<Item = usize> {
         self.places()
             .take_while(move |place| *place < end)
@@ -93,7 +93,7 @@ impl Timeline {
             })
     }
 
-    /// The one that ended first.
+    /// Returns the operation with the earliest response.
     pub(crate) fn first_ended(&self) -> Option<usize> {
         self.places().find_map(|place| match self.events[place] {
             Event::Ended(operation) => Some(operation),
@@ -126,7 +126,7 @@ impl Timeline {
         self.previous[next] = previous;
     }
 
-    /// Between those that were its neighbours when it was taken.
+    /// Reinserts a position between the neighbours that it had when it was removed.
     fn link(&mut self, place: usize) {
         let (previous, next) = (self.previous[place], self.next[place]);
         self.next[previous] = place;

@@ -1,19 +1,19 @@
-//! What is said of a history that no order explains.
+//! The error for a history that is not linearizable.
 
 use std::error::Error;
 use std::fmt::{self, Display, Formatter};
 
 use crate::{Act, Operation};
 
-/// So many operations are named in a message.
+/// Maximum number of operations listed in a message.
 const NAMED: usize = 8;
 
-/// Operations that no order explains together.
+/// Operations that cannot be linearized together.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Unexplained {
-    /// What the register holds when they are due, in the order that gets furthest.
+    /// The register's value at that point, in the order that gets furthest.
     pub held: Option<u64>,
-    /// The first can have no place; the others are in its way.
+    /// The first operation cannot be placed, and the others block it.
     pub operations: Vec<Operation>,
 }
 

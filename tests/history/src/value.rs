@@ -1,17 +1,18 @@
-//! Who is still concerned with a value of the register.
+//! Counts the unplaced operations that depend on each value.
 
-/// How many operations that have no place yet have to do with a value.
+/// The number of unplaced operations that involve one value.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Value {
-    /// Write it, or may.
+    /// Operations that write it, or may.
     pub(crate) brought: i64,
-    /// Must find it there.
+    /// Operations that must find it.
     pub(crate) needed: i64,
-    /// Those of them that replace it.
+    /// Those of the `needed` operations that replace it.
     pub(crate) replaced: i64,
-    /// Must find another.
+    /// Operations that must find another value.
     pub(crate) refused: i64,
-    /// Need not have happened, but may have replaced it by a value that somebody asks for.
+    /// Operations with an unknown outcome that may have replaced it by a value on which another
+    /// depends.
     pub(crate) perhaps_replaced: i64,
 }
 
@@ -20,7 +21,8 @@ impl Value {
         self.needed + self.refused + self.perhaps_replaced > 0
     }
 
-    /// Whether the register may come to hold it and somebody then rely on a mere write to end that.
+    /// Returns whether the register may yet hold this value, with an operation then relying on a
+    /// plain write to overwrite it.
     pub(crate) const fn may_be_in_the_way(&self) -> bool {
         self.refused > 0 && self.brought > self.replaced
     }

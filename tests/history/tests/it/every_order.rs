@@ -1,8 +1,8 @@
-//! The truth about small histories, by trying every order.
+//! A brute-force reference checker for small histories.
 
 use history::{Act, Operation};
 
-/// Whether an order explains `left` on a register that holds `held`.
+/// Returns whether `left` is linearizable on a register that holds `held`.
 pub(crate) fn explains(held: Option<u64>, left: &[Operation]) -> bool {
     if left.iter().all(|one| one.ended.is_none()) {
         return true;
@@ -22,8 +22,8 @@ pub(crate) fn explains(held: Option<u64>, left: &[Operation]) -> bool {
     })
 }
 
-/// What the register holds after an operation; `None` if its answer would have been another, or if it
-/// might as well not have happened.
+/// Returns the register's value after an operation. `None` if its result would have been different,
+/// or if it is equivalent to not happening.
 fn after(held: Option<u64>, operation: &Operation) -> Option<Option<u64>> {
     let is_heard = operation.ended.is_some();
     match operation.act {

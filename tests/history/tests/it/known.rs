@@ -1,9 +1,9 @@
-//! Histories that are told in textbooks, and what clients of ours can meet.
+//! Textbook histories, and cases that swarmr's clients can encounter.
 
 use history::Act::{Read, Write};
 use history::{Act, Operation, check};
 
-/// An operation from `began` to `ended`, by a client who is called after its beginning.
+/// Builds a completed operation. Its client is numbered after its start time.
 fn heard(began: u64, ended: u64, act: Act) -> Operation {
     Operation {
         client: began,
@@ -31,27 +31,27 @@ fn what_one_order_explains_is_good() {
     let good: &[&[Operation]] = &[
         &[],
         &[heard(1, 2, Read(None)), heard(3, 4, Write(1))],
-        // Whoever reads while somebody writes finds the one or the other.
+        // A read concurrent with a write sees either value.
         &[
             heard(1, 2, Write(1)),
             heard(3, 9, Write(2)),
             heard(4, 5, Read(Some(1))),
             heard(6, 7, Read(Some(2))),
         ],
-        // The later of two writes need not be the one that began later.
+        // Concurrent writes may take effect in either order.
         &[
             heard(1, 9, Write(1)),
             heard(2, 8, Write(2)),
             heard(10, 11, Read(Some(1))),
         ],
-        // Two see the same version, and one of them is too late.
+        // Two clients swap from the same version, and one of them fails.
         &[
             heard(1, 2, Write(1)),
             heard(3, 6, replace(1, 2, true)),
             heard(4, 5, replace(1, 3, false)),
             heard(7, 8, Read(Some(2))),
         ],
-        // Nobody heard of a write that takes effect much later.
+        // A write without a response takes effect much later.
         &[
             unheard(1, Write(1)),
             heard(2, 3, Read(None)),
@@ -59,13 +59,13 @@ fn what_one_order_explains_is_good() {
             heard(6, 7, Read(Some(2))),
             heard(8, 9, Read(Some(1))),
         ],
-        // Only a write that nobody heard of explains the refusal.
+        // Only the swap without a response explains the failed one.
         &[
             heard(1, 2, Write(1)),
             unheard(3, replace(1, 2, false)),
             heard(4, 5, replace(1, 3, false)),
         ],
-        // They touch, so either may have been first.
+        // The operations touch in time, so either may have been first.
         &[heard(1, 2, Write(1)), heard(2, 3, Read(None))],
         // The same value is written twice.
         &[
@@ -87,7 +87,7 @@ fn what_no_order_explains_is_named() {
             &[heard(1, 2, Read(Some(7)))],
             "held nothing: client 1 read 7 (from 1 to 2)",
         ),
-        // An old value after a new one.
+        // A stale read after a newer write.
         (
             &[
                 heard(1, 2, Write(1)),
@@ -96,7 +96,7 @@ fn what_no_order_explains_is_named() {
             ],
             "held 1: client 3 wrote 2 (from 3 to 4); client 5 read 1 (from 5 to 6)",
         ),
-        // The new value was there, and then the old one again.
+        // A read sees the new value, and a later read the old one.
         (
             &[
                 heard(1, 2, Write(1)),
@@ -111,7 +111,7 @@ fn what_no_order_explains_is_named() {
             &[heard(1, 2, Write(1)), heard(3, 4, Read(None))],
             "client 1 wrote 1 (from 1 to 2); client 3 read nothing (from 3 to 4)",
         ),
-        // Two replaced the same version.
+        // Two swaps from the same version both succeed.
         (
             &[
                 heard(1, 2, Write(1)),
@@ -120,12 +120,12 @@ fn what_no_order_explains_is_named() {
             ],
             "client 4 replaced 1 by 3 (from 4 to 5); client 3 replaced 1 by 2 (from 3 to 6)",
         ),
-        // Refused, though nothing had changed.
+        // A swap fails although the value had not changed.
         (
             &[heard(1, 2, Write(1)), heard(3, 4, replace(1, 2, false))],
             "held 1: client 3 could not replace 1 by 2 (from 3 to 4)",
         ),
-        // What was seen of a write whose end nobody heard has happened, and happens once.
+        // A write without a response was observed, so it took effect, and only once.
         (
             &[
                 heard(1, 2, Write(1)),

@@ -1,32 +1,33 @@
-//! Histories of clients that use a real register at the same time.
+//! Generates histories of concurrent clients on a real register.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use history::{Act, Operation};
 
-/// Who takes part, and what may happen.
+/// The parameters of a generated history.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Setting {
     pub(crate) clients: u64,
-    /// Of what clients change, so many of 8 are plain writes; the others replace what they saw last.
+    /// How many of 8 changes are plain writes. The others swap from the value that the client last
+    /// saw.
     pub(crate) writes: u64,
-    /// Whether each value is written once; else there are three.
+    /// Whether each value is written only once. Otherwise there are three values.
     pub(crate) distinct: bool,
-    /// One of so many messages is lost.
+    /// One in this many messages is lost.
     pub(crate) lost: u64,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
 struct Client {
-    /// Its operation's place in the history.
+    /// The position in the history of the client's pending operation.
     asks: Option<usize>,
     has_answer: bool,
     saw: Option<u64>,
 }
 
-/// Plays a history. Each number says whose turn it is and what happens then: a client asks, or what it
-/// asked takes effect, or it hears of that.
+/// Generates a history. Each number on the tape selects a client and advances it: it sends a
+/// request, the request takes effect, or it receives the response.
 pub(crate) fn made(setting: Setting, tape: &[u32]) -> Vec<Operation> {
     let mut register = None;
     let mut clients: BTreeMap<u64, Client> = BTreeMap::new();
@@ -66,7 +67,7 @@ pub(crate) fn made(setting: Setting, tape: &[u32]) -> Vec<Operation> {
                 history[place].act = take_effect(&mut register, history[place].act);
             }
         }
-        // What was lost may turn up, long after its client gave it up.
+        // A lost request may take effect long after its client timed out.
         if dice.below(4) == 0
             && let Some(place) = astray.pop()
         {
@@ -93,7 +94,7 @@ fn asked(setting: Setting, time: u64, saw: Option<u64>, dice: &mut Dice) -> Act 
     }
 }
 
-/// Does to the register what was asked, and returns it with the answer.
+/// Applies a request to the register and returns it with its result.
 fn take_effect(register: &mut Option<u64>, act: Act) -> Act {
     match act {
         Act::Write(value) => {
@@ -111,7 +112,8 @@ fn take_effect(register: &mut Option<u64>, act: Act) -> Act {
     }
 }
 
-/// Gives one answer of a history as it was not, if there is any. `which` and `by` choose it and what it says.
+/// Falsifies one response, if the history has any. `which` selects the response and `by` its new
+/// value.
 pub(crate) fn falsified(history: &[Operation], which: usize, by: usize) -> Option<Vec<Operation>> {
     let is_answer = |one: &Operation| one.ended.is_some() && !matches!(one.act, Act::Write(_));
     let answers: Vec<usize> = (0..history.len())
@@ -138,7 +140,7 @@ fn value(operation: &Operation) -> Option<u64> {
     }
 }
 
-/// Numbers to play a history by, the same for the same seed.
+/// Returns a deterministic random tape for `seed`.
 pub(crate) fn tape(seed: usize, length: usize) -> Vec<u32> {
     let number = |place: usize| {
         let mut hasher = DefaultHasher::new();
@@ -148,7 +150,7 @@ pub(crate) fn tape(seed: usize, length: usize) -> Vec<u32> {
     (0..length).map(number).collect()
 }
 
-/// Several small numbers from one large one.
+/// Extracts several small numbers from one large one.
 struct Dice(u64);
 
 impl Dice {

@@ -1,4 +1,4 @@
-//! What the judge of histories says of those whose truth is known.
+//! Tests the checker on histories whose verdict is known.
 
 mod every_order;
 mod known;

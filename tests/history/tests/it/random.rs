@@ -1,4 +1,4 @@
-//! Histories that are made at random.
+//! Tests the checker on random histories.
 
 use std::ops::Range;
 
