@@ -1,4 +1,4 @@
-//! What nodes say to each other, protocol by protocol.
+//! Golden samples of the messages between nodes, by protocol.
 
 use std::net::Ipv4Addr;
 

@@ -1,5 +1,6 @@
-//! What is written to disks and said to other nodes, held against what each release wrote and understands:
-//! `tests/golden` tells how. What a crate or module keeps to itself is held in its own tests.
+//! Checks stored and transmitted formats against what each release wrote and understands;
+//! `tests/golden` explains how. Formats that are private to a crate or module are checked in its
+//! own tests.
 
 mod later;
 mod messages;
@@ -20,7 +21,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use swarmr::state::codec;
 
-/// Holds a value whose bytes the state's codec makes.
+/// Checks a value that is encoded with the state's codec.
 fn hold<T: Serialize + DeserializeOwned>(group: &mut Group, name: &str, value: &T) {
     let again = |bytes: &[u8]| -> anyhow::Result<Vec<u8>> {
         let value: T = codec::decode(bytes)?;
@@ -29,7 +30,7 @@ fn hold<T: Serialize + DeserializeOwned>(group: &mut Group, name: &str, value: &
     group.hold(name, codec::encode(value).unwrap(), again);
 }
 
-/// The same of an enum, of which no variant may be missing.
+/// Checks the values of an enum, and that every variant has a sample.
 fn hold_all<T: Serialize + DeserializeOwned + Debug>(
     group: &mut Group,
     (code, name): (&str, &str),
@@ -55,7 +56,7 @@ fn variant(value: &impl Debug) -> String {
     first_word(&format!("{value:?}"))
 }
 
-/// The variants of an enum, as its code lists them.
+/// Returns an enum's variants by parsing its source.
 fn variants(code: &str, name: &str) -> BTreeSet<String> {
     let code = Path::new(env!("CARGO_MANIFEST_DIR")).join("src").join(code);
     let code = fs::read_to_string(code).unwrap();

@@ -1,5 +1,5 @@
-//! A cluster with something of everything. What is here stays as it is, for releases have it too: more comes
-//! at the end.
+//! A sample cluster with every kind of object. Releases have golden copies of it, so do not change
+//! existing samples; add new ones at the end.
 
 use std::net::Ipv4Addr;
 
@@ -88,7 +88,7 @@ pub(super) fn add_node(number: u8, role: Role) -> AddNode {
     }
 }
 
-/// Who asked for that operation.
+/// Returns the origin of a client's operation.
 pub(super) fn origin(operation: u128) -> Origin {
     Origin {
         operation: OperationId::from_bits(operation),
@@ -171,7 +171,7 @@ pub(super) fn authority(name: &str) -> Authority {
     }
 }
 
-/// Operations that make a cluster with something of everything, one upon the other.
+/// Returns a sequence of operations that builds a cluster with every kind of object.
 pub(super) fn story() -> Vec<Op> {
     let pool: Subnet = "10.0.0.0/16".parse().unwrap();
     vec![

@@ -1,4 +1,4 @@
-//! What is made of the operations: snapshots, what nodes are told, backups.
+//! Golden samples of the data that is derived from operations: snapshots, assignments and backups.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use swarmr::state::{Command, Op, Origin, Reply, State};
 use super::hold;
 use super::samples::{config, node, origin, story};
 
-/// A cluster with something of everything.
+/// Builds a cluster with every kind of object.
 fn state() -> State {
     let mut state = State::default();
     let mut apply = |op, origin: Option<Origin>| {
@@ -31,7 +31,7 @@ fn state() -> State {
             assert_eq!(skipped, 0, "{said}");
         }
     }
-    // What somebody asks for leaves a record, also where it is refused.
+    // A client's request leaves an audit record even if it is rejected.
     for operation in [1, 2] {
         let create = Op::CreateConfig {
             id: ConfigId::from_bits(8 + operation),
@@ -43,7 +43,7 @@ fn state() -> State {
     state
 }
 
-/// What that node is told.
+/// Returns a node's assignment.
 pub(super) fn assignment(of: u128) -> Assignment {
     let stamp = Stamp {
         term: 3,

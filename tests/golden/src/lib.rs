@@ -1,14 +1,15 @@
-//! Samples of everything that is written to disks or said to other nodes, as each release has them.
+//! Golden samples of every stored or transmitted format, for each release.
 //!
-//! `formats/next` holds what this tree writes. The other folders are releases' (`releases` names their
-//! commits) and never change. A [`Group`] is one file in each of them, with a sample on each line: its name,
-//! and its bytes in hexadecimal digits. Held against each other are:
+//! `formats/next` holds what this tree writes. The other directories belong to releases (`releases`
+//! names their commits) and never change. A [`Group`] is one file in each directory, with one
+//! sample per line: its name and its bytes in hexadecimal. Two things are checked:
 //!
-//! - what a release wrote, read today: it must mean the same;
-//! - what is written today for the same sample: a release must be able to read it and lose nothing. What is
-//!   new needs a sample of its own, and a level (`src/state/level.rs`) or version that keeps it from older nodes.
+//! - What a release wrote must mean the same when this tree reads it.
+//! - What this tree writes for the same sample must be readable by that release without loss.
+//!   Anything new needs its own sample, and a level (`src/state/level.rs`) or version that keeps it
+//!   from older nodes.
 //!
-//! `SWARMR_BLESS=1 cargo test release` writes `next` anew.
+//! `SWARMR_BLESS=1 cargo test release` regenerates `next`.
 
 mod tree;
 
@@ -20,14 +21,15 @@ use tree::Tree;
 
 const NEXT: &str = "next";
 
-/// What tells whether an older release understands bytes.
+/// The rule that decides whether an older release understands an encoding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Form {
-    /// Only the very same ones.
+    /// The bytes must be identical.
     Exact,
-    /// A version byte and MessagePack with named fields: also with more fields, if they say nothing.
+    /// A version byte and MessagePack with named fields. Additional fields are allowed if they are
+    /// empty or zero.
     Named,
-    /// The same in JSON.
+    /// Like `Named`, in JSON.
     Json,
 }
 
@@ -44,7 +46,7 @@ pub struct Group {
 type Samples = BTreeMap<String, Vec<u8>>;
 
 impl Group {
-    /// Reads what each release has of it.
+    /// Loads each release's samples of the group.
     #[must_use]
     pub fn open(name: &'static str, form: Form) -> Self {
         let folders = fs::read_dir(formats()).into_iter().flatten().flatten();
@@ -62,7 +64,8 @@ impl Group {
         }
     }
 
-    /// Holds a sample as it is written today against the releases'. `again` reads bytes and writes them.
+    /// Checks this tree's encoding of a sample against the releases'. `again` decodes and
+    /// re-encodes bytes.
     pub fn hold<E: std::fmt::Display>(
         &mut self,
         sample: &str,
@@ -86,11 +89,11 @@ impl Group {
         assert!(former.is_none(), "{sample} is there twice");
     }
 
-    /// Ends the test when anything differs, or writes `next`.
+    /// Fails the test if anything differs. With `SWARMR_BLESS`, writes `next`.
     ///
     /// # Panics
     ///
-    /// With everything that is not as it should be.
+    /// Panics with a list of all mismatches.
     pub fn finish(mut self) {
         let next = self.releases.remove(NEXT);
         if std::env::var_os("SWARMR_BLESS").is_some() {
@@ -125,7 +128,7 @@ impl Group {
 }
 
 impl Form {
-    /// What somebody who knows only `known` would not understand of `written`.
+    /// Describes what a release that wrote `known` would not understand in `written`.
     fn loss(self, known: &[u8], written: &[u8]) -> Option<String> {
         match self {
             _ if known == written => None,
@@ -151,20 +154,21 @@ impl Form {
     }
 }
 
-/// What all releases, and this tree, have for the samples of a group whose names begin so: also where somebody
-/// begins who looks for bytes that nobody should read.
+/// Returns the samples of a group whose names start with `beginning`, from all releases and this
+/// tree. Fuzzers use them as seeds.
 #[must_use]
 pub fn known(group: &str, beginning: &str) -> Vec<Vec<u8>> {
     let folders = fs::read_dir(formats()).into_iter().flatten().flatten();
     let texts = folders.filter_map(|folder| fs::read_to_string(folder.path().join(group)).ok());
     let all = texts.flat_map(|text| samples(&text));
     let wanted = all.filter(|(name, _)| name.starts_with(beginning));
-    // Folders come in any order, and releases mostly have the same.
+    // Sort and deduplicate, because directories are listed in any order and most releases have the
+    // same samples.
     let known: BTreeSet<Vec<u8>> = wanted.map(|(_, bytes)| bytes).collect();
     known.into_iter().collect()
 }
 
-/// Where the releases' folders are. Beside the samples they have whole files.
+/// Returns the parent of the releases' directories, which hold whole files as well as samples.
 #[must_use]
 pub fn formats() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("formats")

@@ -1,4 +1,4 @@
-//! Any MessagePack, to see what two writings of a value differ in.
+//! A generic MessagePack value, for comparing two encodings.
 
 use std::fmt;
 
@@ -18,7 +18,8 @@ pub(crate) enum Tree {
 }
 
 impl Tree {
-    /// Where this says what another one does not: by the names on the way there.
+    /// Returns the path of the first field in which this value carries information that differs
+    /// from `other`.
     pub(crate) fn beyond(&self, other: &Self) -> Option<String> {
         let within = |name: &str, place: String| match place.is_empty() {
             true => name.to_owned(),
@@ -51,7 +52,7 @@ impl Tree {
         }
     }
 
-    /// Whether a reader that has never heard of it reads the same.
+    /// Returns whether this is an empty or zero value, which a reader can ignore without loss.
     fn says_nothing(&self) -> bool {
         match self {
             Self::Nothing | Self::Truth(false) | Self::Number(0) => true,

@@ -1,46 +1,48 @@
-//! What packets cost on the wire.
+//! Models the size of packets on the wire.
 
-/// What carries the datagrams.
+/// The protocol that carries the datagrams.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Transport {
-    /// Connections that stand as long as they are used.
+    /// QUIC connections, which stay open while they are used.
     Quic,
-    /// Plain UDP (and TCP, for what is sent over it).
+    /// Plain UDP, and TCP for reliable messages.
     Udp,
 }
 
-/// IPv4 and UDP.
+/// Size of the IPv4 and UDP headers.
 const UDP: u64 = 28;
-/// A short header with a 12-byte connection id, a tag, the frame's type and length.
+/// QUIC's overhead: a short header with a 12-byte connection ID, a tag, and the frame's type and
+/// length.
 const QUIC: u64 = 34;
-/// An acknowledgement in a packet that is sent anyway.
+/// Size of an acknowledgement that is piggybacked on another packet.
 const ACK_ALONG: u64 = 6;
-/// One in a packet of its own.
+/// Size of an acknowledgement in its own packet.
 const ACK_ALONE: u64 = UDP + 39;
-/// How long an acknowledgement waits for company: what `quinn` asks for at most where round trips are
-/// shorter than that, whatever `Limits::ack_delay` says.
+/// How long an acknowledgement waits to be piggybacked. This is the most that `quinn` requests on
+/// paths with shorter round trips, regardless of `Limits::ack_delay`.
 const ACK_DELAY: u64 = 25_000;
-/// What the side that dials sends for a connection before anything is said on it, and what the other
-/// side does: certificates both ways, and the search for the largest packet that the path takes. With
-/// IPv4 and UDP. `Doors` measures it, and `tests/handshake.rs` compares.
+/// Bytes that the client and the server send to establish a connection, including both
+/// certificates, path MTU discovery, and IPv4 and UDP headers. `Doors` measures this, and
+/// `tests/handshake.rs` checks it.
 pub const HANDSHAKE_BYTES: [u64; 2] = [5_600, 4_650];
-/// Round trips from the dial to the first datagram: the handshake's, and the word that one is let in.
+/// Round trips from dialling to the first datagram: one for the handshake and one for the admission
+/// message.
 pub const HANDSHAKE_ROUND_TRIPS: u32 = 2;
-/// What is lost of a handshake is sent again after three of the round trips that are assumed
-/// (`Limits::initial_rtt`), then after twice as long.
+/// Delay before a lost handshake packet is first retransmitted: three times `Limits::initial_rtt`.
+/// It doubles after that.
 pub(crate) const FIRST_REPETITION: u64 = 150_000;
-/// How long a dial may take.
+/// Deadline for a dial.
 pub(crate) const DIAL_DEADLINE: u64 = 1_000_000;
-/// What a dial sends before it gives up.
+/// Bytes that a failed dial sends.
 const FAILED_DIAL: u64 = 3 * 1_228;
-/// A connection nobody used for so long is closed.
+/// Idle timeout of a connection.
 const IDLE: u64 = 10_000_000;
-/// A SYN or its refusal.
+/// Size of a kernel probe: a SYN or its reset.
 pub(crate) const KERNEL_PACKET: u64 = 50;
-/// A TCP connection's packets beside what it carries.
+/// Overhead of one TCP connection.
 const TCP: u64 = 7 * 52;
 
-/// One node's connections, and all it has sent.
+/// One node's connections and its total of bytes sent.
 #[derive(Debug, Default)]
 pub(crate) struct Wire {
     pub(crate) sent: u64,
@@ -51,12 +53,12 @@ pub(crate) struct Wire {
 struct Peer {
     node: u32,
     used: u64,
-    /// When the oldest packet came that was not acknowledged yet; 0: none.
+    /// Arrival time of the oldest unacknowledged packet, or 0 if there is none.
     owed: u64,
 }
 
 impl Wire {
-    /// Gives whether a connection had to be made first.
+    /// Accounts for one packet. Returns whether a connection had to be opened first.
     pub(crate) fn send(
         &mut self,
         transport: Transport,
@@ -82,7 +84,7 @@ impl Wire {
         peer.used = now;
         self.sent += ack;
         if opened {
-            // The other side's is charged to the other side.
+            // The server's half of the handshake is charged in `accept`.
             self.sent += if there {
                 HANDSHAKE_BYTES[0]
             } else {
@@ -109,18 +111,18 @@ impl Wire {
         if peer.owed == 0 {
             peer.owed = now.max(1);
         } else {
-            // The second one is acknowledged at once, as is one that has waited long enough.
+            // A second packet is acknowledged immediately, as is one whose delay has expired.
             peer.owed = if now - peer.owed > ACK_DELAY { now } else { 0 };
             self.sent += ACK_ALONE;
         }
     }
 
-    /// Standing connections, before anything is counted.
+    /// Opens a connection without charging for it.
     pub(crate) fn stand(&mut self, to: usize, now: u64) {
         self.peer(to, now);
     }
 
-    /// A new process has no connections.
+    /// Drops all connections, as a restart does.
     pub(crate) fn forget(&mut self) {
         self.peers.clear();
     }

@@ -1,4 +1,4 @@
-//! Randomness that follows from a seed.
+//! A seeded random number generator.
 
 #[derive(Debug, Clone)]
 pub struct Dice(u64);
@@ -13,7 +13,7 @@ impl Dice {
         mix(self.0)
     }
 
-    /// From 0 up to, not including, 1.
+    /// Returns a number in `0.0..1.0`.
     pub fn share(&mut self) -> f64 {
         (self.next() >> 11) as f64 / (1u64 << 53) as f64
     }

@@ -1,4 +1,4 @@
-//! What a real connection costs before anybody says anything on it, over the loopback.
+//! Measures the cost of establishing a real QUIC connection over loopback.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -17,10 +17,10 @@ const CLUSTER: &str = "c1";
 const SERVER: &str = "n2";
 const PATIENCE: Duration = Duration::from_secs(20);
 const ANY_PORT: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
-/// Headers of each packet.
+/// Size of each packet's IP and UDP headers.
 const IP_AND_UDP: u64 = 28;
 
-/// Two nodes' doors, with certificates as managers issue them.
+/// The QUIC endpoints of two nodes, with certificates like those that managers issue.
 #[derive(Debug)]
 pub struct Doors {
     client: Door,
@@ -29,7 +29,7 @@ pub struct Doors {
 }
 
 impl Doors {
-    /// Needs a tokio runtime, as all of this.
+    /// Binds both endpoints. Like all methods here, it needs a tokio runtime.
     pub fn open() -> Result<Self> {
         let ca = Ca::create(CLUSTER, SystemTime::now())?;
         let (client, server) = (door(&ca, "n1")?, door(&ca, SERVER)?);
@@ -59,14 +59,14 @@ impl Doors {
         Ok([here, there])
     }
 
-    /// What the one who dials sends, and what it gets: all that a new connection makes both sides say,
-    /// with what IPv4 and UDP add.
+    /// Returns the bytes that the client and the server send for a new connection, including IPv4
+    /// and UDP headers.
     pub async fn bytes(&mut self) -> Result<[u64; 2]> {
         let ends = self.connect(self.server.local_addr()?).await?;
         let sent = || ends.each_ref().map(Connection::sent);
         let mut before = sent();
         loop {
-            // Longer than an acknowledgement waits, shorter than until a connection is kept alive.
+            // Longer than the acknowledgement delay, and shorter than the keep-alive interval.
             sleep(Duration::from_millis(300)).await;
             let now = sent();
             if now == before {
@@ -76,8 +76,8 @@ impl Doors {
         }
     }
 
-    /// From the dial to the first word that can be said, where a packet needs `one_way` there and as
-    /// long back.
+    /// Returns the round trips from dialling until data can be sent, on a path with a delay of
+    /// `one_way` in each direction.
     pub async fn round_trips(&mut self, one_way: Duration) -> Result<f64> {
         let relay = Arc::new(UdpSocket::bind(ANY_PORT).await?);
         let address = relay.local_addr()?;
@@ -90,7 +90,7 @@ impl Doors {
         Ok(time.as_secs_f64() / (2 * one_way).as_secs_f64())
     }
 
-    /// That both sides take together for one of so many handshakes.
+    /// Returns the CPU time of both sides per handshake, averaged over `handshakes`.
     pub async fn processor_time(&mut self, handshakes: u32) -> Result<Duration> {
         let address = self.server.local_addr()?;
         let before = processor_time()?;
@@ -110,7 +110,7 @@ fn door(ca: &Ca, node: &str) -> Result<Door> {
     Ok(Door::bind(ANY_PORT, Credentials::new(identity)?)?)
 }
 
-/// Hands on what comes from each end to the other, later.
+/// Relays packets between the two ends with a delay.
 async fn carry(relay: Arc<UdpSocket>, ends: [SocketAddr; 2], delay: Duration) {
     let mut packet = vec![0; 2_000];
     while let Ok((length, from)) = relay.recv_from(&mut packet).await {

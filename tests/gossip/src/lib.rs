@@ -1,9 +1,10 @@
-//! Thousands of nodes that gossip, in one process and in virtual time: swarmr's state machine and, as
-//! the control arm, one that follows memberlist's published formulas.
+//! Simulates gossip among thousands of nodes, in one process and in virtual time. It runs swarmr's
+//! state machine and, as a baseline, one that follows memberlist's published formulas.
 //!
-//! [`World`] is a discrete-event simulation: the same seed gives the same run. Packets take time, get
-//! lost, meet partitions; nodes are stopped (their kernels go on answering and keep some packets for
-//! them) or lose power. What every packet costs on the wire is counted, QUIC's share included.
+//! [`World`] is a discrete-event simulation, so the same seed gives the same run. Packets are
+//! delayed, lost or blocked by partitions. Nodes lose power or are paused, in which case their
+//! kernels keep responding and buffer some packets. Every packet's size on the wire is counted,
+//! including QUIC's overhead.
 
 mod cost;
 mod dice;

@@ -1,6 +1,6 @@
-//! What the world knows of a node: packets and time go in, acts come out.
+//! The simulator's interface to a node: packets and time go in, and actions come out.
 
-/// One node's state machine. Nodes are numbers, time is microseconds.
+/// One node's state machine. Nodes are identified by number, and time is in microseconds.
 pub trait Machine {
     type Packet: Packet;
 
@@ -14,13 +14,13 @@ pub trait Machine {
     fn kernel_answered(&mut self, now: u64, node: usize, acts: &mut Vec<Act<Self::Packet>>);
     fn wake(&mut self, now: u64, acts: &mut Vec<Act<Self::Packet>>);
     fn wake_at(&self) -> u64;
-    /// It has news of itself.
+    /// Changes the node's own state, which it then disseminates.
     fn change(&mut self, now: u64, acts: &mut Vec<Act<Self::Packet>>);
 }
 
 pub trait Packet {
     fn bytes(&self) -> usize;
-    /// Sent over TCP where the protocol has it.
+    /// Returns whether the packet is sent over TCP, if the protocol uses it.
     fn reliable(&self) -> bool {
         false
     }
@@ -33,7 +33,7 @@ pub enum Act<P> {
     Tell(Told),
 }
 
-/// What a node has come to believe.
+/// A change in a node's view of another node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Told {
     Suspect(usize),

@@ -1,6 +1,5 @@
-//! The control arm: SWIM as memberlist is described to run it on a LAN, by its published defaults and
-//! formulas. Written from the description; sizes of messages are estimates for MessagePack with names
-//! of 25 characters.
+//! The baseline: SWIM with memberlist's published LAN defaults and formulas. It is written from
+//! memberlist's description. Message sizes are estimates for MessagePack with 25-character names.
 
 mod belief;
 mod message;
@@ -16,7 +15,7 @@ use crate::world::{Network, World};
 
 const PROBE: u64 = 1_000_000;
 const PROBE_TIMEOUT: u64 = 500_000;
-/// Sooner than published, so that it is in time for the asker's own deadline.
+/// Shorter than the published value, so that the nack arrives before the prober's own deadline.
 const NACK: u64 = 400_000;
 const INDIRECT: usize = 3;
 const GOSSIP: u64 = 200_000;
@@ -27,7 +26,7 @@ const MAX_TIMEOUT_MULT: f64 = 6.0;
 const PUSH_PULL: u64 = 30_000_000;
 const GOSSIP_TO_DEAD: u64 = 30_000_000;
 const HEALTH_MAX: u64 = 8;
-/// What one packet carries.
+/// Maximum payload of one packet.
 const PACKET: usize = 1_400;
 
 #[derive(Debug)]
@@ -98,7 +97,7 @@ impl Memberlist {
         }
     }
 
-    /// A cluster that has been up for a while.
+    /// Creates a cluster in its steady state.
     pub fn settled(count: usize, network: Network, seed: u64) -> World<Self> {
         let start = |node| Self::start(node, count, seed);
         let mut world = World::new((0..count).map(start).collect(), network, seed);
@@ -116,7 +115,7 @@ impl Memberlist {
         });
     }
 
-    /// Those told least often first, each as often as its limit allows.
+    /// Piggybacks queued broadcasts, least transmitted first, each up to its retransmit limit.
     fn add_broadcasts(&mut self, parts: &mut Vec<Part>) {
         if self.queue.is_empty() {
             return;
@@ -137,7 +136,7 @@ impl Memberlist {
         self.queue.retain(|it| it.sent < limit);
     }
 
-    /// The next of the ticks that went unseen while there was nothing to tell.
+    /// Advances the gossip timer past the ticks that were skipped while the queue was empty.
     fn tick_after(&mut self, now: u64) {
         if self.queue.is_empty() && self.next_gossip < now {
             self.next_gossip += ((now - self.next_gossip) / GOSSIP + 1) * GOSSIP;
@@ -264,7 +263,7 @@ impl Machine for Memberlist {
             self.believe(now, news, acts);
         }
         if now >= self.next_gossip {
-            // It ticks on while there is nothing to tell; nobody sees that.
+            // Ticks with an empty queue have no effect, so they are skipped.
             let missed = (now - self.next_gossip) / GOSSIP;
             self.next_gossip += (missed + 1) * GOSSIP;
             if !self.queue.is_empty() {
@@ -323,7 +322,7 @@ impl Machine for Memberlist {
     }
 }
 
-/// Stretched in clusters of more than 32.
+/// Returns the push/pull interval, which grows in clusters of more than 32 nodes.
 fn push_pull(count: usize) -> u64 {
     match count {
         0..=32 => PUSH_PULL,

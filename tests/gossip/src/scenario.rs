@@ -1,4 +1,4 @@
-//! What is measured, of either arm.
+//! The measured scenarios, for either implementation.
 
 use crate::cost::Transport;
 use crate::dice::Dice;
@@ -9,7 +9,7 @@ use crate::world::{Network, Path, World};
 
 const SECOND: u64 = 1_000_000;
 
-/// A state machine of which a cluster can be made.
+/// A state machine from which a cluster can be built.
 pub trait Kind: Machine + Sized {
     const TRANSPORT: Transport;
 
@@ -32,16 +32,17 @@ impl Kind for Memberlist {
     }
 }
 
-/// Of one crash, microseconds after it; none: not until the end.
+/// Detection times for one crash, in microseconds after it. `None` if not reached before the run
+/// ends.
 #[derive(Debug, Clone, Copy)]
 pub struct Detection {
-    /// Somebody believes that the node is dead.
+    /// When the first node declared it dead.
     pub first: Option<u64>,
-    /// Everybody does, whoever lives.
+    /// When all live nodes had declared it dead.
     pub all: Option<u64>,
 }
 
-/// Crashes one node after the other and watches until `patience` after the last.
+/// Crashes nodes one after another, and measures detection until `patience` after the last crash.
 pub fn crashes<M: Kind>(
     count: usize,
     path: impl Into<Path>,
@@ -80,7 +81,8 @@ pub fn crashes<M: Kind>(
     when.iter().map(judge).collect()
 }
 
-/// How long changes take to everybody, microseconds; none: not until the end.
+/// Measures how long each change takes to reach all nodes, in microseconds. `None` if it exceeds
+/// `patience`.
 pub fn spreads<M: Kind>(
     count: usize,
     path: impl Into<Path>,
@@ -112,7 +114,7 @@ pub fn spreads<M: Kind>(
     (0..changes).map(spread).collect()
 }
 
-/// Bytes that a node sends in a second while nothing happens.
+/// Returns the bytes per second that an idle node sends.
 pub fn idle_bytes<M: Kind>(count: usize, path: impl Into<Path>, seed: u64, seconds: u64) -> f64 {
     let mut world = network::<M>(count, path, seed);
     world.run_for(12 * SECOND);
@@ -121,18 +123,18 @@ pub fn idle_bytes<M: Kind>(count: usize, path: impl Into<Path>, seed: u64, secon
     (world.sent() - before) as f64 / count as f64 / seconds as f64
 }
 
-/// Processes that stand still while their kernels go on.
+/// Settings for pausing processes while their kernels keep running.
 #[derive(Debug, Clone, Copy)]
 pub struct Stops {
-    /// So large a share of the nodes at any moment, others every time.
+    /// The fraction of nodes that is paused at any moment, chosen at random each time.
     pub share: f64,
-    /// Each at least and at most so long, microseconds.
+    /// Minimum and maximum length of a pause, in microseconds.
     pub shortest: u64,
     pub longest: u64,
 }
 
 impl Stops {
-    /// Each for half a second to five.
+    /// Pauses `share` of the nodes for 0.5 to 5 seconds each.
     pub const fn of_share(share: f64) -> Self {
         Self {
             share,
@@ -142,7 +144,8 @@ impl Stops {
     }
 }
 
-/// Runs and counts how often a living node was declared dead. Between two stops a node runs for a second.
+/// Runs a cluster and counts how often a live node is declared dead. A node runs for at least a
+/// second between pauses.
 pub fn watch<M: Kind>(
     count: usize,
     path: impl Into<Path>,
@@ -184,7 +187,7 @@ pub fn watch<M: Kind>(
 #[derive(Debug, Default)]
 struct Alarms {
     number: usize,
-    /// Who was declared dead lately, by however many: that is one alarm.
+    /// The nodes recently declared dead. Verdicts from several nodes count as one alarm.
     recent: Vec<(u64, usize)>,
 }
 
@@ -212,7 +215,8 @@ fn network<M: Kind>(count: usize, path: impl Into<Path>, seed: u64) -> World<M> 
     M::cluster(count, network, seed)
 }
 
-/// Of what is not there, nothing; what was never reached counts as the longest.
+/// Returns a quantile, in which `None` counts as the longest time. Returns `None` if `times` is
+/// empty or the quantile is such a value.
 pub fn quantile(times: &[Option<u64>], share: f64) -> Option<u64> {
     let mut times: Vec<u64> = times.iter().map(|it| it.unwrap_or(u64::MAX)).collect();
     times.sort_unstable();

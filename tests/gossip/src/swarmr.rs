@@ -23,7 +23,7 @@ impl Packet for Vec<u8> {
 }
 
 impl Swarmr {
-    /// A process of the node that is started now.
+    /// Starts a new process of the node at `now`.
     pub fn start(node: usize, start: u64, roster: &Arc<Roster>, seed: u64, now: u64) -> Self {
         let now = Time::from_micros(now);
         let seed = mix(seed ^ mix(node as u64));
@@ -36,7 +36,8 @@ impl Swarmr {
         Arc::new(Roster::new((0..count).map(id)))
     }
 
-    /// A cluster that has been up for a while: everybody is known and connected. It runs two seconds.
+    /// Creates a cluster in its steady state, with all nodes known and connected, and runs it for
+    /// two seconds.
     pub fn settled(count: usize, network: Network, seed: u64) -> World<Self> {
         let roster = Self::roster(count);
         let start = |node| Self::start(node, 0, &roster, seed, 0);
@@ -103,14 +104,14 @@ impl Machine for Swarmr {
         let now = Time::from_micros(now);
         self.changes += 1;
         let task = TaskId(self.changes);
-        // More than a node may say is refused, and no scenario says so much.
+        // This fails only beyond a node's limit of facts, which no scenario reaches.
         let said = self.gossip.set(now, Fact::Task(task, Phase::Serving));
         debug_assert!(said.is_ok());
         self.acts(acts);
     }
 }
 
-/// Ids are spread over all 128 bits, and the number can be read back.
+/// Returns a node ID that is spread over all 128 bits and from which the number can be recovered.
 pub(crate) fn id(node: usize) -> NodeId {
     NodeId(u128::from(mix(node as u64 + 1)) << 64 | node as u128)
 }

@@ -1,4 +1,4 @@
-//! The simulation: a queue of what happens next, and what stands between the nodes.
+//! The simulator: an event queue and the network between the nodes.
 
 use std::cmp::Ordering;
 use std::collections::{BinaryHeap, VecDeque};
@@ -8,20 +8,20 @@ use crate::cost::{self, Transport, Wire};
 use crate::dice::Dice;
 use crate::machine::{Act, Machine, Packet, Told};
 
-/// What carries packets, and what they meet on their way.
+/// The transport protocol and the path's properties.
 #[derive(Debug, Clone)]
 pub struct Network {
     pub path: Path,
     pub transport: Transport,
 }
 
-/// What packets meet on their way.
+/// The loss and delay of a path.
 #[derive(Debug, Clone, Default)]
 pub struct Path {
-    /// Each one's chance to get lost.
+    /// Probability that a packet is lost.
     pub loss: f64,
-    /// How long they took where that was measured, microseconds: each takes as long as one of them.
-    /// None: as in a network where little else goes on.
+    /// Measured delays in microseconds, from which each packet's delay is sampled. If empty, a
+    /// lightly loaded network is modelled.
     pub delays: Arc<[u64]>,
 }
 
@@ -38,14 +38,14 @@ impl From<f64> for Path {
 pub struct World<M: Machine> {
     pub now: u64,
     pub network: Network,
-    /// Who believes what since when, if it is kept.
+    /// The view changes as (time, observer, change), recorded if `keep_told` is set.
     pub told: Vec<(u64, usize, Told)>,
     pub keep_told: bool,
     nodes: Vec<Node<M>>,
     queue: BinaryHeap<Due<M::Packet>>,
     numbered: u64,
     dice: Dice,
-    /// On which side of a partition each node is.
+    /// The side of the partition that each node is on.
     sides: Vec<u8>,
     acts: Vec<Act<M::Packet>>,
 }
@@ -55,9 +55,9 @@ struct Node<M: Machine> {
     machine: M,
     state: State,
     wire: Wire,
-    /// When a wake is in the queue for it.
+    /// The time of the node's queued wake-up.
     wake: u64,
-    /// What came while it was stopped, as far as its socket has room.
+    /// Packets received while the node was paused, up to its socket's capacity.
     inbox: VecDeque<(usize, M::Packet)>,
     kernel_said: Vec<usize>,
 }
@@ -83,7 +83,7 @@ enum What<P> {
     Wake(usize),
 }
 
-/// Packets that a stopped process's socket keeps: 208 KiB of the kernel's bookkeeping.
+/// Number of packets that a paused process's socket buffers: 208 KiB by the kernel's accounting.
 const INBOX: usize = 256;
 
 impl<M: Machine> World<M> {
@@ -135,7 +135,7 @@ impl<M: Machine> World<M> {
         self.nodes[node].state == State::Up
     }
 
-    /// Bytes sent by all.
+    /// Returns the total bytes sent by all nodes.
     pub fn sent(&self) -> u64 {
         self.nodes.iter().map(|node| node.wire.sent).sum()
     }
@@ -144,14 +144,14 @@ impl<M: Machine> World<M> {
         self.nodes[node].wire.sent
     }
 
-    /// Connections between these stand from the beginning.
+    /// Connects two nodes without charging for a handshake.
     pub fn stand(&mut self, one: usize, other: usize) {
         let now = self.now;
         self.nodes[one].wire.stand(other, now);
         self.nodes[other].wire.stand(one, now);
     }
 
-    /// An input from outside.
+    /// Applies an external input to a node's state machine.
     pub fn input(
         &mut self,
         node: usize,
@@ -174,12 +174,12 @@ impl<M: Machine> World<M> {
         self.input(node, |machine, now, acts| machine.change(now, acts));
     }
 
-    /// Power and link are gone.
+    /// Cuts a node's power and link.
     pub fn crash(&mut self, node: usize) {
         self.nodes[node].state = State::Crashed;
     }
 
-    /// Another process takes a crashed node's place.
+    /// Restarts a crashed node with a new state machine.
     pub fn restart(&mut self, node: usize, machine: M) {
         let place = &mut self.nodes[node];
         place.machine = machine;
@@ -189,7 +189,7 @@ impl<M: Machine> World<M> {
         self.input(node, |machine, now, acts| machine.wake(now, acts));
     }
 
-    /// The process neither reads nor sends; its kernel lives.
+    /// Pauses a node's process. Its kernel keeps responding.
     pub fn stop(&mut self, node: usize) {
         if self.is_up(node) {
             self.nodes[node].state = State::Stopped;
@@ -213,7 +213,7 @@ impl<M: Machine> World<M> {
         self.input(node, |machine, now, acts| machine.wake(now, acts));
     }
 
-    /// Only nodes on the same side reach each other.
+    /// Partitions the network. Only nodes on the same side can reach each other.
     pub fn divide(&mut self, side: impl Fn(usize) -> u8) {
         self.sides = (0..self.nodes.len()).map(side).collect();
     }
@@ -311,7 +311,7 @@ impl<M: Machine> World<M> {
             at += time;
         }
         if reliable {
-            // TCP sends again after 200 ms.
+            // TCP retransmits after 200 ms.
             while self.lost() {
                 at += 200_000;
             }
@@ -321,7 +321,7 @@ impl<M: Machine> World<M> {
         self.push(at, What::Arrive { to, from, packet });
     }
 
-    /// How long a connection takes; `None`: the dial is given up.
+    /// Returns how long a handshake takes, or `None` if the dial times out.
     fn handshake(&mut self) -> Option<u64> {
         let mut time = 0;
         for _ in 0..2 * cost::HANDSHAKE_ROUND_TRIPS {
@@ -343,8 +343,8 @@ impl<M: Machine> World<M> {
         self.dice.happens(self.network.path.loss)
     }
 
-    /// One way: a quarter of a millisecond, as much again on average in queues and in waiting for a
-    /// processor, and one in a hundred up to ten more.
+    /// Returns a one-way delay. By default it is 0.25 ms, plus an average of 0.25 ms for queueing
+    /// and CPU wait, plus up to 10 ms for one packet in a hundred.
     fn latency(&mut self) -> u64 {
         let measured = &self.network.path.delays;
         if !measured.is_empty() {
@@ -369,7 +369,7 @@ impl<M: Machine> World<M> {
 }
 
 impl<P> Ord for Due<P> {
-    /// The next one is the greatest.
+    /// Reversed, so that the earliest event is the greatest.
     fn cmp(&self, other: &Self) -> Ordering {
         (other.at, other.number).cmp(&(self.at, self.number))
     }

@@ -1,4 +1,4 @@
-//! The simulation charges for each connection that it opens what a real one costs.
+//! Tests that the simulation's cost of a connection matches that of a real one.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ async fn a_handshake_has_as_many_bytes_as_the_simulation_charges() {
 #[tokio::test]
 async fn nothing_is_said_sooner_than_the_simulation_thinks() {
     let mut doors = Doors::open().unwrap();
-    // A busy machine makes it more, nothing makes it less.
+    // A busy host can only increase the measurement.
     let one_way = Duration::from_millis(100);
     let round_trips = doors.round_trips(one_way).await.unwrap();
     assert!(round_trips >= HANDSHAKE_ROUND_TRIPS as f64, "{round_trips}");

@@ -1,4 +1,4 @@
-//! What must hold of gossip, over many seeds and in virtual time.
+//! Tests gossip's properties over many seeds, in virtual time.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ fn living(world: &World<Swarmr>) -> impl Iterator<Item = usize> {
     (0..world.len()).filter(|node| !world.is_crashed(*node))
 }
 
-/// How many different things the living believe.
+/// Returns the number of distinct views among the live nodes.
 fn views(world: &World<Swarmr>) -> usize {
     let views = living(world).map(|node| world.machine(node).gossip.view());
     views.collect::<BTreeSet<u64>>().len()
@@ -38,7 +38,7 @@ fn every_crash_is_known_to_all_soon() {
         let found = crashes::<Swarmr>(120, loss, seed, 8, SECOND, 6 * SECOND);
         for detection in found {
             let all = detection.all.expect("everybody knows in the end");
-            // Who loses every copy of the news hears of it when it compares.
+            // A node that loses every copy of an update learns of it only when it compares views.
             let limit = if loss < 0.1 {
                 5 * SECOND / 2
             } else {
@@ -60,7 +60,7 @@ fn loss_and_stops_raise_no_false_alarm() {
     }
 }
 
-/// Minutes here; `scripts/nightly` says an hour.
+/// Simulates minutes by default; `scripts/nightly` sets an hour.
 #[test]
 fn stops_of_two_seconds_while_a_fifth_of_all_is_lost_raise_no_false_alarm() {
     let seconds = std::env::var("SWARMR_TEST_GOSSIP_SECONDS");
@@ -92,12 +92,13 @@ fn after_a_moment_in_which_all_stood_still_crashes_are_found_as_soon_as_ever() {
         let last = dead(&world).last().map(|it| it.0 - at);
         last.expect("a crash is found")
     });
-    // One of eight neighbours has heard the node nearly half a second ago, unless all hear it at once.
+    // Heartbeats are staggered, so one of the eight neighbours got its last one nearly half a
+    // second earlier.
     let mean = times.sum::<u64>() / seeds.count() as u64;
     assert!(mean < 1_050_000, "{mean} µs");
 }
 
-/// Any node may have another reason to doubt one: a manager whose leader is gone, say.
+/// A node can have its own reason to doubt another, such as a manager that has lost its leader.
 #[test]
 fn who_is_doubted_is_looked_at_at_once_and_a_living_one_comes_to_no_harm() {
     let roster = Swarmr::roster(60);
@@ -246,7 +247,7 @@ fn nobody_outside_the_cluster_is_believed_or_answered() {
             said += 1;
             node.receive(now, NodeId(66), &datagram);
             assert_eq!(drain(&mut node), []);
-            // A member may pass on what it says: nobody knows whom that is about.
+            // Relayed by a member, the message concerns an unknown node and is ignored.
             node.receive(now, NodeId(2), &datagram);
             let events = |it: &Output| matches!(it, Output::Event(_));
             assert!(!drain(&mut node).iter().any(events));

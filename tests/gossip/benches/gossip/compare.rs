@@ -1,4 +1,4 @@
-//! Real daemons beside the simulation of as many nodes.
+//! Compares real daemons with a simulation of the same size.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -10,17 +10,17 @@ use crate::daemons::{Daemons, Measured};
 use crate::row::{Row, milliseconds};
 
 const SECOND: u64 = 1_000_000;
-/// Clusters that are simulated for each of the figures.
+/// Number of simulated clusters per metric.
 const SEEDS: u64 = 20;
 
-/// What to do with real daemons.
+/// The parameters of a run with real daemons.
 #[derive(Debug)]
 pub(crate) struct Real {
     pub(crate) swarmr: PathBuf,
     pub(crate) nodes: u8,
     pub(crate) loss_percent: u8,
     pub(crate) kills: usize,
-    /// How long to count false alarms instead.
+    /// If set, counts false alarms for this long instead.
     pub(crate) trouble: Option<Duration>,
 }
 
@@ -95,7 +95,7 @@ fn seconds(time: Option<u64>) -> Option<f64> {
     time.map(|it| it as f64 / 1e6)
 }
 
-/// What `--real` needs beside its number.
+/// Returns the path from `--swarmr`, which `--real` requires.
 pub(crate) fn program(path: Option<&String>) -> Result<PathBuf> {
     path.map(PathBuf::from)
         .context("--real needs --swarmr PATH, the program to measure")

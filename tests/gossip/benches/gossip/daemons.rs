@@ -1,4 +1,4 @@
-//! Real daemons on test hosts, each with a link and a kernel of its own, and what befalls them.
+//! Runs real daemons on test hosts, each with its own link and network stack, and injects faults.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -16,30 +16,30 @@ use crate::journal::{Journal, LEVELS, Said, between};
 const MANAGERS: usize = 3;
 const PATIENCE: Duration = Duration::from_secs(90);
 
-/// A cluster of daemons with pretended engines.
+/// A cluster of daemons with fake engines.
 pub(crate) struct Daemons {
     hosts: Hosts,
     journals: Vec<Journal>,
 }
 
-/// What was measured of them.
+/// The measurements of one cluster.
 #[derive(Debug, Default)]
 pub(crate) struct Measured {
-    /// From the loss of a node until the last of the others has given it up, seconds.
+    /// Seconds from the loss of a node until all others have declared it dead.
     pub(crate) detections: Vec<f64>,
-    /// From a change until the last node has heard of it, seconds.
+    /// Seconds from a change until it has reached all nodes.
     pub(crate) spreads: Vec<f64>,
     pub(crate) bytes_per_second: f64,
-    /// What packets took meanwhile, one way, microseconds.
+    /// One-way packet delays during the run, in microseconds.
     pub(crate) delays: Vec<u64>,
 }
 
-/// Living nodes that were given up, and by whom.
+/// Counts of live nodes that were wrongly declared dead.
 #[derive(Debug, Default)]
 pub(crate) struct Alarms {
-    /// By their neighbours.
+    /// Declared dead by their neighbours.
     pub(crate) gossip: usize,
-    /// By the leader.
+    /// Declared down by the leader.
     pub(crate) down: usize,
     pub(crate) stops: usize,
 }
@@ -57,7 +57,7 @@ impl Daemons {
         Ok(Self { hosts, journals })
     }
 
-    /// Of all packets that come to any host, this share is lost.
+    /// Drops this percentage of every host's incoming packets.
     pub(crate) fn lose(&self, percent: u8) -> Result<()> {
         let rule = format!(
             "nft add table inet lossy; \
@@ -86,7 +86,7 @@ impl Daemons {
         })
     }
 
-    /// Bytes that a node sends for gossip in a second while nothing happens, with what IP and UDP add.
+    /// Measures the gossip bytes per second that an idle node sends, including IP and UDP headers.
     fn idle(&mut self, time: Duration) -> Result<f64> {
         self.news()?;
         thread::sleep(time);
@@ -106,7 +106,7 @@ impl Daemons {
         Ok(rates.iter().sum::<f64>() / rates.len() as f64)
     }
 
-    /// Tasks die, which their nodes tell all others.
+    /// Measures how long the news of a dead task takes to reach all nodes.
     fn changes(&mut self, time: Duration) -> Result<Vec<f64>> {
         let create = "service create -d --name fleeting --replicas 4 --network app --restart-delay 1s \
              --restart-max-attempts 1000 --constraint node.role==worker fleeting";
@@ -135,7 +135,7 @@ impl Daemons {
         Ok(times)
     }
 
-    /// A worker loses its power, and gets it back when all have noticed.
+    /// Powers a worker off, measures how long all nodes take to notice, and powers it on again.
     fn kill(&mut self, dice: &mut Dice) -> Result<f64> {
         let workers = self.journals.len() - MANAGERS;
         let victim = MANAGERS + dice.below(workers as u64) as usize;
@@ -160,14 +160,15 @@ impl Daemons {
         host.power_on()?;
         host.start_daemon_alone(&["--log-level", LEVELS])?;
         ready(&self.hosts)?;
-        // The kernels of new neighbours are asked twice.
+        // Wait until new neighbours' kernels have been probed twice.
         thread::sleep(Duration::from_secs(4));
         let last = times.into_iter().fold(0.0, f64::max);
         eprintln!("{} was given up by all after {last:.3} s", host.name());
         Ok(last)
     }
 
-    /// One daemon after the other stands still for two seconds while a fifth of all packets is lost.
+    /// Counts false alarms while daemons are paused in turn for two seconds each, with 20% packet
+    /// loss.
     pub(crate) fn trouble(&mut self, time: Duration, seed: u64) -> Result<Alarms> {
         self.lose(20)?;
         self.news()?;

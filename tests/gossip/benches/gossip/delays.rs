@@ -1,5 +1,5 @@
-//! How long packets take between two hosts, to the process that waits for them: on a busy machine that is
-//! mostly the wait for a processor. The simulation is told, so that both are compared under the same load.
+//! Measures the packet delay between processes on two hosts, which on a busy machine is mostly CPU
+//! wait. The simulation uses these delays, so that both are compared under the same load.
 
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
@@ -14,7 +14,7 @@ const PORT: u16 = 7_007;
 const BETWEEN: Duration = Duration::from_millis(15);
 const PATIENCE: Duration = Duration::from_millis(500);
 
-/// Measures until it is taken.
+/// A measurement that runs until `take` is called.
 pub(crate) struct Delays {
     over: Arc<AtomicBool>,
     echo: JoinHandle<Result<Vec<u64>>>,
@@ -37,7 +37,7 @@ impl Delays {
         })
     }
 
-    /// One way, microseconds.
+    /// Stops measuring and returns the one-way delays in microseconds.
     pub(crate) fn take(self) -> Result<Vec<u64>> {
         self.over.store(true, Ordering::SeqCst);
         let ended = |thread: JoinHandle<_>| thread.join().map_err(|_| anyhow!("panicked"))?;
@@ -69,7 +69,7 @@ fn ask(server: SocketAddr, over: &AtomicBool) -> Result<Vec<u64>> {
         thread::sleep(BETWEEN);
         let begin = Instant::now();
         let mut answer = [0; 8];
-        // Nobody may listen yet.
+        // The echo server may not be listening yet.
         if socket.send_to(&number.to_be_bytes(), server).is_ok()
             && socket.recv(&mut answer).is_ok()
             && answer == number.to_be_bytes()

@@ -1,4 +1,4 @@
-//! What daemons log of their gossip, read while they write it.
+//! Tails the daemons' logs and parses their gossip events.
 
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
@@ -7,11 +7,11 @@ use std::path::PathBuf;
 use anyhow::{Context, Result};
 use testhosts::Host;
 
-/// The levels at which daemons tell what is read here.
+/// The log levels at which daemons emit the events that are parsed here.
 pub(crate) const LEVELS: &str = "info,openraft=error,net::membership=debug";
 const DAY: f64 = 86_400.0;
 
-/// A line of the log that says something of gossip.
+/// A log line about gossip.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Entry {
     /// Seconds since midnight, UTC.
@@ -19,17 +19,17 @@ pub(crate) struct Entry {
     pub(crate) said: Said,
 }
 
-/// Nodes and tasks as the log writes them.
+/// A gossip event, with node and task IDs as they appear in the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Said {
     Suspect(String),
     Dead(String),
     Alive(String),
-    /// This node has news of its task.
+    /// This node announced a change to one of its tasks.
     Says(String),
-    /// It has heard another node's news of a task.
+    /// This node received a change to another node's task.
     Heard(String),
-    /// Until now.
+    /// Cumulative traffic counters.
     Sent {
         packets: u64,
         bytes: u64,
@@ -38,7 +38,7 @@ pub(crate) enum Said {
     Down(String),
 }
 
-/// One daemon's log, from where it was read to the last time.
+/// One daemon's log, and the position up to which it has been read.
 #[derive(Debug)]
 pub(crate) struct Journal {
     path: PathBuf,
@@ -55,7 +55,7 @@ impl Journal {
         }
     }
 
-    /// All that was logged since the last call.
+    /// Returns the entries logged since the last call.
     pub(crate) fn news(&mut self) -> Result<Vec<Entry>> {
         let mut file = File::open(&self.path).with_context(|| self.path.display().to_string())?;
         file.seek(SeekFrom::Start(self.read))?;
@@ -114,14 +114,14 @@ fn word(text: &str) -> String {
     text[..end.unwrap_or(text.len())].to_owned()
 }
 
-/// Of `2026-01-31T23:59:59.123456Z`, the time of the day.
+/// Returns the seconds since midnight of a timestamp such as `2026-01-31T23:59:59.123456Z`.
 fn seconds(stamp: &str) -> Option<f64> {
     let mut parts = stamp.split_once('T')?.1.strip_suffix('Z')?.split(':');
     let mut next = || parts.next()?.parse::<f64>().ok();
     Some((next()? * 60.0 + next()?) * 60.0 + next()?)
 }
 
-/// From one time of the day to a later one.
+/// Returns the seconds between two times of day, allowing for midnight.
 pub(crate) fn between(earlier: f64, later: f64) -> f64 {
     (later - earlier + DAY / 2.0).rem_euclid(DAY) - DAY / 2.0
 }

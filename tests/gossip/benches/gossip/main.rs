@@ -1,5 +1,6 @@
-//! How soon a crash is known, how fast news goes, what it costs: swarmr beside memberlist's formulas, in
-//! one simulation; or real daemons beside the simulation. `scripts/bench-gossip` runs it.
+//! Benchmarks failure detection time, dissemination time and bandwidth. It compares swarmr with
+//! memberlist's formulas in one simulation, or real daemons with the simulation. Run it with
+//! `scripts/bench-gossip`.
 
 mod compare;
 mod daemons;
@@ -76,7 +77,7 @@ fn simulated(seed: u64, scale: usize) -> Vec<Row> {
         .collect()
 }
 
-/// Of real connections, which the simulation charges for.
+/// Measures real QUIC handshakes, whose cost the simulation models.
 #[tokio::main(flavor = "current_thread")]
 async fn handshake() -> Result<[Row; 3]> {
     let mut doors = Doors::open()?;
@@ -122,7 +123,7 @@ fn arm<M: Kind>(seed: u64, scale: usize, patience: u64, began: &Instant) -> Vec<
     note("false alarms");
     let mut alarms = 0;
     for (loss, stopped) in [(0.0, 0.0), (0.05, 0.0), (0.2, 0.0), (0.0, 0.1), (0.05, 0.1)] {
-        // Stops make so much to tell that they take the simulation long.
+        // Paused nodes cause so much gossip that these runs are slow to simulate.
         let seconds = if stopped > 0.0 { 20 } else { 120 };
         let raised = watch::<M>(small, loss, Stops::of_share(stopped), seed, seconds);
         note(&format!("{raised} at {loss} loss, {stopped} stopped"));

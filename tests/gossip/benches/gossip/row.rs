@@ -1,4 +1,4 @@
-//! One measured figure, beside whatever it is compared with.
+//! One measurement, with an optional value to compare it to.
 
 #[derive(Debug)]
 pub(crate) struct Row {

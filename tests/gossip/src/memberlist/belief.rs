@@ -1,4 +1,4 @@
-//! What a member believes of the others when it is told something.
+//! Updates a member's view of the others from received messages.
 
 use super::message::{Known, News, Parcel, State};
 use super::{HEALTH_MAX, MAX_TIMEOUT_MULT, Memberlist, PROBE, SUSPICION_MULT, Suspicion};
@@ -72,7 +72,7 @@ impl Memberlist {
         });
     }
 
-    /// Shortest and longest.
+    /// Returns the minimum and maximum suspicion timeouts.
     fn suspicion_times(&self) -> (u64, u64) {
         let scale = (self.known.len() as f64).max(1.0).log10().max(1.0);
         let least = SUSPICION_MULT * scale * PROBE as f64;
@@ -109,7 +109,7 @@ impl Memberlist {
         for (about, known) in theirs.iter().enumerate() {
             let state = match known.state {
                 State::Alive => State::Alive,
-                // The dead are suspected first, so that they can refute it.
+                // Dead nodes are only suspected at first, so that they can refute it.
                 State::Suspect | State::Dead => State::Suspect,
             };
             let incarnation = known.incarnation;

@@ -1,4 +1,4 @@
-//! What members say to each other, and what it weighs.
+//! The messages between members, and their sizes.
 
 use std::rc::Rc;
 

@@ -1,4 +1,4 @@
-//! One member after the other is asked whether it is there: directly, then by way of others.
+//! Probes one member after another: first directly, then indirectly through others.
 
 use super::message::{News, Parcel, Part, State};
 use super::{HEALTH_MAX, INDIRECT, Memberlist, PROBE, PROBE_TIMEOUT, Probe};
@@ -49,7 +49,7 @@ impl Memberlist {
         for helper in helpers {
             self.send(helper, Part::Indirect(target, number), acts);
         }
-        // And once more over TCP.
+        // Also send the fallback ping over TCP.
         acts.push(Act::Send {
             to: target,
             packet: Parcel {
