@@ -1,4 +1,4 @@
-//! A cluster that chooses its managers itself.
+//! Tests the automatic choice of managers.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use super::look::{
 };
 use super::refusal::command;
 
-/// The managers that answer, as one of them sees it.
+/// Returns the reachable managers, as `seen_by` sees them.
 fn managers(seen_by: &LocalNode) -> Result<BTreeSet<String>> {
     let mut seen = nodes(seen_by)?;
     seen.retain(|node| text(node, "/ManagerStatus/Reachability") == "reachable");
@@ -48,7 +48,7 @@ fn a_manager_that_is_lost_for_good_is_replaced() {
     })
     .unwrap();
     create_config_soon(left[2], "without-it").unwrap();
-    // Any one of the three may be lost again, and who comes back is a worker.
+    // The cluster tolerates one failure again, and the lost manager returns as a worker.
     local[lost].start().unwrap();
     settled(&left, 4).unwrap();
     let status = run(left[0], "status");

@@ -1,4 +1,4 @@
-//! Services that scale by themselves, by what their tasks tell.
+//! Tests autoscaling by the tasks' metrics.
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
@@ -9,7 +9,8 @@ use super::look::{BOUNDED, SOON, cluster, converged, leader, run, text};
 #[test]
 fn a_service_follows_its_figures_whoever_leads() -> Result<()> {
     let local = cluster(3, 5)?;
-    // Its tasks are where no leader dies. Each task has ten times as much to do as it should, however many there are.
+    // The tasks run on workers, so killing the leader does not affect them. Each reports ten times
+    // its target, however many there are.
     let metric = "metric=queue:3,metrics=:9090";
     let workers = "--constraint node.role==worker";
     let create =
@@ -56,7 +57,7 @@ fn a_service_sleeps_while_nobody_calls_it() -> Result<()> {
     })
 }
 
-/// Docker's own client knows nothing of it and sends back all that it was shown.
+/// Docker's client does not know about autoscaling, and sends back every field that it does know.
 #[test]
 fn clients_that_do_not_know_it_neither_end_it_nor_fight_with_it() -> Result<()> {
     let local = cluster(1, 1)?;
@@ -101,7 +102,7 @@ fn clients_that_do_not_know_it_neither_end_it_nor_fight_with_it() -> Result<()> 
         text(&warned, "/Warnings/0").contains("from 6, not 9"),
         "{warned}"
     );
-    // The same file again.
+    // Simulates deploying the same file again.
     send(Some(9), "web:3")?;
     ensure!(replicas()? == 6);
     Ok(())

@@ -1,5 +1,4 @@
-//! Certificates that are renewed, run out, are taken back, and whose root is replaced, under live
-//! connections.
+//! Tests certificate renewal, expiry, revocation and root rotation while connections are open.
 
 use std::process::Command;
 use std::time::SystemTime;
@@ -15,7 +14,7 @@ use super::look::{
 use super::rights::protocols;
 use super::visitor::{Visitor, identity, is_turned_away};
 
-/// Certificates of a few seconds: a busy machine may well be late for them.
+/// A lifetime of a few seconds. A busy host may renew too late.
 const SHORT: [&str; 2] = ["--certificate-life", "6s"];
 
 fn wait_for_expiry(node: &LocalNode) {
@@ -61,13 +60,13 @@ fn certificates_are_renewed_in_time_and_after_it() {
     let shown = node_seen(&local[0], &id(&local[2]).unwrap()).unwrap();
     assert_ne!(text(&shown, "/Swarmr/Certificate/ExpiresAt"), "", "{shown}");
 
-    // One was off for too long.
+    // One node is offline until its certificate expires.
     local[2].kill().unwrap();
     wait_for_expiry(&local[2]);
     local[2].start().unwrap();
     settled(&managers, 3).unwrap();
 
-    // All were.
+    // All nodes are offline until their certificates expire.
     for node in local.iter() {
         node.kill().unwrap();
     }
@@ -85,7 +84,7 @@ fn a_removed_node_is_cut_off_everywhere() {
     let local = cluster(3, 5).unwrap();
     let stays = Visitor::disguised_as(&local[3]).unwrap();
     let kept = stays.connect(&local[0]).unwrap();
-    // A worker, and a manager, whose vote may be needed until the others do without it.
+    // Remove a worker, then a manager, whose vote may be needed until it has left the Raft group.
     for removed in [4, 2] {
         let visitor = Visitor::disguised_as(&local[removed]).unwrap();
         let others: Vec<&LocalNode> = [0, 1, 3].map(|place| &local[place]).into();
@@ -97,7 +96,8 @@ fn a_removed_node_is_cut_off_everywhere() {
         run(&local[0], &format!("node rm --force {former}"));
         for (connection, to) in connections.iter().zip(&others) {
             let ended = visitor.ended(connection).unwrap();
-            // Who reads its mail so late that the other side has forgotten the connection is told that, and not why.
+            // If the close is read so late that the peer has dropped the connection, it appears as
+            // a reset without a reason.
             let is_refused = match &ended {
                 ConnectionLost::ByPeer(refusal) => refusal.code == RefusalCode::NotAdmitted,
                 ended => *ended == ConnectionLost::Reset,
@@ -110,7 +110,7 @@ fn a_removed_node_is_cut_off_everywhere() {
                 assert!(is_turned_away(&again), "{protocol}: {again:#}");
             }
         }
-        // Its own daemon is told, too, also after a restart.
+        // The removed node's own daemon is notified too, even after a restart.
         local[removed].kill().unwrap();
         local[removed].start().unwrap();
         eventually("it hears that it was removed", SOON, || {
@@ -128,7 +128,7 @@ fn swarm(node: &LocalNode) -> Value {
     node.api().get("/swarm").unwrap()
 }
 
-/// Docker's own client where there is one; ours otherwise.
+/// Rotates the root with Docker's client if it is installed, and with swarmr's otherwise.
 fn rotate(node: &LocalNode) -> String {
     let docker = ["/usr/bin/docker", "/usr/local/bin/docker"];
     let docker = docker
@@ -191,7 +191,7 @@ fn the_root_is_replaced_while_everything_goes_on() {
     going_back_and_on(&local, &root);
 }
 
-/// With a node that is down, and leaders that change.
+/// Aborts and repeats a rotation, with a node down and a leader change.
 fn going_back_and_on(local: &Local, root: &str) {
     let away = id(&local[3]).unwrap();
     local[3].kill().unwrap();

@@ -1,4 +1,5 @@
-//! What a manager of each release has left on its disk is taken up by this one. `tests/golden/disk` made them.
+//! Tests that this version starts on the state directory of each release's manager.
+//! `tests/golden/disk` created them.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,7 +10,7 @@ use testhosts::{Local, LocalNode, Output, eventually};
 
 use super::look::{SOON, config_names, converged, ever_created, image, run, settled};
 
-/// Tasks that ran on it.
+/// The services on the disk, with their numbers of tasks.
 const RAN: [(&str, usize); 2] = [("web", 4), ("every", 1)];
 
 pub(super) fn copy(from: &Path, to: &Path) {
@@ -24,7 +25,7 @@ pub(super) fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// Has a node take up that disk at an address of its own.
+/// Copies a state directory to a node and rewrites its addresses.
 fn give(node: &LocalNode, disk: &Path) {
     let state = node.state_dir();
     copy(disk, &state);
@@ -59,7 +60,7 @@ fn the_disks_of_former_releases_are_taken_up() {
         assert!(run(node, "secret ls").contains("password"));
         assert!(run(node, "node inspect self").contains("\"zone\": \"a\""));
 
-        // A single manager needs to wait for nobody.
+        // A single manager raises the level without waiting for others.
         eventually("it is as any other cluster", SOON, || {
             let key = ["update", "--autolock"];
             node.swarmr(&key).and_then(Output::ok)?;

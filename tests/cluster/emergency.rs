@@ -1,4 +1,4 @@
-//! The root's key may be stolen: the root is replaced although some nodes are off.
+//! Tests the emergency rotation of a possibly stolen root key while some nodes are offline.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! The leader dies, in every way it can.
+//! Tests every kind of leader failure.
 
 use std::thread;
 
@@ -20,7 +20,7 @@ pub(crate) fn signal(node: &LocalNode, signal: Signal) -> Result<()> {
     if signal != Signal::SIGSTOP {
         return Ok(());
     }
-    // Until the thread that takes the signal has had a processor, the others go on answering.
+    // The other threads keep responding until the one that receives the signal is scheduled.
     eventually("the daemon stands still", SOON, || {
         let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
         ensure!(status.contains("(stopped)"), "it goes on");
@@ -37,7 +37,7 @@ fn the_next_leader_accepts_the_next_write() {
         local[led].kill().unwrap();
         let rest = others(&local, led);
         let name = format!("after-{round}");
-        // One request: a client need not know that anything happened.
+        // A single request must succeed, so that clients do not notice the failover.
         let api = rest[round % 2].api().within(BOUNDED);
         let reply = api.send(
             "POST",
@@ -62,7 +62,7 @@ fn the_next_leader_accepts_the_next_write() {
 #[test]
 fn an_update_in_progress_goes_on_under_the_next_leader() {
     let local = cluster(3, 5).unwrap();
-    // Tasks on the two workers only, so that the leader's death takes none with it.
+    // Tasks run only on the two workers, so that killing the leader affects none.
     let first = &local[0];
     run(
         first,
@@ -100,7 +100,7 @@ fn an_update_in_progress_goes_on_under_the_next_leader() {
         "{:?}",
         new.iter().map(brief).collect::<Vec<_>>()
     );
-    // Where it was: what the first leader had replaced was not replaced again.
+    // The update resumed: tasks that the first leader had replaced were not replaced again.
     for task in begun {
         assert!(
             new.iter().any(|now| now.get("ID") == task.get("ID")),
@@ -154,7 +154,8 @@ fn a_leader_that_is_told_to_stop_hands_over_and_ends() {
     local[led].kill().unwrap();
     let log = local[led].log(1_000);
     assert!(!log.contains("panicked"), "{log}");
-    // One that waits in vain to hear its successor is silent for so long that a restart costs it its tasks.
+    // A leader that times out waiting for its successor is unresponsive for so long that a restart
+    // loses its tasks.
     assert!(!log.contains("could not be handed over in time"), "{log}");
     local[led].start().unwrap();
     settled(&local.iter().collect::<Vec<_>>(), 3).unwrap();
@@ -170,7 +171,8 @@ fn a_leader_that_was_stopped_for_a_while_never_shows_an_old_state() {
         let rest = others(&local, led);
         let name = format!("while-stopped-{round}");
         create_config_soon(rest[0], &name).unwrap();
-        // Asked after the write was acknowledged, answered when it wakes up and believes it leads.
+        // The read is sent after the write was acknowledged, and is handled when the old leader
+        // resumes and still believes that it leads.
         thread::scope(|scope| {
             let asking = scope.spawn(|| config_names(&local[led]));
             eventually("the question is asked", SOON, || {
@@ -179,7 +181,7 @@ fn a_leader_that_was_stopped_for_a_while_never_shows_an_old_state() {
             })
             .unwrap();
             signal(&local[led], Signal::SIGCONT).unwrap();
-            // An honest refusal would do, for it is not a lie; it must not be an old state.
+            // An error is acceptable, but a stale state is not.
             if let Ok(names) = asking.join().unwrap() {
                 assert!(names.contains(&name), "an old state: {names:?}");
             }
@@ -188,11 +190,11 @@ fn a_leader_that_was_stopped_for_a_while_never_shows_an_old_state() {
     }
 }
 
-/// Whether a client waits at the daemon's socket.
+/// Returns whether a client is waiting on the daemon's socket.
 fn asks(node: &LocalNode) -> Result<bool> {
     let sockets = std::fs::read_to_string("/proc/net/unix")?;
     let path = node.socket().display().to_string();
-    // State 02 is a connection that was made and not accepted.
+    // State 02 is a connection that has not been accepted yet.
     Ok(sockets.lines().any(|line| {
         let fields: Vec<&str> = line.split_whitespace().collect();
         fields.get(7) == Some(&path.as_str()) && fields.get(5) == Some(&"02")

@@ -1,4 +1,4 @@
-//! Three managers and a worker become one cluster.
+//! Tests forming a cluster of three managers and a worker.
 
 use std::collections::BTreeSet;
 

@@ -1,6 +1,7 @@
-//! The API is sent what its own description allows, and what it does not.
+//! Fuzzes the API with requests that its OpenAPI description allows, and with ones that it does
+//! not.
 //!
-//! `SWARMR_TEST_FUZZ_SECONDS` says for how long, `PROPTEST_RNG_SEED` which requests.
+//! `SWARMR_TEST_FUZZ_SECONDS` sets the duration, and `PROPTEST_RNG_SEED` selects the requests.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -27,7 +28,7 @@ fn the_api_withstands_what_its_description_allows_and_what_it_does_not() -> Resu
         .output()?;
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let told = text(&fuzzed.stdout) + &text(&fuzzed.stderr);
-    // Where it had no time to send anything, it is content too.
+    // The fuzzer also succeeds if it had no time to send anything.
     let has_asked = told.contains(" generated, ");
     ensure!(fuzzed.status.success() && has_asked, "{told}");
     println!("{told}");
@@ -41,7 +42,7 @@ fn the_api_withstands_what_its_description_allows_and_what_it_does_not() -> Resu
     Ok(())
 }
 
-/// Carries connections to a socket for as long as the runtime lives; the fuzzer speaks TCP only.
+/// Proxies TCP to a Unix socket until the runtime is dropped, because the fuzzer supports only TCP.
 async fn serve(socket: PathBuf) -> Result<String> {
     let listener = TcpListener::bind(("127.0.0.1", 0)).await?;
     let url = format!("http://{}", listener.local_addr()?);
@@ -50,7 +51,7 @@ async fn serve(socket: PathBuf) -> Result<String> {
             let socket = socket.clone();
             tokio::spawn(async move {
                 if let Ok(mut daemon) = UnixStream::connect(socket).await {
-                    // Either side may end it as it likes.
+                    // Either side may close the connection at any time.
                     let _ = copy_bidirectional(&mut client, &mut daemon).await;
                 }
             });

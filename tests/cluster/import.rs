@@ -1,4 +1,5 @@
-//! `swarmr import` from one cluster into another. The first plays Docker's Swarm, whose API it speaks.
+//! Tests `swarmr import` from one cluster into another. The first stands in for Docker Swarm, whose
+//! API it serves.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -33,7 +34,7 @@ impl Stage<'_> {
     }
 }
 
-/// The names of services with their tasks.
+/// Returns the services' names and replica counts.
 fn services(node: &LocalNode) -> String {
     run(node, "service ls --format {{.Name}}|{{.Replicas}}")
 }
@@ -54,7 +55,7 @@ fn services_go_over_and_come_back() {
         new: &local[1],
     };
     stage.old.init().unwrap();
-    // Two clusters with the same addresses cannot share an engine.
+    // Two clusters with the same address pool cannot share an engine.
     let address = stage.new.address();
     let init = format!("init --advertise-addr {address} --listen-addr {address}");
     run(
@@ -70,7 +71,7 @@ fn services_go_over_and_come_back() {
         &format!("stack deploy -c {} shop", path("compose.yml")),
     );
 
-    // A plan can be made elsewhere, of a file that nobody else reads.
+    // A plan can be made on another host, from a file that only its owner can read.
     let saved = path("swarm.json");
     assert!(stage.import(&format!("--save {saved}")).succeeded());
     assert_eq!(
@@ -84,7 +85,7 @@ fn services_go_over_and_come_back() {
     );
     assert_eq!(services(stage.new), "");
 
-    // What belongs together is not parted for want of a secret.
+    // A stack is not moved partially when a secret is missing.
     let refused = stage.import("--move shop");
     assert_eq!(refused.code, Some(3), "{refused:?}");
     assert!(

@@ -1,4 +1,4 @@
-//! Jobs and their schedules with the fake engine: run until they are done, and not again.
+//! Tests with the fake engine that jobs and scheduled jobs run to completion, and only once.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use testhosts::{Local, eventually};
 
 use super::look::{cluster, ended, ever_created, leader, run, tasks, text};
 
-/// Containers that the engines of all nodes ever created.
+/// Returns how many containers all nodes' engines have ever created.
 fn created(local: &Local) -> u64 {
     local.iter().map(|node| ever_created(node).unwrap()).sum()
 }
@@ -17,7 +17,7 @@ fn created(local: &Local) -> u64 {
 fn a_job_runs_until_it_is_done_and_a_failed_one_says_so() {
     let local = cluster(1, 3).unwrap();
     let node = &local[0];
-    // Returns when it is done.
+    // The command returns when the job has completed.
     run(
         node,
         "service create -q --name job --mode replicated-job --replicas 5 --max-concurrent 2 once:1",
@@ -36,7 +36,7 @@ fn a_job_runs_until_it_is_done_and_a_failed_one_says_so() {
         assert_eq!(text(task, "/DesiredState"), "complete");
         assert!(ended(task) && task.pointer("/JobIteration").is_some());
     }
-    // A restarted daemon starts nothing again.
+    // A restarted daemon reruns nothing.
     local[1].kill().unwrap();
     local[1].start().unwrap();
     assert_eq!(created(&local), 5);
@@ -111,7 +111,7 @@ fn a_schedule_survives_its_leader_and_a_run_can_be_asked_for() {
     run(node, "service update -q --suspend yearly");
     assert!(run(node, "service inspect --pretty yearly").contains("it is suspended"));
 
-    // Due every minute: the next full minute is at most one away, also with another leader.
+    // The job is due every minute, so a run starts within a minute, even under a new leader.
     let args = [
         "service",
         "create",

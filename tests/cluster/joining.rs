@@ -1,5 +1,5 @@
-//! What stands in the way of `init` and `join`, apart from tokens: each time the daemon stays in no
-//! cluster, and can be told better afterwards.
+//! Tests failures of `init` and `join`, other than bad tokens. After each, the daemon is still
+//! outside any cluster and can retry.
 
 use std::net::UdpSocket;
 use std::thread;
@@ -15,7 +15,7 @@ use super::look::{
 use super::random::Random;
 use super::refusal::{judge_all, refused, request};
 
-/// `join` with all addresses given.
+/// Runs `join` with all addresses given.
 fn join(
     node: &LocalNode,
     token: &str,
@@ -87,18 +87,18 @@ fn an_address_that_leads_to_no_manager_is_named() {
         refused(&join(free, &token, &own, &own, remote).unwrap(), code, says).unwrap();
         assert_eq!(local_state(free).unwrap(), "inactive");
     };
-    // Nobody listens there: the address of a daemon that is in no cluster.
+    // Nothing listens on the address of a daemon that is not in a cluster.
     let nobody = other.address();
     try_remote(&nobody, 6, &[&nobody, "UDP", "manager"]);
-    // Its own address, in whichever way it is written.
+    // The node's own address, in any notation.
     try_remote(&own, 1, &[&own, "own"]);
     let port = own.rsplit_once(':').unwrap().1;
     try_remote(&format!("localhost:{port}"), 1, &["own"]);
-    // No address at all.
+    // Invalid addresses.
     try_remote("127.0.0.1:port", 1, &["port"]);
     try_remote("127.0.0.1:0", 1, &["port"]);
     try_remote("no-such-host.invalid:2377", 6, &["no-such-host.invalid"]);
-    // Read as an address of IPv6 without a port.
+    // Parsed as an IPv6 address without a port.
     try_remote("::1:2400", 6, &["[::1:2400]:2377", "brackets"]);
 
     let request_to = |remote: &str, status, says: &[&str]| {
@@ -171,7 +171,7 @@ fn an_advertised_address_that_the_manager_cannot_reach_is_not_let_in() {
         .ok()
         .unwrap();
     let own = free.address();
-    // Where nobody answers: a port that is held, and silent.
+    // A port that is bound but never responds.
     let silent = UdpSocket::bind("127.0.0.1:0").unwrap();
     let wrong = silent.local_addr().unwrap().to_string();
     let output = join(free, &token, &wrong, &own, &manager.address()).unwrap();
@@ -186,7 +186,7 @@ fn addresses_that_are_none_are_refused_with_what_this_machine_has() {
     let local = daemons(1).unwrap();
     let free = &local[0];
     let own = free.address();
-    // What the command line can judge is wrong usage; what the daemon refused is an error.
+    // Errors that the CLI detects are usage errors, and those from the daemon are general errors.
     let (usage, error) = (2, 1);
     let table: &[(&str, &str, i32, &[&str])] = &[
         (
@@ -274,7 +274,7 @@ fn a_daemon_killed_while_it_makes_or_joins_a_cluster_is_in_it_or_not() {
         json!({"ListenAddr": own, "AdvertiseAddr": own, "RemoteAddrs": [manager.address()],
             "JoinToken": token, "Spec": {}})
     };
-    // By requests: the commands would start a daemon of their own where they find none.
+    // Use the API, because the commands start their own daemon if they find none.
     let ask = |node: &LocalNode, path: &str| {
         let answer = node.api().within(BOUNDED).post(path, &addresses(node));
         answer.is_ok()
@@ -297,7 +297,7 @@ fn a_daemon_killed_while_it_makes_or_joins_a_cluster_is_in_it_or_not() {
                 other => panic!("{} is {other}", node.name()),
             }
         }
-        // Whatever came of it, the managers go on.
+        // The managers keep working, whatever the outcome.
         create_config_soon(manager, &format!("after-{inside}-{outside}")).unwrap();
         for node in [&local[1], founder] {
             if local_state(node).unwrap() == "active" {
@@ -309,7 +309,7 @@ fn a_daemon_killed_while_it_makes_or_joins_a_cluster_is_in_it_or_not() {
     founder.init().unwrap();
     local[1].join(manager, &token).unwrap();
     let joined = id(&local[1]).unwrap();
-    // Those that were never heard of again can be removed.
+    // Nodes that never returned can be removed.
     for node in nodes(manager).unwrap() {
         let node_id = text(&node, "/ID");
         let known = [manager, &local[2], &local[1]].map(|node| id(node).unwrap());

@@ -1,4 +1,4 @@
-//! Out of a cluster, by one's own wish or by somebody else's.
+//! Tests leaving a cluster and removing nodes.
 
 use std::fs;
 
@@ -29,7 +29,7 @@ fn a_worker_that_leaves_is_down_at_once_and_may_be_removed_and_join_again() {
     let said = worker.swarmr(&["leave"]).unwrap().ok().unwrap();
     assert!(said.contains("left"), "{said}");
     assert_eq!(local_state(worker).unwrap(), "inactive");
-    // Down when the command returns, and not up again before it is down for good.
+    // The node is down when the command returns, and does not briefly become ready again.
     let seen = node_seen(manager, &former).unwrap();
     assert_eq!(text(&seen, "/Status/State"), "down", "{seen}");
     manager
@@ -150,7 +150,7 @@ fn a_node_is_removed_when_it_is_down_or_by_force() {
         .judge(manager)
         .unwrap();
 
-    // Neither is let back in with the certificate it still has; both may come in anew.
+    // Neither is readmitted with its old certificate, but both can join again.
     local[2].start().unwrap();
     let token = manager
         .swarmr(&["join-token", "-q", "worker"])
@@ -188,7 +188,7 @@ fn a_removed_manager_is_no_manager_any_more() {
         .unwrap();
     settled(&rest, 2).unwrap();
 
-    // It comes back with its old log and its old certificate: it cannot write, nor disturb.
+    // It returns with its old log and certificate, and can neither write nor disrupt the cluster.
     local[removed].start().unwrap();
     create_config(&rest[0].api(), "before", "x").unwrap();
     let body = super::look::config("intruder", "x").to_string();

@@ -1,4 +1,4 @@
-//! What tasks use is known on every manager, wherever they run.
+//! Tests that every manager reports the resource usage of tasks on all nodes.
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};

@@ -1,5 +1,5 @@
-//! What lies on managers' disks: nothing secret that can be read, and nothing at all without the
-//! unlock key where managers are locked.
+//! Tests encryption at rest. No secret is readable on a manager's disk, and a locked manager can
+//! read nothing without the unlock key.
 
 use std::fs;
 use std::io::Write as _;
@@ -16,20 +16,20 @@ use super::look::{
 };
 
 const CANARY: &str = "canary-that-nobody-may-see";
-/// Of a node's state directory: pretended by the engine, or mounted from memory.
+/// Entries of the state directory to skip: the fake engine's state, and the in-memory mounts.
 const NOT_OURS: [&str; 2] = ["fake-engine", "memory"];
 
-/// Every form in which base 64 shows a text, whatever stands before it.
+/// Returns a text and its Base64 encodings at every alignment.
 fn forms(text: &str) -> Vec<Vec<u8>> {
     let shifted = (0..3).map(|shift| {
         let written = STANDARD.encode([&vec![0; shift], text.as_bytes()].concat());
-        // The first and last characters also tell of what is beside the text.
+        // The first and last characters also depend on the surrounding bytes.
         written.as_bytes()[4..written.len() - 4].to_vec()
     });
     shifted.chain([text.as_bytes().to_vec()]).collect()
 }
 
-/// The files below a folder that hold any of these.
+/// Returns the files under `folder` that contain any of `wanted`.
 fn holding(folder: &Path, wanted: &[Vec<u8>]) -> Vec<String> {
     let mut found = Vec::new();
     for entry in fs::read_dir(folder).unwrap() {
@@ -57,7 +57,7 @@ fn shows_nothing(node: &LocalNode, keys: &[&str]) {
     for secret in [&[CANARY], keys].concat() {
         assert_eq!(holding(&folder, &forms(secret)), [""; 0], "{secret}");
     }
-    // The authority's, the node's; what lets others join; what services are given.
+    // The CA's and the node's private keys, join tokens, and service specs.
     for secret in ["BEGIN PRIVATE KEY", "SWMTKN-1-", "registry.example"] {
         assert_eq!(showing(secret), [""; 0], "{secret}");
     }
@@ -65,7 +65,7 @@ fn shows_nothing(node: &LocalNode, keys: &[&str]) {
     assert!(!certificates.is_empty(), "the search finds nothing at all");
 }
 
-/// Runs a client with something to read; whether it succeeded, and what it said.
+/// Runs a client with `input` on standard input. Returns whether it succeeded, and its output.
 fn told(program: &str, node: &LocalNode, words: &str, input: &str) -> (bool, String) {
     let mut client = Command::new(program)
         .arg("-H")
@@ -77,7 +77,7 @@ fn told(program: &str, node: &LocalNode, words: &str, input: &str) -> (bool, Str
         .stderr(Stdio::piped())
         .spawn()
         .unwrap();
-    // One that refuses before it reads closes its end.
+    // A client that fails before reading closes the pipe.
     let _ = client.stdin.take().unwrap().write_all(input.as_bytes());
     let output = client.wait_with_output().unwrap();
     let said = [output.stdout, output.stderr].concat();
@@ -107,7 +107,7 @@ fn refuses(node: &LocalNode, key: &str) {
     assert_eq!(local_state(node).unwrap(), "locked");
 }
 
-/// A secret, a config and a login at a registry, each with the canary in it.
+/// Stores a secret, a config and a registry login that each contain the canary.
 fn entrust(node: &LocalNode) {
     let api = node.api();
     let secret = json!({"Name": "password", "Data": STANDARD.encode(CANARY)});
@@ -188,7 +188,7 @@ fn a_managers_disk_shows_nothing_and_locked_managers_want_their_key() {
     assert_eq!(containers(first).unwrap(), engine);
     shows_nothing(first, &[&key]);
 
-    // Managers that join are locked as well. One that is off does not hear of another key.
+    // Managers that join are locked too. One that is offline misses a key rotation.
     let token = run(first, "join-token -q manager");
     second.join(first, token.trim()).unwrap();
     third.join(first, token.trim()).unwrap();

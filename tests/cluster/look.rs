@@ -1,4 +1,4 @@
-//! What a cluster says of itself.
+//! Helpers that start test clusters and query their state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -12,13 +12,13 @@ use testhosts::{Local, LocalNode, Output, eventually};
 
 use crate::api::harness::encoded;
 
-/// Longest wait for anything that should come true: much more than it ever takes, for the machine
-/// may be busy with other tests.
+/// Timeout for any condition that must become true. It is generous, because the host may be busy
+/// with other tests.
 pub(crate) const SOON: Duration = Duration::from_secs(60);
-/// An answer, of whatever kind, comes within this time, or the daemon hangs.
+/// Timeout for any response. A daemon that exceeds it has hung.
 pub(crate) const BOUNDED: Duration = Duration::from_secs(20);
 
-/// Daemons that are in no cluster, running.
+/// Starts daemons that are not in a cluster.
 pub(crate) fn daemons(count: usize) -> Result<Local> {
     let local = Local::new(env!("CARGO_BIN_EXE_swarmr"), count)?;
     for node in local.iter() {
@@ -27,7 +27,8 @@ pub(crate) fn daemons(count: usize) -> Result<Local> {
     Ok(local)
 }
 
-/// A cluster whose first `managers` daemons are managers; returns when all of them say so.
+/// Forms a cluster whose first `managers` daemons are managers, and waits until all of them report
+/// that.
 pub(crate) fn cluster(managers: usize, nodes: usize) -> Result<Local> {
     let local = Local::new(env!("CARGO_BIN_EXE_swarmr"), nodes)?;
     local.form(managers)?;
@@ -36,8 +37,8 @@ pub(crate) fn cluster(managers: usize, nodes: usize) -> Result<Local> {
     Ok(local)
 }
 
-/// Waits until each of these managers sees the same `nodes` nodes, all ready, and as managers
-/// exactly these, with one leader.
+/// Waits until each of `managers` sees `nodes` nodes, all ready, with exactly these managers and
+/// one leader.
 pub(crate) fn settled(managers: &[&LocalNode], nodes: usize) -> Result<()> {
     let wanted: BTreeSet<String> = managers
         .iter()
@@ -72,14 +73,15 @@ pub(crate) fn settled(managers: &[&LocalNode], nodes: usize) -> Result<()> {
     })
 }
 
-/// Runs a command, its words separated by single spaces, that must succeed; what it printed.
+/// Runs a command that must succeed and returns its output. Arguments are separated by single
+/// spaces.
 pub(crate) fn run(node: &LocalNode, words: &str) -> String {
     let words: Vec<&str> = words.split(' ').collect();
     let output = node.swarmr(&words).and_then(Output::ok);
     output.unwrap_or_else(|error| panic!("on {}: {error:#}", node.name()))
 }
 
-/// Of three managers, those other than `place`.
+/// Returns the two of three managers other than `place`.
 pub(crate) fn others(local: &Local, place: usize) -> Vec<&LocalNode> {
     (0..3)
         .filter(|other| *other != place)
@@ -87,17 +89,17 @@ pub(crate) fn others(local: &Local, place: usize) -> Vec<&LocalNode> {
         .collect()
 }
 
-/// The nodes as `node` lists them.
+/// Returns the nodes as `node` lists them.
 pub(crate) fn nodes(node: &LocalNode) -> Result<Vec<Value>> {
     list(&node.api().within(BOUNDED), "/nodes")
 }
 
-/// One node as `node` sees it.
+/// Returns one node as `by` sees it.
 pub(crate) fn node_seen(by: &LocalNode, id: &str) -> Result<Value> {
     by.api().within(BOUNDED).get(&format!("/nodes/{id}"))
 }
 
-/// A daemon's own node id; an error while it is in no cluster.
+/// Returns a daemon's node ID. Fails if it is not in a cluster.
 pub(crate) fn id(node: &LocalNode) -> Result<String> {
     let swarm = standing(node)?;
     let id = text(&swarm, "/NodeID");
@@ -105,13 +107,13 @@ pub(crate) fn id(node: &LocalNode) -> Result<String> {
     Ok(id)
 }
 
-/// `Swarm` of `GET /info`.
+/// Returns the `Swarm` field of `GET /info`.
 pub(crate) fn standing(node: &LocalNode) -> Result<Value> {
     let info = node.api().within(BOUNDED).get("/info")?;
     info.get("Swarm").cloned().context("no Swarm in /info")
 }
 
-/// `inactive`, `pending`, `active` ….
+/// Returns `LocalNodeState`, such as `inactive`, `pending` or `active`.
 pub(crate) fn local_state(node: &LocalNode) -> Result<String> {
     Ok(text(&standing(node)?, "/LocalNodeState"))
 }
@@ -128,7 +130,7 @@ fn leader_among(nodes: &[Value]) -> Result<String> {
     }
 }
 
-/// The place in `local` of the leader that running managers agree on.
+/// Returns the index in `local` of the leader that the running managers agree on.
 pub(crate) fn leader(local: &Local) -> Result<usize> {
     eventually("there is a leader", SOON, || {
         let mut seen = BTreeSet::new();
@@ -148,25 +150,26 @@ pub(crate) fn leader(local: &Local) -> Result<usize> {
     })
 }
 
-/// The tasks of a service, those that ended too.
+/// Returns a service's tasks, including those that have exited.
 pub(crate) fn tasks(api: &Api, service: &str) -> Result<Vec<Value>> {
     let filters = json!({"service": [service]}).to_string();
     list(api, &format!("/tasks?filters={}", encoded(&filters)))
 }
 
-/// Tasks of a service that run and are to run.
+/// Returns a service's tasks whose current and desired states are both `running`.
 pub(crate) fn running(api: &Api, service: &str) -> Result<Vec<Value>> {
     let mut tasks = tasks(api, service)?;
     tasks.retain(runs);
     Ok(tasks)
 }
 
-/// Whether a task runs and is to run.
+/// Returns whether a task's current and desired states are both `running`.
 pub(crate) fn runs(task: &Value) -> bool {
     text(task, "/Status/State") == "running" && text(task, "/DesiredState") == "running"
 }
 
-/// Waits until exactly `count` tasks of a service run and none is on its way, and returns them.
+/// Waits until exactly `count` tasks of a service are running and none is in transition, and
+/// returns them.
 pub(crate) fn converged(node: &LocalNode, service: &str, count: usize) -> Result<Vec<Value>> {
     let api = node.api().within(BOUNDED);
     eventually(&format!("{count} tasks of {service} run"), SOON, || {
@@ -174,7 +177,7 @@ pub(crate) fn converged(node: &LocalNode, service: &str, count: usize) -> Result
     })
 }
 
-/// The same at this moment, or an error.
+/// Like `converged`, but fails instead of waiting.
 pub(crate) fn all_run(api: &Api, service: &str, count: usize) -> Result<Vec<Value>> {
     let all = tasks(api, service)?;
     let running: Vec<Value> = all.iter().filter(|task| runs(task)).cloned().collect();
@@ -188,7 +191,7 @@ pub(crate) fn all_run(api: &Api, service: &str, count: usize) -> Result<Vec<Valu
     Ok(running)
 }
 
-/// Whether a task has come to its end.
+/// Returns whether a task is in a terminal state.
 pub(crate) fn ended(task: &Value) -> bool {
     let state = text(task, "/Status/State");
     [
@@ -197,7 +200,7 @@ pub(crate) fn ended(task: &Value) -> bool {
     .contains(&state.as_str())
 }
 
-/// A task in a few words, for messages.
+/// Summarizes a task for failure messages.
 pub(crate) fn brief(task: &Value) -> String {
     format!(
         "{} {} on {} {}/{} {} {}",
@@ -211,7 +214,7 @@ pub(crate) fn brief(task: &Value) -> String {
     )
 }
 
-/// How many of these tasks each node has.
+/// Counts the tasks per node.
 pub(crate) fn spread(tasks: &[Value]) -> BTreeMap<String, usize> {
     let mut spread = BTreeMap::new();
     for task in tasks {
@@ -224,7 +227,7 @@ pub(crate) fn image(task: &Value) -> String {
     text(task, "/Spec/ContainerSpec/Image")
 }
 
-/// The containers of a daemon's pretended engine, by id, with the task each belongs to.
+/// Returns the containers of a daemon's fake engine by ID, each with its task.
 pub(crate) fn containers(node: &LocalNode) -> Result<BTreeMap<String, Container>> {
     containers_in(&node.state_dir())
 }
@@ -248,7 +251,7 @@ fn containers_in(state_dir: &Path) -> Result<BTreeMap<String, Container>> {
         .collect())
 }
 
-/// Waits until the engines hold these tasks' containers, running, and no others.
+/// Waits until the engines run exactly the containers of these tasks.
 pub(crate) fn engines_hold(local: &Local, tasks: &[Value]) -> Result<()> {
     let state_dirs: Vec<PathBuf> = local.iter().map(LocalNode::state_dir).collect();
     eventually("the engines hold the tasks and no others", SOON, || {
@@ -256,7 +259,7 @@ pub(crate) fn engines_hold(local: &Local, tasks: &[Value]) -> Result<()> {
     })
 }
 
-/// The same at this moment, or an error, of daemons with these state directories.
+/// Like `engines_hold`, but takes the daemons' state directories and fails instead of waiting.
 pub(crate) fn engines_hold_now(state_dirs: &[PathBuf], tasks: &[Value]) -> Result<()> {
     let wanted: BTreeSet<String> = tasks.iter().map(|task| text(task, "/ID")).collect();
     let mut held = BTreeSet::new();
@@ -275,7 +278,7 @@ pub(crate) fn engines_hold_now(state_dirs: &[PathBuf], tasks: &[Value]) -> Resul
     Ok(())
 }
 
-/// How many containers a daemon's pretended engine ever created.
+/// Returns how many containers a daemon's fake engine has ever created.
 pub(crate) fn ever_created(node: &LocalNode) -> Result<u64> {
     let engine = engine_file(&node.state_dir())?;
     engine
@@ -284,14 +287,14 @@ pub(crate) fn ever_created(node: &LocalNode) -> Result<u64> {
         .context("no count in the engine's file")
 }
 
-/// A container of a pretended engine.
+/// A container of a fake engine.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Container {
     pub(crate) task: String,
     pub(crate) runs: bool,
 }
 
-/// The file in which a pretended engine keeps its containers; empty before it has any.
+/// Reads a fake engine's state file. Returns an empty state if the file does not exist yet.
 fn engine_file(state_dir: &Path) -> Result<Value> {
     match fs::read(state_dir.join("fake-engine")) {
         Ok(bytes) => Ok(serde_json::from_slice(&bytes)?),
@@ -302,13 +305,13 @@ fn engine_file(state_dir: &Path) -> Result<Value> {
     }
 }
 
-/// What everybody agreed on, without what changes by itself: two of them are equal when nothing was
-/// written in between.
+/// Returns the replicated state without the parts that change by themselves. Two results are equal
+/// if nothing was written in between.
 pub(crate) fn agreed(node: &LocalNode) -> Result<Value> {
     agreed_at(&node.api().within(BOUNDED))
 }
 
-/// The same, as any API of Docker's kind tells it.
+/// Like `agreed`, for any Docker-compatible API.
 pub(crate) fn agreed_at(api: &Api) -> Result<Value> {
     let specs: Vec<Value> = list(api, "/nodes")?
         .iter()
@@ -329,8 +332,8 @@ pub(crate) fn create_config(api: &Api, name: &str, data: &str) -> Result<String>
     Ok(text(&made, "/ID"))
 }
 
-/// Creates a config as soon as somebody takes it. One whose outcome was unknown may be there
-/// already.
+/// Creates a config, retrying until the write is accepted. A conflict counts as success, because an
+/// attempt with an unknown outcome may have created it.
 pub(crate) fn create_config_soon(node: &LocalNode, name: &str) -> Result<()> {
     let api = node.api().within(BOUNDED);
     eventually("a write is accepted", SOON, || {
@@ -341,7 +344,7 @@ pub(crate) fn create_config_soon(node: &LocalNode, name: &str) -> Result<()> {
     })
 }
 
-/// The names of all configs, as `node` sees them.
+/// Returns the names of all configs, as `node` sees them.
 pub(crate) fn config_names(node: &LocalNode) -> Result<BTreeSet<String>> {
     let configs = list(&node.api().within(BOUNDED), "/configs")?;
     Ok(configs
@@ -350,12 +353,12 @@ pub(crate) fn config_names(node: &LocalNode) -> Result<BTreeSet<String>> {
         .collect())
 }
 
-/// The body that creates a config.
+/// Returns the request body that creates a config.
 pub(crate) fn config(name: &str, data: &str) -> Value {
     json!({"Name": name, "Data": base64(data.as_bytes())})
 }
 
-/// A list of the API.
+/// Fetches a list from the API.
 pub(crate) fn list(api: &Api, path: &str) -> Result<Vec<Value>> {
     match api.get(path)? {
         Value::Array(all) => Ok(all),
@@ -364,7 +367,7 @@ pub(crate) fn list(api: &Api, path: &str) -> Result<Vec<Value>> {
     }
 }
 
-/// The text at `pointer`; empty if there is none.
+/// Returns the string at `pointer`, or an empty one if there is none.
 pub(crate) fn text(value: &Value, pointer: &str) -> String {
     value
         .pointer(pointer)

@@ -1,4 +1,4 @@
-//! Machines that are not as they should be, and what a cluster makes of them.
+//! Tests how a cluster handles hosts with nearly full disks or wrong clocks.
 
 use anyhow::{Context as _, Result, ensure};
 use testhosts::{Host, Hosts, Output, Setup, config_body, eventually};
@@ -9,7 +9,7 @@ const MANAGERS: usize = 3;
 /// Where a daemon's disk is mounted on its host.
 const DISK: &str = "/var/lib/swarmr";
 
-/// Managers that each have a disk of their own, and a worker whose clock is wrong.
+/// Forms a cluster of managers with separate disks, and a worker whose clock is wrong.
 fn form(hosts: &Hosts) -> Result<()> {
     let worker = hosts[MANAGERS].address();
     hosts.each(|host| {
@@ -36,7 +36,8 @@ fn form(hosts: &Hosts) -> Result<()> {
     })
 }
 
-/// Runs a command, its words separated by single spaces, that must succeed; what it printed.
+/// Runs a command that must succeed and returns its output. Arguments are separated by single
+/// spaces.
 fn run(host: &Host, words: &str) -> Result<String> {
     let words: Vec<&str> = words.split(' ').collect();
     host.swarmr(&words).and_then(Output::ok)
@@ -62,7 +63,7 @@ fn leader(hosts: &Hosts) -> Result<&Host> {
         .context("the leader is no host")
 }
 
-/// Leaves the leader's disk little room, and waits until it leads no more.
+/// Shrinks the leader's disk and waits until it has transferred leadership.
 fn crowd_leader(hosts: &Hosts) -> Result<&Host> {
     let crowded = eventually("somebody leads", SOON, || leader(hosts))?;
     resize_disk(crowded, 200)?;
@@ -96,7 +97,7 @@ fn while_most_managers_disks_are_nearly_full_only_what_can_wait_waits() {
         refused.text()
     );
 
-    // What gives room back is done, and containers go where they should.
+    // Operations that free space still succeed, and tasks are still scheduled.
     run(node, "service rm old").unwrap();
     run(node, "config rm two-can-write").unwrap();
     let info = worker.swarmr_api().unwrap().get("/info").unwrap();

@@ -1,4 +1,4 @@
-//! Writes that are sent twice, writes whose answers were lost, and the record of all of them.
+//! Tests idempotent writes, writes whose responses were lost, and the audit log.
 
 use std::fs;
 use std::thread;
@@ -15,7 +15,7 @@ use super::look::{
 
 const KEY: &str = "8e03978e-40d5-43e8-bc93-6894a57f9324";
 
-/// Sends a write under that key; its status and what was answered.
+/// Sends a write with an idempotency key, and returns the response's status and body.
 fn write(node: &LocalNode, key: &str, name: &str) -> Result<(u16, Value)> {
     let api = node.api().within(BOUNDED).named(key);
     let body = config(name, "x").to_string();
@@ -78,7 +78,7 @@ fn of_a_write_whose_leader_died_its_id_tells_what_became() {
         let (key, name) = (format!("key-{round}"), format!("lost-{round}"));
         let answered = thread::scope(|scope| {
             let sent = scope.spawn(|| write(&local[led], &key, &name));
-            // Before the write, in the middle of it, or after.
+            // Kill the leader before, during or after the write.
             thread::sleep(Duration::from_millis(3 * round));
             local[led].kill().unwrap();
             sent.join().unwrap()
@@ -89,7 +89,7 @@ fn of_a_write_whose_leader_died_its_id_tells_what_became() {
         assert_eq!(text(&known, "/Outcome"), wanted, "{known}");
         assert!(is_there || answered.is_err(), "{answered:?}");
 
-        // Either way it can be sent again, and is there once.
+        // In either case the write can be retried, and takes effect once.
         let (status, made) = write(rest[1], &key, &name).unwrap();
         assert_eq!(status, 201, "{made}");
         let known = told(rest[0], &key).unwrap();
@@ -142,7 +142,7 @@ fn the_audit_trail_is_on_every_managers_disk_and_shows_who_meddles_with_it() {
         "record 3 is missing",
     );
 
-    // It goes on where it was after a restart.
+    // The audit log continues after a restart.
     fs::write(&path, &whole).unwrap();
     node.kill().unwrap();
     node.start().unwrap();

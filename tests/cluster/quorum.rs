@@ -1,4 +1,5 @@
-//! Too few managers: everything answers, nothing lies, and it heals by itself.
+//! Tests the loss of quorum: every request gets an accurate response, and the cluster recovers when
+//! managers return.
 
 use std::thread;
 
@@ -12,7 +13,7 @@ use super::look::{
 };
 use super::refusal::{command, judge_all, request};
 
-/// Does the same with all of them side by side.
+/// Runs `work` on all items concurrently.
 fn at_once<T: Sync>(all: &[T], work: impl Fn(&T) -> Result<()> + Sync) -> Vec<Result<()>> {
     thread::scope(|scope| {
         let running: Vec<_> = all.iter().map(|one| scope.spawn(|| work(one))).collect();
@@ -21,7 +22,7 @@ fn at_once<T: Sync>(all: &[T], work: impl Fn(&T) -> Result<()> + Sync) -> Vec<Re
     })
 }
 
-/// Tries to write without a quorum.
+/// Asserts that a write fails without a quorum.
 fn is_not_written(node: &LocalNode, name: &str) {
     let body = config(name, "x").to_string();
     let api = node.api().within(BOUNDED);
@@ -32,7 +33,8 @@ fn is_not_written(node: &LocalNode, name: &str) {
         body.as_bytes(),
     );
     let reply = reply.unwrap();
-    // The first ones may have been on their way when the others died: what became of them is unknown.
+    // The first writes may have been in flight when the other managers died, so their outcome is
+    // unknown.
     assert!(
         [500, 503].contains(&reply.status),
         "{} {}",
@@ -65,12 +67,12 @@ fn without_a_quorum_reads_and_writes_say_so_within_a_bounded_time() {
         request("GET", "/swarm", json!(null), 503, &says),
         request("DELETE", "/configs/before", json!(null), 503, &says),
     ];
-    // All at once, at the moment of the loss.
+    // Send all requests concurrently, right after the loss.
     thread::scope(|scope| {
         scope.spawn(|| is_not_written(node, "lost"));
         judge_all(at_once(&requests, |request| request.judge(node))).unwrap();
     });
-    // By now it is known who is missing, and that nothing was done.
+    // At this point the manager knows who is missing, and that requests have no effect.
     let late = [
         request(
             "GET",
@@ -103,7 +105,7 @@ fn without_a_quorum_reads_and_writes_say_so_within_a_bounded_time() {
     .map(|words| command(words, 6, &says));
     judge_all(at_once(&commands, |command| command.judge(node))).unwrap();
 
-    // What needs no agreement goes on.
+    // Requests that need no quorum still work.
     let api = node.api().within(BOUNDED);
     assert_eq!(api.send("GET", "/_ping", "", b"").unwrap().text(), "OK");
     let swarm = standing(node).unwrap();

@@ -1,18 +1,19 @@
-//! Random choices that a printed seed repeats.
+//! Random choices that can be reproduced from a printed seed.
 
 use std::fs::File;
 use std::io::Read as _;
 
 use anyhow::{Context, Result};
 
-/// The generator `splitmix64`: small, and the same on every machine.
+/// The `splitmix64` generator, which is small and gives the same sequence on every host.
 #[derive(Debug, Clone)]
 pub(crate) struct Random {
     state: u64,
 }
 
 impl Random {
-    /// Seeded by `SWARMR_TEST_SEED`, else freshly; the seed is returned to be printed.
+    /// Creates a generator from `SWARMR_TEST_SEED` or a random seed. Also returns the seed, for
+    /// printing.
     pub(crate) fn seeded() -> Result<(Self, u64)> {
         let seed = match std::env::var("SWARMR_TEST_SEED") {
             Ok(text) => text.parse().context("SWARMR_TEST_SEED is no number")?,
@@ -37,7 +38,7 @@ impl Random {
         mixed ^ (mixed >> 31)
     }
 
-    /// A number from 0 to `end - 1`.
+    /// Returns a number in `0..end`.
     pub(crate) fn below(&mut self, end: usize) -> usize {
         let end = u64::try_from(end.max(1)).unwrap_or(u64::MAX);
         usize::try_from(self.next() % end).unwrap_or(0)

@@ -1,4 +1,5 @@
-//! A read through any manager shows every write that was acknowledged before it began.
+//! Tests that a read through any manager reflects every write that was acknowledged before it
+//! began.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
@@ -27,7 +28,7 @@ fn what_was_written_through_one_manager_is_read_through_every_other() {
 #[test]
 fn readers_beside_writers_never_go_back_in_time() {
     let local = cluster(3, 3).unwrap();
-    // How many were acknowledged so far: each is created by one writer, in order.
+    // The number of acknowledged configs. One writer creates them in order.
     let acknowledged = AtomicUsize::new(0);
     thread::scope(|scope| {
         for reader in 0..3 {

@@ -1,5 +1,5 @@
-//! Judging what a bad request is answered: which status or exit code, and whether the words say
-//! what was wrong, what was got, and what to do next.
+//! Checks the responses to bad input: the status or exit code, and whether the message names the
+//! problem, the value received and the remedy.
 
 use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::Value;
@@ -27,7 +27,7 @@ pub(crate) struct BadRequest<'a> {
     pub(crate) says: &'a [&'a str],
 }
 
-/// One mistake that can be made by command line, by API, or by both.
+/// A mistake that can be made on the command line, through the API, or both.
 #[derive(Debug, Clone)]
 pub(crate) struct Mistake<'a> {
     what: &'a str,
@@ -40,7 +40,7 @@ pub(crate) fn command<'a>(words: &'a str, code: i32, says: &'a [&'a str]) -> Bad
     command_of(&words.split(' ').collect::<Vec<_>>(), code, says)
 }
 
-/// The same with words that may be anything.
+/// Like `command`, for arguments that may contain spaces or be empty.
 pub(crate) fn command_of<'a>(words: &[&'a str], code: i32, says: &'a [&'a str]) -> BadCommand<'a> {
     let words = words.to_vec();
     BadCommand { words, code, says }
@@ -91,7 +91,7 @@ impl BadCommand<'_> {
 
 impl BadRequest<'_> {
     pub(crate) fn judge(&self, node: &LocalNode) -> Result<()> {
-        // An empty body is one that is not there.
+        // `null` means no body.
         let body = match &self.body {
             Value::Null => String::new(),
             Value::String(raw) => raw.clone(),
@@ -113,7 +113,8 @@ impl BadRequest<'_> {
     }
 }
 
-/// A command that ended with `code`, data on nothing, and the words on standard error.
+/// Checks that a command exited with `code`, printed no data, and mentioned `says` on standard
+/// error.
 pub(crate) fn refused(output: &Output, code: i32, says: &[&str]) -> Result<()> {
     ensure!(
         output.code == Some(code),
@@ -128,7 +129,7 @@ pub(crate) fn refused(output: &Output, code: i32, says: &[&str]) -> Result<()> {
     mentions(&output.command, &output.stderr, says)
 }
 
-/// Judges all, and tells of every one that was not as it should be.
+/// Collects all results and reports every failure.
 pub(crate) fn judge_all(verdicts: impl IntoIterator<Item = Result<()>>) -> Result<()> {
     let wrong: Vec<String> = verdicts
         .into_iter()

@@ -1,4 +1,5 @@
-//! Logins that the cluster has at registries: what nodes pull with where a service brought none.
+//! Tests the cluster's registry credentials, which nodes use for services that have none of their
+//! own.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -10,7 +11,8 @@ use testhosts::{LocalNode, eventually};
 
 use super::look::{SOON, cluster, run};
 
-/// The fake engine's registries give images called `private-WORD` to whoever has that password.
+/// Creates a service with a private image and waits until it runs. The fake engine requires the
+/// password `WORD` for images named `private-WORD`.
 fn pulls(node: &LocalNode, name: &str, password: &str) -> Result<()> {
     run(
         node,
@@ -40,7 +42,7 @@ fn login(node: &LocalNode, registry: &str, password: &str) -> Result<()> {
 fn a_node_pulls_with_the_clusters_login_where_a_service_has_none() -> Result<()> {
     let local = cluster(1, 1)?;
     let node = &local[0];
-    // It waits for somebody to log in.
+    // This service cannot be pulled until the login below.
     run(
         node,
         "service create -d --name early --restart-delay 100ms reg.example/private-hunter2:1",
@@ -76,7 +78,7 @@ fn a_helpers_new_password_is_used_for_the_next_pull() -> Result<()> {
     pulls(node, "second", "two")
 }
 
-/// A helper that answers with what is in a file, and only for the right registry.
+/// Writes a credential helper that returns the password from a file, only for the right registry.
 fn write_helper(program: &Path, password: &Path) -> Result<()> {
     let script = format!(
         "#!/bin/sh\n[ \"$1\" = get ] && [ \"$(cat)\" = reg.example ] || {{ echo credentials not found; exit 1; }}\n\

@@ -1,4 +1,4 @@
-//! Clients from elsewhere, on every manager: let in and locked out without a restart.
+//! Tests that every manager grants and revokes remote clients' access without a restart.
 
 use std::process::Command;
 
@@ -7,7 +7,7 @@ use testhosts::eventually;
 
 use super::look::{SOON, daemons};
 
-/// Runs `swarmr` as a client with the files in `folder`, against that address.
+/// Runs `swarmr` against `address` with the client certificate in `folder`.
 fn from_elsewhere(folder: &str, address: &str, words: &[&str]) -> Result<String> {
     let output = Command::new(env!("CARGO_BIN_EXE_swarmr"))
         .args(["-H", &format!("tcp://{address}")])
@@ -24,7 +24,7 @@ fn every_manager_lets_a_client_in_and_locks_it_out() {
     let local = daemons(2).unwrap();
     let (first, second) = (&local[0], &local[1]);
     first.init().unwrap();
-    // Managers of a cluster answer on the same port, so they need an address each.
+    // All managers of a cluster listen on the same port, so each needs its own address.
     let port = second.address().rsplit_once(':').unwrap().1.to_owned();
     let own = format!("127.0.0.2:{port}");
     let token = first

@@ -1,4 +1,4 @@
-//! A quorum is lost for good: the cluster goes on from one manager's disk, or from a backup.
+//! Tests recovery from a permanent loss of quorum, from one manager's disk or from a backup.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -13,7 +13,7 @@ use super::look::{
 };
 use super::refusal::command;
 
-/// Which container each running task has on a node.
+/// Maps each running task on a node to its container.
 fn containers_on(node: &str, tasks: &[Value]) -> BTreeMap<String, String> {
     let here = tasks.iter().filter(|task| text(task, "/NodeID") == node);
     here.map(|task| {
@@ -57,12 +57,12 @@ fn one_manager_goes_on_alone_and_the_others_join_it_when_they_come_back() {
         assert!(stayed, "what ran on {node} goes on: {was:?}, now {is:?}");
     }
 
-    // It is what a restart finds, too.
+    // The recovered cluster survives a restart.
     survivor.kill().unwrap();
     survivor.start().unwrap();
     create_config_soon(survivor, "restarted").unwrap();
 
-    // Two are a majority of the group that they know.
+    // The other two managers form a majority of the old group.
     for place in [1, 2] {
         local[place].start().unwrap();
     }

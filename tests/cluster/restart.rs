@@ -1,4 +1,4 @@
-//! Every daemon is killed and started again: nothing is lost, nothing doubled.
+//! Tests that nothing is lost or duplicated when all daemons are killed and restarted.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use super::look::{
     run, settled, standing, text,
 };
 
-/// What must be the same afterwards: ids, specs, tasks with their containers.
+/// Returns the state that must survive a restart: IDs, specs, and tasks with their containers.
 fn identity(node: &LocalNode, services: &[(&str, usize)]) -> Value {
     let mut tasks: BTreeMap<String, String> = BTreeMap::new();
     for (service, count) in services {
@@ -100,7 +100,8 @@ fn a_cluster_whose_daemons_all_die_comes_back_as_it_was() {
         }
         assert_eq!(held(), engines, "containers were made or lost");
     }
-    // It plans and runs, and what ran goes on: a change has gone all the way through.
+    // A complete change shows that the cluster still schedules and runs tasks, and keeps the
+    // existing ones.
     run(&local[2], "service scale -d web=8");
     let eight = converged(&local[0], "web", 8).unwrap();
     let former = before["tasks"].as_object().unwrap();
@@ -166,7 +167,7 @@ fn a_silent_node_is_waited_for_as_long_as_the_dispatchers_heartbeat_says() {
     let (patient, usual) = (cluster(1, 2).unwrap(), cluster(1, 3).unwrap());
     run(&patient[0], "update --dispatcher-heartbeat 1h");
     let silent = kill(&patient[1]);
-    // The other cluster is the clock: it gives up two nodes meanwhile, one after the other.
+    // Use the other cluster as a clock: it declares two nodes down in sequence meanwhile.
     for worker in usual.iter().skip(1) {
         let lost = kill(worker);
         eventually("it is down", SOON, || is(&usual[0], &lost, "down")).unwrap();
@@ -212,7 +213,7 @@ fn a_daemon_refuses_a_state_directory_of_another_version_or_in_use() {
 #[test]
 fn a_state_directory_that_cannot_be_made_says_what_helps() {
     let local = super::look::daemons(1).unwrap();
-    // Nobody makes directories there, root neither.
+    // Not even root can create directories there.
     let words = "daemon --engine fake --state-dir /sys/swarmr --socket /nonexistent-folder/x.sock";
     let says = ["/sys/swarmr", "run swarmr as root", "--state-dir"];
     let refused = super::refusal::command(words, 1, &says);

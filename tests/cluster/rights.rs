@@ -1,5 +1,6 @@
-//! Somebody with a node's own certificate asks everybody for everything, line by line of the table of
-//! `swarmr::access::nodes`: what that permits is answered, and nothing comes of the rest.
+//! Tests authorization between nodes. A client with a node's certificate sends every request in the
+//! table of `swarmr::access::nodes` to every node. Permitted requests must be served, and the rest
+//! must have no effect.
 
 use std::collections::BTreeSet;
 
@@ -26,15 +27,15 @@ use super::look::{
 };
 use super::visitor::{Visitor, identity, is_turned_away};
 
-/// More than an entry of the log takes.
+/// More than the maximum size of a log entry.
 const MUCH: usize = 10 << 20;
 
-/// All protocols between nodes.
+/// Returns all protocols between nodes.
 pub(super) fn protocols() -> BTreeSet<&'static str> {
     TABLE.iter().map(|rule| rule.protocol).collect()
 }
 
-/// Has the certificate that a node has at this moment, and means harm.
+/// An attacker that holds a node's current certificate.
 struct Thief {
     visitor: Visitor,
     identity: NodeIdentity,
@@ -53,11 +54,12 @@ impl Thief {
         })
     }
 
-    /// Whether `to` lets it ask for that.
+    /// Returns whether `to` permits the request.
     fn may(&self, to: &LocalNode, request: Request) -> Result<bool> {
         let connection = match self.visitor.open(to, request.rule().protocol) {
             Err(error) if is_turned_away(&error) => return Ok(false),
-            // It was let in, and there is nothing behind that door: no manager, no images.
+            // The connection was authorized, but the node does not provide the service: it has no
+            // manager or no images.
             Err(error) if format!("{error:#}").contains("closed by the peer: this node") => {
                 return Ok(true);
             }
@@ -75,7 +77,8 @@ impl Thief {
         Ok(!matches!(answer, Answer::Refused(why) if why == refusal.to_string()))
     }
 
-    /// Asks all of them for everything. One thing is left out: to be forgotten.
+    /// Checks every request against every node in `by`, except `Leave`, which would remove the
+    /// attacker's node.
     fn is_taken_for(&self, rank: Rank, by: &[&LocalNode]) -> Result<()> {
         for rule in TABLE.iter().filter(|it| it.request != Request::Leave) {
             for to in by {
@@ -87,7 +90,8 @@ impl Thief {
         Ok(())
     }
 
-    /// The worst that can be asked for. `None`: whoever has opened the protocol is asked no more.
+    /// Returns the most harmful form of a request, or `None` if opening its protocol is the only
+    /// check.
     fn call(&self, request: Request) -> Result<Option<Ask>> {
         let (level, force) = (Level::NEWEST, true);
         let op = || {
@@ -177,8 +181,8 @@ impl Thief {
         }))
     }
 
-    /// As the node's agent: that it is where another is, that another's tasks have failed, and then so much that
-    /// nobody else would be heard.
+    /// Returns forged agent messages: a claim to the victim's address, failure reports for the
+    /// victim's tasks, and oversized messages that could block other nodes' reports.
     fn lies(&self, victim: &LocalNode, tasks: &[Value]) -> Result<Vec<ToManager>> {
         let failed = |node, task, err| TaskReport {
             node,
@@ -240,14 +244,14 @@ fn a_worker_gets_what_its_own_tasks_need_and_nothing_else() {
     gets_nothing_of_others(&thief, &local[leader(&local).unwrap()]);
 
     let lies = thief.lies(victim, &tasks).unwrap();
-    // A busy machine may take so long over them that another manager leads by then.
+    // On a busy host this may take so long that the leader changes.
     let lie = || thief.visitor.report(&local[leader(&local)?], &lies);
     let heard = eventually("a leader has heard the lies", SOON, lie).unwrap();
     let canary = b"canary-in-a-";
     let is_told = |frame: &[u8]| frame.windows(canary.len()).any(|part| part == canary);
     assert!(!heard.iter().any(|frame| is_told(frame)));
 
-    // Others are heard all the same, of their tasks and of themselves.
+    // Other nodes' task reports and heartbeats are still processed.
     run(
         manager,
         &format!("service create -d --name later --replicas 2 {there} app:1"),
@@ -258,7 +262,7 @@ fn a_worker_gets_what_its_own_tasks_need_and_nothing_else() {
     assert_eq!(agreed(manager).unwrap(), before);
     assert!(everybody.iter().all(|node| node.is_running()));
 
-    // It may have its own node forgotten.
+    // It is allowed to make its own node leave.
     let leading = &local[leader(&local).unwrap()];
     assert!(thief.may(leading, Request::Leave).unwrap());
     victim.kill().unwrap();
@@ -273,7 +277,7 @@ fn a_worker_gets_what_its_own_tasks_need_and_nothing_else() {
     }
 }
 
-/// What it may ask for is about its own node, whatever it says.
+/// Checks that permitted requests affect only the attacker's own node, whatever they claim.
 fn gets_nothing_of_others(thief: &Thief, leading: &LocalNode) {
     let ask = |ask: &Ask| {
         let connection = thief.visitor.connect(leading).unwrap();
@@ -343,7 +347,7 @@ fn what_a_manager_had_before_it_was_demoted_is_worth_no_more_than_a_workers() {
     .unwrap();
     thief.is_taken_for(Rank::Member, &everybody).unwrap();
 
-    // Without a quorum, and after a restart, what was said last holds.
+    // The last known roles still apply without a quorum and after a restart.
     rest[1].kill().unwrap();
     worker.kill().unwrap();
     worker.start().unwrap();

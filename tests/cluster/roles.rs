@@ -1,4 +1,4 @@
-//! Promotion and demotion.
+//! Tests promotion and demotion.
 
 use anyhow::ensure;
 use serde_json::{Value, json};
@@ -10,7 +10,7 @@ use super::look::{
 };
 use super::refusal::{command, refused, request};
 
-/// Waits until a daemon takes itself for a manager, or for none.
+/// Waits until a daemon reports that it is, or is not, a manager.
 fn becomes(node: &LocalNode, manager: bool) {
     eventually("the node has its role", SOON, || {
         let swarm = standing(node)?;
@@ -42,7 +42,7 @@ fn a_promoted_worker_has_the_state_and_serves_it() {
     settled(&local.iter().collect::<Vec<_>>(), 3).unwrap();
     assert!(has_config(&local[1], "early"));
     create_config(&local[2].api(), "late", "x").unwrap();
-    // Three managers: any one may go.
+    // Three managers tolerate the loss of any one.
     local[0].kill().unwrap();
     create_config_soon(&local[1], "without").unwrap();
     assert!(has_config(&local[2], "without"));
@@ -146,7 +146,7 @@ fn two_managers_become_one() {
         .unwrap();
     becomes(&local[led], false);
     settled(&[other], 2).unwrap();
-    // The one that is left needs nobody else.
+    // The remaining manager is a quorum by itself.
     local[led].kill().unwrap();
     create_config(&other.api(), "alone", "x").unwrap();
 }
@@ -169,7 +169,7 @@ fn a_role_that_changes_back_at_once_settles() {
     }
     becomes(&local[flipped], true);
     settled(&local.iter().collect::<Vec<_>>(), 3).unwrap();
-    // It really votes: with one of the others gone, two are left to write.
+    // It really is a voter, because writes succeed with one of the others down.
     let gone = 3 - flipped - (flipped + 1) % 3;
     local[gone].kill().unwrap();
     create_config_soon(&local[flipped], "counted").unwrap();

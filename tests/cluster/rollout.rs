@@ -1,4 +1,4 @@
-//! Rolling updates: as many at a time as allowed, back by themselves when they fail.
+//! Tests rolling updates: their parallelism, and the automatic rollback on failure.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -28,7 +28,7 @@ fn spec_image(service: &Value) -> String {
     text(service, "/Spec/TaskTemplate/ContainerSpec/Image")
 }
 
-/// Looks at `web` again and again while `work` is done; the fewest tasks that ever ran.
+/// Polls `web` while `work` runs, and returns the lowest number of running tasks.
 fn fewest_running<T>(node: &LocalNode, work: impl FnOnce() -> T) -> (usize, T) {
     let over = AtomicBool::new(false);
     thread::scope(|scope| {
@@ -45,7 +45,8 @@ fn fewest_running<T>(node: &LocalNode, work: impl FnOnce() -> T) -> (usize, T) {
     })
 }
 
-/// When a task was made, in seconds of its day: enough to compare tasks of one test.
+/// Returns a task's creation time in seconds since midnight, which is enough to compare the tasks
+/// of one test.
 fn created_seconds(task: &Value) -> f64 {
     let at = text(task, "/CreatedAt");
     let clock = at
@@ -88,7 +89,8 @@ fn an_update_rolls_two_at_a_time_with_its_delay_in_between() {
             .collect()
     };
     assert_eq!(slots(&new), slots(&old));
-    // The times are those that the leader wrote down: what waits for two others is made later.
+    // The leader recorded these times. Each task is created at least one delay after the task two
+    // positions earlier.
     new.sort_by(|one, other| created_seconds(one).total_cmp(&created_seconds(other)));
     for (earlier, later) in new.iter().zip(&new[2..]) {
         let between = (created_seconds(later) - created_seconds(earlier)).rem_euclid(86_400.0);
@@ -168,7 +170,7 @@ fn an_update_that_fails_rolls_back_by_itself_and_the_old_version_serves() {
         "{failed} broken tasks were tried"
     );
 
-    // It can be updated again, to something that works.
+    // The service can be updated again, to a working image.
     run(node, "service update -q --image web:3 web");
     assert!(
         converged(node, "web", 4)

@@ -1,7 +1,8 @@
-//! Whatever befalls managers while clients write and read: what was acknowledged is there, on every manager,
-//! and one order explains all that anybody was told.
+//! Injects faults into managers while clients write and read. Every acknowledged write must be
+//! present on every manager, and the history must be linearizable.
 //!
-//! `site` is the cluster, `fault` and `disk` say what happens to it and what it must lead to, `clients` judge.
+//! `site` is the cluster, `fault` and `disk` inject the faults and check their effects, and
+//! `clients` checks the history.
 
 mod clients;
 mod disk;
@@ -20,12 +21,12 @@ use self::fault::{Fault, Scene};
 use self::site::{MANAGERS, Site};
 use super::random::Random;
 
-/// Rounds of a normal run; `SWARMR_TEST_FAULTS` asks for more or fewer.
+/// Number of rounds in a normal run; `SWARMR_TEST_FAULTS` overrides it.
 const ROUNDS: usize = 20;
-/// Seconds that a fault lasts at most in a normal run, and in a longer one.
+/// Maximum duration of a fault in seconds, in a normal run and in a longer one.
 const LONGEST: (usize, usize) = (2, 10);
 
-/// For each kind, how long nobody could write after it.
+/// For each kind of fault, the times until a write succeeded after it.
 type Outcomes = BTreeMap<Fault, Vec<Duration>>;
 
 #[test]
@@ -78,7 +79,7 @@ fn no_acknowledged_write_is_lost_whatever_befalls_managers() {
     );
 }
 
-/// Each kind once, in an order of its own, then all of them again.
+/// Picks the next fault. Every kind occurs once, in random order, before any repeats.
 fn draw(deck: &mut Vec<Fault>, random: &mut Random) -> Fault {
     if deck.is_empty() {
         deck.extend(Fault::ALL);
@@ -86,7 +87,8 @@ fn draw(deck: &mut Vec<Fault>, random: &mut Random) -> Fault {
     deck.swap_remove(random.below(deck.len()))
 }
 
-/// One fault, and whether all is well after it. Tells how long nobody could write.
+/// Injects one fault and checks that the cluster recovers. Returns the time until a write
+/// succeeded.
 fn play(scene: &mut Scene<'_>, fault: Fault) -> Result<Duration> {
     scene.suffer(fault)?;
     let outcome = scene.clients.next_write()?;
@@ -96,7 +98,7 @@ fn play(scene: &mut Scene<'_>, fault: Fault) -> Result<Duration> {
     Ok(outcome)
 }
 
-/// Prints what became of each kind of fault.
+/// Prints the recovery times for each kind of fault.
 fn show(outcomes: &Outcomes) {
     println!(
         "{:<30}{:>6}   until a write was accepted: median, longest",

@@ -1,4 +1,4 @@
-//! Services with the fake engine: as many tasks as wanted, where they are wanted.
+//! Tests with the fake engine that services get the desired number of tasks on the right nodes.
 
 use std::collections::BTreeSet;
 
@@ -177,7 +177,7 @@ fn a_drained_node_hands_its_tasks_over_and_a_paused_one_keeps_them() {
     run(node, "service create -d --name web --replicas 6 web:1");
     converged(node, "web", 6).unwrap();
     run(node, &format!("node pause {paused}"));
-    // It returns when the node is empty: one task after the other has moved.
+    // The command returns when the node is empty, after the tasks have moved one at a time.
     run(node, &format!("node drain --wait --quiet {drained}"));
     assert_eq!(
         run(
@@ -205,7 +205,7 @@ fn a_drained_node_hands_its_tasks_over_and_a_paused_one_keeps_them() {
     assert!(listed.contains(&format!("{drained}|Drain")), "{listed}");
     assert!(listed.contains(&format!("{paused}|Pause")), "{listed}");
 
-    // Active again, it takes new tasks; those that run stay where they are.
+    // Once active again, the node gets new tasks, and the running ones stay where they are.
     run(node, &format!("node activate {drained}"));
     run(node, "service scale -d web=8");
     let eight = converged(node, "web", 8).unwrap();
@@ -243,7 +243,7 @@ fn tasks_of_a_dead_node_run_elsewhere_and_it_comes_back_clean() {
             "a task that ran was moved: {task}"
         );
     }
-    // Its engine ran on meanwhile, as a real one would.
+    // Its engine kept running meanwhile, as a real one would.
     assert_eq!(
         containers(&local[2])
             .unwrap()

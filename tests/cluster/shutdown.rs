@@ -1,4 +1,5 @@
-//! Machines that are shut down, and daemons that end alone. Their systemd is a script that says what it would say.
+//! Tests host shutdowns, and daemons that stop while their host keeps running. A script stands in
+//! for `systemctl`.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -17,10 +18,10 @@ use super::look::{
 
 const MANAGERS: usize = 3;
 const NODES: usize = 4;
-/// The job by which everything stops.
+/// The ID of the shutdown job.
 const JOB: &str = "1234";
 
-/// From now on `shutdown.target` has that job there.
+/// Makes `systemctl` on the node report this job for `shutdown.target`.
 fn systemd_says(node: &LocalNode, job: &str) -> Result<()> {
     let program = node.programs().join("systemctl");
     fs::write(&program, format!("#!/bin/sh\necho {job}\n"))?;
@@ -28,14 +29,14 @@ fn systemd_says(node: &LocalNode, job: &str) -> Result<()> {
     Ok(())
 }
 
-/// Ends the daemon as systemd does.
+/// Stops the daemon as systemd does.
 fn stop(node: &LocalNode) -> Result<()> {
     signal(node, Signal::SIGTERM)?;
     eventually("the daemon ends", SOON, || {
         ensure!(!node.is_running(), "it runs");
         Ok(())
     })?;
-    // What has ended may be started again after this.
+    // Reap the process, so that the node can be started again.
     node.kill()
 }
 
@@ -43,7 +44,8 @@ fn ids(tasks: &[Value]) -> BTreeSet<String> {
     tasks.iter().map(|task| text(task, "/ID")).collect()
 }
 
-/// A machine is restarted. What it ran is elsewhere before it is off, and nothing runs twice when it is back.
+/// Reboots a host. Checks that its tasks move before it stops, and that none runs twice after it
+/// returns.
 fn restart(local: &Local, place: usize) -> Result<()> {
     let (node, by) = (&local[place], &local[(place + 1) % MANAGERS]);
     systemd_says(node, JOB)?;
@@ -70,7 +72,7 @@ fn restart(local: &Local, place: usize) -> Result<()> {
 
     node.start()?;
     settled(&local.iter().take(MANAGERS).collect::<Vec<_>>(), NODES)?;
-    // It has no other place.
+    // The pinned task can run only on this node.
     converged(by, &pinned, 1)?;
     ensure!(ids(&converged(by, "web", 8)?) == ids(&moved), "moved again");
     let mut all = list(&by.api(), "/tasks")?;
@@ -84,7 +86,7 @@ fn a_machine_that_is_restarted_hands_on_its_tasks_first() {
     run(&local[0], "service create -d --name web --replicas 8 web:1");
     let led = leader(&local).unwrap();
     restart(&local, led).unwrap();
-    // A worker has to ask managers for it.
+    // A worker has to request the drain from the managers.
     restart(&local, NODES - 1).unwrap();
 }
 

@@ -1,4 +1,4 @@
-//! Managers that come when the log has been cut, or were away meanwhile: they get a snapshot.
+//! Tests that managers which join or return after the log was compacted receive a snapshot.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -9,11 +9,11 @@ use testhosts::http::Api;
 
 use super::look::{BOUNDED, cluster, config, config_names, converged, id, run, settled, text};
 
-/// So many that the log is cut behind a snapshot.
+/// Enough writes for the log to be compacted behind a snapshot.
 const WRITES: usize = 11_000;
 const WRITERS: usize = 16;
 
-/// Creates configs on one connection for each writer.
+/// Creates configs, with one connection per writer.
 fn write_many(node: &LocalNode) {
     thread::scope(|scope| {
         for writer in 0..WRITERS {
@@ -69,7 +69,7 @@ fn a_manager_that_comes_late_or_back_has_everything() {
     };
     everything_is_there();
 
-    // What each has on its own disk is enough to come back from.
+    // Each manager can restart from its own disk.
     for node in all {
         node.kill().unwrap();
     }

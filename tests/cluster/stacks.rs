@@ -1,4 +1,4 @@
-//! Stacks on running daemons, deployed by swarmr and by Docker's own client.
+//! Tests stacks on running daemons, deployed by swarmr and by Docker's client.
 
 use std::path::Path;
 use std::process::Command;
@@ -30,7 +30,7 @@ fn stack(node: &LocalNode, folder: &Path, words: &[&str]) -> Output {
     node.swarmr(&all).unwrap()
 }
 
-/// What belongs to the stack, of one kind.
+/// Returns the stack's objects of one kind.
 fn members(node: &LocalNode, kind: &str) -> Vec<Value> {
     let filters = json!({"label": ["com.docker.stack.namespace=shop"]}).to_string();
     list(
@@ -66,7 +66,7 @@ fn a_stack_becomes_what_its_files_say_and_goes_whole() {
         made.stdout.contains("Creating network shop_back\n"),
         "{made:?}"
     );
-    // It has waited for all of them.
+    // The deploy waited for all services.
     let listed = run(node, "stack services --format {{.Name}}|{{.Replicas}} shop");
     assert_eq!(
         listed,
@@ -86,7 +86,7 @@ fn a_stack_becomes_what_its_files_say_and_goes_whole() {
     assert!(again.stderr.contains("nothing to change"), "{again:?}");
     assert_eq!(kinds.map(|kind| members(node, kind)), before);
 
-    // Scaling by hand stays where the file names no number; what changed is told.
+    // Manual scaling is kept if the file sets no replica count, and the changes are printed.
     run(node, "service scale -d shop_db=2");
     let seed = "  seed: {image: 'once:1', deploy: {mode: replicated-job}}\n";
     write(
@@ -190,7 +190,8 @@ fn dockers_own_client_deploys_and_removes_stacks() {
             said
         };
         docker("stack deploy -c compose.yml --resolve-image never shop");
-        // Both clients make the same of a file, so there is nothing left to do; it waits for the tasks.
+        // Both clients derive the same specs from a file, so nothing changes. swarmr only waits for
+        // the tasks.
         let same = stack(node, folder.path(), &["deploy", "shop"]);
         assert!(
             same.succeeded() && same.stderr.contains("nothing to change"),

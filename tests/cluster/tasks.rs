@@ -1,4 +1,5 @@
-//! Tasks that fit nowhere, end, or have no image: each says why, and what can be done about it is done.
+//! Tests tasks that fit on no node, exit, or have no image. Each must report the reason and be
+//! retried where possible.
 
 use anyhow::ensure;
 use testhosts::eventually;
@@ -89,7 +90,7 @@ fn a_container_that_ends_is_restarted_as_its_policy_says() {
             .all(|task| text(task, "/Status/Err").contains("non-zero exit (1)")),
         "{tried:?}"
     );
-    // And nothing more comes: a later write has been planned and run meanwhile.
+    // No further tasks appear, although a later write has been planned and run in the meantime.
     run(node, "service create -d --name later web:1");
     converged(node, "later", 1).unwrap();
     ends("done", &["complete"]);

@@ -1,4 +1,4 @@
-//! Join tokens: who is let in, who is not, and that a refusal leaves nothing behind.
+//! Tests which join tokens are accepted, and that a refused join leaves nothing behind.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -11,7 +11,7 @@ use testhosts::{Local, LocalNode};
 use super::look::{SOON, agreed, daemons, id, local_state, nodes, text};
 use super::refusal::{judge_all, refused, request};
 
-/// A token that must not let anybody in.
+/// A token that must be refused.
 struct BadToken {
     name: &'static str,
     token: String,
@@ -22,7 +22,7 @@ struct BadToken {
 
 #[test]
 fn a_bad_token_lets_nobody_in_and_leaves_nothing_behind() {
-    // A cluster, another one, and a daemon that wants to join the first.
+    // Two clusters, and a daemon that tries to join the first.
     let local = daemons(3).unwrap();
     let (manager, other, free) = (&local[0], &local[1], &local[2]);
     manager.init().unwrap();
@@ -112,12 +112,12 @@ fn a_bad_token_lets_nobody_in_and_leaves_nothing_behind() {
     assert_eq!(nodes(manager).unwrap().len(), 1);
     assert_eq!(files(&free.state_dir()).unwrap(), disk);
 
-    // None of it was in the way of joining properly.
+    // The failed attempts do not prevent a valid join.
     free.join(manager, &good).unwrap();
     assert_eq!(nodes(manager).unwrap().len(), 2);
 }
 
-/// By command line and by API.
+/// Tries a bad token on the command line and through the API.
 fn try_to_join(local: &Local, bad: &BadToken) -> Result<()> {
     let (manager, free) = (local[0].address(), &local[2]);
     let own = free.address();
@@ -150,7 +150,7 @@ fn try_to_join(local: &Local, bad: &BadToken) -> Result<()> {
     Ok(())
 }
 
-/// Every file with its content; what a refused command must not change.
+/// Returns every file with its content, to check that a refused command changes nothing.
 fn files(folder: &Path) -> Result<BTreeMap<PathBuf, Vec<u8>>> {
     let mut found = BTreeMap::new();
     let mut folders = vec![folder.to_owned()];
@@ -194,7 +194,7 @@ fn rotating_a_token_bothers_neither_members_nor_the_other_token() {
     assert!(!said.contains(&worker_token), "{said}");
     assert_eq!(token("manager"), manager_token);
 
-    // The member stays one, over a restart too.
+    // The existing member stays in the cluster, even across a restart.
     let worker = id(&local[1]).unwrap();
     local[1].kill().unwrap();
     local[1].start().unwrap();

@@ -1,4 +1,5 @@
-//! Two machines with one disk: the image of a virtual machine was copied after it had joined.
+//! Tests cloned nodes: two hosts with the same disk, as when a VM's image was copied after it had
+//! joined.
 
 use std::fs;
 
@@ -13,19 +14,19 @@ use super::look::{
 };
 use super::refusal::command;
 
-/// A daemon beside a cluster, which does not run.
+/// Creates a stopped daemon outside the cluster.
 fn spare() -> Local {
     Local::new(env!("CARGO_BIN_EXE_swarmr"), 1).unwrap()
 }
 
-/// Gives a daemon a copy of another one's disk. As on a copied machine, only where it can be reached differs from
-/// what stands there.
+/// Copies one daemon's state directory to another. As on a cloned host, only the actual address
+/// differs from the recorded one.
 fn copy_disk(of: &LocalNode, to: &LocalNode) {
     copy(&of.state_dir(), &to.state_dir());
     change_settings(to, |settings| settings["listen"] = json!(to.address()));
 }
 
-/// Of a daemon that does not run.
+/// Edits the settings of a stopped daemon.
 fn change_settings(of: &LocalNode, change: impl FnOnce(&mut Value)) {
     let path = of.state_dir().join("node/settings.json");
     let mut settings: Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
@@ -33,7 +34,7 @@ fn change_settings(of: &LocalNode, change: impl FnOnce(&mut Value)) {
     fs::write(&path, settings.to_string()).unwrap();
 }
 
-/// What is said of a node that answers.
+/// Returns a node's status message.
 fn remark(by: &LocalNode, node: &str) -> String {
     text(&node_seen(by, node).unwrap(), "/Status/Message")
 }
@@ -94,7 +95,7 @@ fn a_worker_is_one_machine_and_its_copy_is_told_how_to_be_another() {
     assert!(status.contains(&address), "{status}");
     engines_hold(&local, &tasks).unwrap();
 
-    // It knows from now on.
+    // The clone remembers that it is one across a restart.
     twin.kill().unwrap();
     twin.start().unwrap();
     assert_eq!(local_state(twin).unwrap(), "error");
@@ -133,7 +134,7 @@ fn a_manager_votes_once_whichever_of_its_machines_is_first() {
     );
     original.kill().unwrap();
     copy_disk(original, twin);
-    // Either machine would make a majority with the one that is left.
+    // Either host would form a majority with the remaining manager.
     third.kill().unwrap();
     twin.start().unwrap();
     original.start().unwrap();
@@ -145,7 +146,7 @@ fn a_manager_votes_once_whichever_of_its_machines_is_first() {
     engines_hold(&local, &tasks).unwrap();
 }
 
-/// They may all have been replaced while it was off.
+/// The managers that it knows may all have been replaced while it was offline.
 #[test]
 fn a_manager_that_can_ask_nobody_who_it_is_is_found_by_those_who_call_it() {
     let local = cluster(3, 3).unwrap();

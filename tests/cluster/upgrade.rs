@@ -1,6 +1,7 @@
-//! The previous release and this one in one cluster.
+//! Tests clusters that mix the previous release and this one.
 //!
-//! `scripts/test-upgrade` runs these: they want the former's program, whose path is in `SWARMR_FORMER`.
+//! `scripts/test-upgrade` runs these tests. They need the previous release's binary, whose path is
+//! in `SWARMR_FORMER`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -18,7 +19,7 @@ use super::look::{
 };
 use super::refusal::command;
 
-/// In which managers are replaced, counted from the one that leads.
+/// The orders in which managers are replaced, as offsets from the leader.
 pub(crate) const ORDERS: [[usize; 3]; 6] = [
     [0, 1, 2],
     [1, 2, 0],
@@ -30,7 +31,7 @@ pub(crate) const ORDERS: [[usize; 3]; 6] = [
 const WORKER: usize = 3;
 /// A command that needs the newest format level.
 const NEW_FEATURE: &str = "network create -d macvlan --scope swarm lan";
-/// Between two writes.
+/// Delay between writes.
 const PAUSE: Duration = Duration::from_millis(100);
 
 pub(crate) fn this() -> &'static Path {
@@ -46,7 +47,7 @@ fn managers(local: &Local) -> [&LocalNode; 3] {
     [&local[0], &local[1], &local[2]]
 }
 
-/// The container of each task.
+/// Maps each task to its container.
 fn containers(tasks: &[Value]) -> BTreeMap<String, String> {
     let containers = tasks.iter().map(|task| {
         let container = text(task, "/Status/ContainerStatus/ContainerID");
@@ -63,7 +64,7 @@ fn replace(local: &Local, place: usize, program: &Path) {
     settled(&managers(local), 4).unwrap();
 }
 
-/// All managers, one after the other, and the worker before or after them.
+/// Replaces the binary on all managers in turn, and then on the worker.
 fn replace_all(local: &Local, order: [usize; 3], program: &Path) {
     let led = leader(local).unwrap();
     let places = order.map(|place| (led + place) % 3);
@@ -72,7 +73,7 @@ fn replace_all(local: &Local, order: [usize; 3], program: &Path) {
     }
 }
 
-/// Writes through each manager in turn; gives what was acknowledged.
+/// Writes through each manager in turn, and returns the names of the acknowledged writes.
 fn write_until(end: &AtomicBool, local: &Local) -> BTreeSet<String> {
     let (mut written, mut number) = (BTreeSet::new(), 0);
     while !end.load(Ordering::Relaxed) {
@@ -107,7 +108,7 @@ fn managers_go_to_this_release_and_back_in_every_order_and_nothing_is_lost() {
         let writing = scope.spawn(|| write_until(&end, &local));
         let changed = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
             replace(&local, 0, this());
-            // What is new waits for the others, and the way back stays open.
+            // New features wait for the other managers, so a downgrade remains possible.
             let refusal = ["older swarmr runs on manager", "upgrade it there"];
             command(NEW_FEATURE, 4, &refusal).judge(&local[0]).unwrap();
             run(&local[0], "update --hold-level");
@@ -127,7 +128,7 @@ fn managers_go_to_this_release_and_back_in_every_order_and_nothing_is_lost() {
     assert!(written.len() > 50, "only {} writes", written.len());
 
     let held = ["is held", "--hold-level=false"];
-    // A manager tells its level with its session, a moment after it answers.
+    // A manager reports its level in its session, shortly after it starts responding.
     eventually("only the hold is in the way", SOON, || {
         command(NEW_FEATURE, 4, &held).judge(&local[1])
     })

@@ -1,4 +1,5 @@
-//! A stranger with a node's own certificate: what others do with a connection of it, seen from outside.
+//! A test client that connects with a node's own certificate, to observe how other nodes treat that
+//! node.
 
 use std::time::Duration;
 
@@ -19,13 +20,13 @@ use tokio::time::timeout;
 
 use super::look::{BOUNDED, SOON, id};
 
-/// What a daemon has on its disk now.
+/// Loads the identity that is currently on a daemon's disk.
 pub(super) fn identity(node: &LocalNode) -> Result<NodeIdentity> {
     let found = saved_identity(&node.state_dir())?;
     found.with_context(|| format!("{} has no certificate", node.name()))
 }
 
-/// Whether a door was closed to whoever came, and not merely out of reach.
+/// Returns whether the endpoint refused the connection, as opposed to being unreachable.
 pub(super) fn is_turned_away(error: &Error) -> bool {
     matches!(
         error.downcast_ref::<DialError>(),
@@ -36,7 +37,7 @@ pub(super) fn is_turned_away(error: &Error) -> bool {
     )
 }
 
-/// Speaks as one node, from a port of its own.
+/// A client that impersonates one node from its own port.
 #[derive(Debug)]
 pub(super) struct Visitor {
     runtime: Runtime,
@@ -44,7 +45,7 @@ pub(super) struct Visitor {
 }
 
 impl Visitor {
-    /// With the certificate that the node has at this moment.
+    /// Creates a client with the node's current certificate.
     pub(super) fn disguised_as(node: &LocalNode) -> Result<Self> {
         let runtime = Runtime::new()?;
         let credentials = Credentials::new(identity(node)?)?;
@@ -65,7 +66,7 @@ impl Visitor {
         Ok(self.runtime.block_on(connection)?)
     }
 
-    /// Whether a connection is as good as when it was opened.
+    /// Checks that a connection still works.
     pub(super) fn ask(&self, connection: &Connection) -> Result<()> {
         let answer = self.question(connection, &codec::encode(&Ask::Ping)?)?;
         let answer = codec::decode::<Answer>(&answer)?;
@@ -73,14 +74,15 @@ impl Visitor {
         Ok(())
     }
 
-    /// One question of any protocol, and its answer.
+    /// Makes one call of any protocol and returns the response.
     pub(super) fn question(&self, connection: &Connection, question: &[u8]) -> Result<Bytes> {
         let question = Bytes::copy_from_slice(question);
         let answer = call(connection, question, BOUNDED, ANSWER_BYTES_MAX);
         Ok(self.runtime.block_on(answer)?)
     }
 
-    /// Speaks as the node's agent until the leader has heard it all. Returns what was said to it, as it came.
+    /// Sends `said` as the node's agent and waits until the leader has processed it. Returns the
+    /// raw frames that the leader sent.
     pub(super) fn report(&self, leader: &LocalNode, said: &[ToManager]) -> Result<Vec<Bytes>> {
         let connection = self.open(leader, SESSION)?;
         let reporting = async {
@@ -113,7 +115,7 @@ impl Visitor {
         heard.context("the leader does not answer an agent")?
     }
 
-    /// Waits until the other side ends a connection, and returns why it did.
+    /// Waits until the peer closes a connection, and returns the reason.
     pub(super) fn ended(&self, connection: &Connection) -> Result<ConnectionLost> {
         let ended = async { timeout(SOON, connection.closed()).await };
         let ended = self.runtime.block_on(ended);

@@ -1,4 +1,4 @@
-//! What happens is told to others, whoever leads.
+//! Tests that webhooks deliver events across leader changes.
 
 use anyhow::Context as _;
 use testhosts::eventually;

@@ -1,4 +1,4 @@
-//! Files that are no backups, or no longer whole, and a disk that one does not fit on.
+//! Tests invalid and damaged backup files, and writing a backup to a full disk.
 
 use std::fs;
 use std::process::Command;
@@ -63,7 +63,7 @@ fn a_backup_that_does_not_fit_leaves_no_half_of_a_file() {
     let node = &local[0];
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("backup");
-    // No file may grow, as on a disk that is full.
+    // A file size limit of zero simulates a full disk.
     let script = "trap '' XFSZ; ulimit -f 0; exec timeout --signal=KILL 120 \"$@\"";
     let output = Command::new("bash")
         .args(["-c", script, "bash", env!("CARGO_BIN_EXE_swarmr")])

@@ -1,4 +1,4 @@
-//! Command lines that cannot be carried out.
+//! Tests invalid command lines.
 
 use std::fs;
 
@@ -107,7 +107,7 @@ fn commands_about_services_that_cannot_be_done_say_why() {
             1,
             &["cpu", "0.001"],
         ),
-        // Where.
+        // Placement.
         command(
             "service create --constraint node.role web:1",
             1,
@@ -144,7 +144,7 @@ fn commands_about_services_that_cannot_be_done_say_why() {
             4,
             &["18081", "web", "another"],
         ),
-        // Closed lists.
+        // Values from a fixed set.
         command(
             "service create --update-failure-action explode web:1",
             2,
@@ -180,7 +180,7 @@ fn commands_about_services_that_cannot_be_done_say_why() {
             2,
             &["=value", "NAME=VALUE"],
         ),
-        // What is not there.
+        // Objects that do not exist.
         command("service update nobody", 3, &["nobody", "not found"]),
         command("service rollback web", 1, &["web", "previous"]),
         command("service inspect nobody", 3, &["nobody", "not found"]),

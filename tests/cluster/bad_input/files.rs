@@ -1,4 +1,4 @@
-//! Secrets and configs that cannot be stored.
+//! Invalid secrets and configs.
 
 use serde_json::json;
 

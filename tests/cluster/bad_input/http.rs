@@ -1,5 +1,5 @@
-//! Requests that no proper client sends, as bytes. Whoever sends them here closes its half once it has asked, as
-//! `nc -N` does, and is answered all the same.
+//! Tests malformed HTTP requests, sent as raw bytes. The client half-closes its connection after
+//! sending, as `nc -N` does, and must still get a response.
 
 use std::io::{Read as _, Write as _};
 use std::net::Shutdown;
@@ -11,7 +11,7 @@ use testhosts::LocalNode;
 use super::super::look::{BOUNDED, agreed, cluster, config, config_names};
 use super::super::refusal::judge_all;
 
-/// A request that creates a config with this body.
+/// Builds a request that creates a config with this body.
 fn create(body: &[u8]) -> Vec<u8> {
     let head = testhosts::http::head(
         "POST",
@@ -27,7 +27,7 @@ fn answer(node: &LocalNode, asked: &[u8]) -> Result<String> {
     let mut stream = UnixStream::connect(node.socket())?;
     stream.set_read_timeout(Some(BOUNDED))?;
     stream.set_write_timeout(Some(BOUNDED))?;
-    // Who refuses a request need not read all of it.
+    // The server may refuse a request without reading all of it.
     let _ = stream.write_all(asked);
     let _ = stream.shutdown(Shutdown::Write);
     let mut answer = Vec::new();
@@ -82,7 +82,8 @@ fn requests_that_no_proper_client_sends_are_answered() {
 #[test]
 fn who_is_refused_for_a_head_may_send_the_body_and_ask_again() -> Result<()> {
     let local = cluster(1, 1)?;
-    // More than a socket holds: the client is still writing when the answer is known.
+    // The body exceeds the socket buffer, so the client is still writing when the server has its
+    // response.
     let body = "x".repeat(1 << 20);
     let next = "GET /_ping HTTP/1.1\r\nHost: docker\r\nConnection: close\r\n\r\n";
     let heads = [

@@ -1,4 +1,4 @@
-//! References that name no image, and images that cannot be had.
+//! Tests invalid image references and images that cannot be pulled.
 
 use anyhow::{Result, ensure};
 use serde_json::json;
@@ -35,7 +35,7 @@ fn an_image_that_cannot_be_had_says_what_helps_and_the_old_one_serves() -> Resul
     let node = &local[0];
     run(node, "service create -d --name web --replicas 2 web:1");
     converged(node, "web", 2)?;
-    // The fake engine's registries give it to whoever has the password.
+    // The fake engine's registry requires a password for this image.
     run(
         node,
         "service update -d --image reg.example/private-hunter2:1 web",

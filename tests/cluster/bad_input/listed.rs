@@ -1,9 +1,10 @@
-//! Every bad input that swarmr is held to, and where it is tried.
+//! Checks that every bad input in `list.txt` has a test.
 
 use std::fs;
 use std::path::Path;
 
-/// A line each: its number, what it is, the file that tries it, words that stand there.
+/// One line per input: its number, a description, the file that tests it, and a text that this file
+/// contains.
 const LIST: &str = include_str!("list.txt");
 
 #[test]

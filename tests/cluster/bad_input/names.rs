@@ -1,4 +1,4 @@
-//! Names that cannot be: everything in them is shown, also what looks like something else or like nothing.
+//! Invalid names. Errors must show every character, including lookalikes and invisible ones.
 
 use serde_json::json;
 
@@ -6,7 +6,7 @@ use super::super::look::config;
 use super::super::refusal::{Mistake, command, command_of, mistake, request};
 use super::bad_service;
 
-/// One letter more than a name has.
+/// One character longer than a name may be.
 const LONG: &str = "nnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnn";
 
 pub(super) fn mistakes() -> Vec<Mistake<'static>> {

@@ -1,4 +1,4 @@
-//! Networks that nodes could not make, or that packets would not cross.
+//! Networks that nodes could not create, or that could not carry packets.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! Ports that are none, or somebody else's.
+//! Ports that are invalid or already in use.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! Requests to the API that cannot be carried out.
+//! Tests invalid API requests.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! Services that are to scale by themselves, and cannot.
+//! Invalid autoscaling settings.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! Clients that write and read all the while, and whether what they were told can be true.
+//! Clients that write and read continuously, and the consistency checks on their results.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -15,32 +15,32 @@ use testhosts::http::{Api, Reply};
 use super::site::{MANAGERS, Site};
 use crate::cluster::look::{SOON, config, list, text};
 
-/// Whoever has no answer by then has been forgotten. A manager that was stopped for ten seconds may take
-/// ten more to find out that it cannot answer.
+/// A request without a response after this long has hung. A manager that was paused for ten seconds
+/// may need ten more to find that it cannot serve it.
 const HUNG: Duration = Duration::from_secs(30);
-/// Between two requests of a client: the machine has other things to do.
+/// Delay between a client's requests, which leaves CPU time for other work.
 const PAUSE: Duration = Duration::from_millis(20);
-/// A writer makes an object of its own instead of changing the common one each so many times.
+/// Every this many writes, a writer creates its own object instead of changing the shared one.
 const MAKES_EACH: u64 = 4;
-/// Names of common objects begin so.
+/// Name prefix of the shared objects.
 const COMMON: &str = "common-";
 
-/// Two clients at each manager, and what they know.
+/// A writer and a reader for each manager, and their observations.
 #[derive(Debug)]
 pub(super) struct Clients {
     begin: Instant,
     managers: Vec<Api>,
-    /// Held to read during every request: who holds it to write sees none under way.
+    /// Read-locked during every request, so the write lock guarantees that none is in flight.
     common: RwLock<Common>,
     own: Mutex<Own>,
     strike: Mutex<Strike>,
     forgotten: Mutex<Vec<String>>,
-    /// Every value is written once.
+    /// A counter that makes every written value unique.
     values: AtomicU64,
     over: AtomicBool,
 }
 
-/// A config that everybody changes: its label is a register.
+/// A config that all writers change. Its label acts as a register.
 #[derive(Debug)]
 struct Common {
     id: String,
@@ -48,7 +48,7 @@ struct Common {
     history: Mutex<Vec<Operation>>,
 }
 
-/// Names of configs that are made once and stay.
+/// Names of the configs that are created once and never changed.
 #[derive(Debug, Default)]
 struct Own {
     tried: BTreeSet<String>,
@@ -58,7 +58,7 @@ struct Own {
 #[derive(Debug)]
 struct Strike {
     at: Instant,
-    /// From then to the end of the first write that was begun after it and acknowledged.
+    /// Time from `at` to the end of the first acknowledged write that started after it.
     next_write: Option<Duration>,
 }
 
@@ -83,7 +83,7 @@ impl Clients {
         })
     }
 
-    /// Writes through one manager until told to stop.
+    /// Writes through one manager until `stop` is called.
     pub(super) fn write(&self, manager: usize) {
         for number in 0.. {
             if self.over.load(Ordering::Relaxed) {
@@ -100,7 +100,7 @@ impl Clients {
         }
     }
 
-    /// Reads through one manager until told to stop.
+    /// Reads through one manager until `stop` is called.
     pub(super) fn read(&self, manager: usize) {
         while !self.over.load(Ordering::Relaxed) {
             let common = self.common.read().unwrap_or_else(PoisonError::into_inner);
@@ -114,7 +114,7 @@ impl Clients {
         self.over.store(true, Ordering::Relaxed);
     }
 
-    /// Something has just gone wrong.
+    /// Records that a fault was just injected.
     pub(super) fn struck(&self) {
         *lock(&self.strike) = Strike {
             at: Instant::now(),
@@ -122,14 +122,14 @@ impl Clients {
         };
     }
 
-    /// Waits for the first write that is accepted since, and tells how long it took.
+    /// Waits for the first accepted write since the fault, and returns how long it took.
     pub(super) fn next_write(&self) -> Result<Duration> {
         eventually("a write is accepted", SOON, || {
             lock(&self.strike).next_write.context("none")
         })
     }
 
-    /// Sees, while nobody asks, whether all were told the truth. Then they go on with another object.
+    /// Pauses the clients and checks their results. They then continue with a new shared object.
     pub(super) fn judge(&self, site: &Site) -> Result<()> {
         let mut common = self.common.write().unwrap_or_else(PoisonError::into_inner);
         let forgotten = std::mem::take(&mut *lock(&self.forgotten));
@@ -145,7 +145,8 @@ impl Clients {
         Ok(())
     }
 
-    /// Everything acknowledged is there as it was written; nothing is there that nobody wrote, or twice.
+    /// Checks that every acknowledged config exists unchanged, and that none is duplicated or was
+    /// never written.
     fn judge_own(&self, found: &[Value]) -> Result<()> {
         let (own, mut names) = (lock(&self.own), BTreeSet::new());
         for spec in found.iter().map(|config| &config["Spec"]) {
@@ -168,7 +169,7 @@ impl Clients {
         Ok(())
     }
 
-    /// Makes a config.
+    /// Creates a config.
     fn make(&self, manager: usize, name: String) {
         lock(&self.own).tried.insert(name.clone());
         let (asked, body) = (Instant::now(), config(&name, &name));
@@ -179,7 +180,7 @@ impl Clients {
         }
     }
 
-    /// Changes the common object as whoever has seen it.
+    /// Reads the shared object and updates it with the version that was read.
     fn change(&self, manager: usize, common: &Common) {
         let Some((from, version)) = self.look(manager, common) else {
             return;
@@ -192,7 +193,7 @@ impl Clients {
         let done = match reply.map(|reply| reply.status) {
             Some(200) => Some(true),
             Some(409) => Some(false),
-            // It may have been done, or still be.
+            // The update may have been applied, or may still be.
             _ => None,
         };
         if done == Some(true) {
@@ -210,7 +211,7 @@ impl Clients {
         });
     }
 
-    /// The common object's value and version, if the manager tells them.
+    /// Reads the shared object's value and version. Returns `None` if the read fails.
     fn look(&self, manager: usize, common: &Common) -> Option<(u64, u64)> {
         let began = micros(self.begin);
         let path = format!("/configs/{}", common.id);
@@ -231,7 +232,7 @@ impl Clients {
         value.zip(version)
     }
 
-    /// One request; `None` if the manager was lost before it answered.
+    /// Sends one request. Returns `None` if the manager did not respond.
     fn ask(&self, manager: usize, method: &str, path: &str, body: &Value) -> Option<Reply> {
         let asked = Instant::now();
         let body = match body {
@@ -255,7 +256,7 @@ impl Clients {
     }
 }
 
-/// Makes a common object, whose history begins with that.
+/// Creates a shared object, whose history starts with that write.
 fn make_common(api: &Api, begin: Instant, values: &AtomicU64) -> Result<Common> {
     eventually("an object is made", SOON, || {
         let value = values.fetch_add(1, Ordering::Relaxed);
@@ -276,19 +277,19 @@ fn make_common(api: &Api, begin: Instant, values: &AtomicU64) -> Result<Common> 
     })
 }
 
-/// A config with a value on it that can be changed.
+/// Returns a config that holds `value` in a mutable label.
 fn register(name: &str, value: u64) -> Value {
     let mut spec = config(name, name);
     spec["Labels"] = json!({"value": value.to_string()});
     spec
 }
 
-/// Time since the beginning.
+/// Returns the microseconds since `begin`.
 fn micros(begin: Instant) -> u64 {
     u64::try_from(begin.elapsed().as_micros()).unwrap_or(u64::MAX)
 }
 
-/// In histories the clients of a manager have its number, from 1.
+/// Returns the number under which a manager's clients appear in histories, starting at 1.
 fn client(manager: usize) -> u64 {
     u64::try_from(manager + 1).unwrap_or(u64::MAX)
 }

@@ -1,4 +1,4 @@
-//! What befalls the disks of managers.
+//! Disk faults on managers.
 
 use std::fs::{self, OpenOptions};
 use std::path::Path;
@@ -11,14 +11,16 @@ use super::site::{DISK, DISK_SIZE};
 use super::tracer::Tracer;
 use crate::cluster::look::SOON;
 
-/// How late a slow disk is, in microseconds.
+/// The delay of a slow disk's flushes, in microseconds.
 const LATE: u32 = 200_000;
 
 impl Scene<'_> {
-    /// Whether the others are refused meanwhile or not: in the end nothing on the disk is damaged.
+    /// Fills a manager's disk for a while. Writes may fail meanwhile, but nothing on the disk may
+    /// be damaged afterwards.
     pub(super) fn fill_disk(&mut self, victim: usize) -> Result<()> {
         let host = self.site.host(victim);
-        // It cannot be smaller than what is on it, and somebody may write meanwhile.
+        // Retry, because the file system cannot shrink below its content, which may grow
+        // concurrently.
         let fill = format!(
             "for attempt in {{1..20}}; do \
                  used=$(df -k --output=used {DISK} | tail -n 1); \
@@ -44,7 +46,8 @@ impl Scene<'_> {
         Ok(())
     }
 
-    /// Nobody knows what is on the disk after that, so the daemon must end and read it afresh.
+    /// Makes flushes fail. The disk's content is then unknown, so the daemon must exit and recover
+    /// from it.
     pub(super) fn fail_flushes(&self, victim: usize) -> Result<()> {
         let daemon = self.site.daemon(victim)?;
         let tracer = Tracer::harm_flushes(&daemon, "error=EIO")?;
@@ -58,7 +61,7 @@ impl Scene<'_> {
         self.site.start(victim)
     }
 
-    /// Who may have lost what it had promised to keep must not vote.
+    /// Corrupts a manager's log. A member that may have lost acknowledged entries must not vote.
     pub(super) fn damage_log(&self, victim: usize) -> Result<()> {
         let former = self.lose(victim)?;
         let log = self.site.log(victim)?;
@@ -71,9 +74,10 @@ impl Scene<'_> {
         self.follow_advice(victim, &former, &log)
     }
 
-    /// What is missing at the end of a log may be a write that a crash cut off, so this one may take part again.
-    /// It must have led until then: the others have chosen a leader since, which has all that was acknowledged
-    /// and asks how far everybody is. One who knew would not believe in a log that has become shorter.
+    /// Truncates a manager's log. That is indistinguishable from a torn write, so the manager may
+    /// rejoin. The victim must be the leader: its successor has every acknowledged entry and probes
+    /// each member's progress, whereas a leader that knew the old length would not expect a shorter
+    /// log.
     pub(super) fn cut_log_short(&self, victim: usize) -> Result<()> {
         let former = self.lose(victim)?;
         let log = self.site.log(victim)?;
@@ -85,7 +89,7 @@ impl Scene<'_> {
         }
     }
 
-    /// Kills a manager, sees the others go on, and tells its node's id.
+    /// Kills a manager, waits until the others accept a write, and returns its node ID.
     fn lose(&self, victim: usize) -> Result<String> {
         let id = self.site.id(victim)?;
         self.site.kill(victim)?;
@@ -94,7 +98,7 @@ impl Scene<'_> {
         Ok(id)
     }
 
-    /// Sees that a daemon named the file that it refuses, and does what it said.
+    /// Checks that the daemon named the damaged file, and follows the advice in its error.
     fn follow_advice(&self, victim: usize, former: &str, log: &Path) -> Result<()> {
         let said = self.site.host(victim).logs(1);
         let name = log.file_name().context("a log without a name")?;

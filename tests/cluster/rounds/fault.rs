@@ -1,4 +1,4 @@
-//! What befalls a cluster.
+//! The faults that are injected into a cluster.
 
 use std::thread;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use super::clients::Clients;
 use super::site::{MANAGERS, Site, WORKERS};
 use crate::cluster::random::Random;
 
-/// As the table at the end has them.
+/// The kinds of fault, in the order of the summary table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Fault {
     LeaderKilled,
@@ -67,23 +67,23 @@ impl Fault {
     }
 }
 
-/// Where it happens, and who sees it.
+/// The cluster under test and its clients.
 #[derive(Debug)]
 pub(super) struct Scene<'a> {
     pub(super) site: &'a Site,
     pub(super) clients: &'a Clients,
     pub(super) random: Random,
-    /// Seconds that a fault lasts at most which ends by itself.
+    /// Maximum duration of a timed fault, in seconds.
     pub(super) longest: usize,
 }
 
-/// No packet comes in.
+/// Matches all incoming packets.
 const DEAF: (&str, &str) = ("input", "iifname eth0");
-/// None goes out.
+/// Matches all outgoing packets.
 const MUTE: (&str, &str) = ("output", "oifname eth0");
 
 impl Scene<'_> {
-    /// Lets it happen, sees that it leads to what it must, and mends it.
+    /// Injects a fault, checks its expected effect, and repairs it.
     pub(super) fn suffer(&mut self, fault: Fault) -> Result<()> {
         let leader = self.site.leader()?;
         let follower = (leader + 1 + self.random.below(MANAGERS - 1)) % MANAGERS;
@@ -97,7 +97,7 @@ impl Scene<'_> {
             Fault::LeaderStopped => self.stop(leader),
             Fault::LeaderCutOff => {
                 self.cut(leader, &[DEAF, MUTE])?;
-                // The others are a majority.
+                // The other managers are a majority.
                 self.clients.next_write()?;
                 self.mend(leader)
             }
@@ -146,7 +146,7 @@ impl Scene<'_> {
         Ok(())
     }
 
-    /// Lets packets be lost at a host: those that pass a hook of the kernel and match.
+    /// Drops packets on a host. Each pair in `lost` is a netfilter hook and a match expression.
     fn cut(&self, victim: usize, lost: &[(&str, &str)]) -> Result<()> {
         let mut rules = "add table inet cut".to_owned();
         for (hook, which) in lost {
@@ -165,8 +165,9 @@ impl Scene<'_> {
         self.site.host(victim).run(&mend)?.ok().map(drop)
     }
 
-    /// A manager that is behind is trusted all the same, and trusts the others. None is ahead: if it came to
-    /// lead, the cluster's time would be ahead for as long.
+    /// Restarts a manager with its clock behind; it and the others must still trust each other. No
+    /// clock is set ahead, because that manager could become leader and move the cluster's time
+    /// forward.
     fn set_clock_back(&self, victim: usize) -> Result<()> {
         self.site.kill(victim)?;
         self.clients.struck();
@@ -176,7 +177,7 @@ impl Scene<'_> {
         self.site.start(victim)
     }
 
-    /// Waits while a fault lasts.
+    /// Sleeps for the random duration of a fault.
     pub(super) fn last(&mut self) {
         let seconds = 1 + self.random.below(self.longest);
         thread::sleep(Duration::from_secs(seconds as u64));

@@ -1,4 +1,4 @@
-//! A cluster whose daemons each have a host with a link, a clock and a disk of their own.
+//! A cluster in which each daemon has a host with its own link, clock and disk.
 
 use std::fs;
 use std::path::PathBuf;
@@ -15,17 +15,17 @@ const NODES: usize = MANAGERS + WORKERS;
 const REPLICAS: usize = 6;
 /// Where a daemon's disk is mounted on its host.
 pub(super) const DISK: &str = "/var/lib/swarmr";
-/// A disk lies in memory, and takes of it what is on the disk.
+/// Size of a disk. It is a tmpfs, which uses only as much memory as its content.
 pub(super) const DISK_SIZE: &str = "16g";
 
-/// The first hosts are the managers'.
+/// The cluster's hosts, managers first.
 #[derive(Debug)]
 pub(super) struct Site {
     hosts: Hosts,
 }
 
 impl Site {
-    /// Three managers and two workers, with tasks on them.
+    /// Forms a cluster of three managers and two workers, with tasks on them.
     pub(super) fn new() -> Result<Self> {
         let setup = Setup::swarmr(u8::try_from(NODES)?, env!("CARGO_BIN_EXE_swarmr"));
         let site = Self {
@@ -53,7 +53,7 @@ impl Site {
         self.rest()
     }
 
-    /// Lets a daemon join, as what its place says, through the manager `by`.
+    /// Joins a daemon through the manager `by`, in the role that its index implies.
     fn join(&self, place: usize, by: usize) -> Result<()> {
         let role = if place < MANAGERS {
             "manager"
@@ -66,7 +66,7 @@ impl Site {
         Ok(())
     }
 
-    /// Runs a command whose words are separated by single spaces.
+    /// Runs a command whose arguments are separated by single spaces.
     fn command(&self, place: usize, words: &str) -> Result<String> {
         let words: Vec<&str> = words.split(' ').collect();
         self.hosts[place].swarmr(&words).and_then(Output::ok)
@@ -85,7 +85,7 @@ impl Site {
         daemon.with_context(|| format!("no daemon runs on {}", self.hosts[place].name()))
     }
 
-    /// The place of the manager that leads.
+    /// Returns the leader's index.
     pub(super) fn leader(&self) -> Result<usize> {
         eventually("somebody leads", SOON, || {
             let leader = self.api(0)?.leader()?;
@@ -94,13 +94,13 @@ impl Site {
         })
     }
 
-    /// A daemon's own node id.
+    /// Returns a daemon's node ID.
     pub(super) fn id(&self, place: usize) -> Result<String> {
         let info = self.api(place)?.get("/info")?;
         Ok(text(&info, "/Swarm/NodeID"))
     }
 
-    /// Kills a daemon; one that has ended by itself is no error.
+    /// Kills a daemon, unless it has already exited.
     pub(super) fn kill(&self, place: usize) -> Result<()> {
         let host = &self.hosts[place];
         match host.daemon() {
@@ -113,7 +113,7 @@ impl Site {
         self.hosts[place].start_daemon_alone(&[])
     }
 
-    /// Gives a manager up that does not start any more, and lets an empty one take its place.
+    /// Removes a manager that no longer starts, and joins an empty one in its place.
     pub(super) fn replace(&self, place: usize, former: &str) -> Result<()> {
         let by = (place + 1) % MANAGERS;
         self.command(by, &format!("node rm --force {former}"))?;
@@ -123,7 +123,7 @@ impl Site {
         self.join(place, by)
     }
 
-    /// The newest file of a manager's log.
+    /// Returns the newest segment of a manager's log.
     pub(super) fn log(&self, place: usize) -> Result<PathBuf> {
         let folder = self.hosts[place].path(&format!("{DISK}/raft/log"))?;
         let files = fs::read_dir(&folder).with_context(|| folder.display().to_string())?;
@@ -132,7 +132,7 @@ impl Site {
         logs.max().context("a manager without a log")
     }
 
-    /// Waits until every manager sees all nodes ready, all managers reachable, and one that leads.
+    /// Waits until every manager sees all nodes ready, all managers reachable, and one leader.
     pub(super) fn rest(&self) -> Result<()> {
         eventually("the cluster is at rest", SOON, || {
             for place in 0..MANAGERS {
@@ -143,7 +143,7 @@ impl Site {
         })
     }
 
-    /// Waits until all managers hold the same.
+    /// Waits until all managers have the same state.
     pub(super) fn agrees(&self) -> Result<()> {
         eventually("all managers hold the same", SOON, || {
             let first = agreed_at(&self.api(0)?)?;
@@ -155,7 +155,7 @@ impl Site {
         })
     }
 
-    /// Waits until every task runs, and none of them twice.
+    /// Waits until every task is running exactly once.
     pub(super) fn runs_its_tasks(&self) -> Result<()> {
         let state_dirs = self.hosts.iter().map(|host| host.path(DISK));
         let state_dirs = state_dirs.collect::<Result<Vec<PathBuf>>>()?;
@@ -165,7 +165,7 @@ impl Site {
         })
     }
 
-    /// An error if any daemon ever panicked.
+    /// Fails if any daemon has panicked.
     pub(super) fn is_calm(&self) -> Result<()> {
         for host in self.hosts.iter() {
             let log = host.logs(usize::MAX);

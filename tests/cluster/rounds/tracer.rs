@@ -1,4 +1,4 @@
-//! Calls of a running process that go wrong.
+//! Injects faults into the system calls of a running process.
 
 use std::fs;
 use std::process::{Child, Command, Stdio};
@@ -12,13 +12,13 @@ use testhosts::{Process, eventually};
 
 use crate::cluster::look::SOON;
 
-/// The call by which a manager makes its log last.
+/// The system call with which a manager flushes its log.
 const FLUSH: &str = "fdatasync";
 
-/// For `strace` to let go of a process.
+/// Deadline for `strace` to detach from a process.
 const LAST_WORDS: Duration = Duration::from_secs(3);
 
-/// `strace` at a daemon, until it is dropped.
+/// An `strace` process that is attached to a daemon until this is dropped.
 #[derive(Debug)]
 pub(super) struct Tracer {
     strace: Child,
@@ -26,8 +26,8 @@ pub(super) struct Tracer {
 }
 
 impl Tracer {
-    /// Does to each flush of a log what `strace` calls so: `error=EIO`, `delay_enter=MICROSECONDS`. Returns
-    /// when it was done once.
+    /// Injects `how` into every log flush, in `strace`'s syntax: `error=EIO` or
+    /// `delay_enter=MICROSECONDS`. Returns after the first injection.
     pub(super) fn harm_flushes(of: &Process, how: &str) -> Result<Self> {
         let told = NamedTempFile::new()?;
         let strace = Command::new("strace")
@@ -51,11 +51,11 @@ impl Tracer {
 
 impl Drop for Tracer {
     fn drop(&mut self) {
-        // It lets go of the process, which a killed one would leave as it is at that moment.
+        // SIGTERM lets `strace` detach. SIGKILL would leave the process in whatever state it is in.
         if let Ok(pid) = i32::try_from(self.strace.id()) {
             let _ = kill(Pid::from_raw(pid), Signal::SIGTERM);
         }
-        // Where the process has died, it may wait for a thread of it for ever.
+        // If the process has died, `strace` may wait forever for one of its threads.
         let ended = eventually("strace ends", LAST_WORDS, || {
             ensure!(self.strace.try_wait()?.is_some(), "it goes on");
             Ok(())
