@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  0 "SWARMR BACKUP 1\n"
-//! 16 a salt of 32 random bytes, from which and the backup key the file's key is derived
+//! 16 a random 32-byte salt; the file's key is derived from it and the backup key
 //! 48 chunks of 1 MiB, the last one shorter, each with a 16-byte tag
 //! ```
 //! The cipher is AES-256-GCM. A chunk's nonce consists of its number and a flag for the last chunk.

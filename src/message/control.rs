@@ -29,7 +29,8 @@ pub enum Ask {
     /// From a departing manager: check whether it is still in the Raft group. Only the leader can
     /// answer.
     IsMember { raft_id: u64 },
-    /// From a node that shuts down or leaves: remove it from the voters or from the cluster.
+    /// From a node that leaves: demote it if it is a manager, which requires `force`, and mark it
+    /// as having left.
     Leave { force: bool },
     /// From the leader to a manager of a group that a recovery replaced in `term`: abandon that
     /// group and follow these managers.

@@ -47,8 +47,8 @@ impl Daemon {
             .map_err(|error| failed(format!("{error:#}")))
     }
 
-    /// Stops the node and removes the cluster's containers and networks from the engine. The state
-    /// directory is kept.
+    /// Stops the node and removes everything of the cluster's from the engine. The state directory
+    /// is kept.
     pub(in crate::daemon) async fn retire(&self, node: Arc<Node>) {
         self.node.send_replace(None);
         let cluster = node.cluster;

@@ -24,8 +24,7 @@ use crate::state::{Level, State};
 const MISSED_AFTER: Duration = Duration::from_millis(750);
 /// The time in which live agents connect to a new leader.
 const MET_WITHIN: Duration = Duration::from_millis(500);
-/// The minimum time that a leader has been silent when it is replaced (`Timing`'s longest election
-/// timeout).
+/// How long the previous leader is assumed to have been silent when this one is elected.
 const SILENT_BEFORE_ELECTION: Duration = Duration::from_millis(300);
 /// A node that has sent no heartbeat for this long is no longer counted as healthy.
 const SILENT_AFTER: Duration = Duration::from_millis(1_000);

@@ -9,8 +9,8 @@ use super::HereError;
 use crate::manager::store::Store;
 use crate::state::command::{Op, TaskReport};
 
-/// Capacity of the report queue. Agents resend all statuses on a new session, so a dropped report
-/// is only delayed.
+/// Capacity of the report queue. Reports that do not fit are dropped, and the agent resends them on
+/// its next session.
 const QUEUE: usize = 4_096;
 /// Target number of reports per log entry.
 const BATCH: usize = 2_000;
