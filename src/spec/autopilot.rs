@@ -1,4 +1,4 @@
-//! Clusters that choose their managers themselves, and the labels of nodes that they heed.
+//! Settings for automatic manager selection, and the node labels that influence it.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -7,41 +7,41 @@ use super::service::Labels;
 use super::time::Nanos;
 use super::validate::Problem;
 
-/// `Swarmr.Autopilot` of the cluster's spec: the cluster promotes and demotes its managers by itself.
+/// `Swarmr.Autopilot` in the cluster spec: promotes and demotes managers automatically.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Autopilot {
-    /// How many managers there are to be: 1, 3, 5 or 7.
+    /// Desired number of managers: 1, 3, 5 or 7.
     pub managers: u8,
-    /// How long a manager may be silent before another node takes its place; not said, 30 s.
+    /// How long a manager may be unreachable before another node replaces it. Defaults to 30 s.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replace_after: Option<Nanos>,
 }
 
 impl Autopilot {
-    /// An even number may lose no more of them than the odd one below it.
+    /// Allowed manager counts. An even count tolerates no more failures than the odd one below it.
     const COUNTS: [u8; 4] = [1, 3, 5, 7];
-    /// Most machines that only start again are back by then.
+    /// Default for `replace_after`. Most hosts finish a reboot within this time.
     const USUAL_PATIENCE: Nanos = Nanos::from_secs(30);
-    /// Nodes are not found to be down any sooner.
+    /// Minimum for `replace_after`. Node failures are not detected any faster.
     const LEAST_PATIENCE: Nanos = Nanos::from_secs(1);
-    /// Says of a node, with [`Self::NEVER`], that it is to be no manager.
+    /// Node label that, with the value [`Self::NEVER`], prevents a node from becoming a manager.
     pub const LABEL: &'static str = "swarmr.manager";
     pub const NEVER: &'static str = "never";
-    /// Names a node's zone: what fails together.
+    /// Node label that names the node's zone (failure domain).
     const ZONE: &'static str = "zone";
 
-    /// How long a manager may be silent before another node takes its place.
+    /// Returns how long a manager may be unreachable before another node replaces it.
     pub fn patience(&self) -> Nanos {
         self.replace_after.unwrap_or(Self::USUAL_PATIENCE)
     }
 
-    /// Whether a node with these labels may be a manager.
+    /// Returns whether a node with these labels may be a manager.
     pub fn allows(labels: &Labels) -> bool {
         labels.get(Self::LABEL).is_none_or(|it| it != Self::NEVER)
     }
 
-    /// The zone of a node with these labels; those without one share one.
+    /// Returns the zone of a node with these labels. All nodes without a zone label share one zone.
     pub fn zone(labels: &Labels) -> &str {
         labels.get(Self::ZONE).map_or("", String::as_str)
     }

@@ -1,11 +1,11 @@
-//! A table by id that is only ever asked for single entries. It cannot be walked through, so that
-//! nothing can come to depend on the order of what is in it.
+//! A hash map keyed by ID that supports only single-entry access. It cannot be iterated, so no code
+//! can depend on the order of its entries.
 
 use std::collections::HashMap;
 use std::fmt;
 use std::hash::{BuildHasherDefault, Hash, Hasher};
 
-/// Finds and changes entries in constant time.
+/// A map with constant-time lookups and updates.
 #[derive(Clone)]
 pub struct ById<K, V>(HashMap<K, V, BuildHasherDefault<IdHasher>>);
 
@@ -26,12 +26,12 @@ impl<K: Eq + Hash, V> ById<K, V> {
         self.0.remove(id)
     }
 
-    /// The entry, made by `new` where there is none.
+    /// Returns the entry, inserting the result of `new` if there is none.
     pub fn get_or_insert_with(&mut self, id: K, new: impl FnOnce() -> V) -> &mut V {
         self.0.entry(id).or_insert_with(new)
     }
 
-    /// Makes room for that many more.
+    /// Reserves capacity for `more` additional entries.
     pub fn reserve(&mut self, more: usize) {
         self.0.reserve(more);
     }
@@ -49,7 +49,7 @@ impl<K, V> fmt::Debug for ById<K, V> {
     }
 }
 
-/// Ids are random already; their words only have to be brought together.
+/// A hasher that only combines the words of an ID, because IDs are already random.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct IdHasher(u64);
 
@@ -61,7 +61,8 @@ impl Hasher for IdHasher {
     }
 
     fn write_u64(&mut self, word: u64) {
-        // An odd factor, so that small numbers differ in the bits that a table looks at too.
+        // Multiply by an odd constant, so that small numbers also differ in the bits that the map
+        // uses.
         self.0 = (self.0.rotate_left(29) ^ word).wrapping_mul(0x9E37_79B9_7F4A_7C15);
     }
 

@@ -57,39 +57,39 @@ impl ClusterSpec {
         timeout.unwrap_or(Self::DAEMON_TIMEOUT)
     }
 
-    /// Where managers answer clients from elsewhere, if they do.
+    /// Returns the settings of the managers' TLS listener for remote clients, if it is enabled.
     pub fn remote_api(&self) -> Option<&RemoteApi> {
         self.swarmr.as_ref()?.remote_api.as_ref()
     }
 
-    /// Paths of nodes that operators may mount.
+    /// Returns the host paths that operators may mount.
     pub fn operator_mounts(&self) -> &[String] {
         self.swarmr.as_ref().map_or(&[], |it| &it.operator_mounts)
     }
 
-    /// How it chooses its managers, if it does so itself.
+    /// Returns the autopilot settings, if managers are chosen automatically.
     pub fn autopilot(&self) -> Option<&Autopilot> {
         self.swarmr.as_ref()?.autopilot.as_ref()
     }
 
-    /// Whether the operator has closed the nodes' own addresses to tasks.
+    /// Returns whether tasks are blocked from connecting to their node's own addresses.
     pub fn denies_task_host_access(&self) -> bool {
         let extension = self.swarmr.as_ref();
         extension.is_some_and(|it| it.deny_task_host_access)
     }
 
-    /// Whether the cluster stays at its level.
+    /// Returns whether automatic upgrades of the cluster's format level are disabled.
     pub fn holds_level(&self) -> bool {
         self.swarmr.as_ref().is_some_and(|it| it.hold_level)
     }
 
-    /// Whether managers need the unlock key when they start.
+    /// Returns whether managers need the unlock key when they start.
     pub fn locks_managers(&self) -> bool {
         let config = self.encryption_config.as_ref();
         config.is_some_and(|config| config.auto_lock_managers)
     }
 
-    /// Ended tasks kept per slot; `None` keeps all.
+    /// Returns the number of finished tasks kept per slot. `None` keeps all.
     pub fn task_history_limit(&self) -> Option<usize> {
         usize::try_from(self.orchestration.task_history_retention_limit.unwrap_or(5)).ok()
     }
@@ -98,7 +98,7 @@ impl ClusterSpec {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Orchestration {
-    /// Absent means 5, negative keeps all.
+    /// Number of finished tasks kept per slot. Defaults to 5; a negative value keeps all.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub task_history_retention_limit: Option<i64>,
 }
@@ -111,11 +111,12 @@ pub struct Dispatcher {
 }
 
 impl Dispatcher {
-    /// Docker's default. Its clients are shown it and send it back, so it counts as not said.
+    /// Docker's default. Clients read it and send it back, so it is treated as unset.
     pub const HEARTBEAT_PERIOD: Nanos = Nanos::from_secs(5);
 
-    /// For how long a node may be silent whatever its neighbours find, where an operator has asked for more
-    /// than the default: machines that are slow to restart a daemon, or are paused now and then.
+    /// Returns how long a node may be unresponsive regardless of what gossip reports, if the period
+    /// was set above the default. This suits hosts that restart the daemon slowly or are paused
+    /// occasionally.
     pub fn tolerated_silence(&self) -> Option<Nanos> {
         self.heartbeat_period
             .filter(|period| period.0 > Self::HEARTBEAT_PERIOD.0)
@@ -134,7 +135,7 @@ pub struct EncryptionConfig {
 pub struct CaConfig {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node_cert_expiry: Option<Nanos>,
-    /// Another number than before asks for another root certificate.
+    /// Changing this number requests a new root certificate.
     #[serde(skip_serializing_if = "is_default", deserialize_with = "nullable")]
     pub force_rotate: u64,
     #[serde(flatten)]

@@ -1,4 +1,4 @@
-//! A config: a small file that services may mount, and labels.
+//! Config specs. A config is a small labelled file that services can mount.
 
 use base64::Engine as _;
 use schemars::JsonSchema;
@@ -29,11 +29,11 @@ pub struct Templating {
 }
 
 impl Templating {
-    /// The one driver that Docker knows: placeholders in the payload are replaced for each task.
+    /// The only driver that Docker supports. It expands the payload's placeholders for each task.
     pub const GOLANG: &str = "golang";
 }
 
-/// Bytes: base 64 in JSON, as they are elsewhere.
+/// Bytes that are serialized as base64 in JSON, and raw in binary formats.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct Payload(pub bytes::Bytes);
 

@@ -1,7 +1,7 @@
 //! Placement constraints: `node.labels.zone==a`, `node.role!=manager`.
 //!
-//! The API parses them when a service is written, to refuse what cannot be meant; the planner
-//! parses them again and asks of each node whether they hold.
+//! The API parses them when a service is written, to reject invalid ones. The planner parses them
+//! again and evaluates them against each node.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -11,7 +11,7 @@ use super::node::Role;
 use super::service::Labels;
 use super::{NodeId, service::Platform};
 
-/// One rule that a node must meet. Values are compared whole and without regard to case.
+/// A rule that a node must satisfy. Values are compared in full, ignoring case.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Constraint {
     key: Key,
@@ -19,7 +19,7 @@ pub struct Constraint {
     value: String,
 }
 
-/// What of a node is compared.
+/// The node attribute to compare.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Key {
     Id,
@@ -38,7 +38,7 @@ enum Operator {
     Different,
 }
 
-/// Why a text is no constraint.
+/// An error from parsing a constraint.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ParseConstraintError {
     #[error("constraint {got:?} has no operator: want KEY==VALUE or KEY!=VALUE")]
@@ -55,23 +55,24 @@ pub enum ParseConstraintError {
     Value { got: String, value: String },
 }
 
-/// A node as constraints see it.
+/// The node attributes that constraints can refer to.
 #[derive(Debug, Clone, Copy)]
 pub struct NodeFacts<'a> {
     pub id: NodeId,
     pub hostname: &'a str,
-    /// The address that other nodes dial; `None` when it is no IP address.
+    /// The node's advertised address, or `None` if that is not an IP address.
     pub ip: Option<IpAddr>,
     pub role: Role,
     pub os: &'a str,
-    /// As the kernel names it.
+    /// The architecture under the kernel's name for it.
     pub architecture: &'a str,
     pub labels: &'a Labels,
     pub engine_labels: &'a Labels,
 }
 
 impl Constraint {
-    /// Whether the node meets it. What a node does not have is the empty text.
+    /// Returns whether the node satisfies the constraint. A missing attribute compares as the empty
+    /// string.
     pub fn holds(&self, node: &NodeFacts<'_>) -> bool {
         let same = match &self.key {
             Key::Id => self.is(&node.id.to_string()),
@@ -94,7 +95,7 @@ impl Constraint {
         self.value.eq_ignore_ascii_case(text)
     }
 
-    /// A value that is neither an address nor a range is met by no node, either way.
+    /// A value that is neither an address nor a range matches no node, with either operator.
     fn holds_for_ip(&self, ip: Option<IpAddr>) -> bool {
         let within = match parse_range(&self.value) {
             Some(range) => ip.is_some_and(|ip| contains(range, ip)),
@@ -133,7 +134,8 @@ fn contains((base, length): (IpAddr, u32), ip: IpAddr) -> bool {
 }
 
 impl Platform {
-    /// Whether a node of that architecture and system runs it; what is empty matches anything.
+    /// Returns whether this platform matches a node's architecture and OS. An empty field matches
+    /// anything.
     pub fn runs_on(&self, architecture: &str, os: &str) -> bool {
         let same = |wanted: &str, has: &str| wanted.is_empty() || wanted.eq_ignore_ascii_case(has);
         same(&self.os, os)
@@ -144,7 +146,7 @@ impl Platform {
     }
 }
 
-/// Kernels and images name the same architecture differently; this is the images' name.
+/// Maps the kernel's name for an architecture to the name that images use.
 fn canonical_architecture(name: &str) -> &str {
     match name {
         "x86_64" => "amd64",
@@ -165,7 +167,7 @@ impl FromStr for Constraint {
         } else {
             (different, Operator::Different)
         };
-        // Both operators are two bytes of ASCII, so the slice starts at a character.
+        // Both operators are two ASCII bytes, so the slice starts at a character boundary.
         let Some(value) = text.get(place + 2..) else {
             return Err(ParseConstraintError::NoOperator { got: got() });
         };

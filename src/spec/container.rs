@@ -1,4 +1,4 @@
-//! What runs inside a task: the container part of a spec, in Docker's words.
+//! The container part of a task spec, in Docker's format.
 
 use std::collections::BTreeMap;
 
@@ -54,7 +54,7 @@ pub struct ContainerSpec {
         skip_serializing_if = "Option::is_none"
     )]
     pub healthcheck: Option<Healthcheck>,
-    /// Lines for `/etc/hosts`: an address, a space, names.
+    /// Lines for `/etc/hosts`: an address followed by names, separated by spaces.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub hosts: Vec<String>,
     #[serde(rename = "DNSConfig", skip_serializing_if = "Option::is_none")]
@@ -77,19 +77,19 @@ pub struct ContainerSpec {
     pub ulimits: Vec<Ulimit>,
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub oom_score_adj: i64,
-    /// Fields of Docker's that swarmr does not act on, kept so that they read back as sent.
+    /// Docker fields that swarmr does not act on. They are stored and returned unchanged.
     #[serde(flatten)]
     pub other: BTreeMap<String, serde_json::Value>,
 }
 
 impl ContainerSpec {
-    /// Docker's default is 10 s.
+    /// Returns the stop grace period, which defaults to 10 s as in Docker.
     pub fn stop_grace_period(&self) -> Nanos {
         self.stop_grace_period.unwrap_or(Nanos::from_secs(10))
     }
 }
 
-/// One mount. Options of each kind are kept as Docker sends them; the engine understands them.
+/// A mount. Type-specific options are stored as the client sent them and interpreted by the engine.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Mount {

@@ -1,4 +1,4 @@
-//! Devices: what nodes have of them, and what tasks ask for.
+//! Devices that nodes offer and tasks request.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,42 +8,43 @@ use serde::{Deserialize, Serialize};
 
 use super::nullable::{is_default, nullable};
 
-/// The kind of a request that names none.
+/// The device kind of a request that specifies none.
 const GPU: &str = "gpu";
 
-/// One device of a node.
+/// A device on a node.
 #[derive(
     Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Device {
-    /// What requests ask for: `gpu`, `dri`, …
+    /// The kind that requests refer to, such as `gpu` or `dri`.
     pub kind: String,
-    /// Names it among those of its kind.
+    /// Identifies the device among those of its kind.
     #[serde(rename = "ID")]
     pub id: String,
-    /// The device node.
+    /// Path of the device node.
     pub path: String,
-    /// The engine's driver that puts it into a container; empty where the device node is all.
+    /// The engine driver that exposes the device to a container. Empty if mapping the device node
+    /// is enough.
     #[serde(skip_serializing_if = "is_default")]
     pub driver: String,
-    /// Any number of tasks may use it at once.
+    /// Whether any number of tasks may use the device at once.
     #[serde(skip_serializing_if = "is_default")]
     pub shared: bool,
 }
 
-/// Which device nodes of a machine are devices, and of what kind.
+/// A rule that selects device nodes on a host and assigns them a kind.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeviceKind {
     pub kind: String,
-    /// An absolute path whose last part may have one `*`, which stands for the device's id.
+    /// An absolute path. Its last component may contain one `*`, which matches the device's ID.
     pub pattern: String,
     pub driver: String,
     pub shared: bool,
 }
 
 impl fmt::Display for DeviceKind {
-    /// As it is written on a command line.
+    /// Formats the rule in command-line syntax.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}={}", self.kind, self.pattern)?;
         if !self.driver.is_empty() {
@@ -53,7 +54,7 @@ impl fmt::Display for DeviceKind {
     }
 }
 
-/// A device node that a task is given: Docker's `Devices` of a container.
+/// A device node that is mapped into a task, as in Docker's `Devices` for a container.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct DeviceMapping {
@@ -66,7 +67,7 @@ pub struct DeviceMapping {
 }
 
 impl DeviceMapping {
-    /// Whether a device is what is mapped, or lies in the directory that is.
+    /// Returns whether `device` is the mapped path or is inside the mapped directory.
     pub fn covers(&self, device: &Device) -> bool {
         let path = self.path_on_host.trim_end_matches('/');
         device
@@ -76,24 +77,24 @@ impl DeviceMapping {
     }
 }
 
-/// Devices that a task asks for by what they can: Docker's `DeviceRequests` of a container,
+/// A request for devices by capability, as in Docker's `DeviceRequests` for a container and
 /// Compose's `reservations.devices`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct DeviceRequest {
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub driver: String,
-    /// How many; -1 is all that the node has.
+    /// Number of devices, or -1 for all of the node's.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub count: i64,
-    /// Which ones, instead of how many.
+    /// Specific devices, as an alternative to `Count`.
     #[serde(
         rename = "DeviceIDs",
         deserialize_with = "nullable",
         skip_serializing_if = "is_default"
     )]
     pub device_ids: Vec<String>,
-    /// Sets of capabilities, of which one must be met.
+    /// Sets of capabilities, of which one must be satisfied.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub capabilities: Vec<Vec<String>>,
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
@@ -101,7 +102,7 @@ pub struct DeviceRequest {
 }
 
 impl DeviceRequest {
-    /// A number of GPUs; -1 is all of a node's.
+    /// Creates a request for `count` GPUs, or for all of a node's if `count` is -1.
     pub fn gpus(count: i64) -> Self {
         Self {
             count,
@@ -110,8 +111,8 @@ impl DeviceRequest {
         }
     }
 
-    /// The kind of device that meets it: `gpu` where that is among the capabilities, else the
-    /// first one.
+    /// Returns the requested device kind: `gpu` if that is among the capabilities, otherwise the
+    /// first capability.
     pub fn kind(&self) -> &str {
         let mut capabilities = self.capabilities.iter().flatten();
         if capabilities.clone().any(|capability| capability == GPU) {
@@ -120,7 +121,7 @@ impl DeviceRequest {
         capabilities.next().map_or(GPU, String::as_str)
     }
 
-    /// Whether a device is one of those that can meet it.
+    /// Returns whether `device` can satisfy this request.
     pub fn may_take(&self, device: &Device) -> bool {
         device.kind == self.kind()
             && (self.driver.is_empty() || device.driver.is_empty() || device.driver == self.driver)

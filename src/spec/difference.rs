@@ -1,9 +1,10 @@
-//! What one spec of a service has that another has not, in a few words.
+//! Short descriptions of the differences between two service specs.
 
 use super::ServiceSpec;
 use super::container::ContainerSpec;
 
-/// What changed from `former` to `spec`, each in a few words; empty when nothing did.
+/// Describes each change from `former` to `spec` in a few words. The result is empty if nothing
+/// changed.
 pub fn differences(former: &ServiceSpec, spec: &ServiceSpec) -> Vec<String> {
     let mut found = Vec::new();
     let (old, new) = (&former.task_template, &spec.task_template);
@@ -79,7 +80,7 @@ fn container(old: &ContainerSpec, new: &ContainerSpec, found: &mut Vec<String>) 
     }
 }
 
-/// The names only: values may be secret.
+/// Lists only the names of changed variables, because values may be secret.
 fn environment(old: &[String], new: &[String], found: &mut Vec<String>) {
     let name = |entry: &String| entry.split('=').next().unwrap_or(entry).to_owned();
     let mut names: Vec<String> = new

@@ -1,4 +1,4 @@
-//! SHA-256 digests, as images and their layers are named by.
+//! SHA-256 digests, which identify images and their layers.
 
 use std::fmt;
 use std::str::FromStr;
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 const PREFIX: &str = "sha256:";
 const DIGITS: &[u8; 16] = b"0123456789abcdef";
 
-/// Written `sha256:` and 64 hex digits.
+/// A digest, written as `sha256:` followed by 64 hex digits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct Digest([u8; 32]);
@@ -22,10 +22,11 @@ impl Digest {
         Self(bytes)
     }
 
-    /// The 64 hex digits alone.
+    /// Returns the 64 hex digits without the prefix.
     pub fn hex(&self) -> String {
         let mut text = String::with_capacity(64);
-        // A formatter takes longer for it than the hash itself, and each write is a link of the audit trail.
+        // Using `fmt` here would take longer than the hash itself, and every write extends the
+        // audit log's hash chain.
         for digit in self.0.iter().flat_map(|byte| [byte >> 4, byte & 0xf]) {
             text.push(char::from(DIGITS[usize::from(digit)]));
         }

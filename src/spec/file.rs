@@ -1,7 +1,6 @@
-//! Secrets and configs as services refer to them: which file, and where in the container.
+//! References from services to secrets and configs: which file, and its path in the container.
 //!
-//! A spec keeps the references as Docker's clients write them; they are read here when their
-//! meaning is needed.
+//! A spec stores the references as Docker's clients send them. This module parses them on demand.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -11,7 +10,7 @@ use serde_json::Value;
 
 use super::{ConfigId, ContainerSpec, SecretId};
 
-/// Docker's: everybody may read.
+/// Docker's default file mode: world-readable.
 const MODE: u32 = 0o444;
 
 /// One version of a secret or config.
@@ -42,7 +41,7 @@ impl fmt::Display for FileId {
     }
 }
 
-/// What a reference refers to.
+/// The kind of object that a reference points to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FileKind {
     Secret,
@@ -80,13 +79,13 @@ impl FileKind {
     }
 }
 
-/// A file that a container gets.
+/// A file that is mounted into a container.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FileReference {
     pub kind: FileKind,
     pub id: FileId,
     pub name: String,
-    /// As the spec says it: templates refer to it by this.
+    /// The target as written in the spec. Templates refer to the file by this name.
     pub target: String,
     pub uid: u32,
     pub gid: u32,
@@ -94,7 +93,7 @@ pub struct FileReference {
 }
 
 impl FileReference {
-    /// Where it is in the container.
+    /// Returns the file's path in the container.
     pub fn path(&self) -> String {
         match (self.kind, self.target.starts_with('/')) {
             (_, true) => self.target.clone(),
@@ -103,7 +102,7 @@ impl FileReference {
         }
     }
 
-    /// Reads one; an error says what is wrong with it.
+    /// Parses a reference. The error describes what is invalid.
     pub fn read(kind: FileKind, reference: &Value) -> Result<Self, String> {
         let word = kind.word();
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
@@ -149,13 +148,13 @@ impl FileReference {
 }
 
 impl ContainerSpec {
-    /// Its references as they are written, with what they refer to.
+    /// Returns the unparsed references, each with its kind.
     pub fn written_files(&self) -> impl Iterator<Item = (FileKind, &Value)> {
         let secrets = self.secrets.iter().map(|it| (FileKind::Secret, it));
         secrets.chain(self.configs.iter().map(|it| (FileKind::Config, it)))
     }
 
-    /// The files that it gets; of a spec that was validated, all.
+    /// Returns the valid references. In a validated spec, all of them are valid.
     pub fn files(&self) -> impl Iterator<Item = FileReference> {
         self.written_files()
             .filter_map(|(kind, reference)| FileReference::read(kind, reference).ok())
@@ -167,7 +166,7 @@ impl ContainerSpec {
             .any(|id| any_of.contains(&id))
     }
 
-    /// Lets references that have no id yet refer to what nobody has, so that the rest of them can be
+    /// Gives references that have no ID yet a placeholder ID, so that their other fields can be
     /// validated.
     pub fn presume_files(&mut self) {
         for (kind, references) in [
@@ -182,7 +181,7 @@ impl ContainerSpec {
         }
     }
 
-    /// Lets references to any of these refer to another.
+    /// Points every reference to a file in `from` at `to` instead.
     pub fn redirect_files(&mut self, from: &BTreeSet<FileId>, to: FileId) {
         for (kind, references) in [
             (FileKind::Secret, &mut self.secrets),

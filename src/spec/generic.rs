@@ -1,4 +1,4 @@
-//! Generic resources: what a node has and a task reserves without anybody knowing what it is.
+//! Generic resources: opaque resources that nodes advertise and tasks reserve.
 
 use std::fmt;
 
@@ -10,10 +10,10 @@ use super::nullable::nullable;
 /// One entry of Docker's `GenericResources`, as nodes declare and tasks reserve them.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub enum GenericResource {
-    /// One thing that has a name: `gpu=UUID1`.
+    /// A single named resource, such as `gpu=UUID1`.
     #[serde(rename = "NamedResourceSpec")]
     Named(NamedResource),
-    /// A number of things that are all alike: `ssd=3`.
+    /// A count of interchangeable resources, such as `ssd=3`.
     #[serde(rename = "DiscreteResourceSpec")]
     Discrete(DiscreteResource),
 }
@@ -62,7 +62,7 @@ impl GenericResource {
         }
     }
 
-    /// The value as a container reads it.
+    /// Returns the value as it appears in a container's environment.
     pub fn value(&self) -> String {
         match self {
             Self::Named(named) => named.value.clone(),
@@ -77,7 +77,7 @@ impl fmt::Display for GenericResource {
     }
 }
 
-/// What containers are told of the resources that they were given, as Docker's are:
+/// Returns the environment variables that list a container's allocated resources, as in Docker:
 /// `DOCKER_RESOURCE_GPU=UUID1,UUID2`.
 pub fn environment(resources: &[GenericResource]) -> Vec<String> {
     let mut variables: Vec<(String, Vec<String>)> = Vec::new();

@@ -2,7 +2,7 @@
 
 use super::Digest;
 
-/// Why a text names no image.
+/// The reason why an image reference is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReferenceError {
     #[error("ContainerSpec: image reference must be provided")]
@@ -24,7 +24,7 @@ const MAX_NAME_LENGTH: usize = 255;
 const MAX_TAG_LENGTH: usize = 128;
 const MIN_DIGEST_LENGTH: usize = 32;
 
-/// Whether `text` can name an image. An id of 64 hex digits can, too.
+/// Checks that `text` is a valid image reference. An image ID of 64 hex digits is also accepted.
 pub fn check_reference(text: &str) -> Result<(), ReferenceError> {
     if text.is_empty() {
         return Err(ReferenceError::Empty);
@@ -36,7 +36,7 @@ pub fn check_reference(text: &str) -> Result<(), ReferenceError> {
     if let Some(digest) = digest {
         check_digest(digest)?;
     }
-    // A colon after the last slash begins the tag; before it, a port.
+    // A colon after the last slash starts the tag. A colon before it starts a port.
     let path_start = rest.rfind('/').map_or(0, |slash| slash + 1);
     let (name, tag) = match rest[path_start..].find(':') {
         Some(colon) => (
@@ -51,7 +51,7 @@ pub fn check_reference(text: &str) -> Result<(), ReferenceError> {
     check_name(name)
 }
 
-/// The registry that a reference leads to: `docker.io` where none is named.
+/// Returns the registry of a reference, which defaults to `docker.io`.
 pub fn registry(reference: &str) -> &str {
     match reference.split_once('/') {
         Some((host, _)) if is_host(host) => host,
@@ -59,7 +59,8 @@ pub fn registry(reference: &str) -> &str {
     }
 }
 
-/// A reference as engines list it: without what is understood, with its tag, without a digest.
+/// Returns a reference as engines list it: with a tag, and without the default prefixes or a
+/// digest.
 pub fn familiar(reference: &str) -> String {
     let name = reference.split('@').next().unwrap_or(reference);
     let name = name.strip_prefix("docker.io/").unwrap_or(name);
@@ -72,7 +73,7 @@ pub fn familiar(reference: &str) -> String {
     }
 }
 
-/// The repository of a reference as engines list it: without tag and digest.
+/// Returns the repository of a reference as engines list it, without tag or digest.
 pub fn repository(reference: &str) -> String {
     let mut name = familiar(reference);
     name.truncate(name.rfind(':').unwrap_or(name.len()));
@@ -85,12 +86,12 @@ pub fn has_tag(reference: &str) -> bool {
     name.rsplit('/').next().unwrap_or(name).contains(':')
 }
 
-/// The digest that a reference ends with: a registry's of a manifest, or an image's own id.
+/// Returns the digest of a reference, which is either a registry's manifest digest or an image ID.
 pub fn digest(reference: &str) -> Option<Digest> {
     reference.split_once('@')?.1.parse().ok()
 }
 
-/// The reference that means this digest and nothing else.
+/// Returns the reference pinned to `digest`.
 pub fn pinned(reference: &str, digest: &str) -> String {
     let name = reference.split('@').next().unwrap_or(reference);
     let tag = if has_tag(name) { "" } else { ":latest" };
@@ -118,7 +119,7 @@ fn check_name(name: &str) -> Result<(), ReferenceError> {
     }
 }
 
-/// The first part of a name is a host when it could not be anything else.
+/// The first component of a name is a host only if it cannot be a path component.
 fn is_host(first: &str) -> bool {
     first.contains(['.', ':']) || first == "localhost" || first.chars().any(char::is_uppercase)
 }

@@ -1,9 +1,9 @@
-//! What users write: specs, ids, durations. Layer: pure.
+//! User-written data: specs, IDs and durations. Layer: pure.
 //!
-//! The structs serialise to the JSON of Docker's Engine API, field for field, so that one type
-//! travels from a client's request through the replicated state and back, and what a client sent
-//! is what it reads again. Meaning that Docker leaves to defaults is given by accessor methods
-//! (`ServiceSpec::update_policy`, …), never by writing defaults into the stored spec.
+//! The structs serialize to the JSON of Docker's Engine API, field for field. One type therefore
+//! serves the request, the replicated state and the response, and a client reads back what it sent.
+//! Defaults are supplied by accessor methods (`ServiceSpec::update_policy`, …) and are never
+//! written into the stored spec.
 
 pub mod autopilot;
 pub mod by_id;

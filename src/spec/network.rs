@@ -1,4 +1,4 @@
-//! An overlay network as its user asked for it, and IPv4 subnets.
+//! Overlay network specs and IPv4 subnets.
 
 use std::fmt;
 use std::net::Ipv4Addr;
@@ -9,7 +9,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use super::nullable::nullable;
 use super::service::Labels;
 
-/// What `POST /networks/create` says about a network of the cluster.
+/// The settings of a cluster network, as sent to `POST /networks/create`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct NetworkSpec {
@@ -21,10 +21,10 @@ pub struct NetworkSpec {
     pub internal: bool,
     #[serde(deserialize_with = "nullable")]
     pub attachable: bool,
-    /// Addresses of IPv6 beside those of IPv4.
+    /// Assigns IPv6 addresses in addition to IPv4 addresses.
     #[serde(rename = "EnableIPv6", deserialize_with = "nullable")]
     pub enable_ipv6: bool,
-    /// The network of the routing mesh; there is one.
+    /// Marks the routing mesh's network, of which a cluster has only one.
     #[serde(deserialize_with = "nullable")]
     pub ingress: bool,
     #[serde(rename = "IPAM", deserialize_with = "nullable")]
@@ -33,7 +33,7 @@ pub struct NetworkSpec {
     pub options: Labels,
 }
 
-/// Where nodes send the traffic of encrypted networks, over UDP.
+/// UDP port on which nodes receive the traffic of encrypted networks.
 pub const TUNNEL_PORT: u16 = 2378;
 
 /// The engine's default bridge network.
@@ -45,23 +45,23 @@ pub const DEFAULT_POOL: Subnet = Subnet {
     prefix: 8,
 };
 
-/// Whether a name is that of a network that every node has of its own: its interfaces, its engine's
-/// bridge, or nothing but loopback. Docker's engines name them so.
+/// Returns whether `name` is one of the predefined networks that are local to every engine: `host`,
+/// `bridge` or `none`.
 pub fn is_nodes_own(name: &str) -> bool {
     matches!(name, "host" | "bridge" | "none")
 }
 
 impl NetworkSpec {
-    /// Docker's name for traffic between nodes being encrypted.
+    /// Docker's option for encrypting traffic between nodes.
     pub const ENCRYPTED: &str = "encrypted";
 
-    /// Whether traffic between nodes is encrypted: unless somebody said that it need not be.
+    /// Returns whether traffic between nodes is encrypted, which is the default.
     pub fn is_encrypted(&self) -> bool {
         let said = self.options.get(Self::ENCRYPTED).map(String::as_str);
         !matches!(said, Some("false" | "0"))
     }
 
-    /// The subnet that was asked for, of IPv6 or of IPv4.
+    /// Returns the requested IPv6 or IPv4 subnet, if any.
     pub fn subnet_asked(&self, ipv6: bool) -> Option<&str> {
         let mut asked = self.ipam.config.iter().map(|config| config.subnet.as_str());
         asked.find(|subnet| !subnet.is_empty() && subnet.contains(':') == ipv6)
@@ -69,7 +69,7 @@ impl NetworkSpec {
 }
 
 impl IpamConfig {
-    /// Whether it is about addresses of IPv6.
+    /// Returns whether this entry configures IPv6.
     pub fn is_ipv6(&self) -> bool {
         [&self.subnet, &self.gateway, &self.ip_range]
             .into_iter()
@@ -104,7 +104,7 @@ pub struct Subnet {
     prefix: u8,
 }
 
-/// Why a text is no subnet.
+/// An error from parsing a subnet.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{got:?} is not an IPv4 subnet: want ADDRESS/LENGTH such as 10.0.1.0/24, length 8 to 29")]
 pub struct ParseSubnetError {
@@ -112,7 +112,8 @@ pub struct ParseSubnetError {
 }
 
 impl Subnet {
-    /// The subnet of that length that holds `address`; `None` where the length is above 32.
+    /// Returns the subnet of length `prefix` that contains `address`, or `None` if `prefix` exceeds
+    /// 32.
     pub fn new(address: Ipv4Addr, prefix: u8) -> Option<Self> {
         (prefix <= 32).then(|| Self {
             base: u32::from(address) & mask(prefix),
@@ -120,9 +121,12 @@ impl Subnet {
         })
     }
 
-    /// The length of the subnets that networks get from `pools`, where a client asked for `asked`.
-    /// With pools of its own it is that, or 24 for 0. In the default pool it is 20, room for 4,000
-    /// tasks; there 24 is what Docker's client sends when its user said nothing.
+    /// Returns the prefix length of the subnets allocated from `pools` when a client requested
+    /// `asked`.
+    ///
+    /// With custom pools it is the requested length, or 24 for 0. In the default pool both 0 and 24
+    /// become 20, enough for 4,000 tasks, because Docker's client sends 24 when the user specified
+    /// nothing.
     pub const fn prefix_in(pools: &[Self], asked: u8) -> u8 {
         match asked {
             0 | 24 if pools.is_empty() => 20,
@@ -140,18 +144,18 @@ impl Subnet {
         Ipv4Addr::from(self.base)
     }
 
-    /// The `offset`-th address, `None` past the end or for the broadcast address.
+    /// Returns the address at `offset`, or `None` for the broadcast address and beyond.
     pub fn host(&self, offset: u32) -> Option<Ipv4Addr> {
         (u64::from(offset) + 1 < self.size()).then(|| Ipv4Addr::from(self.base + offset))
     }
 
-    /// Where in the subnet an address is.
+    /// Returns the offset of `address`, if it is in the subnet.
     pub fn offset(&self, address: Ipv4Addr) -> Option<u32> {
         self.contains(address)
             .then(|| u32::from(address) - self.base)
     }
 
-    /// Addresses in it, network and broadcast address included.
+    /// Returns the number of addresses, including the network and broadcast addresses.
     pub fn size(&self) -> u64 {
         1 << (32 - u32::from(self.prefix))
     }
@@ -165,7 +169,7 @@ impl Subnet {
         self.base & mask(shorter) == other.base & mask(shorter)
     }
 
-    /// The subnets of length `prefix` inside it, in order.
+    /// Splits the subnet into subnets of length `prefix`, in order.
     pub fn split(self, prefix: u8) -> impl Iterator<Item = Self> {
         let count: u64 = if prefix < self.prefix || prefix > 32 {
             0

@@ -1,4 +1,4 @@
-//! What an operator says about a node.
+//! Node settings that an operator controls.
 
 use std::fmt;
 
@@ -20,7 +20,7 @@ pub struct NodeSpec {
     pub availability: Availability,
 }
 
-/// Whether a node takes part in deciding.
+/// Whether a node takes part in managing the cluster.
 #[derive(
     Debug,
     Clone,
@@ -51,7 +51,7 @@ impl fmt::Display for Role {
     }
 }
 
-/// Whether a node takes tasks.
+/// Whether a node accepts tasks.
 #[derive(
     Debug,
     Clone,
@@ -70,9 +70,9 @@ impl fmt::Display for Role {
 pub enum Availability {
     #[default]
     Active,
-    /// Keeps its tasks, gets no new ones.
+    /// The node keeps its tasks but accepts no new ones.
     Pause,
-    /// Its tasks move elsewhere.
+    /// The node's tasks move to other nodes.
     Drain,
 }
 

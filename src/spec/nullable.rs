@@ -1,5 +1,5 @@
-//! Reading fields that Docker's clients send as `null`: a list, a map or an object that is `null`
-//! means the same as one that is absent.
+//! Serde helpers for fields that Docker's clients send as `null`. A `null` list, map or object is
+//! equivalent to an absent one.
 
 use serde::{Deserialize, Deserializer};
 
@@ -12,7 +12,7 @@ where
     Ok(Option::<T>::deserialize(deserializer)?.unwrap_or_default())
 }
 
-/// Whether a value says nothing: what clients send for settings that nobody set.
+/// Returns whether a value is empty or zero, which is what clients send for unset settings.
 pub fn is_trivial(value: &serde_json::Value) -> bool {
     use serde_json::Value;
     match value {

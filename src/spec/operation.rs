@@ -1,25 +1,26 @@
-//! What a write is called: by its client's own key, or by an id that tells when it was made.
+//! Operation IDs, which are derived from a client's idempotency key or generated with a timestamp.
 
 use sha2::{Digest as _, Sha256};
 
 use super::{OperationId, Timestamp};
 
-/// Longest key of a client.
+/// Maximum length of a client's idempotency key.
 pub const MAX_KEY_BYTES: usize = 128;
 
-/// Below the milliseconds since 1970 stand the bits that tell ids of one moment apart.
+/// Number of random low bits in a generated ID. The bits above them hold the Unix time in
+/// milliseconds.
 const RANDOM_BITS: u32 = 80;
-/// An id made of a client's key says nothing of time.
+/// Marks an ID that was derived from a client's key and has no timestamp.
 const OF_KEY: u128 = 1 << 127;
 
 impl OperationId {
-    /// A new id. `random` tells it from others of that moment.
+    /// Generates an ID. `random` distinguishes it from others of the same millisecond.
     pub fn fresh(now: Timestamp, random: u128) -> Self {
         let millis = u128::from(now.0.max(0).unsigned_abs() / 1_000_000);
         Self::from_bits((millis << RANDOM_BITS) | (random >> (u128::BITS - RANDOM_BITS)))
     }
 
-    /// The id that a key stands for: for itself, if it is one.
+    /// Returns the ID for an idempotency key. A key that is already a valid ID is used as it is.
     pub fn of_key(key: &str) -> Self {
         key.parse().unwrap_or_else(|_| {
             let digest = Sha256::digest(key.as_bytes());
@@ -29,14 +30,15 @@ impl OperationId {
         })
     }
 
-    /// When it was made, by the clock of whoever made it; `None` where it does not say.
+    /// Returns when the ID was generated, by its generator's clock, or `None` if it has no
+    /// timestamp.
     pub fn made_at(self) -> Option<Timestamp> {
         let bits = self.bits();
         let millis = i64::try_from(bits >> RANDOM_BITS).ok()?;
         (bits & OF_KEY == 0).then(|| Timestamp(millis.saturating_mul(1_000_000)))
     }
 
-    /// What the next changes of the same request are called, where it makes several.
+    /// Derives the ID of a later operation of a request that performs several.
     #[must_use]
     pub const fn step(self, number: u64) -> Self {
         Self::from_bits(self.bits().wrapping_add(number as u128))

@@ -1,6 +1,6 @@
-//! What users write on a command line, read into spec types. Called by the CLI.
+//! Parsers from command-line values to spec types, used by the CLI.
 //!
-//! Every refusal names what was asked for, what was got and what is allowed. Layer: pure.
+//! Every error names the kind of value, the input and what is allowed. Layer: pure.
 
 mod affinity;
 mod autoscale;
@@ -25,7 +25,7 @@ pub use pairs::{
 pub use port::{PortAsked, PortToRemove, Ports, PortsToRemove, port, ports_to_remove};
 pub use quantity::{bytes, count, cpus, duration, ratio};
 
-/// Why a text was not understood.
+/// An error from parsing a command-line value.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{what} {got:?} is not valid: want {allowed}")]
 pub struct ParseError {
@@ -123,7 +123,8 @@ pub fn words(text: &str) -> Result<Vec<String>, ParseError> {
     Ok(all)
 }
 
-/// Go's reading of a truth value: `1 t true` and `0 f false`, in any of Go's cases.
+/// Parses a boolean as Go does: `1`, `t`, `true`, `0`, `f` or `false`, in the cases that Go
+/// accepts.
 pub fn truth(what: &'static str, text: &str) -> Result<bool, ParseError> {
     match text {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),

@@ -1,4 +1,4 @@
-//! How tasks are restarted and how updates roll: what was written, and what it means.
+//! Restart and update policies, both as written and with defaults applied.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -11,7 +11,7 @@ use super::time::Nanos;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct UpdateConfig {
-    /// Slots worked on at a time; 0 is all at once.
+    /// Number of slots updated at a time. 0 updates all at once.
     #[serde(deserialize_with = "nullable")]
     pub parallelism: u64,
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
@@ -20,14 +20,14 @@ pub struct UpdateConfig {
     pub failure_action: Option<FailureAction>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub monitor: Option<Nanos>,
-    /// Share of failed tasks that is still accepted, 0 to 1.
+    /// Tolerated fraction of failed tasks, from 0 to 1.
     #[serde(deserialize_with = "nullable", serialize_with = "whole_as_integer")]
     pub max_failure_ratio: f32,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub order: Option<UpdateOrder>,
 }
 
-/// Go writes a whole ratio without a fraction, and clients compare texts.
+/// Writes 0 and 1 without a fraction, as Go does, because clients compare the text.
 fn whole_as_integer<S: serde::Serializer>(ratio: &f32, serializer: S) -> Result<S::Ok, S::Error> {
     if serializer.is_human_readable() && *ratio == 0.0 {
         serializer.serialize_u8(0)
@@ -62,7 +62,7 @@ pub enum FailureAction {
     Rollback,
 }
 
-/// Which of the old and the new task of a slot goes first.
+/// Whether a slot's old task stops before or after its new task starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum UpdateOrder {
@@ -71,7 +71,8 @@ pub enum UpdateOrder {
     StartFirst,
 }
 
-/// What an update or a rollback does: [`UpdateConfig`] with Docker's defaults filled in.
+/// The effective policy of an update or rollback: [`UpdateConfig`] with Docker's defaults filled
+/// in.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct UpdatePolicy {
     /// Slots in flight at once; `None` is no limit.
@@ -82,7 +83,7 @@ pub struct UpdatePolicy {
     pub monitor: Nanos,
     pub max_failure_ratio: f32,
     pub order: UpdateOrder,
-    /// How long a new task may take to run; `None` is for ever.
+    /// How long a new task may take to start running. `None` means no limit.
     pub progress_deadline: Option<Nanos>,
 }
 
@@ -100,7 +101,7 @@ impl UpdatePolicy {
         }
     }
 
-    /// Docker's part of it.
+    /// Builds the part of the policy that Docker's settings define.
     fn from_config(config: Option<&UpdateConfig>) -> Self {
         let Some(config) = config else {
             return Self {
@@ -137,10 +138,10 @@ pub struct RestartPolicy {
     pub condition: Option<RestartCondition>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub delay: Option<Nanos>,
-    /// Restarts of one slot at most; 0 is no limit.
+    /// Maximum number of restarts per slot. 0 means no limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_attempts: Option<u64>,
-    /// Only restarts younger than this count; 0 is for ever.
+    /// Only restarts within this window count towards the limit. 0 counts all of them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub window: Option<Nanos>,
 }
@@ -150,17 +151,17 @@ impl RestartPolicy {
         self.condition.unwrap_or_default()
     }
 
-    /// Docker's default is 5 s.
+    /// Returns the restart delay, which defaults to 5 s as in Docker.
     pub fn delay(&self) -> Nanos {
         self.delay.unwrap_or(Nanos::from_secs(5))
     }
 
-    /// `None` is no limit.
+    /// Returns the maximum number of restarts, or `None` if there is no limit.
     pub fn max_attempts(&self) -> Option<u64> {
         self.max_attempts.filter(|attempts| *attempts > 0)
     }
 
-    /// `None` is for ever.
+    /// Returns the window in which restarts are counted, or `None` if it is unbounded.
     pub fn window(&self) -> Option<Nanos> {
         self.window.filter(|window| window.0 > 0)
     }

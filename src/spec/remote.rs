@@ -1,4 +1,4 @@
-//! Clients of the API that come from elsewhere: who they are, and whether managers answer them.
+//! Remote API clients and their roles, and swarmr's extension of the cluster spec.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,20 +13,20 @@ use super::nullable::{is_default, nullable};
 use super::validate::{Problem, quoted_with};
 
 const MAX_NAME_LENGTH: usize = 63;
-/// Of a DNS name.
+/// Maximum length of a DNS name.
 const MAX_HOST_LENGTH: usize = 253;
 
-/// What a client may do; each may do what those before it may.
+/// A client's permissions. Each role includes those before it.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(rename_all = "lowercase")]
 pub enum ClientRole {
-    /// Looks, and sees no secret, no token and no file in a container.
+    /// Read-only access, excluding secrets, tokens and files in containers.
     Viewer,
-    /// Runs services and all they need, without getting at the nodes themselves.
+    /// Manages services and the objects that they need, without access to the hosts.
     Operator,
-    /// Everything, as root on every node.
+    /// Full access, equivalent to root on every node.
     Admin,
 }
 
@@ -41,14 +41,15 @@ impl fmt::Display for ClientRole {
 }
 
 impl ClientId {
-    /// The beginning of a certificate's SHA-256, so that a certificate tells whose it is.
+    /// Derives the ID from the first half of a certificate's SHA-256, so that the certificate
+    /// identifies its client.
     pub fn of_certificate(fingerprint: &[u8; 32]) -> Self {
         let bytes = fingerprint.iter().take(16);
         Self::from_bits(bytes.fold(0, |bits, byte| bits << 8 | u128::from(*byte)))
     }
 }
 
-/// What is wrong with a client's name, if anything. Docker's contexts and certificates both have it.
+/// Validates a client name, which is used both in Docker contexts and in certificates.
 pub fn validate_client_name(name: &str) -> Option<Problem> {
     let is_allowed = |char: char| char.is_ascii_alphanumeric() || matches!(char, '_' | '.' | '-');
     let fits = (2..=MAX_NAME_LENGTH).contains(&name.len())
@@ -64,23 +65,23 @@ pub fn validate_client_name(name: &str) -> Option<Problem> {
     })
 }
 
-/// `Swarmr` of the cluster's spec: settings that Docker's API has no field for. An update without the
-/// key keeps what was there, for Docker's clients do not know of it.
+/// `Swarmr` in the cluster spec: settings for which Docker's API has no field. An update that omits
+/// this key keeps the existing settings, because Docker's clients are unaware of it.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ClusterExtension {
-    /// Where managers answer clients from elsewhere; not said, they do not.
+    /// The managers' TLS listener for remote clients. Disabled by default.
     #[serde(rename = "RemoteAPI", skip_serializing_if = "Option::is_none")]
     pub remote_api: Option<RemoteApi>,
-    /// Paths of nodes that operators may mount: exactly these, for what lies in one could be a link to
-    /// anywhere.
+    /// Host paths that operators may mount. Only these exact paths are allowed, because a subpath
+    /// could be a symlink to anywhere.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub operator_mounts: Vec<String>,
-    /// Lets the cluster choose its managers; not said, users do.
+    /// Chooses managers automatically. By default, users choose them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub autopilot: Option<Autopilot>,
-    /// The cluster stays at its level when all managers run a newer swarmr, so that they can go back to the
-    /// former one.
+    /// Keeps the cluster at its format level after all managers have been upgraded, so that they
+    /// can still be downgraded.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub hold_level: bool,
     /// Tasks on overlay networks cannot connect to the addresses of their own node.
@@ -89,8 +90,8 @@ pub struct ClusterExtension {
     /// How long the daemon of a running host may be unreachable before its node is declared down.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub daemon_timeout: Option<super::Nanos>,
-    /// What this version does not know. Refused when it is sent; kept when it is read, for a newer
-    /// manager may have written it.
+    /// Fields that are unknown to this version. They are rejected in requests but preserved in
+    /// stored specs, because a newer manager may have written them.
     #[serde(flatten)]
     pub other: BTreeMap<String, serde_json::Value>,
 }
@@ -98,20 +99,20 @@ pub struct ClusterExtension {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RemoteApi {
-    /// TCP.
+    /// The TCP port.
     pub port: u16,
-    /// Addresses that clients dial and no manager has itself, as behind a NAT.
+    /// Addresses that clients connect to but that no manager has itself, for example behind NAT.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub names: Vec<String>,
 }
 
 impl RemoteApi {
-    /// As Docker's clients expect it.
+    /// The port that Docker's clients use by default.
     pub const USUAL_PORT: u16 = 2376;
 }
 
 impl ClusterExtension {
-    /// Everything that is wrong with it.
+    /// Returns all validation errors.
     pub fn problems(&self) -> Vec<Problem> {
         let problem = |field: String, got: String, allowed: &str| Problem {
             field,
@@ -149,7 +150,7 @@ impl ClusterExtension {
     }
 }
 
-/// Whether a text can be dialled.
+/// Returns whether `text` is an IP address or a DNS name.
 pub fn is_host(text: &str) -> bool {
     let is_label = |label: &str| {
         (1..=63).contains(&label.len())
@@ -160,7 +161,7 @@ pub fn is_host(text: &str) -> bool {
             && !label.ends_with('-')
     };
     let is_name = text.len() <= MAX_HOST_LENGTH && text.split('.').all(is_label);
-    // What ends with a number is an address, or a mistaken one.
+    // If the last label is numeric, the text is an IP address or a mistyped one.
     let ends_with_number = text
         .rsplit('.')
         .next()

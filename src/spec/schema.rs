@@ -1,5 +1,4 @@
-//! JSON Schemas of types that are written otherwise than serde's derive would write them. The description
-//! of the API has them.
+//! JSON Schemas for types with custom serialization, used in the OpenAPI description.
 
 use std::borrow::Cow;
 

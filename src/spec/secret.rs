@@ -1,4 +1,4 @@
-//! A secret: a small file that only containers read, and labels.
+//! Secret specs. A secret is a small labelled file that only containers can read.
 
 use std::fmt;
 
@@ -10,8 +10,8 @@ use super::config::Templating;
 use super::nullable::nullable;
 use super::service::Labels;
 
-/// `SecretSpec` of the Engine API. It has no JSON as long as there is a payload in it: the API reads
-/// that by itself and never writes it.
+/// `SecretSpec` of the Engine API. The payload is write-only: the API parses it separately and
+/// never returns it.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct SecretSpec {
@@ -24,8 +24,8 @@ pub struct SecretSpec {
     pub templating: Option<Templating>,
 }
 
-/// Bytes that are not to be seen: they print as nothing and cannot become text. Only between nodes
-/// and in the managers' log are they written at all, as MessagePack.
+/// Secret bytes, which are redacted in debug output and cannot be serialized as text. They are
+/// written only as MessagePack, between nodes and in the Raft log.
 #[derive(Clone, Default)]
 pub struct SecretPayload(Bytes);
 
@@ -34,7 +34,7 @@ impl SecretPayload {
         Self(bytes.into())
     }
 
-    /// The bytes themselves: for whoever puts them into a container.
+    /// Returns the bytes, for mounting into a container.
     pub const fn expose(&self) -> &Bytes {
         &self.0
     }
@@ -42,7 +42,7 @@ impl SecretPayload {
 
 impl PartialEq for SecretPayload {
     fn eq(&self, other: &Self) -> bool {
-        // Copies share their bytes, and assignments are compared often.
+        // Compare pointers first: clones share their bytes, and assignments are compared often.
         std::ptr::eq(&self.0[..], &other.0[..]) || self.0 == other.0
     }
 }

@@ -1,4 +1,4 @@
-//! A service as its user wrote it.
+//! Service specs.
 
 mod endpoint;
 mod mode;
@@ -57,7 +57,7 @@ pub struct ServiceSpec {
 }
 
 impl ServiceSpec {
-    /// How many tasks a replicated service wants; `None` for a global one.
+    /// Returns the desired number of replicas, or `None` for global services and jobs.
     pub const fn replicas(&self) -> Option<u64> {
         match &self.mode {
             Mode::Replicated(replicated) => match replicated.replicas {
@@ -68,22 +68,22 @@ impl ServiceSpec {
         }
     }
 
-    /// When its job runs, if a clock decides that.
+    /// Returns the schedule, if the service is a scheduled job.
     pub fn schedule(&self) -> Option<&Schedule> {
         self.swarmr.as_ref()?.schedule.as_ref()
     }
 
-    /// Which task a connection goes to, if anything was said about that.
+    /// Returns the load-balancing policy, if one is set.
     pub fn connections(&self) -> Option<&Connections> {
         self.swarmr.as_ref()?.connections.as_ref()
     }
 
-    /// What it has beyond Docker's spec; the defaults when nothing was said.
+    /// Returns swarmr's additional settings, or their defaults if none are set.
     pub fn extension(&self) -> Extension {
         self.swarmr.clone().unwrap_or_default()
     }
 
-    /// Whether never two tasks of a slot may run at once.
+    /// Returns whether two tasks of a slot must never run at once.
     pub fn is_strict_single(&self) -> bool {
         self.swarmr.as_ref().is_some_and(|it| it.strict_single)
     }
@@ -107,7 +107,7 @@ impl ServiceSpec {
         self.swarmr.as_ref()?.replace_after
     }
 
-    /// Whether what both have beyond Docker's specs makes the same tasks.
+    /// Returns whether the extensions of both specs produce identical tasks.
     pub fn extends_same_tasks(&self, other: &Self) -> bool {
         self.swarmr == other.swarmr || self.extension().makes_same_tasks(&other.extension())
     }
@@ -145,7 +145,7 @@ impl ServiceSpec {
         self.labels.get(STACK_LABEL).map(String::as_str)
     }
 
-    /// What an update does, with Docker's defaults filled in.
+    /// Returns the update policy, with Docker's defaults filled in.
     pub fn update_policy(&self) -> UpdatePolicy {
         let extension = self.swarmr.as_ref();
         UpdatePolicy::new(
@@ -154,7 +154,7 @@ impl ServiceSpec {
         )
     }
 
-    /// What a rollback does, with Docker's defaults filled in.
+    /// Returns the rollback policy, with Docker's defaults filled in.
     pub fn rollback_policy(&self) -> UpdatePolicy {
         let extension = self.swarmr.as_ref();
         UpdatePolicy::new(
@@ -163,8 +163,8 @@ impl ServiceSpec {
         )
     }
 
-    /// Where an update stops until it is promoted, and after which time it goes on by itself. The
-    /// rest follows the last.
+    /// Returns the steps after which an update waits for promotion, each with its effective delay.
+    /// The remaining slots follow the last step.
     pub fn update_steps(&self) -> Vec<Step> {
         let update = self.swarmr.as_ref().and_then(|it| it.update.as_ref());
         let Some(update) = update else {
@@ -180,7 +180,7 @@ impl ServiceSpec {
             .collect()
     }
 
-    /// How long restarts of its tasks wait.
+    /// Returns the restart backoff of the service's tasks.
     pub fn backoff(&self) -> Backoff {
         let policy = self.task_template.restart_policy.as_ref();
         let extension = self.swarmr.as_ref().and_then(|it| it.restart.as_ref());
@@ -194,7 +194,7 @@ impl ServiceSpec {
             .is_none_or(|endpoint| endpoint.mode.unwrap_or_default() == EndpointMode::Vip)
     }
 
-    /// The ports as the user asked for them.
+    /// Returns the ports as the user requested them.
     pub fn ports(&self) -> &[PortConfig] {
         self.endpoint_spec
             .as_ref()
@@ -206,18 +206,18 @@ impl ServiceSpec {
         self.networks().is_empty() && self.publishes_in_mesh()
     }
 
-    /// What `port` has beyond Docker's, if anything was said about that.
+    /// Returns swarmr's additional settings for `port`, if any.
     pub fn port_extension(&self, port: &PortConfig) -> Option<&PortExtension> {
         let mut said = self.swarmr.iter().flat_map(|it| &it.ports);
         said.find(|said| said.is_about(port))
     }
 
-    /// The only addresses of nodes that `port` answers at; empty: it answers at all.
+    /// Returns the node addresses on which `port` is published. An empty slice means all addresses.
     pub fn host_ips(&self, port: &PortConfig) -> &[IpAddr] {
         self.port_extension(port).map_or(&[], |it| &it.host_ips)
     }
 
-    /// Where nodes take connections for `port`.
+    /// Returns the bindings on which nodes accept connections for `port`.
     pub fn bindings(&self, port: &PortConfig) -> Vec<PortBinding> {
         let at = |host_ip| PortBinding {
             protocol: port.protocol,

@@ -1,4 +1,4 @@
-//! IPv6 subnets, which networks have beside one of IPv4.
+//! IPv6 subnets, which a network can have in addition to its IPv4 subnet.
 
 use std::fmt;
 use std::net::Ipv6Addr;
@@ -15,7 +15,7 @@ pub struct Subnet6 {
     prefix: u8,
 }
 
-/// Why a text is no IPv6 subnet.
+/// An error from parsing an IPv6 subnet.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{got:?} is not an IPv6 subnet: want ADDRESS/LENGTH such as fd00:1::/64, length 8 to 125")]
 pub struct ParseSubnet6Error {
@@ -23,7 +23,8 @@ pub struct ParseSubnet6Error {
 }
 
 impl Subnet6 {
-    /// The subnet of that length that holds `address`; `None` where the length is above 128.
+    /// Returns the subnet of length `prefix` that contains `address`, or `None` if `prefix` exceeds
+    /// 128.
     pub fn new(address: Ipv6Addr, prefix: u8) -> Option<Self> {
         (prefix <= 128).then(|| Self {
             base: Ipv6Addr::from_bits(address.to_bits() & mask(prefix)),
@@ -53,7 +54,7 @@ impl Subnet6 {
         self.contains(other.base) || other.contains(self.base)
     }
 
-    /// Whether it has an address for each of `subnet`.
+    /// Returns whether this subnet has at least as many addresses as `subnet`.
     pub fn is_as_large_as(&self, subnet: Subnet) -> bool {
         128 - self.prefix >= 32 - subnet.prefix()
     }

@@ -6,7 +6,7 @@ use crate::template::{
     Environment, Error, FaultKind, Field, Limits, MissingKey, Syntax, Template, Value,
 };
 
-/// What placeholders stand for.
+/// The values that placeholders expand to.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct TemplateFields {
     pub service_id: String,
@@ -21,17 +21,17 @@ pub struct TemplateFields {
     pub task_slot: String,
 }
 
-/// What only files may ask for, by the name that stands in quotes.
+/// A lookup by name that is available only in the templates of secrets and configs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ask<'a> {
     /// A variable of the container's environment.
     Env(&'a str),
-    /// What is in a secret of the same container, by its target.
+    /// The content of one of the same container's secrets, by its target.
     Secret(&'a str),
     Config(&'a str),
 }
 
-/// A placeholder that stands for nothing.
+/// An error from expanding a template in a service spec.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TemplateError {
     #[error("in {text:?}: a placeholder is not closed by \"}}}}\"")]
@@ -48,8 +48,8 @@ pub enum TemplateError {
     TooLong,
 }
 
-/// What is wrong with a template in a file. What the file says may be secret, so only the place is told:
-/// its line, from 1.
+/// An error in the template of a secret or config. The content may be secret, so only the line
+/// number (from 1) is reported.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum FileTemplateError {
     #[error(
@@ -67,16 +67,17 @@ pub enum FileTemplateError {
     Invalid { line: usize, reason: &'static str },
 }
 
-/// What placeholders may add to a text: the largest config. A few that stand for much could else take all of a
-/// node's memory.
+/// Maximum number of bytes that placeholders may add, equal to the maximum config size. Without it,
+/// a few placeholders with large values could exhaust a node's memory.
 const MOST_ADDED_BYTES: usize = 1_000 << 10;
 
-/// Files are rendered once for each container, on its node.
+/// Step limit for files, which are rendered once per container, on its node.
 const FILE_STEPS: usize = 2_000_000;
-/// Managers render host names and volume names for every task, so these get steps by their length.
+/// Step limit per byte for other templates. Managers render host names and volume names for every
+/// task, so the limit is proportional to the length.
 const STEPS_PER_BYTE: usize = 100;
 
-/// `text` with every placeholder replaced. A label that the service lacks is empty.
+/// Expands every placeholder in `text`. A missing service label expands to the empty string.
 pub fn expand(text: &str, fields: &TemplateFields) -> Result<String, TemplateError> {
     render(text, fields, None).map_err(|error| {
         let placeholder = text[error.action].trim().to_owned();
@@ -93,7 +94,7 @@ pub fn expand(text: &str, fields: &TemplateFields) -> Result<String, TemplateErr
     })
 }
 
-/// The same for the content of a file.
+/// Expands the placeholders in a secret or config. `answer` resolves `env`, `secret` and `config`.
 pub fn expand_file(
     text: &str,
     fields: &TemplateFields,

@@ -1,4 +1,4 @@
-//! Where a service's tasks may be beside those of others.
+//! Affinity and anti-affinity rules, and placement strategies.
 
 use std::fmt;
 
@@ -8,14 +8,14 @@ use serde::{Deserialize, Serialize};
 use crate::spec::nullable::{is_default, nullable};
 use crate::spec::service::Labels;
 
-/// Near to, or apart from, the tasks of the services that have these labels.
+/// Places tasks near to, or apart from, the tasks of the services that have these labels.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AffinityRule {
-    /// Labels of services, all of which must be there.
+    /// Service labels to match. A service must have all of them.
     #[serde(deserialize_with = "nullable")]
     pub labels: Labels,
-    /// What "near" means: nodes that have the same value of this.
+    /// The topology key. Nodes that have the same value for it count as near each other.
     #[serde(deserialize_with = "nullable")]
     pub topology: String,
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
@@ -27,15 +27,15 @@ pub struct AffinityRule {
 )]
 #[serde(rename_all = "lowercase")]
 pub enum Strength {
-    /// No task is put where the rule does not hold.
+    /// Tasks are placed only on nodes that satisfy the rule.
     #[default]
     Required,
-    /// Nodes where it holds come first.
+    /// Nodes that satisfy the rule are preferred.
     Preferred,
 }
 
 impl AffinityRule {
-    /// Whether it speaks of services with those labels.
+    /// Returns whether the rule matches a service with these labels.
     pub fn selects(&self, labels: &Labels) -> bool {
         self.labels
             .iter()
@@ -44,7 +44,7 @@ impl AffinityRule {
 }
 
 impl fmt::Display for AffinityRule {
-    /// As it is written on a command line.
+    /// Formats the rule in command-line syntax.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (key, value) in &self.labels {
             write!(f, "{key}={value},")?;
@@ -57,14 +57,14 @@ impl fmt::Display for AffinityRule {
     }
 }
 
-/// Which of the nodes that fit a task is given it.
+/// How the scheduler chooses among the eligible nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Strategy {
-    /// The one with the fewest tasks of the service, then of all; of those the one with the most
-    /// left to reserve.
+    /// Prefers the node with the fewest tasks of the service, then the fewest tasks overall, then
+    /// the most unreserved resources.
     #[default]
     Spread,
-    /// The one with the least left to reserve.
+    /// Prefers the node with the least unreserved resources.
     Binpack,
 }

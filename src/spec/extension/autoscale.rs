@@ -1,4 +1,4 @@
-//! How many tasks a service has where it finds that out by itself.
+//! Autoscaling settings.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,43 +11,45 @@ use crate::spec::schedule::Clock;
 use crate::spec::service::Resources;
 use crate::spec::{Nanos, ServiceSpec, Timestamp};
 
-/// `Swarmr.Autoscale`: between which numbers of tasks a replicated service scales, and how much each task
-/// is to have to do. Nothing of it changes what a task is, so a change of it replaces none.
+/// `Swarmr.Autoscale`: the replica bounds of a replicated service and the target load per task.
+/// Changing these settings does not replace tasks.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Autoscale {
-    /// Fewest tasks; not said, 1. With 0 it has none while nobody calls it, and the next who does waits for one.
+    /// Minimum number of replicas. Defaults to 1. With 0, an idle service scales to zero, and the
+    /// next connection waits for a task to start.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub min: Option<u64>,
     #[serde(deserialize_with = "nullable")]
     pub max: u64,
-    /// What tasks are to use of the processors that they may use, or else have reserved.
+    /// Target CPU usage, as a percentage of the task's limit or, without a limit, its reservation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cpu_percent: Option<u64>,
-    /// The same of memory.
+    /// Target memory usage, as a percentage of the task's limit or, without a limit, its
+    /// reservation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub memory_percent: Option<u64>,
-    /// New connections that each task is to get.
+    /// Target number of new connections per second for each task.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub requests_per_s: Option<f64>,
-    /// Figures that tasks tell of themselves.
+    /// Targets for custom metrics that the tasks expose.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub metrics: Vec<MetricTarget>,
-    /// Where they tell them.
+    /// The endpoint from which custom metrics are scraped.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub metrics_from: Option<MetricsEndpoint>,
-    /// Tasks go that were not needed for so long.
+    /// How long tasks must have been unneeded before the service scales down.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scale_down_after: Option<Nanos>,
-    /// Other bounds from certain times on.
+    /// Bounds that take effect at scheduled times.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub schedules: Vec<ScheduledBounds>,
-    /// What this version does not know.
+    /// Fields that are unknown to this version.
     #[serde(flatten)]
     pub other: BTreeMap<String, serde_json::Value>,
 }
 
-/// What a figure that tasks tell is to be for each of them, on the average.
+/// The target for the per-task average of a custom metric.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct MetricTarget {
@@ -55,47 +57,47 @@ pub struct MetricTarget {
     pub target: f64,
 }
 
-/// Where each task tells of itself in Prometheus' format, over HTTP.
+/// The HTTP endpoint at which each task exposes metrics in Prometheus' format.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct MetricsEndpoint {
-    /// In the container.
+    /// The port in the container.
     pub port: u16,
-    /// Empty is `/metrics`.
+    /// Defaults to `/metrics`.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub path: String,
 }
 
-/// Bounds that hold from each time of a schedule on, until another one says otherwise.
+/// Bounds that apply from each scheduled time until another schedule overrides them.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ScheduledBounds {
-    /// As of a job's schedule.
+    /// A cron expression, in the same syntax as a job's schedule.
     pub cron: String,
-    /// A name of the IANA's database such as `Europe/Rome`. Empty is UTC.
+    /// An IANA time zone name such as `Europe/Rome`. Defaults to UTC.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub time_zone: String,
-    /// Not said, it stays.
+    /// The new minimum. If it is omitted, the minimum does not change.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub min: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max: Option<u64>,
 }
 
-/// Fewest and most tasks.
+/// Minimum and maximum number of replicas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Bounds {
     pub min: u64,
     pub max: u64,
 }
 
-/// What is measured of tasks.
+/// A metric that autoscaling can track.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Measure<'a> {
-    /// In percent, as of memory.
+    /// Measured in percent, like memory.
     Cpu,
     Memory,
-    /// In connections a second.
+    /// Measured in connections per second.
     Requests,
     Metric(&'a str),
 }
@@ -107,7 +109,7 @@ impl Autoscale {
         self.scale_down_after.unwrap_or(Self::SCALE_DOWN_AFTER)
     }
 
-    /// What each task is to have of each thing that is measured.
+    /// Returns the per-task target of each configured metric.
     pub fn targets(&self) -> Vec<(Measure<'_>, f64)> {
         let percent = |percent: Option<u64>| percent.map(|it| it as f64);
         let own = [
@@ -123,7 +125,7 @@ impl Autoscale {
         own.chain(metrics).collect()
     }
 
-    /// The bounds at a moment.
+    /// Returns the bounds that apply at time `at`.
     pub fn bounds(&self, at: Timestamp) -> Bounds {
         const YEAR: Nanos = Nanos::from_secs(366 * 24 * 3600);
         let (mut min, mut max) = ((Timestamp(0), self.usual().min), (Timestamp(0), self.max));
@@ -145,7 +147,7 @@ impl Autoscale {
         }
     }
 
-    /// The bounds that no schedule ever leaves.
+    /// Returns the lowest minimum and the highest maximum over all schedules.
     pub fn widest(&self) -> Bounds {
         let usual = self.usual();
         let schedules = || self.schedules.iter();
@@ -160,7 +162,7 @@ impl Autoscale {
         }
     }
 
-    /// Whether it may have no task at all, and is woken by whoever calls it.
+    /// Returns whether the service can scale to zero and be woken by a connection.
     pub fn sleeps(&self) -> bool {
         self.widest().min == 0
     }
@@ -174,13 +176,13 @@ impl Autoscale {
 }
 
 impl ServiceSpec {
-    /// Between which numbers of tasks it scales by itself, if it does.
+    /// Returns the autoscaling settings, if the service has any.
     pub fn autoscale(&self) -> Option<&Autoscale> {
         self.swarmr.as_ref()?.autoscale.as_ref()
     }
 
-    /// What 100 percent of the processors, or of the memory, of a task are: its limit, or else what it
-    /// reserves. In billionths of a processor, in bytes.
+    /// Returns the amount of CPU or memory that counts as 100 percent for a task: its limit, or
+    /// else its reservation. The unit is nano-CPUs or bytes.
     pub fn share_of(&self, measure: Measure<'_>) -> Option<i64> {
         let resources = self.task_template.resources.as_ref()?;
         let amount = |of: &Resources| match measure {
@@ -204,7 +206,7 @@ impl MetricsEndpoint {
 }
 
 impl Bounds {
-    /// That number, or the next one within them.
+    /// Clamps `replicas` to the bounds.
     pub fn nearest(self, replicas: u64) -> u64 {
         replicas.min(self.max).max(self.min)
     }

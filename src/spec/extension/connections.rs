@@ -1,4 +1,4 @@
-//! Which task of a service a connection goes to.
+//! Load-balancing policies of a service.
 
 use std::collections::BTreeMap;
 
@@ -8,37 +8,38 @@ use serde::{Deserialize, Serialize};
 use crate::spec::nullable::{is_default, nullable};
 use crate::spec::service::Labels;
 
-/// `Swarmr.Connections`: of connections to the service's own address and to its ports in the
-/// routing mesh. Nothing of it changes what a task is, so a change of it replaces none.
+/// `Swarmr.Connections`: load balancing for the service's virtual IP and its ports in the routing
+/// mesh. Changing these settings does not replace tasks.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Connections {
-    /// A caller comes to the same task each time, by whichever node, while none comes or goes.
+    /// Sends a client to the same task through every node, as long as the set of tasks does not
+    /// change.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub sticky: bool,
-    /// Tasks of other nodes get none of a node's connections while one on the node itself serves.
+    /// Sends a node's connections only to tasks on that node, as long as one of them is serving.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub prefer_local: bool,
-    /// A label of nodes: tasks on a node get as many times the connections as its number says.
+    /// A node label whose numeric value is the load-balancing weight of the tasks on that node.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub weight_label: String,
-    /// What this version does not know.
+    /// Fields that are unknown to this version.
     #[serde(flatten)]
     pub other: BTreeMap<String, serde_json::Value>,
 }
 
 impl Connections {
-    /// The largest weight: a service's table grows with the sum of them.
+    /// The maximum weight. A service's backend map grows with the sum of the weights.
     pub const HEAVIEST: u8 = 100;
 
-    /// The weight of tasks on a node with these labels: 1 where the label is missing, or is no
-    /// number from 1 to [`HEAVIEST`](Self::HEAVIEST).
+    /// Returns the weight of tasks on a node with these labels. It is 1 if the label is missing or
+    /// is not a number from 1 to [`HEAVIEST`](Self::HEAVIEST).
     pub fn weight(&self, labels: &Labels) -> u8 {
         let said = labels.get(&self.weight_label);
         said.and_then(|said| parse(said)).unwrap_or(1)
     }
 
-    /// What the label says, where that is no weight.
+    /// Returns the label's value if it is not a valid weight.
     pub fn no_weight<'a>(&self, labels: &'a Labels) -> Option<&'a str> {
         let said = labels.get(&self.weight_label)?;
         parse(said).is_none().then_some(said)

@@ -1,4 +1,4 @@
-//! What a service waits for before its tasks start.
+//! Dependencies that a service waits for before its tasks start.
 
 use std::fmt;
 use std::str::FromStr;
@@ -16,21 +16,21 @@ pub struct Dependency {
     /// The other service's name. It need not exist yet.
     pub service: String,
     pub condition: Condition,
-    /// Updates wait too, and not only the first tasks.
+    /// Whether updates also wait for the dependency. Otherwise only the first tasks do.
     #[serde(skip_serializing_if = "is_default")]
     pub on_update: bool,
 }
 
-/// How far the other service must be.
+/// The state that the other service must reach.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Condition {
-    /// A container of each of its tasks was started.
+    /// Each of its tasks has started a container.
     #[default]
     Started,
-    /// Each of its tasks runs, and is healthy where it has a health check.
+    /// Each of its tasks is running, and is healthy if it has a health check.
     Healthy,
-    /// Each of its tasks has ended well.
+    /// Each of its tasks has completed successfully.
     Completed,
 }
 
@@ -47,7 +47,7 @@ impl fmt::Display for Condition {
 impl FromStr for Dependency {
     type Err = ParseError;
 
-    /// `db`, `db:healthy`, `migrate:completed,update`.
+    /// Parses `db`, `db:healthy` or `migrate:completed,update`.
     fn from_str(text: &str) -> Result<Self, ParseError> {
         let wrong = || {
             ParseError::new(

@@ -1,4 +1,4 @@
-//! Containers that run before a task's own.
+//! Init containers, which run before a task's main container.
 
 use std::fmt;
 use std::str::FromStr;
@@ -11,8 +11,9 @@ use crate::spec::nullable::{is_default, nullable};
 use crate::spec::parse::ParseError;
 use crate::spec::service::Labels;
 
-/// One entry of `InitContainers`: runs to its end on the task's node, on its networks and with its
-/// mounts, before the next one and then the task's container start. One that fails fails the task.
+/// One entry of `InitContainers`. It runs to completion on the task's node, with the task's
+/// networks and mounts, before the next init container or the main container starts. If it fails,
+/// the task fails.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct InitContainer {
@@ -23,16 +24,16 @@ pub struct InitContainer {
     pub command: Vec<String>,
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub args: Vec<String>,
-    /// In addition to what the task's container has.
+    /// Variables that are added to the main container's environment.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub env: Vec<String>,
-    /// The task's container's, unless it has one of its own.
+    /// Defaults to the main container's user.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub user: String,
 }
 
 impl InitContainer {
-    /// What is run: the task's container with what differs.
+    /// Returns the spec to run: the main container's spec with this entry's overrides.
     pub fn container(&self, task: &ContainerSpec) -> ContainerSpec {
         let mut env = task.env.clone();
         env.extend(self.env.iter().cloned());
@@ -67,7 +68,7 @@ impl fmt::Display for InitContainer {
 impl FromStr for InitContainer {
     type Err = ParseError;
 
-    /// `migrate=app:2,rake,db:migrate`: a name, an image, and the words of its command.
+    /// Parses a name, an image and the command's arguments, as in `migrate=app:2,rake,db:migrate`.
     fn from_str(text: &str) -> Result<Self, ParseError> {
         let wrong = || {
             ParseError::new(

@@ -1,4 +1,4 @@
-//! What swarmr's services have beyond Docker's.
+//! Service settings that swarmr adds to Docker's.
 
 mod affinity;
 mod autoscale;
@@ -34,110 +34,115 @@ pub use restart::{Backoff, RestartExtension};
 pub use rolling::RollingExtension;
 pub use step::{Step, StepSize};
 
-/// `Swarmr` of a service spec: settings that Docker's API has no field for. Clients that do not
-/// know of them leave them as they are: an update without the key keeps what was there.
+/// `Swarmr` in a service spec: settings for which Docker's API has no field. An update that omits
+/// this key keeps the existing settings, so clients that are unaware of them do not remove them.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Extension {
-    /// Device nodes that each task is given.
+    /// Device nodes that are mapped into each task.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub devices: Vec<DeviceMapping>,
-    /// Devices that each task is given by what they can.
+    /// Devices that each task requests by capability.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub device_requests: Vec<DeviceRequest>,
-    /// How far the containers are kept from their node.
+    /// Settings that control how containers are isolated from their host.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub host_config: Option<HostConfig>,
-    /// Services whose tasks this one's are to be near to.
+    /// Places this service's tasks near the tasks of the matching services.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub affinities: Vec<AffinityRule>,
-    /// Services, perhaps itself, whose tasks this one's are to be apart from.
+    /// Keeps this service's tasks apart from the tasks of the matching services, which may include
+    /// itself.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub anti_affinities: Vec<AffinityRule>,
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub strategy: Strategy,
-    /// What an update does beyond `UpdateConfig`.
+    /// Update settings in addition to `UpdateConfig`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub update: Option<RollingExtension>,
-    /// What a rollback does beyond `RollbackConfig`.
+    /// Rollback settings in addition to `RollbackConfig`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rollback: Option<RollingExtension>,
-    /// How the delay between restarts grows.
+    /// Backoff of the delay between restarts.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restart: Option<RestartExtension>,
-    /// Revisions that are remembered.
+    /// Number of revisions to keep.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub revisions_limit: Option<u64>,
-    /// Runs a job by the clock.
+    /// Runs a job on a schedule.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub schedule: Option<Schedule>,
-    /// Services that must be so far before tasks of this one start.
+    /// Services that must reach a given state before this service's tasks start.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub depends_on: Vec<Dependency>,
-    /// Containers that run, one after the other, before each task's own.
+    /// Containers that run in sequence before each task's main container.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub init_containers: Vec<InitContainer>,
-    /// Whether tasks move to nodes that join or return; not said, they stay.
+    /// Whether tasks move to nodes that join or return. By default they do not.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rebalance: Option<Rebalance>,
-    /// Never two tasks of a slot run at once, whatever fails: what the tasks share would not survive it.
+    /// Guarantees that two tasks of a slot never run at once, under any failure. Use it if
+    /// concurrent access would corrupt shared data.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub strict_single: bool,
-    /// Which task a connection goes to; not said, any alike.
+    /// Load-balancing policy. By default, connections are distributed evenly.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub connections: Option<Connections>,
-    /// What published ports have beyond Docker's.
+    /// Settings of published ports in addition to Docker's.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub ports: Vec<PortExtension>,
-    /// Lets it scale by itself.
+    /// Scales the service automatically.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub autoscale: Option<Autoscale>,
     /// How long a node may be unreachable before its tasks are replaced. The default depends on the
     /// mode, the number of replicas and the volumes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replace_after: Option<ReplaceAfter>,
-    /// What this version does not know. Refused when it is sent; kept when it is read, for a newer
-    /// manager may have written it.
+    /// Fields that are unknown to this version. They are rejected in requests but preserved in
+    /// stored specs, because a newer manager may have written them.
     #[serde(flatten)]
     pub other: BTreeMap<String, serde_json::Value>,
 }
 
-/// When tasks are moved for the sake of evenness alone.
+/// When tasks are moved purely to balance the nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Rebalance {
-    /// When somebody asks for it.
+    /// Only on request.
     Off,
-    /// Whenever nodes differ by two tasks, those that came last for a minute already.
+    /// Whenever two nodes differ by two tasks, once the most recently added node has been available
+    /// for a minute.
     Auto,
 }
 
 impl Extension {
-    /// Revisions that are remembered when nothing is said.
+    /// Default number of revisions to keep.
     pub const REVISIONS: u64 = 10;
 
     pub fn revisions_limit(&self) -> u64 {
         self.revisions_limit.unwrap_or(Self::REVISIONS)
     }
 
-    /// Whether tasks of both are the same: settings that only steer decisions may differ.
+    /// Returns whether both produce identical tasks. Settings that only affect the planner's
+    /// decisions may differ.
     pub fn makes_same_tasks(&self, other: &Self) -> bool {
         self.devices == other.devices
             && self.device_requests == other.device_requests
             && self.host_config == other.host_config
             && self.init_containers == other.init_containers
             && self.host_ports().eq(other.host_ports())
-            // A node keeps the promise for tasks that were made with it.
+            // A node enforces the guarantee only for tasks that were created with it.
             && self.strict_single == other.strict_single
     }
 
-    /// Forgets what is said of ports that are none of `ports`.
+    /// Removes the settings of ports that are not in `ports`.
     pub fn keep_ports_of(&mut self, ports: &[PortConfig]) {
         self.ports
             .retain(|said| ports.iter().any(|port| said.is_about(port)));
     }
 
-    /// What the engine publishes, a container's creation settles.
+    /// Returns the host-mode ports. The engine publishes them, so they are fixed when a container
+    /// is created.
     fn host_ports(&self) -> impl Iterator<Item = &PortExtension> {
         let ports = self.ports.iter();
         ports.filter(|port| port.publish_mode == PublishMode::Host)

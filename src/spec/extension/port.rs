@@ -1,4 +1,4 @@
-//! What of a published port Docker's `PortConfig` cannot say.
+//! Settings of published ports that Docker's `PortConfig` cannot express.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use crate::spec::nullable::{is_default, nullable};
 use crate::spec::service::{PortConfig, Protocol, PublishMode};
 
-/// One entry of `Swarmr.Ports`. The first four fields are those of the `EndpointSpec.Ports` entry
-/// that it is about.
+/// One entry of `Swarmr.Ports`. The first four fields identify the `EndpointSpec.Ports` entry that
+/// it extends.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct PortExtension {
@@ -22,14 +22,14 @@ pub struct PortExtension {
     pub published_port: u16,
     #[serde(deserialize_with = "nullable")]
     pub publish_mode: PublishMode,
-    /// The only addresses of nodes that the port answers at. None: it answers at all of them.
+    /// Node addresses on which the port is published. If empty, it is published on all of them.
     #[serde(
         rename = "HostIPs",
         deserialize_with = "nullable",
         skip_serializing_if = "is_default"
     )]
     pub host_ips: Vec<IpAddr>,
-    /// How the server is told who its client is, before all else that it hears.
+    /// Sends the client's address to the server in a PROXY protocol header, before any other data.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub proxy_protocol: Option<ProxyProtocol>,
 }
@@ -38,13 +38,14 @@ pub struct PortExtension {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ProxyProtocol {
-    /// A line of text.
+    /// The text format.
     V1,
-    /// Binary.
+    /// The binary format.
     V2,
 }
 
-/// A port of a node: at all of its addresses, or at one. `0.0.0.0` and `::` are all of a family.
+/// A port on one or all of a node's addresses. `0.0.0.0` and `::` mean all addresses of that
+/// family.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct PortBinding {
     pub protocol: Protocol,
@@ -54,7 +55,7 @@ pub struct PortBinding {
 }
 
 impl PortExtension {
-    /// The entry about `port` that says nothing yet.
+    /// Creates an entry for `port` with no settings.
     pub fn about(port: &PortConfig) -> Self {
         Self {
             protocol: port.protocol,
@@ -65,8 +66,8 @@ impl PortExtension {
         }
     }
 
-    /// Whether `port` is the one it speaks of. Where any published port was asked for, that is the
-    /// one that was given.
+    /// Returns whether this entry applies to `port`. An entry with published port 0 matches
+    /// whichever port was allocated.
     pub fn is_about(&self, port: &PortConfig) -> bool {
         self.protocol == port.protocol
             && self.target_port == port.target_port
@@ -74,14 +75,14 @@ impl PortExtension {
             && (self.published_port == port.published_port || self.published_port == 0)
     }
 
-    /// Whether it says nothing that Docker's entry does not.
+    /// Returns whether the entry adds nothing to Docker's.
     pub fn is_empty(&self) -> bool {
         self.host_ips.is_empty() && self.proxy_protocol.is_none()
     }
 }
 
 impl PortBinding {
-    /// Whether one connection could be for both.
+    /// Returns whether one connection could match both bindings.
     pub fn overlaps(&self, other: &Self) -> bool {
         self.protocol == other.protocol
             && self.port == other.port
@@ -103,7 +104,7 @@ impl fmt::Display for PortBinding {
     }
 }
 
-/// Whether a node could have one address that is both.
+/// Returns whether one node address could match both addresses.
 pub fn overlap(one: IpAddr, other: IpAddr) -> bool {
     let any = one.is_unspecified() || other.is_unspecified();
     one == other || any && one.is_ipv4() == other.is_ipv4()

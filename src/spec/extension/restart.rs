@@ -1,4 +1,4 @@
-//! How the delay between restarts grows while a task keeps failing.
+//! Backoff of the restart delay while a task keeps failing.
 
 use std::collections::BTreeMap;
 
@@ -7,25 +7,25 @@ use serde::{Deserialize, Serialize};
 
 use crate::spec::{Nanos, RestartPolicy};
 
-/// `Swarmr.Restart`. Nothing of it changes what a task is, so a change of it replaces none.
+/// `Swarmr.Restart`: restart backoff. Changing these settings does not replace tasks.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RestartExtension {
-    /// The longest that a restart waits.
+    /// Maximum delay before a restart.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_delay: Option<Nanos>,
-    /// How many times longer each restart waits than the one before; 1 is always the same.
+    /// Factor by which the delay grows with each restart. With 1, the delay is constant.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backoff: Option<f64>,
-    /// A task that ran for so long was well: its next restart waits for the first delay again.
+    /// How long a task must run for the backoff to be reset to the initial delay.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reset: Option<Nanos>,
-    /// What this version does not know.
+    /// Fields that are unknown to this version.
     #[serde(flatten)]
     pub other: BTreeMap<String, serde_json::Value>,
 }
 
-/// The delay before each restart: what was written, with the defaults filled in.
+/// The effective restart backoff, with defaults filled in.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Backoff {
     first: Nanos,
@@ -37,14 +37,15 @@ pub struct Backoff {
 impl Backoff {
     const LONGEST: Nanos = Nanos::from_secs(5 * 60);
     const RESET: Nanos = Nanos::from_secs(10 * 60);
-    /// What a delay of nothing grows from: a task that cannot start must not keep a node busy.
+    /// The base from which a zero delay grows, so that a task that cannot start does not keep a
+    /// node busy.
     const SEED: Nanos = Nanos::from_secs(1);
-    /// A rejection costs the node little, and its cause is usually fixed from outside.
+    /// Maximum delay after a rejection. A rejection is cheap for the node, and its cause is usually
+    /// fixed externally.
     const LONGEST_AFTER_REJECTION: Nanos = Nanos::from_secs(30);
 
-    /// Docker's delay is always the same. So it is here where the number of attempts is limited,
-    /// for Docker's windows are reckoned with that; without a limit it doubles unless told
-    /// otherwise.
+    /// Docker's delay is constant. It stays constant here if attempts are limited, because users
+    /// choose their restart windows on that basis. Without a limit, it doubles by default.
     pub(crate) fn new(policy: &RestartPolicy, extension: Option<&RestartExtension>) -> Self {
         let first = policy.delay();
         let longest = extension.and_then(|it| it.max_delay);
@@ -58,7 +59,7 @@ impl Backoff {
         }
     }
 
-    /// How long the restart waits that follows so many in a row.
+    /// Returns the delay of the restart that follows `streak` consecutive restarts.
     pub fn delay(&self, streak: u64) -> Nanos {
         let power = |exponent: u64| {
             let exponent = i32::try_from(exponent).unwrap_or(i32::MAX);
@@ -73,7 +74,7 @@ impl Backoff {
         if delay >= self.longest.0 as f64 {
             self.longest
         } else {
-            // Whole nanoseconds below the longest delay, which is one.
+            // The value is below `longest`, so it fits in an i64.
             Nanos(delay as i64)
         }
     }
@@ -93,7 +94,7 @@ impl Backoff {
         self.delay_after_failed_start(streak).min(longest)
     }
 
-    /// Whether a task that ran for so long was well.
+    /// Returns whether a task that ran for this long resets the backoff.
     pub fn resets_after(&self, ran: Nanos) -> bool {
         ran >= self.reset
     }

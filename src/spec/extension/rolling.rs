@@ -1,4 +1,4 @@
-//! What updates and rollbacks do beyond Docker's settings.
+//! Update and rollback settings in addition to Docker's.
 
 use std::collections::BTreeMap;
 
@@ -8,26 +8,27 @@ use serde::{Deserialize, Serialize};
 use super::Step;
 use crate::spec::Nanos;
 
-/// `Swarmr.Update` and `Swarmr.Rollback`. Nothing of it changes what a task is, so a change of it
-/// replaces none.
+/// `Swarmr.Update` and `Swarmr.Rollback`. Changing these settings does not replace tasks.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RollingExtension {
-    /// How long a new task may take to run before it counts as failed; 0 is for ever.
+    /// How long a new task may take to start running before it counts as failed. 0 means no limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub progress_deadline: Option<Nanos>,
-    /// Updates only: where it stops until somebody promotes it. The rest follows the last step.
+    /// Steps after which an update waits for promotion. The remaining slots follow the last step.
+    /// Applies only to updates.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub steps: Vec<Step>,
-    /// After which time a step that says nothing itself goes on without being promoted.
+    /// Delay after which a step without a delay of its own is promoted automatically.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub step_delay: Option<Nanos>,
-    /// What this version does not know.
+    /// Fields that are unknown to this version.
     #[serde(flatten)]
     pub other: BTreeMap<String, serde_json::Value>,
 }
 
 impl RollingExtension {
-    /// Long enough for a large image, short enough that nobody waits a night for nothing.
+    /// The default deadline. It allows for pulling a large image, but does not let a stuck rollout
+    /// hang overnight.
     pub const PROGRESS_DEADLINE: Nanos = Nanos::from_secs(10 * 60);
 }

@@ -1,4 +1,4 @@
-//! One step of an update that goes on only when somebody, or time, says so.
+//! Steps of a staged update, which continues when it is promoted or after a delay.
 
 use std::fmt;
 use std::str::FromStr;
@@ -8,8 +8,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use crate::spec::Nanos;
 use crate::spec::parse::{self, ParseError};
 
-/// `10%`, `3`, `10%:5m`: how many slots have the new spec, and after which time the next step
-/// follows by itself.
+/// A step such as `10%`, `3` or `10%:5m`: the number of slots that have the new spec, and an
+/// optional delay after which the next step starts automatically.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Step {
     pub size: StepSize,
@@ -18,16 +18,16 @@ pub struct Step {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StepSize {
-    /// Of the slots that there are at the time, rounded up; 1 to 100.
+    /// A percentage from 1 to 100 of the current slots, rounded up.
     Percent(u64),
     Slots(u64),
 }
 
 impl StepSize {
-    /// How many of so many slots.
+    /// Returns the number of slots that the step covers, out of `slots`.
     pub fn of(self, slots: u64) -> u64 {
         match self {
-            // Fits: no service has 2^57 slots, and more percent than 100 are refused.
+            // Cannot overflow: no service has 2^57 slots, and percentages above 100 are rejected.
             Self::Percent(percent) => slots.saturating_mul(percent).div_ceil(100).min(slots),
             Self::Slots(count) => count.min(slots),
         }

@@ -4,8 +4,8 @@ use super::ParseError;
 use crate::spec::extension::{AffinityRule, Strength};
 use crate::spec::topology::Topology;
 
-/// `LABEL=VALUE[,LABEL=VALUE…][,topology=KEY][,required|preferred]`. Labels may be written as
-/// `service.labels.LABEL==VALUE`; without a topology each host is for itself.
+/// Parses `LABEL=VALUE[,LABEL=VALUE…][,topology=KEY][,required|preferred]`. Labels may also be
+/// written as `service.labels.LABEL==VALUE`. The topology defaults to `node.hostname`.
 pub fn affinity(text: &str) -> Result<AffinityRule, ParseError> {
     let wrong = || {
         let allowed = format!(

@@ -1,4 +1,4 @@
-//! `--autoscale` and `--autoscale-schedule`, and the labels that say the same.
+//! `--autoscale`, `--autoscale-schedule` and the equivalent service labels.
 
 use super::{ParseError, count, duration, fields};
 use crate::spec::ServiceSpec;
@@ -6,13 +6,14 @@ use crate::spec::extension::{Autoscale, MetricTarget, MetricsEndpoint, Scheduled
 use crate::spec::schedule::Clock;
 use crate::spec::service::Labels;
 
-/// A service's labels for clients that know no other way: in the words of the command line, several schedules
-/// parted by `;`.
+/// Service labels for clients that cannot set `Swarmr.Autoscale`. They use the command-line syntax,
+/// with schedules separated by `;`.
 const LABEL: &str = "swarmr.autoscale";
 const SCHEDULE_LABEL: &str = "swarmr.autoscale-schedule";
 
-/// `min=2,max=20,cpu=60%,memory=70%,requests=100/s,metric=queue:30,metrics=:9090/metrics,scale-down-after=5m`:
-/// what is said takes the place of what there was, and `cpu=off` takes it away. `off` ends all of it.
+/// Parses settings such as
+/// `min=2,max=20,cpu=60%,memory=70%,requests=100/s,metric=queue:30,metrics=:9090/metrics,scale-down-after=5m`
+/// and applies them to `former`. `cpu=off` removes one target, and `off` disables autoscaling.
 pub fn autoscale(text: &str, former: Option<Autoscale>) -> Result<Option<Autoscale>, ParseError> {
     if text == "off" {
         return Ok(None);
@@ -44,7 +45,8 @@ pub fn autoscale(text: &str, former: Option<Autoscale>) -> Result<Option<Autosca
     Ok(Some(autoscale))
 }
 
-/// `0 8 * * mon-fri min=10 zone=Europe/Rome`: a cron expression, then what holds from then on.
+/// Parses a cron expression followed by the bounds that apply from then on, as in `0 8 * * mon-fri
+/// min=10 zone=Europe/Rome`.
 pub fn autoscale_schedule(text: &str) -> Result<ScheduledBounds, ParseError> {
     let mut schedule = ScheduledBounds::default();
     let mut cron = Vec::new();
@@ -72,7 +74,8 @@ pub fn autoscale_schedule(text: &str) -> Result<ScheduledBounds, ParseError> {
 }
 
 impl ServiceSpec {
-    /// Lets it scale as its labels say, if they say something else than `former` did.
+    /// Sets the autoscaling settings from the service's labels, if those differ from the labels in
+    /// `former`.
     pub fn heed_autoscale_labels(&mut self, former: &Labels) -> Result<(), ParseError> {
         let said = |labels: &Labels| [LABEL, SCHEDULE_LABEL].map(|key| labels.get(key).cloned());
         let [settings, schedules] = said(&self.labels);
@@ -140,7 +143,7 @@ fn set_metric(metrics: &mut Vec<MetricTarget>, metric: MetricTarget) {
     metrics.push(metric);
 }
 
-/// `:9090/metrics`; the path may be left out.
+/// Parses `:9090/metrics`. The path is optional.
 fn endpoint(text: &str) -> Result<MetricsEndpoint, ParseError> {
     let parts = text.strip_prefix(':').map(|rest| match rest.find('/') {
         Some(slash) => rest.split_at(slash),
@@ -245,7 +248,7 @@ mod tests {
         spec.heed_autoscale_labels(&Labels::new()).unwrap();
         let known = spec.autoscale().cloned().unwrap();
         assert_eq!((known.max, known.schedules.len()), (5, 2));
-        // Somebody has changed it by another way since.
+        // The settings have since been changed without the labels.
         let own = spec.swarmr.as_mut().unwrap();
         own.autoscale.as_mut().unwrap().max = 9;
         let same = spec.labels.clone();

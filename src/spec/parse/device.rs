@@ -1,9 +1,9 @@
-//! `--device`, `--gpus`, and which device nodes a node offers.
+//! `--device`, `--gpus`, and the rules for which devices a node offers.
 
 use super::{ParseError, fields};
 use crate::spec::device::{DeviceKind, DeviceMapping, DeviceRequest};
 
-/// `PATH[:TARGET[:PERMISSIONS]]`, as `docker run` reads it.
+/// Parses `PATH[:TARGET[:PERMISSIONS]]`, as `docker run` does.
 pub fn device(text: &str) -> Result<DeviceMapping, ParseError> {
     let wrong = || {
         let allowed = "/dev/NAME[:TARGET][:PERMISSIONS] with permissions of r, w and m";
@@ -27,7 +27,7 @@ pub fn device(text: &str) -> Result<DeviceMapping, ParseError> {
     })
 }
 
-/// Whether a text is a set of device permissions.
+/// Returns whether `text` is a valid set of device permissions.
 pub fn is_permissions(text: &str) -> bool {
     let mut left = vec!['r', 'w', 'm'];
     !text.is_empty()
@@ -37,8 +37,8 @@ pub fn is_permissions(text: &str) -> bool {
         })
 }
 
-/// `N`, `all`, `device=ID[,ID]`, or `count=N,driver=D,"capabilities=gpu,utility"`, as `docker run`
-/// reads it.
+/// Parses `N`, `all`, `device=ID[,ID]` or `count=N,driver=D,"capabilities=gpu,utility"`, as `docker
+/// run` does.
 pub fn gpus(text: &str) -> Result<DeviceRequest, ParseError> {
     let wrong = || {
         let allowed =
@@ -83,7 +83,7 @@ pub fn gpus(text: &str) -> Result<DeviceRequest, ParseError> {
     Ok(request)
 }
 
-/// `KIND=PATTERN[,driver=NAME][,shared]`: `gpu=/dev/nvidia*,driver=nvidia`.
+/// Parses `KIND=PATTERN[,driver=NAME][,shared]`, such as `gpu=/dev/nvidia*,driver=nvidia`.
 pub fn device_kind(text: &str) -> Result<DeviceKind, ParseError> {
     let wrong = || {
         let allowed = "KIND=/PATH[,driver=NAME][,shared], whose last part may have one *";

@@ -1,9 +1,9 @@
-//! `--generic-resource`: what a task reserves, and what a node has.
+//! `--generic-resource`, for task reservations and node resources.
 
 use super::ParseError;
 use crate::spec::generic::GenericResource;
 
-/// `KIND=COUNT`, or `KIND=NAME` for the one of that name.
+/// Parses a task's reservation: `KIND=COUNT`, or `KIND=NAME` for a named resource.
 pub fn generic_resource(text: &str) -> Result<GenericResource, ParseError> {
     read(text).ok_or_else(|| {
         let allowed = "KIND=COUNT such as ssd=1, or KIND=NAME such as gpu=UUID1";
@@ -11,7 +11,7 @@ pub fn generic_resource(text: &str) -> Result<GenericResource, ParseError> {
     })
 }
 
-/// What a node has: the same, repeated for each name.
+/// Parses a node's resource, in the same syntax. The flag is repeated for each named resource.
 pub fn node_resource(text: &str) -> Result<GenericResource, ParseError> {
     read(text).ok_or_else(|| {
         let allowed = "KIND=COUNT such as ssd=3, or KIND=NAME such as gpu=UUID1";

@@ -1,8 +1,8 @@
-//! What keeps a container from its node, as `docker run` and Compose files write it.
+//! Container isolation options, in the syntax of `docker run` and Compose files.
 
 use super::{ParseError, duration};
 
-/// `100000` or `100ms`: a length of time in microseconds.
+/// Parses `100000` or `100ms` into microseconds.
 pub fn microseconds(text: &str) -> Result<i64, ParseError> {
     match text.parse() {
         Ok(microseconds) => Ok(microseconds),
@@ -10,16 +10,17 @@ pub fn microseconds(text: &str) -> Result<i64, ParseError> {
     }
 }
 
-/// The file that a security option has its profile of seccomp from. Engines take the profile itself.
+/// Returns the path of the seccomp profile that a security option refers to. Engines expect the
+/// profile's content instead of a path.
 pub fn seccomp_file(option: &str) -> Option<&str> {
     let said = option.strip_prefix("seccomp")?;
     let file = said.strip_prefix(['=', ':'])?;
-    // Its text was put here already, or there is no file.
+    // The option may already hold the inlined profile, or name no file.
     let is_text = file.trim_start().starts_with('{');
     (!is_text && !matches!(file, "" | "unconfined" | "builtin")).then_some(file)
 }
 
-/// `/dev/sda:1mb`: a block device, and what `read` makes of the rest.
+/// Parses a block device and a value, as in `/dev/sda:1mb`. `read` parses the value.
 pub fn of_block_device<T>(
     text: &str,
     read: impl FnOnce(&str) -> Result<T, ParseError>,

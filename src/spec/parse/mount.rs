@@ -13,7 +13,7 @@ const PROPAGATIONS: [&str; 6] = [
     "private", "rprivate", "shared", "rshared", "slave", "rslave",
 ];
 
-/// One mount, with the options of its kind in Docker's `BindOptions`, `VolumeOptions`, ….
+/// Parses a mount. Type-specific options go into Docker's `BindOptions`, `VolumeOptions` and so on.
 pub fn mount(text: &str) -> Result<Mount, ParseError> {
     let wrong = |allowed: &str| ParseError::new("mount", text, allowed);
     let mut mount = Mount {

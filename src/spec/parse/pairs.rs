@@ -1,4 +1,5 @@
-//! Names with values: labels, hosts, limits, networks, mounted files, `SERVICE=REPLICAS`.
+//! Parsers for name-value pairs: labels, hosts, limits, networks, mounted files and
+//! `SERVICE=REPLICAS`.
 
 use super::{ParseError, fields};
 use crate::spec::container::Ulimit;
@@ -17,7 +18,7 @@ pub struct FileReference {
     pub mode: u32,
 }
 
-/// `key` or `key=value`; a key alone has the empty value.
+/// Parses `key` or `key=value`. A key on its own has an empty value.
 pub fn key_value(text: &str) -> Result<(String, String), ParseError> {
     let (key, value) = text.split_once('=').unwrap_or((text, ""));
     if key.trim().is_empty() {
@@ -26,7 +27,7 @@ pub fn key_value(text: &str) -> Result<(String, String), ParseError> {
     Ok((key.to_owned(), value.to_owned()))
 }
 
-/// `key=value`, as a driver's option.
+/// Parses a driver option, `key=value`.
 pub fn driver_opt(text: &str) -> Result<(String, String), ParseError> {
     text.split_once('=')
         .filter(|(key, _)| !key.trim().is_empty())
@@ -34,7 +35,7 @@ pub fn driver_opt(text: &str) -> Result<(String, String), ParseError> {
         .ok_or_else(|| ParseError::new("driver option", text, "KEY=VALUE"))
 }
 
-/// `key=value`, as a kernel parameter.
+/// Parses a kernel parameter, `key=value`.
 pub fn sysctl(text: &str) -> Result<(String, String), ParseError> {
     text.split_once('=')
         .filter(|(key, _)| !key.is_empty())
@@ -42,7 +43,7 @@ pub fn sysctl(text: &str) -> Result<(String, String), ParseError> {
         .ok_or_else(|| ParseError::new("sysctl", text, "NAME=VALUE"))
 }
 
-/// `name:address`, given back as a line of `/etc/hosts`: address, space, name.
+/// Parses `name:address` and returns it as an `/etc/hosts` line: `address name`.
 pub fn host(text: &str) -> Result<String, ParseError> {
     let wrong = || ParseError::new("host", text, "NAME:ADDRESS, such as db:10.0.0.5");
     let (name, address) = text.split_once(':').ok_or_else(wrong)?;
@@ -137,7 +138,8 @@ pub fn ulimit(text: &str) -> Result<Ulimit, ParseError> {
     })
 }
 
-/// A capability's name as Docker stores it: upper case, with `CAP_` before it, `ALL` as it is.
+/// Normalizes a capability name as Docker stores it: upper case with a `CAP_` prefix, except for
+/// `ALL` and `RESET`.
 pub fn capability(text: &str) -> Result<String, ParseError> {
     let upper = text.trim().to_ascii_uppercase();
     let well_formed = |name: &str| {
@@ -166,8 +168,8 @@ pub fn scale(text: &str) -> Result<(String, u64), ParseError> {
         .ok_or_else(|| ParseError::new("scale", text, "SERVICE=REPLICAS, such as web=3"))
 }
 
-/// `name`, or `source=…,target=…,uid=…,gid=…,mode=…`. The mode is octal; the target of a config is
-/// `/<name>`, of a secret `<name>` below `/run/secrets`, both filled in by the caller's `prefix`.
+/// Parses `name` or `source=…,target=…,uid=…,gid=…,mode=…`. The mode is octal. The target defaults
+/// to the name, which resolves to `/<name>` for a config and `/run/secrets/<name>` for a secret.
 pub fn file_reference(text: &str) -> Result<FileReference, ParseError> {
     let wrong = |allowed: &str| ParseError::new("reference", text, allowed);
     let mut reference = FileReference {

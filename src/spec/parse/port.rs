@@ -1,4 +1,4 @@
-//! `--publish`: both of Docker's forms, and what they have beyond Docker's.
+//! `--publish`, in Docker's short and long syntax, with swarmr's extensions.
 
 use std::net::IpAddr;
 
@@ -6,26 +6,26 @@ use super::{ParseError, fields};
 use crate::spec::extension::{PortExtension, ProxyProtocol};
 use crate::spec::service::{PortConfig, Protocol, PublishMode};
 
-/// The ports that one `--publish` asks for: one, or a range of them.
+/// The port or range of ports that one `--publish` requests.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Ports(pub Vec<PortAsked>);
 
-/// One port, in Docker's words and in ours.
+/// One requested port: Docker's settings and swarmr's extension.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PortAsked {
     pub port: PortConfig,
     pub extension: PortExtension,
 }
 
-/// Which published ports one `--publish-rm` takes away.
+/// The published ports that one `--publish-rm` removes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PortsToRemove(pub Vec<PortToRemove>);
 
-/// All that lead to one target.
+/// Matches all published ports with one target port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PortToRemove {
     pub target_port: u16,
-    /// `None` for either.
+    /// `None` matches both modes.
     pub publish_mode: Option<PublishMode>,
     pub protocol: Protocol,
 }
@@ -33,14 +33,15 @@ pub struct PortToRemove {
 const ALLOWED: &str = "[[ADDRESS:]PUBLISHED:]TARGET[/tcp|udp|sctp], such as 8080:80, or \
     published=8080,target=80,protocol=tcp,mode=ingress|host,host-ip=ADDRESS; each port may be a range";
 
-/// `8080:80`, `80/udp`, `8000-8002:80-82`, `127.0.0.1:80:80`, or `published=8080,target=80,mode=host`.
-/// A range that is published leads to as many targets, or to one.
+/// Parses `8080:80`, `80/udp`, `8000-8002:80-82`, `127.0.0.1:80:80` or
+/// `published=8080,target=80,mode=host`. A published range maps to a target range of the same size,
+/// or to a single target.
 pub fn port(text: &str) -> Result<Ports, ParseError> {
     asked(text).map(|asked| asked.ports).map(Ports)
 }
 
-/// `80`, `80-82/udp`, or a whole `--publish` of which only the targets, the protocol and a mode
-/// that is written out count.
+/// Parses `80`, `80-82/udp` or a full `--publish` value. Only the targets, the protocol and an
+/// explicit mode are used.
 pub fn ports_to_remove(text: &str) -> Result<PortsToRemove, ParseError> {
     let Asked { ports, mode } = asked(text)?;
     let ports = ports
@@ -53,10 +54,10 @@ pub fn ports_to_remove(text: &str) -> Result<PortsToRemove, ParseError> {
     Ok(PortsToRemove(ports.collect()))
 }
 
-/// Everything that one text says.
+/// The result of parsing one value.
 struct Asked {
     ports: Vec<PortAsked>,
-    /// Where it is written out.
+    /// The mode, if it was given explicitly.
     mode: Option<PublishMode>,
 }
 
@@ -141,7 +142,7 @@ fn short(text: &str) -> Result<Asked, ParseError> {
     Ok(Asked { ports, mode: None })
 }
 
-/// An address, that of IPv6 in brackets or not.
+/// Parses an IP address. Brackets around an IPv6 address are optional.
 fn host_ip(text: &str, value: &str) -> Result<IpAddr, ParseError> {
     let bare = value
         .strip_prefix('[')
@@ -152,7 +153,8 @@ fn host_ip(text: &str, value: &str) -> Result<IpAddr, ParseError> {
     })
 }
 
-/// Each of `published` with its target; any free ones where none are said.
+/// Pairs each published port with its target. Without `published`, each target requests any free
+/// port.
 fn pairs(
     text: &str,
     port: &PortConfig,

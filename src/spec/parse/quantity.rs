@@ -3,7 +3,7 @@
 use super::ParseError;
 use crate::spec::time::Nanos;
 
-/// `1h30m`, `1.5s`, `200ms`, `0`: a sum of numbers, each with a unit, not negative.
+/// Parses a non-negative duration as a sum of numbers with units: `1h30m`, `1.5s`, `200ms` or `0`.
 pub fn duration(text: &str) -> Result<Nanos, ParseError> {
     let wrong = || {
         ParseError::new(
@@ -43,13 +43,13 @@ pub fn duration(text: &str) -> Result<Nanos, ParseError> {
             .ok_or_else(wrong)?;
         rest = tail;
     }
-    // Nanoseconds in 64 bits.
+    // The result must fit in 64 bits of nanoseconds.
     let most = || ParseError::new("duration", text, "at most 2562047h");
     i64::try_from(total).map(Nanos).map_err(|_| most())
 }
 
-/// `512m`, `1.5g`, `1024`: bytes with an optional unit of b, k, m, g, t or p, each 1024 of the one
-/// before; `kb` and `kib` mean `k`.
+/// Parses a size such as `512m`, `1.5g` or `1024` into bytes. The optional units b, k, m, g, t and
+/// p are powers of 1024, and `kb` and `kib` both mean `k`.
 pub fn bytes(text: &str) -> Result<i64, ParseError> {
     let wrong = || {
         ParseError::new(
@@ -83,13 +83,13 @@ pub fn bytes(text: &str) -> Result<i64, ParseError> {
     i64::try_from(size).map_err(|_| ParseError::new("size", text, "at most 8191p"))
 }
 
-/// `3`: how many there are to be of something.
+/// Parses a non-negative integer.
 pub fn count(text: &str) -> Result<u64, ParseError> {
     text.parse()
         .map_err(|_| ParseError::new("number", text, "a whole number of 0 or more, such as 3"))
 }
 
-/// `0.5`, `2`: CPUs, in units of 10^-9.
+/// Parses a number of CPUs, such as `0.5` or `2`, into units of 10^-9.
 pub fn cpus(text: &str) -> Result<i64, ParseError> {
     let fraction = text.split_once('.').map_or(0, |(_, digits)| digits.len());
     scaled(text, 1_000_000_000)
@@ -104,7 +104,7 @@ pub fn cpus(text: &str) -> Result<i64, ParseError> {
         })
 }
 
-/// A share between 0 and 1.
+/// Parses a ratio from 0 to 1.
 pub fn ratio(text: &str) -> Result<f32, ParseError> {
     text.parse::<f32>()
         .ok()
@@ -112,15 +112,15 @@ pub fn ratio(text: &str) -> Result<f32, ParseError> {
         .ok_or_else(|| ParseError::new("ratio", text, "a number from 0 to 1, such as 0.2"))
 }
 
-/// `number` times `unit`, exact down to the last whole one; `None` for what is no number or too
-/// large.
+/// Multiplies the decimal `number` by `unit` exactly and rounds down. Returns `None` if `number` is
+/// invalid or the result overflows.
 fn scaled(number: &str, unit: i128) -> Option<i128> {
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
     let all_digits = |part: &str| part.bytes().all(|byte| byte.is_ascii_digit());
     if (whole.is_empty() && fraction.is_empty()) || !all_digits(whole) || !all_digits(fraction) {
         return None;
     }
-    // Eighteen places are finer than any unit here.
+    // Eighteen decimal places exceed the resolution of every unit here.
     let fraction = &fraction[..fraction.len().min(18)];
     let mut value = if whole.is_empty() {
         0

@@ -1,13 +1,13 @@
-//! A cron expression in a time zone: which instants it names.
+//! Evaluation of a cron expression in a time zone.
 //!
-//! The zones are those of the IANA's database as it is built into this program, never those of the
-//! machine, so that all managers of one version decide alike.
+//! Time zones come from the IANA database that is compiled into the program, never from the host,
+//! so that all managers of one version agree.
 //!
-//! Where clocks are put forward or back, the hour's field decides:
-//! - If it begins with `*`, hours are real ones. What the clocks leap over does not come, and both
-//!   passes of what they repeat do: `*/5 * * * *` is due every five minutes, come what may.
-//! - Otherwise the hour names a time of the day, which comes once a day. One that the clocks leap
-//!   over is due at the moment when they leap; one that comes twice is due the first time.
+//! At daylight saving transitions, the hour field determines the behaviour:
+//! - If it starts with `*`, the schedule follows elapsed time. Skipped times do not fire and
+//!   repeated times fire twice, so `*/5 * * * *` always fires every five minutes.
+//! - Otherwise it names a time of day, which fires once a day. A skipped time fires at the
+//!   transition, and a repeated time fires at its first occurrence.
 
 use std::sync::LazyLock;
 
@@ -18,20 +18,21 @@ use jiff::tz::{AmbiguousOffset, TimeZone, TimeZoneDatabase};
 use super::cron::{Cron, CronError};
 use crate::spec::Timestamp;
 
-/// The database that is built in.
+/// The bundled time zone database.
 static ZONES: LazyLock<TimeZoneDatabase> = LazyLock::new(TimeZoneDatabase::bundled);
 
-/// Days looked at for the next time: the longest wait is for a 29 February across a century's turn.
+/// Number of days to search for the next time. The longest gap is between two leap days across the
+/// turn of a century.
 const HORIZON_DAYS: u32 = 8 * 366 + 1;
 
-/// The times that a schedule names.
+/// Computes the times at which a schedule fires.
 #[derive(Debug, Clone)]
 pub struct Clock {
     cron: Cron,
     zone: TimeZone,
 }
 
-/// Why a schedule names no times.
+/// The reason why a schedule is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ClockError {
     #[error(transparent)]
@@ -41,7 +42,7 @@ pub enum ClockError {
 }
 
 impl Clock {
-    /// An empty name of a zone is UTC.
+    /// Parses a cron expression and a time zone name. An empty zone means UTC.
     pub fn new(cron: &str, zone: &str) -> Result<Self, ClockError> {
         let cron = cron.parse()?;
         let zone = match zone {
@@ -53,11 +54,11 @@ impl Clock {
         Ok(Self { cron, zone })
     }
 
-    /// The first time after that one; `None` when there is none within eight years.
+    /// Returns the first time after `at`, or `None` if there is none within eight years.
     pub fn after(&self, at: Timestamp) -> Option<Timestamp> {
         let at = Moment::from_nanosecond(i128::from(at.0)).ok()?;
         let local = self.zone.to_datetime(at);
-        // Where clocks go back over midnight, a time of yesterday may be yet to come.
+        // If clocks go back across midnight, one of yesterday's times may still be ahead.
         let mut day = local.date().yesterday().ok()?;
         for _ in 0..HORIZON_DAYS {
             let suits = u8::try_from(day.month()).is_ok_and(|month| self.cron.has_month(month))
@@ -73,15 +74,16 @@ impl Clock {
         None
     }
 
-    /// The times after that one, in order.
+    /// Returns the times after `at`, in order.
     pub fn times_after(&self, at: Timestamp) -> impl Iterator<Item = Timestamp> {
         std::iter::successors(self.after(at), |last| self.after(*last))
     }
 
-    /// The last time at or before `until`, if there is one after `from`.
+    /// Returns the last time that is after `from` and not after `until`.
     pub fn last_between(&self, from: Timestamp, until: Timestamp) -> Option<Timestamp> {
         const HOUR: i64 = 3_600 * 1_000_000_000;
-        // Often enough there is one soon before; further back, only rarer times are left.
+        // Search in growing windows. A frequent schedule matches in a short one, so long windows
+        // are scanned only for sparse schedules.
         let reaches = [HOUR, 24 * HOUR, 32 * 24 * HOUR, 366 * 24 * HOUR, i64::MAX];
         reaches.into_iter().find_map(|reach| {
             let start = Timestamp(until.0.saturating_sub(reach)).max(from);
@@ -91,7 +93,7 @@ impl Clock {
         })
     }
 
-    /// As the clocks of its zone show it: `2026-03-29 03:00 +02:00`.
+    /// Formats `at` in the schedule's time zone: `2026-03-29 03:00 +02:00`.
     pub fn show(&self, at: Timestamp) -> String {
         Moment::from_nanosecond(i128::from(at.0)).map_or_else(
             |_| at.to_string(),
@@ -112,7 +114,8 @@ impl Clock {
         )
     }
 
-    /// The first time of a day that is after `at`, which the zone's clocks show as `local`.
+    /// Returns the first time on `day` that is after `at`. `local` is `at` in the schedule's time
+    /// zone.
     fn on_day(&self, day: Date, at: Moment, local: DateTime) -> Option<Moment> {
         if self.is_even(day) {
             let (hour, minute) = match day.cmp(&local.date()) {
@@ -134,7 +137,7 @@ impl Clock {
             .min()
     }
 
-    /// Whether clocks are neither put forward nor back on a day, nor at its ends.
+    /// Returns whether the UTC offset is constant throughout `day`, including its boundaries.
     fn is_even(&self, day: Date) -> bool {
         let offset = |date: Result<Date, _>| {
             let noon = date.ok()?.at(12, 0, 0, 0);
@@ -145,7 +148,8 @@ impl Clock {
         before.is_some() && before == after && {
             let midnight = self.zone.to_ambiguous_timestamp(day.at(0, 0, 0, 0));
             let start = midnight.earlier().ok();
-            // Twice on one day, as some zones have done, shows in the day's own changes.
+            // Some zones have had two transitions in one day, which only the list of transitions
+            // reveals.
             start.is_some_and(|start| {
                 let next = self.zone.following(start).next();
                 next.is_none_or(|next| next.timestamp().duration_since(start).as_hours() >= 26)
@@ -153,7 +157,7 @@ impl Clock {
         }
     }
 
-    /// The instants at which clocks show a time, as far as they count.
+    /// Returns the instants at which a local time fires: none, one or two.
     fn instants(&self, day: Date, hour: u8, minute: u8) -> [Option<Moment>; 2] {
         let (Ok(hour), Ok(minute)) = (i8::try_from(hour), i8::try_from(minute)) else {
             return [None, None];
@@ -167,7 +171,7 @@ impl Clock {
             AmbiguousOffset::Fold { .. } => [time.earlier().ok(), None],
             AmbiguousOffset::Gap { .. } if self.cron.every_hour() => [None, None],
             AmbiguousOffset::Gap { .. } => {
-                // Read by the later offset it lies before the leap.
+                // Interpreted with the later offset, the time falls before the transition.
                 let before = time.earlier().ok();
                 let leap = before.and_then(|before| self.zone.following(before).next());
                 [leap.map(|leap| leap.timestamp()), None]
@@ -186,7 +190,7 @@ impl PartialEq for Clock {
 mod tests {
     use super::*;
 
-    /// The next times, as the zone's clocks show them.
+    /// Returns the next times, formatted in the zone's local time.
     fn next(cron: &str, zone: &str, after: &str, count: usize) -> Vec<String> {
         let clock = Clock::new(cron, zone).unwrap();
         let times = clock.times_after(after.parse().unwrap());
@@ -216,7 +220,7 @@ mod tests {
             ),
             ["2026-12-31 23:30 +13:00"]
         );
-        // The century's turn without a leap day.
+        // 2100 is not a leap year.
         assert_eq!(
             next("0 0 29 2 *", "", "2096-03-01T00:00:00Z", 1),
             ["2104-02-29 00:00 +00:00"]
@@ -230,7 +234,7 @@ mod tests {
             next("30 2 * * *", "Europe/Rome", day, 2),
             ["2026-03-29 03:00 +02:00", "2026-03-30 02:30 +02:00"]
         );
-        // All that is leapt over is one time, also with what is due then anyway.
+        // All skipped times fire once, together with the time that is due at the transition anyway.
         assert_eq!(
             next("*/15 2,3 * * *", "Europe/Rome", day, 3),
             [
@@ -239,7 +243,7 @@ mod tests {
                 "2026-03-29 03:30 +02:00"
             ]
         );
-        // Clocks that leap at midnight.
+        // A transition at midnight.
         assert_eq!(
             next("15 0 * * *", "Africa/Cairo", "2026-04-23T12:00:00Z", 2),
             ["2026-04-24 01:00 +03:00", "2026-04-25 00:15 +03:00"]
@@ -252,7 +256,7 @@ mod tests {
             next("30 2 * * *", "Europe/Rome", "2026-10-24T12:00:00Z", 2),
             ["2026-10-25 02:30 +02:00", "2026-10-26 02:30 +01:00"]
         );
-        // Between the two passes it has been due.
+        // Between the two occurrences, the time has already fired.
         assert_eq!(
             next("30 2 * * *", "Europe/Rome", "2026-10-25T01:00:00Z", 1),
             ["2026-10-26 02:30 +01:00"]
@@ -277,7 +281,7 @@ mod tests {
                 "2026-10-25 03:30 +01:00"
             ]
         );
-        // Clocks that go back over midnight: a time of yesterday comes after one of today.
+        // Clocks go back across midnight, so one of yesterday's times follows one of today's.
         assert_eq!(
             next("30 * * * *", "Africa/Cairo", "2026-10-29T20:00:00Z", 3),
             [
@@ -286,7 +290,7 @@ mod tests {
                 "2026-10-30 00:30 +02:00"
             ]
         );
-        // Half an hour at a time.
+        // A transition of half an hour.
         assert_eq!(
             next(
                 "*/30 * * * *",

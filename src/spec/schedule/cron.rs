@@ -1,14 +1,14 @@
-//! Cron's five fields.
+//! Parser for five-field cron expressions.
 
 use std::fmt;
 use std::str::FromStr;
 
-/// Which minutes of which days: `*/5 8-18 * * mon-fri`.
+/// A cron expression, such as `*/5 8-18 * * mon-fri`.
 ///
-/// Fields hold numbers, ranges, lists and steps; months and days of the week also their English
-/// names, of which three letters are enough; Sunday is 0 and 7. As in every cron, a day must suit
-/// both the day of the month and the day of the week, unless neither of them begins with `*`: then
-/// one of the two is enough.
+/// Fields hold numbers, ranges, lists and steps. Months and weekdays also accept English names, in
+/// full or as three letters. Sunday is both 0 and 7. As in standard cron, a day must match both the
+/// day of the month and the day of the week, unless neither field starts with `*`, in which case
+/// either is enough.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Cron {
     minutes: Field,
@@ -18,11 +18,11 @@ pub struct Cron {
     weekdays: Field,
 }
 
-/// The numbers that a field names, one bit each.
+/// The values that a field matches, as a bit set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Field {
     bits: u64,
-    /// It began with `*`.
+    /// Whether the field started with `*`.
     open: bool,
 }
 
@@ -32,7 +32,7 @@ impl Field {
     }
 }
 
-/// Why a text is no cron expression.
+/// An error from parsing a cron expression.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CronError {
     #[error("got {0} fields, want 5: minute, hour, day of the month, month, day of the week")]
@@ -52,7 +52,7 @@ pub enum CronError {
     Never,
 }
 
-/// What a field may hold.
+/// The name and allowed values of a field.
 struct Kind {
     name: &'static str,
     low: u8,
@@ -113,11 +113,12 @@ const WEEKDAY: Kind = Kind {
     ],
 };
 
-/// Most days that each month can have.
+/// Maximum number of days in each month.
 const DAYS: [u8; 12] = [31, 29, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31];
 
 impl Cron {
-    /// Whether its hours are real ones: the hour's field begins with `*`.
+    /// Returns whether the hour field starts with `*`, in which case the schedule follows elapsed
+    /// time.
     pub const fn every_hour(&self) -> bool {
         self.hours.open
     }
@@ -126,7 +127,7 @@ impl Cron {
         self.months.has(month)
     }
 
-    /// `weekday` counts from Sunday, which is 0.
+    /// Returns whether a day matches. `weekday` counts from Sunday, which is 0.
     pub const fn has_day(&self, day: u8, weekday: u8) -> bool {
         let (in_month, in_week) = (self.days.has(day), self.weekdays.has(weekday));
         if self.days.open || self.weekdays.open {
@@ -136,7 +137,7 @@ impl Cron {
         }
     }
 
-    /// The hours and minutes of a day that suits, in order, from that one on.
+    /// Returns the matching hours and minutes of a day in order, starting at the given time.
     pub fn times_from(&self, hour: u8, minute: u8) -> impl Iterator<Item = (u8, u8)> {
         (hour..=HOUR.high)
             .filter(|hour| self.hours.has(*hour))
@@ -148,7 +149,7 @@ impl Cron {
             })
     }
 
-    /// Whether any year has a day that suits.
+    /// Returns whether the expression matches any day in any year.
     fn comes(&self) -> bool {
         let by_weekday = !self.days.open && !self.weekdays.open;
         by_weekday
@@ -214,7 +215,7 @@ fn field(text: &str, kind: &Kind) -> Result<Field, CronError> {
     })
 }
 
-/// `*`, `5`, `5-10`, and each with a step: `*/15`, `5-30/5`; `5/15` is `5-59/15`.
+/// Parses `*`, `5` or `5-10`, each with an optional step: `*/15`, `5-30/5`. `5/15` means `5-59/15`.
 fn part_of(part: &str, kind: &Kind) -> Option<u64> {
     let (range, step) = match part.split_once('/') {
         Some((range, step)) => (range, Some(digits(step).filter(|step| *step > 0)?)),
@@ -256,7 +257,7 @@ fn number(text: &str, kind: &Kind) -> Option<u8> {
     (kind.low..=kind.high).contains(&number).then_some(number)
 }
 
-/// Digits alone: no sign, no space.
+/// Parses a number that consists only of digits, without sign or spaces.
 fn digits(text: &str) -> Option<u8> {
     text.bytes()
         .all(|byte| byte.is_ascii_digit())
@@ -265,7 +266,7 @@ fn digits(text: &str) -> Option<u8> {
 }
 
 impl fmt::Display for Cron {
-    /// Its numbers, field by field; for messages and tests.
+    /// Lists the matching values of each field, for messages and tests.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let fields = [
             (self.minutes, &MINUTE),

@@ -1,4 +1,4 @@
-//! When a job runs by the clock, and what becomes of times at which it cannot.
+//! Job schedules, and the handling of missed and overlapping runs.
 
 mod clock;
 mod cron;
@@ -14,40 +14,41 @@ use super::time::Nanos;
 pub use clock::{Clock, ClockError};
 pub use cron::{Cron, CronError};
 
-/// `Swarmr.Schedule` of a job's spec. Docker's clients see a job; each due time is a run of it.
+/// `Swarmr.Schedule` in a job's spec. Docker's clients see an ordinary job, and each scheduled time
+/// starts a run of it.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Schedule {
     /// Minute, hour, day of the month, month, day of the week; or a word such as `@daily`.
     #[serde(deserialize_with = "nullable")]
     pub cron: String,
-    /// A name of the IANA's database such as `Europe/Rome`. Empty is UTC.
+    /// An IANA time zone name such as `Europe/Rome`. Defaults to UTC.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub time_zone: String,
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub concurrency: Concurrency,
-    /// How late a run may start, when no manager led at its time.
+    /// How late a run may start if the cluster had no leader at its scheduled time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub missed_window: Option<Nanos>,
-    /// How many runs are remembered.
+    /// Number of runs to keep in the history.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub history_runs: Option<u64>,
-    /// Nothing is due until this is taken back; times that pass meanwhile are not made up for.
+    /// Pauses the schedule. Times that pass while it is suspended are skipped.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub suspended: bool,
-    /// What this version does not know. Refused when it is sent; kept when it is read, for a newer
-    /// manager may have written it.
+    /// Fields that are unknown to this version. They are rejected in requests but preserved in
+    /// stored specs, because a newer manager may have written them.
     #[serde(flatten)]
     pub other: BTreeMap<String, serde_json::Value>,
 }
 
-/// What a due time means while an earlier run goes on.
+/// What happens when a run is due while an earlier run is still active.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Concurrency {
-    /// Another run beside it.
+    /// Start the new run concurrently.
     Allow,
-    /// No run.
+    /// Skip the new run.
     #[default]
     Forbid,
     /// The earlier run is stopped first.
@@ -59,9 +60,9 @@ impl Schedule {
     pub const MISSED_WINDOW: Nanos = Nanos::from_secs(10 * 60);
     /// Default of `history_runs`.
     pub const HISTORY_RUNS: u64 = 10;
-    /// Most runs that can be remembered: they are part of the replicated state.
+    /// Maximum length of the run history, which is part of the replicated state.
     pub const MOST_HISTORY_RUNS: u64 = 100;
-    /// Most runs side by side with `Concurrency::Allow`.
+    /// Maximum number of concurrent runs with `Concurrency::Allow`.
     pub const MOST_AT_ONCE: u64 = 10;
 
     pub fn missed_window(&self) -> Nanos {
@@ -74,12 +75,12 @@ impl Schedule {
             .min(Self::MOST_HISTORY_RUNS)
     }
 
-    /// The times that it names.
+    /// Parses the cron expression and the time zone.
     pub fn clock(&self) -> Result<Clock, ClockError> {
         Clock::new(&self.cron, &self.time_zone)
     }
 
-    /// Whether it names other times than `other`, or names none at times when that does.
+    /// Returns whether the cron expression, the time zone or the suspension differs from `other`'s.
     pub fn retimes(&self, other: &Self) -> bool {
         self.cron != other.cron
             || self.time_zone != other.time_zone

@@ -1,4 +1,4 @@
-//! How a service is reached: what its name leads to, and the ports that it publishes.
+//! A service's endpoint spec: name resolution and published ports.
 
 use std::fmt;
 
@@ -39,7 +39,7 @@ pub struct PortConfig {
     pub protocol: Protocol,
     #[serde(deserialize_with = "nullable")]
     pub target_port: u16,
-    /// 0 asks for a free one.
+    /// 0 requests any free port.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub published_port: u16,
     #[serde(deserialize_with = "nullable")]
@@ -62,7 +62,7 @@ pub struct PortConfig {
 )]
 #[serde(rename_all = "lowercase")]
 pub enum Protocol {
-    // Docker reads either case.
+    // Docker accepts both upper and lower case.
     #[default]
     #[serde(alias = "TCP")]
     Tcp,

@@ -1,9 +1,9 @@
-//! How many tasks a service has, and whether they are there to end.
+//! Service modes: replicated, global and jobs.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// How many tasks a service has and what they are for.
+/// Determines how many tasks a service has and whether they run to completion.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum Mode {
     Replicated(Replicated),
@@ -13,12 +13,12 @@ pub enum Mode {
 }
 
 impl Mode {
-    /// Whether its tasks are there to end.
+    /// Returns whether the tasks run to completion.
     pub const fn is_job(&self) -> bool {
         matches!(self, Self::ReplicatedJob(_) | Self::GlobalJob(_))
     }
 
-    /// The same with that many tasks; `None` where there is one for each node.
+    /// Returns this mode scaled to `replicas` tasks, or `None` for a global mode.
     pub fn scaled(&self, replicas: u64) -> Option<Self> {
         match self {
             Self::Replicated(_) => Some(Self::Replicated(Replicated {
@@ -66,7 +66,7 @@ impl ReplicatedJob {
         self.max_concurrent.unwrap_or(1)
     }
 
-    /// How many of its tasks must complete; as many as run at once where nothing else was said.
+    /// Returns how many tasks must complete. Defaults to the maximum concurrency.
     pub fn total_completions(&self) -> u64 {
         self.total_completions
             .unwrap_or_else(|| self.max_concurrent())

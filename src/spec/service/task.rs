@@ -1,4 +1,4 @@
-//! What one task of a service is: its container, what it takes up, and where it may be.
+//! Task specs: the container, its resources and its placement.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::spec::generic::GenericResource;
 use crate::spec::nullable::{is_default, nullable};
 use crate::spec::policy::RestartPolicy;
 
-/// `TaskSpec` of the Engine API: what one task of the service is.
+/// `TaskSpec` of the Engine API: the template for the service's tasks.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TaskSpec {
@@ -27,18 +27,18 @@ pub struct TaskSpec {
     pub networks: Vec<NetworkAttachmentConfig>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub log_driver: Option<LogDriver>,
-    /// Counted up by `--force`: a change that redeploys without changing anything else.
+    /// Incremented by `--force` to redeploy the service without any other change.
     #[serde(deserialize_with = "nullable")]
     pub force_update: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub runtime: Option<String>,
-    /// Fields of Docker's that swarmr does not act on, kept so that they read back as sent.
+    /// Docker fields that swarmr does not act on. They are stored and returned unchanged.
     #[serde(flatten)]
     pub other: BTreeMap<String, serde_json::Value>,
 }
 
 impl TaskSpec {
-    /// What a task reserves on its node.
+    /// Returns the resources that a task reserves on its node.
     pub fn reservations(&self) -> Resources {
         self.resources
             .as_ref()
@@ -65,16 +65,16 @@ pub struct ResourceRequirements {
     pub limits: Option<Resources>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reservations: Option<Resources>,
-    /// What may be swapped out beyond the limit of memory, in bytes; -1 is any amount. Not said, as much
-    /// as the limit.
+    /// Swap allowed in addition to the memory limit, in bytes, or -1 for unlimited. Defaults to the
+    /// memory limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub swap_bytes: Option<i64>,
-    /// How readily it is swapped out, 0 to 100.
+    /// How readily the container's memory is swapped out, from 0 to 100.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub memory_swappiness: Option<i64>,
 }
 
-/// Amounts; zero means "not set".
+/// Resource amounts. Zero means "not set".
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Resources {
@@ -103,7 +103,7 @@ pub struct Placement {
     pub constraints: Vec<String>,
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub preferences: Vec<PlacementPreference>,
-    /// Tasks of the service on one node at most; 0 is no limit.
+    /// Maximum number of the service's tasks per node. 0 means no limit.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub max_replicas: u64,
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
