@@ -8,11 +8,11 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-/// Nanoseconds since 1970-01-01 UTC, as the proposer of a change read its clock.
+/// Nanoseconds since 1970-01-01 UTC, by the clock of the node that proposed a change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Timestamp(pub i64);
 
-/// A length of time in nanoseconds: what Docker's API writes as a bare integer.
+/// A duration in nanoseconds, which Docker's API writes as an integer.
 #[derive(
     Debug,
     Clone,
@@ -31,7 +31,7 @@ pub struct Timestamp(pub i64);
 pub struct Nanos(pub i64);
 
 impl Nanos {
-    /// No time at all.
+    /// A duration of zero.
     pub const ZERO: Self = Self(0);
 
     pub const fn from_millis(millis: i64) -> Self {
@@ -42,14 +42,14 @@ impl Nanos {
         Self(seconds.saturating_mul(1_000_000_000))
     }
 
-    /// For timers; a negative length is none.
+    /// Converts to a standard duration, for timers. Negative values become zero.
     pub const fn to_std(self) -> std::time::Duration {
         std::time::Duration::from_nanos(if self.0 < 0 { 0 } else { self.0.unsigned_abs() })
     }
 }
 
 impl fmt::Display for Nanos {
-    /// As durations are given: `10m`, `1h30m`, `1.5s`, `0s`.
+    /// Formats the duration in command-line syntax: `10m`, `1h30m`, `1.5s`, `0s`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         const SECOND: u64 = 1_000_000_000;
         if self.0 < 0 {
@@ -76,7 +76,7 @@ impl fmt::Display for Nanos {
 }
 
 impl Timestamp {
-    /// Without the fraction, which is enough for a person.
+    /// Rounds down to whole seconds, for display.
     pub const fn whole_seconds(self) -> Self {
         Self(self.0 - self.0.rem_euclid(1_000_000_000))
     }
@@ -113,7 +113,8 @@ impl std::str::FromStr for Timestamp {
 
     fn from_str(text: &str) -> Result<Self, time::error::Parse> {
         let instant = OffsetDateTime::parse(text, &Rfc3339)?;
-        // Instants that 64 bits of nanoseconds cannot hold (Docker's zero time is one) are "never".
+        // Instants that do not fit in 64 bits of nanoseconds, such as Docker's zero time, mean
+        // "never".
         Ok(Self(
             i64::try_from(instant.unix_timestamp_nanos()).unwrap_or(0),
         ))

@@ -1,8 +1,8 @@
-//! What divides nodes into groups: a label, or what each node has for itself.
+//! Topology keys, which group nodes by a label, by ID or by host name.
 
 use std::fmt;
 
-/// One way to divide them. Keys of labels are taken as they are, the rest without regard to case.
+/// A topology key. Label names are case-sensitive; the rest of the key is not.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Topology<'a> {
     Id,
@@ -12,11 +12,11 @@ pub enum Topology<'a> {
 }
 
 impl<'a> Topology<'a> {
-    /// What a topology key is, in words.
+    /// The allowed keys, for error messages.
     pub const ALLOWED: &'static str =
         "node.hostname, node.id, node.labels.NAME or engine.labels.NAME";
 
-    /// `None` for a text that names nothing of a node.
+    /// Parses a key. Returns `None` if it names no node attribute.
     pub fn parse(text: &'a str) -> Option<Self> {
         let label = |prefix: &str| {
             text.get(..prefix.len())

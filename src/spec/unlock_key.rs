@@ -1,4 +1,4 @@
-//! The key that opens locked managers, in Docker's written form: `SWMKEY-1-` and 32 bytes in base 64.
+//! The key that unlocks locked managers, in Docker's format: `SWMKEY-1-` and 32 bytes in base64.
 
 use std::fmt;
 
@@ -9,12 +9,13 @@ use serde::{Deserialize, Serialize};
 const PREFIX: &str = "SWMKEY-1-";
 const BYTES: usize = 32;
 
-/// Who has it can read what lies on a manager's disk. `Display` is the key itself, `Debug` hides it.
+/// The key that decrypts a manager's data at rest. `Display` prints the key, and `Debug` redacts
+/// it.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct UnlockKey([u8; BYTES]);
 
-/// Why a text is no unlock key. It does not repeat the text.
+/// An error from parsing an unlock key. It never includes the input.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum UnlockKeyError {
     #[error(
@@ -30,7 +31,7 @@ pub enum UnlockKeyError {
 }
 
 impl UnlockKey {
-    /// From fresh random bits.
+    /// Creates a key from fresh random bits.
     pub fn from_bits(bits: [u128; 2]) -> Self {
         let mut key = [0; BYTES];
         key[..16].copy_from_slice(&bits[0].to_be_bytes());
@@ -38,7 +39,7 @@ impl UnlockKey {
         Self(key)
     }
 
-    /// Reads a key; white space around it is allowed.
+    /// Parses a key, ignoring surrounding whitespace.
     pub fn parse(text: &str) -> Result<Self, UnlockKeyError> {
         let written = text.trim().strip_prefix(PREFIX);
         let written = written.ok_or(UnlockKeyError::Prefix)?;
@@ -51,7 +52,7 @@ impl UnlockKey {
         key.map(Self).ok_or(UnlockKeyError::Character)
     }
 
-    /// The bytes themselves: for whoever seals or opens with them.
+    /// Returns the raw bytes, for encryption and decryption.
     pub const fn expose(&self) -> &[u8; BYTES] {
         &self.0
     }

@@ -1,7 +1,8 @@
-//! What has been wrong for so long that somebody should know.
+//! Alerts: problems that have lasted long enough to need an operator's attention.
 //!
-//! The manager that leads finds it and writes it down, so that all say the same of it, and since when, whoever
-//! leads next. What kinds there are and when they count is `api/alerts`; nothing here depends on it.
+//! The leader detects them and stores them in the replicated state, so all managers report the same
+//! alerts and start times, also after a change of leader. `api/alerts` defines the kinds and their
+//! conditions; this module does not depend on them.
 
 use std::sync::Arc;
 
@@ -13,36 +14,37 @@ use crate::spec::Timestamp;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Alert {
-    /// What kind of thing it is, the same from release to release: `node-down`.
+    /// The kind of alert, such as `node-down`. Stable across releases.
     pub id: String,
     pub severity: Severity,
-    /// Which node, service or network, by name. Empty for the whole cluster.
+    /// Name of the affected node, service or network. Empty if the alert concerns the whole
+    /// cluster.
     pub about: String,
     pub since: Timestamp,
-    /// When it was written down, which is the same for all managers.
+    /// When the alert was recorded. All managers report the same time.
     #[serde(default)]
     pub raised_at: Timestamp,
-    /// In a sentence, with names.
+    /// A one-sentence description that names the affected objects.
     pub what: String,
-    /// What to do about it.
+    /// The suggested action.
     pub next: String,
 }
 
-/// How soon somebody should look.
+/// How urgently an alert needs attention.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {
-    /// When there is time.
+    /// Not urgent.
     Info,
-    /// Today: what runs goes on.
+    /// Needs attention today. Running workloads are not affected.
     Warning,
-    /// Now: something does not work any more, or may stop at any moment.
+    /// Needs attention now: something has stopped working, or may stop at any moment.
     Critical,
 }
 
-/// No two alerts that stand have the same: the id, and what it is about.
+/// The unique key of a firing alert: its `id` and its `about`.
 pub type AlertKey = (String, String);
 
 impl Alert {
@@ -62,7 +64,7 @@ impl Severity {
 }
 
 impl State {
-    /// Alerts that stand, by id and what they are about.
+    /// Returns the firing alerts, ordered by key.
     pub fn alerts(&self) -> impl ExactSizeIterator<Item = &Arc<Alert>> {
         self.alerts.values()
     }
@@ -71,7 +73,7 @@ impl State {
         self.alerts.get(key)
     }
 
-    /// When the cluster was last written into a backup.
+    /// Returns the time of the last backup.
     pub const fn backed_up_at(&self) -> Option<Timestamp> {
         self.backed_up_at
     }

@@ -1,7 +1,8 @@
-//! The whole truth for one node: what it runs, what its networks look like, who serves what.
+//! The complete desired state of one node: its tasks, its networks and the backends of services.
 //!
-//! A pure view of the state. Stamped with (term, revision): an agent ignores an older stamp than
-//! the one it has, and one that was missed costs nothing, for the next one is whole again.
+//! An assignment is a pure view of the state, stamped with (term, revision). An agent ignores
+//! assignments that are older than its current one. A lost assignment needs no recovery, because
+//! the next one is complete again.
 
 mod files;
 mod logins;
@@ -32,48 +33,48 @@ pub use networks::{AssignedNetwork, NetworkEndpoint, NetworkService, Peer, SHORT
 pub use published::PublishedPort;
 pub use tasks::{AssignedDevice, AssignedSpec, AssignedTask, Want};
 
-/// Orders assignments: a leader of a later term, then a later look, wins.
+/// Orders assignments by the leader's term, then by revision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
 pub struct Stamp {
     pub term: u64,
     pub revision: u64,
 }
 
-/// Everything one node must know.
+/// The desired state of one node.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Assignment {
     pub stamp: Stamp,
     pub cluster: ClusterId,
     pub node: NodeId,
-    /// What its certificate should say; a node whose certificate says otherwise asks for another.
+    /// The node's role. A node whose certificate has another role requests a new certificate.
     pub role: Role,
-    /// Where managers are dialled.
+    /// The addresses of the managers.
     pub managers: Vec<ManagerAddr>,
     /// The specs that `tasks` refer to.
     pub specs: Vec<AssignedSpec>,
-    /// The secrets and configs of those tasks whose containers are still to be made.
+    /// The secrets and configs of tasks whose containers have not been created yet.
     #[serde(default)]
     pub files: Vec<AssignedFile>,
-    /// For the images of those tasks.
+    /// Registry credentials for the images of those tasks.
     #[serde(default)]
     pub logins: Vec<AssignedLogin>,
     pub tasks: Vec<AssignedTask>,
     pub networks: Vec<AssignedNetwork>,
-    /// Ports that this node answers on for the whole cluster.
+    /// The ports that this node serves for the routing mesh.
     pub published: Vec<PublishedPort>,
     pub data_path_port: u16,
-    /// This node's own end of the tunnels.
+    /// This node's tunnel endpoint.
     pub data_path_addr: Ipv4Addr,
     pub hostname: String,
     /// `None` where no network of this node is encrypted.
     #[serde(default)]
     pub tunnel: Option<AssignedTunnel>,
-    /// All nodes of the cluster, among whom gossip goes round.
+    /// All nodes of the cluster, which form the gossip membership.
     #[serde(default)]
     pub members: ClusterMembers,
     #[serde(default)]
     pub trust: AssignedTrust,
-    /// The cluster's: what the node's disk is written in.
+    /// The cluster's format level, which determines the node's on-disk format.
     #[serde(default)]
     pub level: Level,
     /// Whether tasks may connect to the node's own addresses.
@@ -100,7 +101,7 @@ pub struct ManagerAddr {
 }
 
 impl Assignment {
-    /// Tasks of strict services.
+    /// Returns the tasks of strict services.
     pub fn strict_tasks(&self) -> impl Iterator<Item = TaskId> + '_ {
         let strict = self.specs.iter().filter(|it| it.spec.is_strict_single());
         let strict: BTreeSet<_> = strict.map(|it| (it.service, it.spec_version)).collect();
@@ -110,7 +111,7 @@ impl Assignment {
             .map(|task| task.id)
     }
 
-    /// The services of these addresses.
+    /// Returns the services whose virtual IPs are among `addresses`.
     pub fn services_at(&self, addresses: &BTreeSet<Ipv4Addr>) -> BTreeSet<ServiceId> {
         let services = self.networks.iter().flat_map(|network| &network.services);
         let called = services.filter(|service| {
@@ -122,8 +123,8 @@ impl Assignment {
 }
 
 impl State {
-    /// What `node` must know; `None` when it is no node of this cluster. `drained` names the tasks
-    /// of which every node has confirmed that they are out of its tables.
+    /// Computes the assignment of `node`, or `None` if it is not in the cluster. `drained` lists
+    /// the tasks that every node has confirmed to have removed from load balancing.
     pub fn assignment(
         &self,
         node: NodeId,
@@ -172,7 +173,7 @@ impl State {
         })
     }
 
-    /// Where managers are dialled.
+    /// Returns the addresses of the managers.
     pub fn manager_addrs(&self) -> Vec<ManagerAddr> {
         self.nodes()
             .filter(|node| node.member.is_some())
@@ -183,7 +184,8 @@ impl State {
             .collect()
     }
 
-    /// Whether a task takes new connections: running, wanted, its node not known to be down.
+    /// Returns whether a task accepts new connections: it is running as desired, and its node is
+    /// not down.
     pub fn is_serving(&self, task: &Task) -> bool {
         task.is_serving() && self.is_on_live_node(task)
     }

@@ -1,14 +1,14 @@
-//! The audit trail as managers write it down, a line for each record: its hash, a space, its JSON. And
-//! whether such lines are what the managers agreed on.
+//! The on-disk format of the audit log, and its verification against the replicated state. Each
+//! line holds one record: its hash, a space and its JSON.
 
 use super::record::{Link, Record};
 use super::trail::{Entry, Trail};
 use crate::spec::Digest;
 
-/// Problems that are told one by one.
+/// Maximum number of problems that are reported individually.
 const MOST_PROBLEMS: usize = 20;
 
-/// Without its end.
+/// Formats an entry as a line, without the newline.
 pub fn line(entry: &Entry) -> String {
     format!("{} {}", entry.hash.hex(), entry.json)
 }
@@ -19,15 +19,15 @@ pub fn last_number(written: &str) -> Option<u64> {
     lines.find_map(|line| Some(read(line)?.1.number))
 }
 
-/// A line's hash, its record, and the JSON that the hash is made of.
+/// Parses a line into its hash, its record and the JSON that was hashed.
 fn read(line: &str) -> Option<(Digest, Record, &str)> {
     let (hash, json) = line.split_once(' ')?;
     let hash = format!("sha256:{hash}").parse().ok()?;
     Some((hash, serde_json::from_str(json).ok()?, json))
 }
 
-/// All records that there are, oldest first: those that were written down, and then those of the state
-/// that were not yet. Lines that cannot be read are left out.
+/// Returns all records, oldest first: those on disk, then those in the state that have not been
+/// written yet. Unreadable lines are skipped.
 pub fn records(written: &str, trail: &Trail) -> Vec<Record> {
     let mut records: Vec<Record> = written
         .lines()
@@ -38,19 +38,19 @@ pub fn records(written: &str, trail: &Trail) -> Vec<Record> {
     records
 }
 
-/// What comes of looking at the whole trail.
+/// The result of verifying the whole audit log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Examination {
-    /// The number of the oldest record that is here.
+    /// The number of the oldest available record.
     pub first: u64,
-    /// The end of the chain, as the managers have it.
+    /// The head of the chain in the replicated state.
     pub head: Link,
-    /// What was changed, is missing, or cannot be read.
+    /// Records that are modified, missing or unreadable.
     pub problems: Vec<String>,
 }
 
-/// Follows the chain through the lines up to what the managers agreed on: who changes a record can make
-/// all later hashes anew, but not those in the replicated state.
+/// Verifies the hash chain from the lines on disk up to the replicated head. An attacker who edits
+/// a record can recompute the later hashes on disk, but not those in the replicated state.
 pub fn examine(written: &str, trail: &Trail) -> Examination {
     let mut walk = Walk::default();
     for (place, line) in written.lines().enumerate() {
@@ -80,7 +80,7 @@ impl Walk {
     fn step(&mut self, trail: &Trail, number: u64, hash: Digest, json: &str) {
         let here = Link { number, hash };
         self.first.get_or_insert(number);
-        // What came before the first one may have been removed to make room.
+        // Records before the first one may have been deleted to free space.
         let former = self.former.or((number == 1).then_some(Link::START));
         let wanted = former.map(|former| former.next(json));
         match wanted {

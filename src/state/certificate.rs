@@ -1,4 +1,4 @@
-//! What certificates of nodes are to be, what nodes have, and whose are worth nothing any more.
+//! Node certificates: their required properties, their reported status and revocation.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,54 +7,57 @@ use crate::spec::{Nanos, NodeId, Timestamp};
 
 /// Docker's default: 90 days.
 pub const USUAL_LIFE: Nanos = Nanos::from_secs(2_160 * 3_600);
-/// For how long after its certificate has expired a member gets another one for the same key.
+/// How long after its certificate has expired a node can still renew it with the same key.
 pub const RETURN_WITHIN: Nanos = Nanos::from_secs(30 * 24 * 3_600);
-/// Removed nodes that every node is told of; managers know all.
+/// Maximum number of revoked nodes in an assignment. Managers know all of them.
 const MOST_TOLD: usize = 4_096;
 
-/// What a node says of its certificate.
+/// The certificate status that a node reports.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct NodeCertificate {
-    /// Of [`Cluster::certificates_since`] when it was made.
+    /// The value of [`Cluster::certificates_since`] when the certificate was issued.
     pub since: u64,
     pub expires_at: Timestamp,
     /// SHA-256 of the node's public key, in hexadecimal digits.
     pub key: String,
-    /// Why it cannot be renewed although it is time; empty while all is well.
+    /// Why an overdue renewal fails. Empty if there is no problem.
     pub trouble: String,
 }
 
-/// What every node must know of certificates: when its own is out of date, and whom to turn away.
+/// The trust settings that every node receives: when its certificate is outdated, and which peers
+/// to reject.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct AssignedTrust {
-    /// A node whose certificate was made before asks for another at once.
+    /// A node whose certificate was issued before this log index renews it immediately.
     pub since: u64,
     /// Nodes that were removed and may still have a valid certificate.
     pub revoked: Vec<NodeId>,
-    /// Somebody else may have the key of the root before the present one: connections end that were opened with
-    /// a certificate under it.
+    /// The previous root's key may be compromised, so connections that were authenticated under
+    /// that root are closed.
     #[serde(default)]
     pub former_is_lost: bool,
-    /// Who is a manager, whatever certificates say. Managers of an older release name nobody.
+    /// The current managers, regardless of the roles in certificates. Empty if the leader runs an
+    /// older release.
     #[serde(default)]
     pub managers: Vec<NodeId>,
-    /// The log index at which that was so.
+    /// The log index at which `managers` was read.
     #[serde(default)]
     pub as_of: u64,
 }
 
-/// A node that was removed while its certificate was good.
+/// A node that was removed while its certificate was still valid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Revocation {
     pub node: NodeId,
     pub removed_at: Timestamp,
-    /// From then on its certificate is worth nothing by itself.
+    /// When the certificate becomes invalid anyway, so that the revocation can be dropped.
     pub until: Timestamp,
 }
 
 impl Node {
-    /// Whether that may be the node's key, as [`NodeCertificate::key`] has it: it keeps one for life. Nobody else
-    /// is it, whatever his certificate says.
+    /// Returns whether `key`, in the form of [`NodeCertificate::key`], can be this node's. A node
+    /// keeps its key for life, so a peer with another key is not this node, whatever its
+    /// certificate claims.
     pub fn is_known_by(&self, key: &str) -> bool {
         let known = self.description.certificate.as_ref();
         known.is_none_or(|known| known.key.is_empty() || known.key == key)
@@ -69,8 +72,9 @@ impl Cluster {
             .unwrap_or(USUAL_LIFE)
     }
 
-    /// Removed nodes, newest first, which are turned away whatever they show. Managers of a group that
-    /// was lost are still to be told so: two of them would go on by themselves.
+    /// Returns the removed nodes, newest first, which are rejected whatever certificate they
+    /// present. Managers of a lost group are exempt until they have been notified, because two of
+    /// them could otherwise continue on their own.
     pub fn turned_away(&self) -> impl Iterator<Item = NodeId> {
         let is_to_be_told = |id| self.former_managers.iter().any(|it| it.node == id);
         let removed = self.revoked.iter().rev().map(|it| it.node);

@@ -1,5 +1,5 @@
-//! What must hold of every state. Used by tests and simulations after every command, and by the
-//! daemon to tell a broken state from a healthy one before it goes on with it.
+//! Invariants of the state. Tests and simulations check them after every command, and the daemon
+//! checks them to detect a corrupt state before using it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -11,10 +11,10 @@ use crate::spec::extension::PortBinding;
 use crate::spec::service::{Protocol, PublishMode};
 use crate::spec::{NetworkId, ServiceId};
 
-/// Something that must not be.
+/// A violated invariant.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
-    /// The object, as a person finds it.
+    /// A human-readable name of the object.
     pub object: String,
     pub problem: String,
 }
@@ -25,7 +25,8 @@ impl fmt::Display for Violation {
     }
 }
 
-/// What `apply` must keep true whatever commands it is given. Empty for a sound state.
+/// Checks the invariants that `apply` must preserve for any command. The result is empty for a
+/// valid state.
 pub fn check(state: &State) -> Vec<Violation> {
     let mut found = Found::default();
     indexes(state, &mut found);
@@ -57,8 +58,9 @@ pub fn check(state: &State) -> Vec<Violation> {
     found.violations
 }
 
-/// What the planner must keep true besides: once it has come to rest, each slot has one task that
-/// is wanted running, or two while one takes the other's place: of different specs, or in a move.
+/// Checks the planner's invariants. Once it has converged, each slot has one task whose desired
+/// state is running, or two during a replacement: either with different specs, or as part of a
+/// move.
 pub fn check_slots(state: &State) -> Vec<Violation> {
     let mut found = Found::default();
     let mut slots: BTreeMap<(ServiceId, Slot), Vec<&Task>> = BTreeMap::new();
@@ -103,7 +105,7 @@ impl Found {
     }
 }
 
-/// A kind and a name, written only when there is something to say.
+/// An object's kind and name, formatted only if a violation is found.
 #[derive(Debug, Clone, Copy)]
 struct Object<T>(&'static str, T);
 
@@ -117,7 +119,7 @@ fn named(network: &Network) -> Object<&str> {
     Object("network", network.name())
 }
 
-/// The indexes say what the tables say.
+/// Checks that the indexes match the tables.
 fn indexes(state: &State, found: &mut Found) {
     let mut fresh = state.clone();
     fresh.rebuild_indexes();
@@ -190,7 +192,7 @@ fn task_is_sound(state: &State, task: &Task, found: &mut Found) {
     }
 }
 
-/// Whoever holds an address exists and knows of it.
+/// Checks that the holder of each address exists and records that address.
 fn addresses(state: &State, network: &Network, found: &mut Found) {
     for (offset, holder) in &network.held {
         let Some(address) = network.subnet.host(*offset) else {

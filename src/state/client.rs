@@ -1,4 +1,4 @@
-//! Clients of the API that managers answer from elsewhere.
+//! Remote API clients.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,7 +6,7 @@ use super::object::Meta;
 use crate::spec::remote::ClientRole;
 use crate::spec::{ClientId, Timestamp};
 
-/// One certificate that was given to somebody. Whoever removes it here locks its holder out.
+/// A client certificate that was issued. Removing this object revokes its holder's access.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Client {
     pub id: ClientId,

@@ -12,7 +12,7 @@ use super::token::JoinToken;
 use crate::spec::network::Subnet;
 use crate::spec::{ClusterId, ClusterSpec, NodeId, UnlockKey};
 
-/// One cluster, made by `init`.
+/// A cluster, as created by `init`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Cluster {
     pub id: ClusterId,
@@ -20,45 +20,46 @@ pub struct Cluster {
     pub spec: ClusterSpec,
     pub authority: Authority,
     pub join_tokens: JoinTokens,
-    /// What managers lock their own keys with, if they are to.
+    /// The key with which managers encrypt their own keys, if autolock is enabled.
     #[serde(default)]
     pub unlock_key: Option<UnlockKey>,
-    /// Pools that overlay subnets are cut from.
+    /// The pools from which overlay subnets are allocated.
     pub address_pools: Vec<Subnet>,
-    /// Length of the subnets cut from the pools.
+    /// Prefix length of the subnets that are allocated from the pools.
     pub subnet_prefix: u8,
     /// UDP port of the overlay's VXLAN.
     pub data_path_port: u16,
-    /// Entropy of this cluster, from which the planner's ids are drawn.
+    /// The cluster's entropy, from which the planner derives IDs.
     pub seed: u64,
-    /// Managers of a group that lost its quorum for good, which do not know yet that it is over.
+    /// Managers of a group that permanently lost its quorum, which have not been notified of the
+    /// recovery yet.
     #[serde(default)]
     pub former_managers: Vec<FormerManager>,
-    /// The log index at which it last changed what certificates of nodes are to be: older ones are
-    /// replaced at once.
+    /// The log index of the last change to the requirements for node certificates. Older
+    /// certificates are renewed immediately.
     #[serde(default)]
     pub certificates_since: u64,
-    /// While the root is being replaced.
+    /// Set during a root rotation.
     #[serde(default)]
     pub rotation: Option<Rotation>,
     #[serde(default)]
     pub former: Option<FormerRoot>,
-    /// Certificates that follow no later log index hang on a root that went in an emergency: they are worth
-    /// nothing. 0 where there was none.
+    /// Certificates issued before this log index chain to a root that was retired in an emergency,
+    /// and are invalid. 0 if there was no emergency rotation.
     #[serde(default)]
     pub lost_before: u64,
     /// Nodes that were removed, oldest first.
     #[serde(default)]
     pub revoked: Vec<Revocation>,
-    /// Join tokens beside Docker's two.
+    /// Join tokens other than Docker's two standard ones.
     #[serde(default)]
     pub tokens: Vec<Arc<JoinToken>>,
-    /// What all managers understand.
+    /// The format level that all managers support.
     #[serde(default)]
     pub level: Level,
 }
 
-/// Where somebody may come back who has not heard of the present managers.
+/// A manager of a lost group, which may return without knowing the current managers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FormerManager {
     pub node: NodeId,

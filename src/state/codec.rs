@@ -1,16 +1,16 @@
-//! Commands, replies and snapshots as bytes: a version byte, then MessagePack with named fields,
-//! which reads both ways between neighbouring versions.
+//! Binary encoding of commands, replies and snapshots: a version byte, then MessagePack with named
+//! fields, which is compatible in both directions between adjacent releases.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 /// The first byte of everything encoded here.
 const VERSION: u8 = 1;
-/// The deepest nesting that is read. Specs hold JSON of up to 128 levels and stand within a few more; each
-/// level takes room on the stack, also of what nobody asked for.
+/// Maximum nesting depth when decoding. Specs hold JSON of up to 128 levels and are themselves
+/// nested a few levels deep. Each level uses stack space, even in fields that are ignored.
 const LEVELS_MAX: usize = 192;
 
-/// Why bytes could not be read.
+/// An error from decoding.
 #[derive(Debug, thiserror::Error)]
 pub enum DecodeError {
     #[error("no bytes")]
@@ -21,7 +21,8 @@ pub enum DecodeError {
     Malformed(#[from] rmp_serde::decode::Error),
 }
 
-/// Encodes; fails only for types that MessagePack cannot write, which ours are not.
+/// Encodes a value. Fails only for types that MessagePack cannot represent, which this crate does
+/// not use.
 pub fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, rmp_serde::encode::Error> {
     let mut bytes = vec![VERSION];
     rmp_serde::encode::write_named(&mut bytes, value)?;
@@ -47,7 +48,7 @@ mod tests {
 
     use super::*;
 
-    /// A list in a list, so many times.
+    /// Returns arrays nested to the given depth.
     fn nested(levels: usize) -> Value {
         (0..levels).fold(Value::Null, |inner, _| Value::Array(vec![inner]))
     }

@@ -1,7 +1,7 @@
-//! THE list of everything that can change the cluster.
+//! The complete list of operations that can change the cluster.
 //!
-//! A shipped variant is frozen: nodes of two versions replay one log. New behaviour is a new
-//! variant or a field with a default.
+//! A released variant is frozen, because nodes of two versions replay one log. New behaviour needs
+//! a new variant or a field with a default.
 
 mod change;
 
@@ -38,16 +38,17 @@ pub use change::{Change, NewTask};
 /// One replicated log entry.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Command {
-    /// The leader's clock when it proposed; never behind an earlier command's by `apply`.
+    /// The leader's time when it proposed the command. `apply` ensures that it is later than that
+    /// of earlier commands.
     pub at: Timestamp,
     pub op: Op,
-    /// Who asked for it; nobody where the managers act by themselves.
+    /// The client request behind the command. `None` for the managers' internal commands.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<Box<Origin>>,
 }
 
 impl Command {
-    /// What managers do by themselves.
+    /// Creates an internal command, which has no origin.
     pub const fn new(at: Timestamp, op: Op) -> Self {
         Self {
             at,
@@ -57,29 +58,28 @@ impl Command {
     }
 }
 
-/// A user's intent, a node's report, or the planner's changes. Ids are minted by whoever builds it.
+/// A user's request, a node's report or the planner's changes. The proposer generates any new IDs.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Op {
     InitCluster(Box<InitCluster>),
     UpdateCluster {
         version: u64,
         spec: Box<ClusterSpec>,
-        /// The token that replaces the worker's, if it is to be rotated.
+        /// The new worker token, if it is being rotated.
         worker_token: Option<String>,
         manager_token: Option<String>,
-        /// Locks the managers from now on, if the spec wants them locked; `None` leaves the key that
-        /// there is.
+        /// The new unlock key, if the spec enables autolock. `None` keeps the existing key.
         #[serde(default)]
         unlock_key: Option<UnlockKey>,
     },
-    /// A node that has proved its token and answers on its address.
+    /// Adds a node that has presented a valid token and is reachable at its address.
     AddNode(Box<AddNode>),
     UpdateNode {
         id: NodeId,
         version: u64,
         spec: NodeSpec,
-        /// For how long tasks may take to leave a node that is drained; what is left then is
-        /// stopped. Zero is at once, `None` leaves what was said before.
+        /// How long tasks may take to leave a drained node before the rest are stopped. Zero stops
+        /// them immediately, and `None` keeps the existing deadline.
         #[serde(default)]
         drain_limit: Option<Nanos>,
     },
@@ -87,15 +87,15 @@ pub enum Op {
         id: NodeId,
         force: bool,
     },
-    /// What the leader has seen of nodes.
+    /// The leader's observations of nodes.
     ObserveNodes(Vec<NodeObservation>),
-    /// A node that is down since then has had the time in which it stops what must not run twice.
-    /// Means nothing if it has been heard of since.
+    /// Records that a node has been down since `since` for long enough to have stopped its strict
+    /// tasks. Ignored if the node has responded in the meantime.
     NodeFenced {
         node: NodeId,
         since: Timestamp,
     },
-    /// A manager got its place in the Raft group, or lost it.
+    /// Records that a manager has joined or left the Raft group.
     SetMember {
         node: NodeId,
         raft_id: Option<u64>,
@@ -104,7 +104,7 @@ pub enum Op {
     CreateService {
         id: ServiceId,
         spec: Box<ServiceSpec>,
-        /// For the registry of its image.
+        /// Credentials for the registry of its image.
         #[serde(default)]
         login: Option<Login>,
     },
@@ -112,7 +112,7 @@ pub enum Op {
         id: ServiceId,
         version: u64,
         change: Box<ServiceChange>,
-        /// Replaces the one that is kept for that registry.
+        /// Replaces the stored credentials for that registry.
         #[serde(default)]
         login: Option<Login>,
     },
@@ -145,7 +145,8 @@ pub enum Op {
     RemoveConfig {
         id: ConfigId,
     },
-    /// Another payload: a version with an id of its own, to which the services of the former move.
+    /// Creates a version with a new payload and its own ID, and moves the services of the previous
+    /// version to it.
     RenewConfig {
         former: ConfigId,
         version: u64,
@@ -172,48 +173,48 @@ pub enum Op {
         spec: Box<SecretSpec>,
     },
 
-    /// Lets the holder of a certificate in until then.
+    /// Grants access to the holder of a certificate until `expires_at`.
     CreateClient {
         id: ClientId,
         name: String,
         role: ClientRole,
         expires_at: Timestamp,
     },
-    /// Locks it out.
+    /// Revokes a client's access.
     RemoveClient {
         id: ClientId,
     },
 
-    /// Steers a service without changing what it is to be.
+    /// Performs a service action that leaves the spec unchanged.
     SteerService {
         id: ServiceId,
         steer: Steer,
     },
-    /// Moves a service's tasks until its nodes are even, once.
+    /// Rebalances a service's tasks across the nodes once.
     Rebalance {
         service: ServiceId,
     },
 
-    /// What agents report of their tasks, many in one entry.
+    /// A batch of task status reports from agents.
     Report(Vec<TaskReport>),
-    /// What the planner decided.
+    /// The planner's changes.
     Plan(Vec<Change>),
 
-    /// The first entry after a quorum was lost for good: one manager goes on alone.
+    /// The first entry after a permanent loss of quorum: one manager continues alone.
     Recover(Box<Recovery>),
-    /// A manager of the group that was lost knows that it is over.
+    /// Records that a manager of the lost group has been notified of the recovery.
     FormerManagerTold {
         node: NodeId,
     },
 
-    /// Settings of the cluster together with another root for its certificates.
+    /// Updates the cluster's settings and changes its root CA.
     ChangeRoot {
         version: u64,
         spec: Box<ClusterSpec>,
         change: Box<RootChange>,
     },
-    /// Every node has a certificate under the new root. `since` tells which rotation is meant, `digest`
-    /// is the new root's, as join tokens have it.
+    /// Ends a root rotation once every node has a certificate under the new root. `since`
+    /// identifies the rotation, and `digest` is the new root's, as used in join tokens.
     EndRotation {
         since: u64,
         digest: String,
@@ -222,13 +223,13 @@ pub enum Op {
     RemoveToken {
         id: TokenId,
     },
-    /// A node that came with one of those tokens.
+    /// Adds a node that presented a token from `CreateToken`.
     AddNodeByToken {
         token: TokenId,
         node: Box<AddNode>,
     },
 
-    /// Who the cluster is at a registry, instead of what was known.
+    /// Sets or replaces the cluster's credentials for a registry.
     SetRegistry {
         name: String,
         credential: Credential,
@@ -237,19 +238,19 @@ pub enum Op {
         name: String,
     },
 
-    /// All managers understand more than the cluster has used so far.
+    /// Raises the format level once all managers support a newer one.
     RaiseLevel(Box<RaiseLevel>),
-    /// Requests that were refused for their clients' roles, for the audit trail.
+    /// Records requests that a client's role denied, for the audit log.
     NoteRefusals(Vec<Refusal>),
-    /// What the leader found of services that scale by themselves.
+    /// The leader's autoscaling decisions.
     ScaleServices(Vec<ServiceScaling>),
 
-    /// What the leader found to be wrong, and what to be well again.
+    /// The alerts that the leader has raised and resolved.
     ChangeAlerts {
         raised: Vec<Alert>,
         ended: Vec<AlertKey>,
     },
-    /// All that was written up to now is in a backup.
+    /// Records that everything written so far has been backed up.
     NoteBackup,
     CreateWebhook {
         name: String,
@@ -258,11 +259,11 @@ pub enum Op {
     RemoveWebhook {
         name: String,
     },
-    /// How far deliveries are, by the names of webhooks.
+    /// Delivery progress, by webhook name.
     NoteDeliveries(Vec<(String, Delivered)>),
 
-    /// A node's machine is being shut down, as it says itself. Its tasks have so long to go elsewhere, each in its
-    /// turn; what is left then stops at once.
+    /// A node's report that its host is shutting down. Its tasks have `limit` to move to other
+    /// nodes in turn, and any that remain then are stopped immediately.
     NodeShutsDown {
         node: NodeId,
         limit: Nanos,
@@ -303,25 +304,25 @@ pub enum ServiceChange {
     RollBack,
 }
 
-/// What a user asks of a service's rollout or tasks. None needs a version: each is refused where it
-/// means nothing, and doing it twice does it once.
+/// An action on a service's rollout or tasks. None needs a version, because each is idempotent and
+/// is rejected where it does not apply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Steer {
-    /// Goes on from that step of an update that waits for it, to the next one or to the end.
+    /// Promotes an update that is waiting at step `from`, to the next step or to the end.
     Promote {
         from: u64,
         to_the_end: bool,
     },
-    /// Lets a rollout rest.
+    /// Pauses a rollout.
     Pause,
-    /// Lets a paused rollout go on; what has failed so far is forgiven.
+    /// Resumes a paused rollout and resets its failure count.
     Resume,
     /// Back to an earlier spec, by the rollback policy.
     RollBackTo {
         revision: u64,
     },
-    /// Replaces all tasks by the update policy. The index at which it was read makes it happen
-    /// once: a restart that began since does.
+    /// Replaces all tasks according to the update policy. `seen` is the index at which the client
+    /// read the service. If a restart has begun since then, this one does nothing.
     Restart {
         seen: u64,
     },
@@ -329,14 +330,14 @@ pub enum Steer {
     Start,
 }
 
-/// What there is to remember of a service that scales by itself. Skipped if that was written otherwise since.
+/// An update of a service's autoscaling state. Skipped if that state has changed since `seen`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceScaling {
     pub service: ServiceId,
-    /// `Scaling::written`, as it was decided upon.
+    /// The value of `Scaling::written` on which the decision was based.
     pub seen: u64,
     pub peaks: Vec<Peak>,
-    /// Another number of tasks, and why.
+    /// The new number of replicas, and the reason.
     pub scale: Option<(u64, String)>,
 }
 
@@ -357,17 +358,20 @@ pub struct InitCluster {
     pub first_raft_id: u64,
 }
 
-/// Another level for the cluster. Refused if a node has changed since the leader asked the managers.
+/// A new format level for the cluster. Rejected if a node has changed since the leader queried the
+/// managers.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct RaiseLevel {
     pub level: Level,
-    /// The log index at which it asked.
+    /// The log index at which the leader queried them.
     pub seen: u64,
-    /// All nodes, as it knows them: managers of the level before have kept less of what they said.
+    /// The leader's descriptions of all nodes. Managers at the previous level have dropped the
+    /// fields that they did not know.
     pub nodes: Vec<(NodeId, NodeDescription)>,
 }
 
-/// The manager that a cluster goes on with; a node that it does not know yet is added.
+/// The manager with which a cluster continues after recovery. It is added if it is not a known
+/// node.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Recovery {
     pub node: AddNode,
@@ -384,7 +388,7 @@ pub struct AddNode {
     pub description: NodeDescription,
 }
 
-/// News of one node; what is `None` has not changed.
+/// An update about one node. Fields that are `None` have not changed.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct NodeObservation {
     pub node: NodeId,
@@ -393,10 +397,10 @@ pub struct NodeObservation {
     pub addr: Option<String>,
 }
 
-/// News of one task from the node that runs it.
+/// A task's status, as reported by the node that runs it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskReport {
-    /// Who says so; a report for another node's task is ignored.
+    /// The reporting node. A report about another node's task is ignored.
     pub node: NodeId,
     pub task: TaskId,
     pub state: TaskState,
@@ -406,7 +410,7 @@ pub struct TaskReport {
     pub container: Option<ContainerStatus>,
 }
 
-/// What a command did.
+/// The result of a command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reply {
     Done,
@@ -414,7 +418,7 @@ pub enum Reply {
     Written {
         version: u64,
     },
-    /// How many of a plan's changes were taken.
+    /// How many of a plan's changes were applied and skipped.
     Planned {
         taken: u64,
         skipped: u64,

@@ -1,4 +1,4 @@
-//! What a node finds wrong with its own machine, for its operator to know.
+//! Host problems that a node detects and reports to its operator.
 
 use std::fmt;
 
@@ -6,15 +6,15 @@ use serde::{Deserialize, Serialize};
 
 use crate::spec::Nanos;
 
-/// Empty while all is well.
+/// The problems of a node's host. Empty if there are none.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Condition {
     /// How far its clock is ahead of the leader's; negative where it is behind.
     pub clock_ahead: Option<Nanos>,
-    /// What a manager's log may soon have no room for.
+    /// Set if a manager is running out of disk space for its log.
     pub shortage: Option<Shortage>,
-    /// Files that lie beside what the keys in them open.
+    /// Key files that are stored next to the data that they protect.
     pub exposed_keys: Vec<String>,
     /// Lasting faults of its data path, including failed probes of other nodes.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -24,38 +24,40 @@ pub struct Condition {
 /// A file system that is nearly full.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Shortage {
-    /// The folder that it holds.
+    /// The directory on that file system.
     pub path: String,
     pub of: Scarce,
     pub free: u64,
     pub wanted: u64,
 }
 
-/// What there is too little of.
+/// The resource that is running out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Scarce {
     Bytes,
-    /// Files that it can hold beside those that it has.
+    /// Free inodes.
     Files,
 }
 
-/// What a file system has left.
+/// The free capacity of a file system.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Room {
     pub bytes: u64,
-    /// `None` where it does not count them.
+    /// Free inodes, or `None` if the file system does not count them.
     pub files: Option<u64>,
 }
 
-/// The least that a manager's log wants free. What grows is limited: a segment is closed at 16 MiB and goes once
-/// a snapshot holds what is in it. This leaves minutes for what managers write by themselves, and room to work in.
+/// Minimum free space for a manager's log. Growth is bounded: a segment is closed at 16 MiB and
+/// deleted once a snapshot covers it. This reserve covers several minutes of the managers' own
+/// writes, plus working space.
 const BYTES_MIN: u64 = 256 << 20;
-/// Segments and temporary files are a few.
+/// Minimum number of free inodes. Segments and temporary files need only a few.
 const FILES_MIN: u64 = 1_000;
 
 impl Shortage {
-    /// Whether the log in `path` may soon have no room. `snapshot_bytes` is the size of the newest snapshot, and
-    /// `before` what was found last: what is short stays so until there is an eighth more than is wanted.
+    /// Checks whether the log in `path` is running out of space. `snapshot_bytes` is the size of
+    /// the newest snapshot, and `before` is the previous result. A shortage persists until the free
+    /// space exceeds the requirement by an eighth.
     pub fn find(
         path: &str,
         room: Room,
@@ -68,7 +70,7 @@ impl Shortage {
         let judge = |of: Scarce, free: u64, wanted: u64| {
             let before = before.filter(|it| it.of == of);
             let enough = wanted + before.map_or(0, |_| wanted / 8);
-            // Each number that is told is written by all managers: a few are enough.
+            // Every reported change is written by all managers, so ignore small differences.
             let known =
                 before.filter(|it| it.wanted == wanted && it.free.abs_diff(free) < wanted / 8);
             let found = || Self {
@@ -155,7 +157,7 @@ mod tests {
         assert_eq!(find(100, None, 0, Some(&short)).unwrap().free, 100 * MIB);
         assert!(find(287, None, 0, Some(&short)).is_some());
         assert_eq!(find(288, None, 0, Some(&short)), None);
-        // Another shortage is no reason for this one.
+        // A shortage of inodes does not raise the threshold for bytes.
         let files = find(9_000, Some(1), 0, None).unwrap();
         assert_eq!(find(260, None, 0, Some(&files)), None);
     }

@@ -1,15 +1,15 @@
-//! What a container is called by its engine.
+//! Container IDs, as assigned by the engine.
 
 use std::fmt;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// Bytes of an id as engines make them.
+/// Length in bytes of an engine's container ID.
 const LENGTH: usize = 32;
 const DIGITS: &[u8; 16] = b"0123456789abcdef";
 
-/// An engine's id of a container. They are 64 hex digits; kept as the bytes that these stand for, a
-/// third of what the text takes up. What is written otherwise is kept as it is.
+/// An engine's container ID. The usual 64 hex digits are stored as bytes, which takes a third of
+/// the memory of the text. IDs in any other format are stored as text.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ContainerId(Kind);
 
@@ -34,7 +34,7 @@ impl ContainerId {
 }
 
 impl ContainerId {
-    /// Whether its text begins with `start`.
+    /// Returns whether the ID's text form starts with `start`.
     pub fn starts_with(&self, start: &str) -> bool {
         match &self.0 {
             Kind::Digest(bytes) => {
@@ -47,7 +47,7 @@ impl ContainerId {
     }
 }
 
-/// Capitals are none, or an id would not be written as it was read.
+/// Rejects upper-case digits, because the ID would not round-trip.
 const fn value(digit: u8) -> Option<u8> {
     match digit {
         b'0'..=b'9' => Some(digit - b'0'),

@@ -1,4 +1,4 @@
-//! What a task waits for that starts after another service, and who depends on whom.
+//! Dependencies between services: unmet conditions, the reverse index and cycle detection.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -17,14 +17,14 @@ pub struct Unmet {
     pub standing: Standing,
 }
 
-/// How far a service is that another waits for.
+/// The progress of a service that another one waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Standing {
     /// There is no such service yet.
     Missing,
-    /// An update of it goes on; updates that follow it wait for the end.
+    /// The service is being updated. Dependent updates wait until it has finished.
     Updating,
-    /// So many of so many tasks are as far as is asked.
+    /// `reached` of its `wanted` tasks meet the condition.
     Tasks { reached: u64, wanted: u64 },
 }
 
@@ -61,14 +61,15 @@ impl State {
         self.services.get(id).map(AsRef::as_ref)
     }
 
-    /// The services that depend on the one of that name.
+    /// Returns the services that depend on the service called `name`.
     pub fn dependents_of(&self, name: &str) -> impl Iterator<Item = ServiceId> + '_ {
         let first = (name.to_owned(), ServiceId::from_bits(0));
         let last = (name.to_owned(), ServiceId::from_bits(u128::MAX));
         self.dependents.range(first..=last).map(|(_, id)| *id)
     }
 
-    /// A circle that a spec would close, as names from the service back to itself.
+    /// Returns the dependency cycle that `spec` would create, as names from the service back to
+    /// itself.
     pub(super) fn dependency_circle(&self, spec: &ServiceSpec) -> Option<Vec<String>> {
         let mut seen = BTreeSet::new();
         let mut ways: Vec<Vec<String>> = vec![vec![spec.name.clone()]];
@@ -94,7 +95,7 @@ impl State {
         None
     }
 
-    /// Puts a service's dependencies into the index in place of its former ones.
+    /// Replaces the dependencies of `former` in the index with the service's current ones.
     pub(super) fn index_dependencies(&mut self, id: ServiceId, former: Option<&ServiceSpec>) {
         for name in former.into_iter().flat_map(named) {
             self.dependents.remove(&(name.to_owned(), id));

@@ -1,4 +1,5 @@
-//! What is not the same in two states. Costs what changed, however much there is.
+//! Differences between two states. The cost is proportional to the changes, not to the size of the
+//! state.
 
 use std::sync::Arc;
 
@@ -7,11 +8,11 @@ use imbl::ordmap::DiffItem;
 use super::files::Files;
 use super::{Config, FileSpec, LocalNetwork, Network, Node, Secret, Service, State, Table, Task};
 
-/// An object as it was and as it is, if it was there and is.
+/// An object's old and new value. Each is `None` if the object did not exist in that state.
 pub type Difference<'a, T> = (Option<&'a Arc<T>>, Option<&'a Arc<T>>);
 
-/// By id, each with what it was in `former`. A secret or config counts for as long as it is the newest of its
-/// name.
+/// The objects that changed since `former`, ordered by ID. Only the newest version of a secret or
+/// config is considered.
 impl State {
     pub fn changed_nodes<'a>(
         &'a self,
@@ -55,7 +56,7 @@ impl State {
         between_files(&former.configs, &self.configs)
     }
 
-    /// By service and id.
+    /// Returns the changed tasks, ordered by service and ID.
     pub fn changed_tasks<'a>(&'a self, former: &'a Self) -> Vec<Difference<'a, Task>> {
         self.tasks.changes(&former.tasks)
     }

@@ -1,5 +1,5 @@
-//! Secrets and configs. What is in one never changes: another payload is a new version, with an id
-//! of its own, which takes over the name.
+//! Secrets and configs. Their content is immutable: a new payload is a new version with its own ID,
+//! which takes over the name.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -24,13 +24,14 @@ pub trait FileSpec: Clone + Eq + fmt::Debug {
     const KIND: Kind;
     fn name(&self) -> &str;
     fn labels(&self) -> &Labels;
-    /// The same with the labels of `by`; `None` when that says something else as well.
+    /// Returns a copy with the labels of `by`, or `None` if `by` also changes anything else.
     fn relabelled(&self, by: Self) -> Option<Self>;
 }
 
 /// One version of a secret or config.
 ///
-/// With `Eq`, two `Arc`s of one file are equal without a look at it: states are compared all the time.
+/// It implements `Eq` so that two `Arc`s of the same file compare equal by pointer. States are
+/// compared very often.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(bound(
     serialize = "S: Serialize, S::Id: Serialize",
@@ -40,10 +41,10 @@ pub struct File<S: FileSpec> {
     pub id: S::Id,
     pub meta: Meta,
     pub spec: S,
-    /// From 1.
+    /// The version number, starting at 1.
     #[serde(default = "first")]
     pub number: u64,
-    /// There is a newer one. It stays for services that return to it, until none can.
+    /// Whether a newer version exists. This one is kept as long as a service can roll back to it.
     #[serde(default)]
     pub superseded: bool,
 }
@@ -56,8 +57,8 @@ const fn first() -> u64 {
 #[derive(Debug, Clone)]
 pub(super) struct Files<S: FileSpec> {
     pub(super) all: Table<S::Id, File<S>>,
-    /// Indexes: the newest version by name, and all others. Each change copies some names, which are shared
-    /// for that reason.
+    /// Indexes: the newest version by name, and all other versions. Names are reference-counted,
+    /// because every change clones some of them.
     pub(super) names: OrdMap<Arc<str>, S::Id>,
     pub(super) superseded: OrdSet<S::Id>,
 }
@@ -102,7 +103,7 @@ impl<S: FileSpec> Files<S> {
         older.chain(self.names.get(name)).copied().collect()
     }
 
-    /// Whether the indexes say what the table says.
+    /// Returns whether the indexes match the table.
     pub(super) fn is_indexed(&self) -> bool {
         let fresh: Self = self.all.values().cloned().collect();
         fresh.names == self.names && fresh.superseded == self.superseded

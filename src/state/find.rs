@@ -9,7 +9,7 @@ use crate::spec::engine_network::engine_name;
 use crate::spec::{NetworkId, ServiceId, TaskId};
 use std::sync::Arc;
 
-/// Why a text names no object.
+/// An error from looking up an object.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FindError {
     #[error("{kind} {text} not found")]
@@ -166,7 +166,8 @@ impl<S: FileSpec> Named for File<S> {
     }
 }
 
-/// An older version has its name no more: only its whole id finds it.
+/// Finds a secret or config. A superseded version has lost its name and is found only by its full
+/// ID.
 fn find_file<'a, S: FileSpec + 'a>(
     files: &'a Files<S>,
     text: &str,
@@ -181,7 +182,7 @@ fn find_file<'a, S: FileSpec + 'a>(
     }
 }
 
-/// The one object that `text` names: by whole id, then by name, then by a unique start of the id.
+/// Finds the object that `text` names: by full ID, then by name, then by a unique ID prefix.
 fn find<'a, T: Named + 'a, All: Iterator<Item = &'a Arc<T>>>(
     all: impl Fn() -> All,
     text: &str,

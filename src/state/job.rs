@@ -1,5 +1,5 @@
-//! What a job has done: its runs, and the times at which it did not run. Pure data and its rules;
-//! commands and the planner both change it by these.
+//! The state of a job: its runs and its skipped times. Both commands and the planner change it
+//! through these methods.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,24 +10,24 @@ use super::Task;
 use super::task::{Slot, TaskState};
 use crate::spec::{RequestId, Schedule, ServiceSpec, Timestamp};
 
-/// A job's memory. All of it is here, so that a new leader starts nothing twice.
+/// The complete state of a job. It is replicated, so that a new leader starts no run twice.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Job {
-    /// Counted up with each write: what was decided upon an older one is not taken.
+    /// Incremented with each write. A decision that was based on an older revision is rejected.
     pub revision: u64,
     /// The number of the newest run: Docker's `JobIteration`.
     pub iteration: u64,
     /// When that run started: Docker's `LastExecution`.
     pub last_started_at: Option<Timestamp>,
-    /// Times of the schedule up to here have had their run, or will have none.
+    /// All scheduled times up to this one have been either run or skipped.
     pub decided_until: Timestamp,
-    /// Oldest first, as many as are to be remembered.
+    /// The history, oldest first, up to the configured limit.
     pub records: Vec<Record>,
-    /// The newest request for a run: when it comes again, it is the same one.
+    /// The ID of the latest run request, used to detect a retry.
     pub last_request: Option<RequestId>,
 }
 
-/// One thing to remember.
+/// An entry in a job's history.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Record {
     Run(Run),
@@ -42,10 +42,10 @@ pub struct Run {
     pub started_at: Timestamp,
     /// The spec that its tasks run.
     pub spec_version: u64,
-    /// Of a job without a schedule: it goes on when there is more to do, be it for a node that
-    /// comes later or because the job was scaled.
+    /// Set for a job without a schedule. Such a run is reopened when there is more work, because a
+    /// node has joined or the job was scaled.
     pub standing: bool,
-    /// `None` while it goes on.
+    /// `None` while the run is active.
     pub end: Option<End>,
 }
 
@@ -54,7 +54,7 @@ pub struct Run {
 pub enum Cause {
     Created,
     Updated,
-    /// Its time came, which was then.
+    /// It was scheduled for this time.
     Due(Timestamp),
     Requested(RequestId),
 }
@@ -66,9 +66,9 @@ pub struct End {
     pub outcome: Outcome,
     /// Tasks that completed.
     pub completed: u64,
-    /// Slots that are given up: by the restart policy there is no further attempt.
+    /// Slots that failed and that the restart policy does not retry.
     pub failed: u64,
-    /// How one of them failed; empty when none did.
+    /// The error of one failed slot. Empty if none failed.
     pub err: String,
     pub exit_code: Option<i64>,
 }
@@ -78,11 +78,11 @@ pub struct End {
 pub enum Outcome {
     Completed,
     Failed,
-    /// Stopped, for a newer run took its place.
+    /// Stopped because a newer run replaced it.
     Replaced,
 }
 
-/// Times of the schedule that passed without a run, one after the other for the same reason.
+/// Consecutive scheduled times that were skipped for the same reason.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Omission {
     pub first: Timestamp,
@@ -91,19 +91,19 @@ pub struct Omission {
     pub why: Why,
 }
 
-/// Why a time passed without a run.
+/// The reason why a scheduled time was skipped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Why {
-    /// That run went on, and two are not to.
+    /// This run was still active, and concurrent runs are forbidden.
     Overlap { run: u64 },
-    /// As many runs as can be went on.
+    /// The maximum number of concurrent runs was reached.
     TooMany { runs: u64 },
-    /// No manager led until it was too late.
+    /// The cluster had no leader until it was too late.
     Missed,
 }
 
 impl Job {
-    /// The memory of a job that has just been made. Without a schedule it runs at once.
+    /// Returns the state of a newly created job. A job without a schedule runs immediately.
     pub(super) fn created(spec: &ServiceSpec, spec_version: u64, at: Timestamp) -> Option<Self> {
         spec.mode.is_job().then_some(())?;
         let mut job = Self {
@@ -124,7 +124,7 @@ impl Job {
         Some(job)
     }
 
-    /// The runs that are remembered, oldest first.
+    /// Returns the runs in the history, oldest first.
     pub fn runs(&self) -> impl DoubleEndedIterator<Item = &Run> {
         self.records.iter().filter_map(|record| match record {
             Record::Run(run) => Some(run),
@@ -132,7 +132,7 @@ impl Job {
         })
     }
 
-    /// The runs that go on, oldest first.
+    /// Returns the active runs, oldest first.
     pub fn live_runs(&self) -> impl DoubleEndedIterator<Item = &Run> {
         self.runs().filter(|run| run.end.is_none())
     }
@@ -141,17 +141,18 @@ impl Job {
         self.runs().find(|run| run.number == number)
     }
 
-    /// Whether a run goes on.
+    /// Returns whether a run is active.
     pub fn is_live(&self, number: u64) -> bool {
         self.run(number).is_some_and(|run| run.end.is_none())
     }
 
-    /// The run that begins again when there is more to do: the newest of a job without a schedule.
+    /// Returns the run that is reopened when there is more work: the newest run of a job without a
+    /// schedule.
     pub fn standing_run(&self) -> Option<&Run> {
         self.run(self.iteration).filter(|run| run.standing)
     }
 
-    /// Starts a run; its number.
+    /// Starts a run and returns its number.
     pub fn start(&mut self, cause: Cause, spec_version: u64, standing: bool, at: Timestamp) -> u64 {
         self.iteration += 1;
         self.last_started_at = Some(at);
@@ -169,7 +170,7 @@ impl Job {
         self.iteration
     }
 
-    /// Says how a run ended, or that it goes on again.
+    /// Records how a run ended, or reopens it if `end` is `None`.
     pub fn set_end(&mut self, number: u64, end: Option<End>) {
         for record in &mut self.records {
             if let Record::Run(run) = record
@@ -181,8 +182,8 @@ impl Job {
         }
     }
 
-    /// Ends all runs that go on, for a newer one takes their place. `completed` are the tasks that
-    /// each run has to show.
+    /// Ends all active runs as replaced. `completed` holds the number of completed tasks of each
+    /// run.
     pub fn replace_live_runs(&mut self, at: Timestamp, completed: &BTreeMap<u64, u64>) {
         for record in &mut self.records {
             if let Record::Run(run) = record {
@@ -192,7 +193,7 @@ impl Job {
         }
     }
 
-    /// No run is one that begins again any more.
+    /// Prevents all existing runs from being reopened.
     pub fn close_standing_runs(&mut self) {
         for record in &mut self.records {
             if let Record::Run(run) = record {
@@ -201,8 +202,7 @@ impl Job {
         }
     }
 
-    /// Remembers times that passed without a run; with those before, if they did for the same
-    /// reason.
+    /// Records skipped times. They are merged with the previous record if it has the same reason.
     pub fn omit(&mut self, first: Timestamp, last: Timestamp, count: u64, why: Why) {
         if let Some(Record::Omission(before)) = self.records.last_mut()
             && before.why == why
@@ -219,8 +219,8 @@ impl Job {
         }));
     }
 
-    /// Forgets the oldest records beyond a number; never the newest run, nor one that goes on,
-    /// which does not count.
+    /// Drops the oldest records beyond `keep`. The newest run is never dropped. Neither are active
+    /// runs, which do not count towards the limit.
     pub fn trim(&mut self, keep: u64) {
         let keep = usize::try_from(keep).unwrap_or(usize::MAX);
         let live = self.live_runs().count();

@@ -1,9 +1,9 @@
-//! What the managers of a cluster understand, as one number, so that those of two releases never go
-//! different ways.
+//! The cluster's format level, which keeps managers of different releases from diverging.
 //!
-//! Who replays an entry that it does not understand has another state than everybody else from then on. So
-//! the state has a level, and what needs a higher one is not proposed. The leader raises it as soon as all
-//! managers know the next one. It never sinks: by then it is what their disks are written in.
+//! A manager that replays an entry that it does not understand diverges from the others
+//! permanently. The state therefore has a level, and operations that need a higher one are not
+//! proposed. The leader raises the level as soon as all managers support the next one. It never
+//! decreases, because the managers' disks have been converted to it.
 
 use std::fmt;
 use std::num::ParseIntError;
@@ -19,24 +19,24 @@ use super::node::{Node, NodeDescription, NodeState};
 use super::rejected::Rejected;
 use crate::spec::{ClusterSpec, Role, ServiceSpec};
 
-/// A step of what managers understand. Each release that writes what the one before it cannot read, or
-/// reads otherwise, takes another.
+/// A format level. A release needs a new one if it writes anything that the previous release cannot
+/// read, or would interpret differently.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Level(u32);
 
 impl Level {
-    /// Of releases from before there were levels.
+    /// The level of releases that predate format levels.
     pub const FIRST: Self = Self(1);
-    /// Sealed disks and locked managers, roots that are replaced, certificates that are given up, join
-    /// tokens with an end, logins of the cluster, going on after a lost quorum, the audit trail, services that
-    /// scale by themselves, alerts, webhooks, and machines that go down in good order.
+    /// Encryption at rest and autolock, root rotation, certificate revocation, expiring join
+    /// tokens, cluster-wide registry credentials, quorum recovery, the audit log, autoscaling,
+    /// alerts, webhooks and graceful host shutdown.
     pub const SECOND: Self = Self(2);
     /// Subnets that avoid the hosts' networks, node-local networks, standalone containers on
     /// overlays, changing node addresses, access of tasks to their host, volume bindings and moves, and
     /// tasks that are kept when their node returns.
     pub const THIRD: Self = Self(3);
-    /// What this program understands.
+    /// The newest level that this build supports.
     pub const NEWEST: Self = Self::THIRD;
 
     pub const fn number(self) -> u32 {
@@ -64,10 +64,10 @@ impl FromStr for Level {
     }
 }
 
-/// Which swarmr a node runs, in its own words.
+/// The swarmr release that a node reports.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Release {
-    /// The newest that it understands.
+    /// The newest level that it supports.
     pub level: Level,
     pub version: String,
 }
@@ -81,7 +81,7 @@ impl Release {
     }
 }
 
-/// The cluster has gone on to what this program does not understand.
+/// The cluster's level is newer than this build supports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the cluster is at level {0}, and this swarmr understands none above {newest}: upgrade swarmr on this node",
@@ -90,7 +90,7 @@ impl Release {
 pub struct NotUnderstood(pub Level);
 
 impl NodeDescription {
-    /// The newest level that the node understands.
+    /// Returns the newest level that the node supports.
     pub fn level(&self) -> Level {
         let release = self.release.as_ref();
         release.map_or(Level::FIRST, |release| release.level)
@@ -98,13 +98,13 @@ impl NodeDescription {
 }
 
 impl State {
-    /// What all managers understand.
+    /// Returns the cluster's level, which all managers support.
     pub fn level(&self) -> Level {
         let cluster = self.cluster.as_ref();
         cluster.map_or(Level::FIRST, |cluster| cluster.level)
     }
 
-    /// Whether this program understands what is in it.
+    /// Checks that this build supports the state's level.
     pub fn check_level(&self) -> Result<(), NotUnderstood> {
         match self.level() {
             level if level > Level::NEWEST => Err(NotUnderstood(level)),
@@ -112,15 +112,15 @@ impl State {
         }
     }
 
-    /// Those that decide, and those that are about to.
+    /// Returns the nodes that have the manager role or are Raft members.
     pub fn managers(&self) -> impl Iterator<Item = &Arc<Node>> {
         self.nodes()
             .filter(|node| node.is_manager() || node.member.is_some())
     }
 
-    /// What the level can rise to now.
+    /// Returns the level to which the cluster can be raised now, if any.
     pub fn next_level(&self) -> Option<Level> {
-        // Asked upon every change.
+        // Return early, because this is called on every state change.
         if self.level() >= Level::NEWEST {
             return None;
         }
@@ -131,7 +131,8 @@ impl State {
             .then_some(known)
     }
 
-    /// Refuses what not all managers would do alike, and managers that would not do as the others.
+    /// Rejects operations that need a higher level, and new managers that do not support the
+    /// current one.
     pub fn permits(&self, op: &Op) -> Result<(), Rejected> {
         let (needs, level) = (op.needs(), self.level());
         if needs > level {
@@ -162,7 +163,7 @@ impl State {
         }
     }
 
-    /// What keeps the cluster below a level, and what helps.
+    /// Describes what keeps the cluster below `needs`, and how to fix it.
     fn why_below(&self, needs: Level) -> String {
         let named = |is_meant: fn(&Node, Level) -> bool| {
             let managers = self.managers().filter(|node| is_meant(node, needs));
@@ -200,8 +201,8 @@ fn needs_of(spec: &ServiceSpec) -> Level {
 }
 
 impl Op {
-    /// Since which level all managers do the same with it. Here and below nothing is left to a rest: whoever
-    /// adds an operation has to say it.
+    /// Returns the lowest level at which all managers apply this operation identically. The matches
+    /// here and below have no wildcard arm, so that every new operation must be classified.
     pub fn needs(&self) -> Level {
         match self {
             Self::UpdateCluster { spec, .. } | Self::ChangeRoot { spec, .. }
@@ -248,7 +249,7 @@ impl Op {
             | Self::RemoveClient { .. }
             | Self::Rebalance { .. }
             | Self::Report(_)
-            // Proposed when all managers have said that they know it.
+            // Proposed only after all managers have confirmed that they support it.
             | Self::RaiseLevel(_) => Level::FIRST,
             Self::Recover(_)
             | Self::FormerManagerTold { .. }
@@ -278,7 +279,7 @@ impl Op {
 }
 
 impl Change {
-    /// As [`Op::needs`]. The planner makes none that the state's level does not have.
+    /// Like [`Op::needs`]. The planner emits no change that exceeds the state's level.
     const fn needs(&self) -> Level {
         match self {
             Self::CreateTask(_)

@@ -1,7 +1,8 @@
-//! Logins at registries, kept with the services whose images lie there.
+//! Registry credentials that are stored with a service.
 //!
-//! Docker keeps one in each spec. Here a service has the newest for each registry: so a rollback finds
-//! the one that it needs, and a new one is used from then on without any task being replaced.
+//! Docker stores credentials in each spec. Here a service keeps the newest for each registry, so a
+//! rollback finds the ones that it needs, and new credentials take effect without replacing any
+//! task.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,19 +14,19 @@ use super::{Service, State};
 use crate::spec::secret::SecretPayload;
 use crate::spec::{ServiceId, ServiceSpec, image};
 
-/// What a client sends with a service.
+/// The credentials that a client sends with a service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Login {
-    /// Its host, with the port where one is named.
+    /// The registry's host, with its port if one is given.
     pub registry: String,
     /// Docker's `AuthConfig`, as JSON.
     pub auth: SecretPayload,
 }
 
-/// By registry.
+/// Credentials by registry.
 pub type Logins = BTreeMap<String, SecretPayload>;
 
-/// The registries of a spec's images: that of its tasks, and those of what runs before them.
+/// Returns the registries of a spec's images, including those of its init containers.
 pub fn registries(spec: &ServiceSpec) -> BTreeSet<&str> {
     let inits = spec.swarmr.iter().flat_map(|it| &it.init_containers);
     let images = inits.map(|init| init.image.as_str());
@@ -36,8 +37,8 @@ pub fn registries(spec: &ServiceSpec) -> BTreeSet<&str> {
 }
 
 impl State {
-    /// After a service was written: keeps the login that came with it, and none that no spec of it can
-    /// need.
+    /// Stores the credentials that came with a service write, and drops those that none of the
+    /// service's specs needs.
     pub(super) fn keeping_login(
         &mut self,
         applied: Result<Reply, Rejected>,

@@ -1,5 +1,4 @@
-//! The list of the cluster's nodes as every node is told it: small, for there is one in each
-//! assignment.
+//! The cluster's member list. It is encoded compactly, because every assignment includes it.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -9,15 +8,15 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::Node;
 use crate::spec::NodeId;
 
-/// A node and where it is dialled, when that is an address.
+/// A node and its advertised address, if that is an IP address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ClusterMember {
     pub node: NodeId,
     pub addr: Option<SocketAddr>,
 }
 
-/// Every node that has not left, in the order of their ids. Written as bytes, 23 for a node with an
-/// IPv4 address: 5,000 of them are 115 kB.
+/// All nodes that have not left, ordered by ID. A node with an IPv4 address is encoded in 23 bytes,
+/// so 5,000 nodes take 115 kB.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ClusterMembers(pub Vec<ClusterMember>);
 

@@ -1,8 +1,8 @@
 //! The replicated objects and the one function that changes them. Layer: pure.
 //!
-//! `State` is what every manager holds: built by `State::apply` from the log's commands, one
-//! after the other, the same on all of them. Readers, the planner and snapshots work from cheap
-//! clones (the tables are persistent maps that share structure), so nobody ever locks it.
+//! Every manager builds an identical `State` by passing the log's commands to `State::apply` in
+//! order. The tables are persistent maps that share structure, so readers, the planner and
+//! snapshots work on cheap clones and take no locks.
 
 pub mod alert;
 mod allocate;
@@ -99,7 +99,7 @@ pub use trail::Trail;
 pub use usage::Usage;
 pub use webhook::Webhook;
 
-/// A table of the state: a clone costs nothing and shares everything.
+/// A table of the state. Clones are cheap and share their contents.
 pub type Table<K, V> = OrdMap<K, Arc<V>>;
 
 /// Everything the managers agree on, as of one log entry.
@@ -107,13 +107,12 @@ pub type Table<K, V> = OrdMap<K, Arc<V>>;
 pub struct State {
     /// The log index of the last command applied.
     index: u64,
-    /// The time of the last command that was not refused, or that left a record.
+    /// The time of the last command that was accepted or left an audit record.
     clock: Timestamp,
     cluster: Option<Arc<Cluster>>,
     nodes: Table<NodeId, Node>,
     services: Table<ServiceId, Service>,
-    /// Services that were removed and still have tasks: how those are to be stopped is in their
-    /// specs.
+    /// Removed services that still have tasks. Their specs define how those tasks are stopped.
     departed: Table<ServiceId, Service>,
     tasks: Tasks,
     networks: Table<NetworkId, Network>,
@@ -123,31 +122,31 @@ pub struct State {
     secrets: Files<SecretSpec>,
     configs: Files<ConfigSpec>,
     clients: Table<ClientId, Client>,
-    /// By their names.
+    /// Keyed by name.
     registries: Table<String, Registry>,
     alerts: Table<AlertKey, Alert>,
-    /// By their names.
+    /// Keyed by name.
     webhooks: Table<String, Webhook>,
-    /// By their names.
+    /// Keyed by name.
     volumes: Table<String, Volume>,
     volume_moves: Table<u64, VolumeMove>,
     backed_up_at: Option<Timestamp>,
     trail: Trail,
-    /// Indexes: rebuilt from the tables above, never stored.
-    /// Nodes that are drained.
+    /// Nodes that are drained. This and the following fields are indexes, which are rebuilt from
+    /// the tables above and never stored.
     drained: OrdSet<NodeId>,
     /// Nodes that are down or unreachable.
     down: OrdSet<NodeId>,
     /// Nodes that cannot install some network.
     blocked: OrdSet<NodeId>,
-    /// Services with rules that keep others away from their tasks.
+    /// Services with anti-affinity rules.
     keeping_apart: OrdSet<ServiceId>,
-    /// Services whose tasks are to be near to others'.
+    /// Services with affinity rules.
     keeping_near: OrdSet<ServiceId>,
     service_names: OrdMap<String, ServiceId>,
-    /// Services whose tasks are to be even over the nodes.
+    /// Services whose tasks are to be rebalanced across the nodes.
     balanced: OrdSet<ServiceId>,
-    /// Who depends on a service of that name.
+    /// Pairs of a service name and a service that depends on it.
     dependents: OrdSet<(String, ServiceId)>,
     network_names: OrdMap<String, NetworkId>,
     /// The nodes that list a volume of each name, and whether it is network storage there.
@@ -161,24 +160,25 @@ impl State {
         self.index
     }
 
-    /// The time of the last command that was not refused, or that left a record. Commands are later than each other by a
-    /// nanosecond at least, so that times of the state also tell the order.
+    /// Returns the time of the last command that was accepted or left an audit record. Each command
+    /// is at least a nanosecond later than the previous one, so timestamps in the state also define
+    /// an order.
     pub const fn clock(&self) -> Timestamp {
         self.clock
     }
 
-    /// The cluster, once `init` has made it.
+    /// Returns the cluster, once `init` has created it.
     pub fn cluster(&self) -> Option<&Arc<Cluster>> {
         self.cluster.as_ref()
     }
 
-    /// Paths of nodes that operators may mount.
+    /// Returns the host paths that operators may mount.
     pub fn operator_mounts(&self) -> &[String] {
         let cluster = self.cluster.as_ref();
         cluster.map_or(&[], |cluster| cluster.spec.operator_mounts())
     }
 
-    /// How the cluster chooses its managers, if it does so itself.
+    /// Returns the autopilot settings, if managers are chosen automatically.
     pub fn autopilot(&self) -> Option<&Autopilot> {
         self.cluster.as_ref()?.spec.autopilot()
     }
@@ -214,24 +214,24 @@ impl State {
         self.tasks.len()
     }
 
-    /// The tasks of one service, ended ones included.
+    /// Returns the tasks of a service, including finished ones.
     pub fn tasks_of(&self, service: ServiceId) -> impl Iterator<Item = &Arc<Task>> {
         self.tasks.of(service)
     }
 
-    /// The tasks that were given to one node, ended ones included.
+    /// Returns the tasks assigned to a node, including finished ones.
     pub fn tasks_on(&self, node: NodeId) -> impl Iterator<Item = &Arc<Task>> {
         self.tasks.on(node)
     }
 
-    /// Tasks that no node has been chosen for.
+    /// Returns the tasks that wait for a node.
     pub fn unassigned(&self) -> impl Iterator<Item = &Arc<Task>> {
         self.services_waiting_for_nodes()
             .flat_map(|service| self.tasks_of(service))
             .filter(|task| task.is_unplaced())
     }
 
-    /// The services that have such tasks, each once.
+    /// Returns the services with tasks that wait for a node, each once.
     pub fn services_waiting_for_nodes(&self) -> impl Iterator<Item = ServiceId> {
         self.tasks.services_waiting()
     }
@@ -249,12 +249,12 @@ impl State {
             .collect()
     }
 
-    /// Whether tasks stay on a node: it is neither drained nor down.
+    /// Returns whether a node is neither drained nor down, so that its tasks stay.
     pub fn is_steady(&self, node: NodeId) -> bool {
         !self.drained.contains(&node) && !self.down.contains(&node)
     }
 
-    /// Services that wait for a node and may be waiting for a neighbour there.
+    /// Returns the services with affinity rules that have tasks waiting for a node.
     pub fn services_waiting_for_neighbours(&self) -> impl Iterator<Item = ServiceId> {
         let some = !self.keeping_near.is_empty();
         let waiting = some.then(|| self.services_waiting_for_nodes());
@@ -262,14 +262,14 @@ impl State {
         waiting.filter(|service| self.keeping_near.contains(service))
     }
 
-    /// Services with rules that keep others away from their tasks.
+    /// Returns the services with anti-affinity rules.
     pub fn services_keeping_apart(&self) -> impl Iterator<Item = &Service> {
         self.keeping_apart
             .iter()
             .filter_map(|id| self.services.get(id).map(|service| service.as_ref()))
     }
 
-    /// What tasks take up of a node.
+    /// Returns the resources that tasks occupy on a node.
     pub fn usage(&self, node: NodeId) -> &Usage {
         self.tasks.usage(node)
     }
@@ -320,22 +320,22 @@ impl State {
         self.secrets.newest()
     }
 
-    /// A client from elsewhere, if it is still to be answered.
+    /// Returns a remote client, unless it has been revoked.
     pub fn client(&self, id: ClientId) -> Option<&Arc<Client>> {
         self.clients.get(&id)
     }
 
-    /// All clients from elsewhere, by id.
+    /// Returns all remote clients, ordered by ID.
     pub fn clients(&self) -> impl Iterator<Item = &Arc<Client>> {
         self.clients.values()
     }
 
-    /// Registries that the cluster has a login for, by name.
+    /// Returns the registries for which the cluster has credentials, ordered by name.
     pub fn registries(&self) -> impl Iterator<Item = &Arc<Registry>> {
         self.registries.values()
     }
 
-    /// Who is told of what happens, by name.
+    /// Returns all webhooks, ordered by name.
     pub fn webhooks(&self) -> impl Iterator<Item = &Arc<Webhook>> {
         self.webhooks.values()
     }
@@ -344,12 +344,12 @@ impl State {
         self.webhooks.get(name)
     }
 
-    /// What was asked for lately, by whom, and how it ended.
+    /// Returns the recent records of the audit log.
     pub const fn trail(&self) -> &Trail {
         &self.trail
     }
 
-    /// What changed lately, for whoever looks only at what changed.
+    /// Returns the index of recent changes, for incremental consumers.
     pub const fn touched(&self) -> &Touched {
         &self.touched
     }

@@ -1,4 +1,4 @@
-//! A node: what its operator wants of it, what it says of itself, and whether it answers.
+//! Nodes: the operator's spec, the node's own description and its liveness.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -21,7 +21,7 @@ use crate::spec::nullable::is_default;
 use crate::spec::service::Labels;
 use crate::spec::{Availability, Nanos, NetworkId, NodeId, NodeSpec, Role, ServiceSpec, Timestamp};
 
-/// Servers with much memory take minutes before they load a kernel.
+/// How long a reboot may take. Servers with a lot of memory need minutes before they load a kernel.
 const RESTARTED_WITHIN: Nanos = Nanos::from_secs(10 * 60);
 
 /// One node.
@@ -39,18 +39,18 @@ pub struct Node {
     pub addr: String,
     /// Where other nodes send its overlay traffic.
     pub data_path_addr: Ipv4Addr,
-    /// Its own inside the encrypted tunnels; nobody else has it.
+    /// Its unique address inside the encrypted tunnels.
     #[serde(default = "nowhere")]
     pub tunnel_addr: Ipv4Addr,
-    /// Its place in the Raft group; only managers have one.
+    /// Its Raft membership. Only managers have one.
     pub member: Option<RaftMember>,
-    /// When what is left on it is stopped, while it is drained; `None` waits for as long as it takes.
+    /// When the remaining tasks of a drain are stopped. `None` waits indefinitely.
     #[serde(default)]
     pub drain_deadline: Option<Timestamp>,
-    /// When its operator last said anything else about whether it takes tasks.
+    /// When its availability last changed.
     #[serde(default)]
     pub availability_since: Timestamp,
-    /// What it has last said of an end of its machine; see [`Node::goes_down`].
+    /// The last host shutdown that it reported; see [`Node::goes_down`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shutdown: Option<Shutdown>,
     /// The networks that it cannot run tasks on. Derived from the descriptions of all nodes.
@@ -58,17 +58,17 @@ pub struct Node {
     pub blocked_networks: BTreeMap<NetworkId, BlockedNetwork>,
 }
 
-/// A machine that is shut down or restarted in good order.
+/// A graceful shutdown or reboot of a host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Shutdown {
-    /// Which start of the node's daemon said so: by the next one the machine is back.
+    /// The daemon start that reported the shutdown. A different start shows that the host is back.
     pub start: u64,
-    /// When what is left on the node is stopped.
+    /// When the node's remaining tasks are stopped.
     pub deadline: Timestamp,
 }
 
 impl Node {
-    /// Versions of it whose readers have seen its spec.
+    /// Returns the range of versions that have the current spec, and so are accepted in an update.
     pub fn current_versions(&self) -> RangeInclusive<u64> {
         let current = self.meta.version;
         match self.spec_written {
@@ -77,14 +77,14 @@ impl Node {
         }
     }
 
-    /// Whether new tasks may be put on it.
+    /// Returns whether the node accepts new tasks.
     pub fn takes_tasks(&self) -> bool {
         self.status.state == NodeState::Ready
             && self.spec.availability == Availability::Active
             && !self.goes_down()
     }
 
-    /// What constraints speak of.
+    /// Returns the attributes that constraints refer to.
     pub fn facts(&self) -> NodeFacts<'_> {
         NodeFacts {
             id: self.id,
@@ -109,38 +109,39 @@ impl Node {
         [self.ip(), self.data_path_addr.into()]
     }
 
-    /// Since when it takes tasks, where it does.
+    /// Returns since when the node has accepted tasks. Meaningful only if it does.
     pub fn takes_tasks_since(&self) -> Timestamp {
         self.status.since.max(self.availability_since)
     }
 
-    /// Whether tasks on it may go on, if only until they have moved.
+    /// Returns whether its tasks may keep running, at least until they have moved.
     pub fn keeps_tasks(&self, now: Timestamp) -> bool {
         !self.is_down() && (!self.is_drained() || self.is_draining(now))
     }
 
-    /// Whether no tasks are to stay on it: its operator wants none there, or its machine goes down.
+    /// Returns whether all tasks must leave, because the node is set to drain or its host is
+    /// shutting down.
     pub fn is_drained(&self) -> bool {
         self.spec.availability == Availability::Drain || self.goes_down()
     }
 
-    /// When what is left on it is stopped, while it is drained; `None` waits for as long as it takes.
+    /// Returns when the remaining tasks of a drain are stopped. `None` waits indefinitely.
     pub fn drained_by(&self) -> Option<Timestamp> {
         let shutdown = self.last_shutdown().map(|it| it.deadline);
         self.drain_deadline.into_iter().chain(shutdown).min()
     }
 
-    /// Whether its machine is being shut down: its tasks go elsewhere first.
+    /// Returns whether its host is shutting down, which first moves its tasks away.
     pub fn goes_down(&self) -> bool {
         !self.is_down() && self.last_shutdown().is_some()
     }
 
-    /// Whether it is down because its machine was shut down.
+    /// Returns whether the node is down because its host was shut down.
     pub fn was_shut_down(&self) -> bool {
         self.is_down() && self.last_shutdown().is_some() && !self.status.has_left()
     }
 
-    /// Whether it is away on purpose, and not for longer than a machine takes to restart.
+    /// Returns whether the host was shut down deliberately, and could still be rebooting.
     pub fn is_expected_back(&self, now: Timestamp) -> bool {
         let back_by = self
             .last_shutdown()
@@ -148,13 +149,13 @@ impl Node {
         !self.status.has_left() && back_by.is_some_and(|by| by > now)
     }
 
-    /// `None` once its machine is back.
+    /// Returns the current shutdown, or `None` once the host is back.
     fn last_shutdown(&self) -> Option<Shutdown> {
         self.shutdown
             .filter(|shutdown| shutdown.start == self.description.start)
     }
 
-    /// Why it is in its state; empty when there is nothing to say.
+    /// Returns the reason for the node's state, which may be empty.
     pub fn reason(&self) -> &str {
         match (self.goes_down(), self.was_shut_down()) {
             (true, _) => "its machine is being shut down",
@@ -163,7 +164,7 @@ impl Node {
         }
     }
 
-    /// Whether tasks on it are to move elsewhere, each in its turn.
+    /// Returns whether the node's tasks are being moved away in turn.
     pub fn is_draining(&self, now: Timestamp) -> bool {
         !self.is_down()
             && self.is_drained()
@@ -190,7 +191,7 @@ impl Node {
         self.status.silent_since.unwrap_or(self.status.since)
     }
 
-    /// The first of a spec's constraints that it does not meet.
+    /// Returns the first of a spec's constraints that the node does not satisfy.
     pub fn unmet_constraint<'a>(&self, spec: &'a ServiceSpec) -> Option<&'a str> {
         let facts = self.facts();
         let mut constraints = spec.task_template.constraints().iter().map(String::as_str);
@@ -212,14 +213,14 @@ impl Node {
     }
 }
 
-/// A manager's place in the Raft group.
+/// A manager's membership in the Raft group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RaftMember {
     /// Never used again, even by the same node.
     pub raft_id: u64,
 }
 
-/// What a node says of itself.
+/// The description that a node reports about itself.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct NodeDescription {
     pub hostname: String,
@@ -233,22 +234,22 @@ pub struct NodeDescription {
     pub engine_labels: Labels,
     /// Kind and name: `("Network", "bridge")`.
     pub plugins: Vec<(String, String)>,
-    /// What it has that nobody else knows the meaning of.
+    /// The opaque resources that it advertises.
     #[serde(default)]
     pub generic_resources: Vec<GenericResource>,
     #[serde(default)]
     pub devices: Vec<Device>,
-    /// Its end of the encrypted tunnels; `None` until it has told.
+    /// Its endpoint of the encrypted tunnels. `None` until it has been reported.
     #[serde(default)]
     pub tunnel: Option<TunnelEnd>,
-    /// `None` until it has told.
+    /// `None` until it has been reported.
     #[serde(default)]
     pub certificate: Option<NodeCertificate>,
-    /// `None` on releases that say nothing of it.
+    /// `None` for releases that do not report it.
     #[serde(default)]
     pub release: Option<Release>,
-    /// Drawn when its daemon started, so that two machines with one disk are told apart. 0 where an older
-    /// swarmr runs.
+    /// A random number generated at each daemon start, which distinguishes hosts with a cloned
+    /// disk. 0 for older releases.
     #[serde(default)]
     pub start: u64,
     #[serde(default)]
@@ -264,13 +265,13 @@ pub struct NodeDescription {
     pub volumes: Option<Vec<NodeVolume>>,
 }
 
-/// Of a node from before there were tunnels.
+/// The default tunnel address of nodes that were stored before tunnels existed.
 const fn nowhere() -> Ipv4Addr {
     Ipv4Addr::UNSPECIFIED
 }
 
 impl NodeDescription {
-    /// How many it has of a generic resource that is counted.
+    /// Returns the node's total amount of a counted generic resource.
     pub fn count_of(&self, kind: &str) -> i64 {
         let counts = self
             .generic_resources
@@ -283,14 +284,14 @@ impl NodeDescription {
     }
 }
 
-/// Whether a node answers.
+/// The liveness of a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeStatus {
     pub state: NodeState,
-    /// Why it is in that state; empty when there is nothing to say.
+    /// The reason for the state. May be empty.
     pub message: String,
     pub since: Timestamp,
-    /// It is down for so long that it has stopped the tasks of strict services by itself.
+    /// Whether it has been down long enough to have stopped its strict tasks itself.
     #[serde(default)]
     pub fenced: bool,
     /// When a node that is down was last heard from, if the leader recorded that.
@@ -299,8 +300,8 @@ pub struct NodeStatus {
 }
 
 impl NodeStatus {
-    /// The message of a node that went of its own accord. Its id does not come back: who joins
-    /// again gets another one.
+    /// The message of a node that left the cluster. Its ID is never reused: a host that joins again
+    /// gets a new one.
     pub const LEFT: &'static str = "the node left";
     /// The message of a node in the state `Unknown` whose host responds although its daemon does not.
     pub const UNREACHABLE: &'static str =
@@ -317,6 +318,6 @@ pub enum NodeState {
     /// It has not connected yet, or its daemon does not respond on a live host.
     Unknown,
     Ready,
-    /// Silent for too long; its tasks are replaced.
+    /// It has been unresponsive for too long, and its tasks are replaced.
     Down,
 }

@@ -1,14 +1,14 @@
-//! What all replicated objects have in common.
+//! Metadata that all replicated objects share.
 
 use serde::{Deserialize, Serialize};
 
 use crate::spec::Timestamp;
 
-/// When an object was made and last written.
+/// An object's version, and the times of its creation and last update.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Meta {
-    /// The log index of the last write: what Docker calls `Version.Index`. A client that updates
-    /// must name it.
+    /// The log index of the last write, which Docker calls `Version.Index`. A client must send it
+    /// with an update.
     pub version: u64,
     pub created_at: Timestamp,
     pub updated_at: Timestamp,

@@ -1,31 +1,33 @@
-//! Where a change comes from: who asked for it, and what they call it.
+//! The origin of a change: the client that requested it, and its operation ID.
 
 use serde::{Deserialize, Serialize};
 
 use super::level::Level;
 use crate::spec::{NodeId, OperationId};
 
-/// One request of a client to a manager. What managers do by themselves has none.
+/// A client's request to a manager. Internal operations have no origin.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Origin {
     pub operation: OperationId,
-    /// Of the request, where its client chose the key, for the same key may come with another one; else 0.
+    /// A digest of the request if the client chose the key, to detect reuse of that key for a
+    /// different request. Otherwise 0.
     pub digest: u64,
-    /// The name of a client's certificate, `uid:0` for who came by a manager's own socket, or
-    /// `token:worker` for a node that joins.
+    /// The name in the client's certificate, `uid:0` for a client of the manager's Unix socket, or
+    /// `token:worker` for a joining node.
     pub by: String,
     /// An address, or `socket`.
     pub from: String,
-    /// Which manager was asked.
+    /// The manager that received the request.
     pub manager: NodeId,
 }
 
 impl Origin {
-    /// Managers of an older release would keep no record, and not know the same request again.
+    /// The level from which commands carry an origin. Older managers would neither record it nor
+    /// detect retries.
     pub const LEVEL: Level = Level::SECOND;
 }
 
-/// A request that was refused for its client's role, and so changed nothing.
+/// A request that the client's role denied, and that therefore changed nothing.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Refusal {
     pub origin: Origin,

@@ -1,16 +1,17 @@
-//! Values that nearly always are what they are by default.
+//! Compact storage for values that almost always equal their default.
 
 use std::fmt;
 use std::ops::{Deref, DerefMut};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// What a value is for nearly all that have it.
+/// A type with a shared static instance of its default value.
 pub trait Usual: Default + PartialEq + 'static {
     const USUAL: &'static Self;
 }
 
-/// A value that takes up one word while it is the usual one, and reads as any other.
+/// A value that occupies one word while it equals the default, and is boxed otherwise. It
+/// dereferences to `T`.
 #[derive(Clone)]
 pub struct Rare<T>(Option<Box<T>>);
 

@@ -1,4 +1,4 @@
-//! One record of the audit trail, and the chain that they are.
+//! Audit log records and their hash chain.
 
 use std::borrow::Cow;
 
@@ -8,26 +8,28 @@ use sha2::{Digest as _, Sha256};
 use super::Rejected;
 use crate::spec::{Digest, NodeId, OperationId, Timestamp};
 
-/// A change that somebody asked for, and how it ended. Hashes are made of its JSON: a field that is added
-/// later must be left out of that where it says nothing. The words of an action, and texts that `apply` puts
-/// into a refusal, are part of it: other ones need a level.
+/// A requested change and its outcome.
+///
+/// The record's JSON is hashed, so a field that is added later must be omitted when it is empty.
+/// The action names and the texts that `apply` puts into rejections are hashed too, so changing
+/// them needs a new level.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Record {
-    /// From 1 on, without gaps.
+    /// The sequence number, starting at 1, without gaps.
     pub number: u64,
     pub at: Timestamp,
     pub operation: OperationId,
     pub by: String,
     pub from: String,
     pub manager: NodeId,
-    /// In the words of the command line: `service update`.
+    /// The action as a CLI command, such as `service update`.
     pub action: Cow<'static, str>,
     #[serde(rename = "ID", default, skip_serializing_if = "String::is_empty")]
     pub object: String,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub name: String,
-    /// Of the object, after the change.
+    /// The object's version after the change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<u64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -35,13 +37,13 @@ pub struct Record {
 }
 
 impl Record {
-    /// What hashes are made of, and what is written down.
+    /// Returns the JSON that is hashed and written to disk.
     pub fn json(&self) -> String {
         serde_json::to_string(self).unwrap_or_default()
     }
 }
 
-/// A place in the chain: a record's number, and the hash that stands for it and all before it.
+/// A position in the chain: a record's number, and the hash that covers it and all earlier records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Link {
     pub number: u64,
@@ -55,8 +57,8 @@ impl Link {
         hash: Digest::from_bytes([0; 32]),
     };
 
-    /// The place of the record that follows, by its JSON. Whoever has the lines can do it without us:
-    /// SHA-256 over the former hash in hex, a space, and the JSON.
+    /// Returns the link of the next record, given its JSON. The hash is SHA-256 over the previous
+    /// hash in hex, a space and the JSON, so it can be verified without swarmr.
     #[must_use]
     pub fn next(&self, json: &str) -> Self {
         let hash = Sha256::new()
@@ -65,7 +67,7 @@ impl Link {
             .chain_update(json)
             .finalize();
         Self {
-            // What lies on a disk may have any number.
+            // A number that was read from disk can have any value.
             number: self.number.saturating_add(1),
             hash: Digest::from_bytes(hash.into()),
         }
@@ -83,7 +85,7 @@ mod tests {
     use super::*;
     use crate::state::rejected::Kind;
 
-    /// Managers of two versions must come to the same hashes.
+    /// Managers of different versions must compute the same hashes.
     #[test]
     fn a_record_is_written_as_it_always_was() {
         let mut record = Record {

@@ -1,4 +1,4 @@
-//! Who the cluster is at registries, where a service brought no login of its own.
+//! Cluster-wide registry credentials, used for services that have none of their own.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,7 +8,7 @@ use crate::spec::secret::SecretPayload;
 /// One registry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Registry {
-    /// Its host, with the port where one is named.
+    /// The registry's host, with its port if one is given.
     pub name: String,
     pub meta: Meta,
     pub credential: Credential,
@@ -22,6 +22,6 @@ pub enum Credential {
         /// Docker's `AuthConfig`, as JSON.
         auth: SecretPayload,
     },
-    /// The node that pulls asks its own `docker-credential-NAME`, for passwords that do not last.
+    /// The pulling node runs its own `docker-credential-NAME`. This suits short-lived passwords.
     Helper(String),
 }

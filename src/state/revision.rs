@@ -1,4 +1,4 @@
-//! What a service has been: its specs, one after the other.
+//! The history of a service's specs.
 
 use std::fmt;
 use std::sync::Arc;
@@ -8,30 +8,30 @@ use serde::{Deserialize, Serialize};
 use super::Service;
 use crate::spec::{ServiceSpec, Timestamp};
 
-/// One of a service's specs. A change of scale alone makes none: whoever returns to a revision
-/// wants its image and settings, and as many tasks as there are now.
+/// One spec in a service's history. Scaling alone creates no revision, because a rollback should
+/// restore the image and settings but keep the current number of replicas.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Revision {
-    /// From 1; never given twice.
+    /// Starts at 1 and is never reused.
     pub number: u64,
     pub at: Timestamp,
     pub cause: RevisionCause,
     pub spec: Arc<ServiceSpec>,
-    /// What its tasks carry: who returns to it finds those that were never replaced.
+    /// The spec version of its tasks, so that a rollback recognizes tasks that were never replaced.
     pub spec_version: u64,
 }
 
-/// How a revision came to be.
+/// The reason why a revision was created.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RevisionCause {
     Created,
     Updated,
-    /// Somebody asked to return to what that revision was.
+    /// A user rolled back to revision `to`.
     RolledBack {
         to: Option<u64>,
     },
-    /// The update failed.
+    /// A failed update was rolled back automatically.
     RolledBackByItself {
         to: Option<u64>,
     },
@@ -51,7 +51,7 @@ impl fmt::Display for RevisionCause {
 }
 
 impl Service {
-    /// The number of the spec that it has now; 0 for a service that is older than revisions.
+    /// Returns the number of the current revision, or 0 for a service that predates revisions.
     pub fn revision(&self) -> u64 {
         self.revisions.last().map_or(0, |newest| newest.number)
     }
@@ -62,7 +62,7 @@ impl Service {
             .find(|revision| revision.number == number)
     }
 
-    /// Whether returning to that revision is what made the present one.
+    /// Returns whether the current revision was created by a rollback to revision `number`.
     pub(super) fn has_returned_to(&self, number: u64) -> bool {
         let to = Some(number);
         self.revisions
@@ -70,7 +70,7 @@ impl Service {
             .is_some_and(|newest| newest.cause == RevisionCause::RolledBack { to })
     }
 
-    /// The newest revision before the present one that had this spec.
+    /// Returns the newest revision with this spec version.
     pub(super) fn revision_of(&self, version: u64) -> Option<u64> {
         self.revisions
             .iter()
@@ -79,14 +79,14 @@ impl Service {
             .map(|revision| revision.number)
     }
 
-    /// A service of a version that knew no revisions begins with what it is.
+    /// Records the current spec as the first revision of a service that predates revisions.
     pub(super) fn remember_what_it_is(&mut self) {
         if self.revisions.is_empty() {
             self.record_revision(self.meta.created_at, RevisionCause::Created);
         }
     }
 
-    /// Remembers the present spec. A mere change of scale is part of the newest revision.
+    /// Records the current spec. A change of scale alone is merged into the newest revision.
     pub(super) fn record_revision(&mut self, at: Timestamp, cause: RevisionCause) {
         if let Some(newest) = self.revisions.last_mut()
             && differs_in_scale_only(&newest.spec, &self.spec)
@@ -107,7 +107,7 @@ impl Service {
             crate::spec::extension::Extension::revisions_limit,
         );
         let surplus = (self.revisions.len() as u64).saturating_sub(limit.max(1));
-        // No more than there are, which an index can hold.
+        // `surplus` is at most the vector's length, so it fits in a usize.
         self.revisions
             .drain(..usize::try_from(surplus).unwrap_or(0));
     }

@@ -1,4 +1,5 @@
-//! Managers whose disks are nearly full: what still goes on, so that no log fails.
+//! Disk pressure: refuses non-essential writes when managers' disks are nearly full, so that no log
+//! write fails.
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,7 +11,8 @@ use super::node::{Node, NodeState};
 use super::{Op, State};
 use crate::spec::NodeId;
 
-/// Too few managers have room for what is written. A majority writes every change, so those must that are there.
+/// Too few managers have free disk space. Every change is written by a majority, so a majority must
+/// be ready and have space.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NoRoom(Vec<(String, Shortage)>);
 
@@ -30,7 +32,7 @@ impl fmt::Display for NoRoom {
 }
 
 impl State {
-    /// Why what takes room is refused, if it is.
+    /// Returns the reason for refusing writes that need disk space, if there is one.
     pub fn no_room(&self) -> Option<NoRoom> {
         let managers: Vec<_> = self.nodes().filter(|it| it.member.is_some()).collect();
         let with_room = managers.iter().filter(|it| has_room(it)).count();
@@ -43,9 +45,10 @@ impl State {
         (!is_majority && !short.is_empty()).then_some(NoRoom(short))
     }
 
-    /// A manager that can lead in the place of one whose disk is nearly full.
+    /// Returns a manager with free disk space that can take over from `leader`, if the leader's
+    /// disk is nearly full.
     pub fn roomier_than(&self, leader: NodeId) -> Option<NodeId> {
-        // Asked upon every change.
+        // Return early, because this is called on every state change.
         self.node(leader)?.description.condition.shortage.as_ref()?;
         let mut others = self.nodes();
         let heir = others.find(|it| it.member.is_some() && has_room(it));
@@ -53,15 +56,17 @@ impl State {
     }
 }
 
-/// Whether it is there to write, and can.
+/// Returns whether the node is ready and has free disk space.
 fn has_room(node: &Arc<Node>) -> bool {
     node.status.state == NodeState::Ready && node.description.condition.shortage.is_none()
 }
 
 impl Op {
-    /// Whether it waits for room. What gives some back does not, nor what keeps somebody out or gets the cluster
-    /// other managers; nor what managers do by themselves, for containers and their names go on. That is small,
-    /// and goes from the disk with the next snapshot.
+    /// Returns whether the operation is refused under disk pressure.
+    ///
+    /// Operations that free space, revoke access or change the managers are always allowed. So are
+    /// the managers' internal operations, because containers and their DNS names must keep working.
+    /// Those entries are small, and the next snapshot removes them from the disk.
     pub const fn takes_room(&self) -> bool {
         match self {
             Self::CreateService { .. }

@@ -1,14 +1,15 @@
-//! Replacing the root of the cluster's certificates while everybody goes on.
+//! Rotation of the cluster's root CA without downtime.
 //!
-//! From the beginning on managers sign with the new authority, whose root the former has signed too:
-//! certificates of both kinds are understood by those who trust the former root alone, and by those
-//! who trust both. Each node gets a new certificate and trusts both. When all have, the former root
-//! goes, and nodes ask once more, for a certificate without it.
+//! From the start of a rotation, managers sign with the new authority, whose root is cross-signed
+//! by the old one. Both kinds of certificate are therefore accepted by nodes that trust only the
+//! old root, and by nodes that trust both. Each node gets a new certificate and trusts both roots.
+//! When all have done so, the old root is retired, and nodes renew once more to get a certificate
+//! without it.
 //!
-//! In an emergency somebody else may have the former root's key, and so could be any node. Then it goes as soon
-//! as those have moved that answer. The others trust nobody any more whom they should, and cannot be told so by
-//! anybody whom they should trust: a join token names the present root to them, and managers know them by their
-//! keys.
+//! In an emergency, an attacker may hold the old root's key and could impersonate any node. The old
+//! root is then retired as soon as the responsive nodes have moved. The other nodes no longer trust
+//! any legitimate peer, so the new root cannot be sent to them securely. They learn it from a join
+//! token, and the managers recognize them by their keys.
 
 use std::sync::Arc;
 
@@ -18,25 +19,26 @@ use super::cluster::{Authority, JoinTokens};
 use super::{Node, State};
 use crate::spec::{Nanos, Timestamp};
 
-/// For how long an emergency waits for nodes that answer: they move within a second or two.
+/// How long an emergency rotation waits for responsive nodes, which normally move within a second
+/// or two.
 const EMERGENCY_PATIENCE: Nanos = Nanos::from_secs(10);
 
-/// An authority that is to take over.
+/// The incoming certificate authority.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NextRoot {
     pub authority: Authority,
-    /// Its root, signed by the authority before it.
+    /// Its root certificate, cross-signed by the previous authority.
     pub cross_signed_pem: String,
 }
 
-/// A root that is being replaced.
+/// A root rotation in progress.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rotation {
     pub next: NextRoot,
-    /// The log index at which it began: certificates that were made since are under the new root.
+    /// The log index at which it began. Certificates issued since then are under the new root.
     pub since: u64,
     pub began_at: Timestamp,
-    /// The former root's key may be in wrong hands.
+    /// Whether the old root's key may be compromised.
     #[serde(default)]
     pub is_emergency: bool,
 }
@@ -49,34 +51,34 @@ impl Rotation {
     }
 }
 
-/// The root before the present one. Clients from elsewhere may know no other.
+/// The previous root. Remote clients may still trust only this one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FormerRoot {
     pub root_pem: String,
-    /// The present root, signed by it.
+    /// The current root, cross-signed by this one.
     pub cross_signed_pem: String,
-    /// The log index at which it went: nodes with an older certificate trust it still.
+    /// The log index at which it was retired. Nodes with an older certificate still trust it.
     pub until: u64,
 }
 
-/// What somebody wants of the root.
+/// A requested change of the root.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RootChange {
-    /// Replaces it, or the one that was to replace it.
+    /// Starts a rotation, superseding any that is in progress.
     Replace(NextRoot),
-    /// The same without nodes that do not answer. Who has the root's key may know the join tokens too, so there
-    /// are others.
+    /// Starts an emergency rotation, which does not wait for unresponsive nodes. It also replaces
+    /// the join tokens, because an attacker with the root's key may know those too.
     Supplant {
         next: NextRoot,
         join_tokens: JoinTokens,
     },
-    /// Goes back to the one that was being replaced.
+    /// Aborts the rotation and keeps the old root.
     Keep,
 }
 
 impl State {
-    /// Nodes that keep the former root: each needs another certificate first. One that has left for
-    /// good needs none.
+    /// Returns the nodes that need a new certificate before the old root can be retired. Nodes that
+    /// have left the cluster are not included.
     pub fn nodes_under_former_root(&self) -> impl Iterator<Item = &Arc<Node>> {
         let rotation = self.rotation();
         self.nodes().filter(move |node| {
@@ -85,9 +87,9 @@ impl State {
         })
     }
 
-    /// Whether the root that is being replaced can go now. In an emergency it goes without nodes that are down,
-    /// and after a while without any that linger; but a majority of the managers must have moved, or they would
-    /// decide nothing any more.
+    /// Returns whether the old root can be retired now. An emergency rotation ignores nodes that
+    /// are down and, after a timeout, all others. A majority of the managers must still have moved,
+    /// or the cluster would lose its quorum.
     pub fn former_root_can_go(&self, now: Timestamp) -> bool {
         let Some(rotation) = self.rotation() else {
             return false;
@@ -102,12 +104,12 @@ impl State {
         2 * moved > managers.len() && (has_waited || waiting.all(|node| node.is_down()))
     }
 
-    /// Whether a node trusts no root but one that went without it, in an emergency.
+    /// Returns whether a node missed an emergency rotation and trusts only the retired root.
     pub fn is_cut_off(&self, node: &Node) -> bool {
         let lost_before = self.cluster().map_or(0, |cluster| cluster.lost_before);
         let is_older = match &node.description.certificate {
             Some(certificate) => certificate.since < lost_before,
-            // An older swarmr says nothing of its certificate.
+            // Older releases do not report their certificate.
             None => node.is_down(),
         };
         lost_before > 0 && is_older && !node.status.has_left()

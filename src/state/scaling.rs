@@ -1,5 +1,5 @@
-//! What a service remembers that scales by itself: all that a new leader needs to go on as the former one
-//! would have. Pure data and its rules.
+//! The replicated autoscaling state of a service, which lets a new leader continue where the old
+//! one stopped.
 
 use std::sync::Arc;
 
@@ -11,31 +11,32 @@ use crate::spec::extension::Autoscale;
 use crate::spec::service::Replicated;
 use crate::spec::{Mode, Nanos, ServiceSpec, Timestamp};
 
-/// Memory of how a service scaled. Empty where it does not by itself.
+/// The autoscaling history of a service. Empty if autoscaling is disabled.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Scaling {
-    /// The log index of its last write: what was decided upon an older one is not taken.
+    /// The log index of the last write. A decision that was based on an older one is rejected.
     pub written: u64,
-    /// How many tasks were needed lately, highest number first; empty while all are.
+    /// The replica counts that were needed recently, highest first. Empty while all replicas are
+    /// needed.
     pub peaks: Vec<Peak>,
     /// The last changes, oldest first.
     pub steps: Vec<ScaleStep>,
-    /// The last number that somebody asked for.
+    /// The replica count that a user last requested.
     pub asked: Option<u64>,
 }
 
-/// So many tasks were needed then, or a little later.
+/// The number of replicas that were needed at, or shortly after, time `at`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Peak {
     pub at: Timestamp,
     pub replicas: u64,
 }
 
-/// One change that the leader made.
+/// A scaling decision by the leader.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScaleStep {
-    /// The service's version since then.
+    /// The service's version after the change.
     pub version: u64,
     pub at: Timestamp,
     pub from: u64,
@@ -44,14 +45,17 @@ pub struct ScaleStep {
 }
 
 impl Scaling {
-    /// Changes that are remembered.
+    /// Number of scaling steps kept in the history.
     const STEPS: usize = 10;
-    /// Parts of the window that peaks are told apart by: so a service writes a few entries a minute at most.
+    /// Number of buckets into which the window is divided. This limits a service to a few log
+    /// entries a minute.
     const PARTS: i64 = 10;
-    /// How long nobody may have looked. After more all tasks may have been needed meanwhile.
+    /// Maximum gap between observations. After a longer one, all replicas are assumed to have been
+    /// needed.
     const UNSEEN: Nanos = Nanos::from_secs(30);
 
-    /// That of a service of which somebody has just said how many tasks it has. It has no others than it may.
+    /// Returns the state of a service whose replica count a user has just set, and clamps that
+    /// count to the widest bounds.
     pub(super) fn begun(spec: &mut ServiceSpec, version: u64) -> Self {
         let (bounds, asked) = (spec.autoscale().map(Autoscale::widest), spec.replicas());
         let (Some(bounds), Mode::Replicated(mode)) = (bounds, &mut spec.mode) else {
@@ -65,7 +69,8 @@ impl Scaling {
         }
     }
 
-    /// Remembers how many tasks are needed now, of so many that there are. `window` is how long that counts.
+    /// Records that `needed` of the current `replicas` are needed now. `window` is how long that
+    /// observation counts.
     pub fn note(&mut self, at: Timestamp, needed: u64, replicas: u64, window: Nanos) {
         let part = Nanos(window.0 / Self::PARTS);
         let seen = self.peaks.last().map(|newest| newest.at + part);
@@ -90,13 +95,15 @@ impl Scaling {
         }
     }
 
-    /// The most tasks that were needed within the window; `None` while all are.
+    /// Returns the highest replica count needed within the window, or `None` while all replicas are
+    /// needed.
     pub fn highest(&self, at: Timestamp, window: Nanos) -> Option<u64> {
         let recent = self.peaks.iter().filter(|peak| peak.counts(at, window));
         recent.map(|peak| peak.replicas).max()
     }
 
-    /// How many tasks there were before the changes since then; `None` if there were none.
+    /// Returns the replica count before the first change after `since`, or `None` if there was no
+    /// such change.
     pub fn before(&self, since: Timestamp) -> Option<u64> {
         let first = self.steps.iter().find(|step| step.at > since);
         first.map(|step| step.from)
@@ -116,7 +123,8 @@ impl Scaling {
 }
 
 impl Peak {
-    /// Whether it is within the window. It may have lasted for a part of that longer than is written down.
+    /// Returns whether the peak is within the window. It may have lasted up to one bucket longer
+    /// than recorded.
     fn counts(&self, at: Timestamp, window: Nanos) -> bool {
         let part = window.0 / Scaling::PARTS;
         at - self.at <= Nanos(window.0.saturating_add(part))
@@ -124,8 +132,8 @@ impl Peak {
 }
 
 impl Service {
-    /// How many tasks somebody was shown who has read that version; `None` where that is forgotten. Whoever
-    /// sends that number back has not asked for it.
+    /// Returns the replica count that a client saw at `version`, or `None` if the history does not
+    /// reach back that far. A client that sends this count back has not requested a change.
     fn replicas_at(&self, version: u64) -> Option<u64> {
         if self.scaling.has_forgotten(version) {
             return None;
@@ -135,8 +143,9 @@ impl Service {
         next.map_or_else(|| self.spec.replicas(), |next| Some(next.from))
     }
 
-    /// Gives a new spec the number of tasks that it means, and the memory that belongs to it. `read` is the
-    /// version that its author has seen. What he did not change goes on.
+    /// Sets the effective replica count of a new spec, and returns the matching autoscaling state.
+    /// `read` is the version that the client read. If the client did not change the count, the
+    /// count and the history are kept.
     pub(super) fn rescaled(&self, spec: &mut ServiceSpec, read: u64, version: u64) -> Scaling {
         let scales = self.spec.autoscale().is_some() && spec.autoscale().is_some();
         if !scales || self.newly_asked(spec, read).is_some() {
@@ -151,8 +160,9 @@ impl Service {
         }
     }
 
-    /// The number of tasks that a spec asks for, by somebody who has read that version. `None` where he says none,
-    /// or only sends back what he was shown.
+    /// Returns the replica count that a spec explicitly requests, given that the client read
+    /// version `read`. Returns `None` if the spec has no count or only repeats the one that the
+    /// client saw.
     pub fn newly_asked(&self, spec: &ServiceSpec, read: u64) -> Option<u64> {
         let Mode::Replicated(mode) = &spec.mode else {
             return None;
@@ -161,7 +171,7 @@ impl Service {
         mode.replicas.filter(|asked| *asked != shown)
     }
 
-    /// The same for a spec that it returns to, with as many tasks as it has now.
+    /// Like `rescaled`, for the target of a rollback, which keeps the current replica count.
     pub(super) fn returned(&self, spec: &mut Arc<ServiceSpec>, version: u64) -> Scaling {
         if spec.autoscale().is_none() {
             return Scaling::default();
@@ -173,7 +183,7 @@ impl Service {
         self.rescaled(spec, version, version)
     }
 
-    /// Takes another number of tasks, which is no new spec.
+    /// Changes the replica count without creating a new spec version.
     pub(super) fn scale(&mut self, version: u64, at: Timestamp, replicas: u64, why: String) {
         let from = self.spec.replicas().unwrap_or(0);
         self.remember_what_it_is();
@@ -204,7 +214,8 @@ mod tests {
         Timestamp(0) + Nanos::from_secs(seconds)
     }
 
-    /// What is written down of needs, each at its second, of 10 tasks; and how often.
+    /// Records the needs of a service with 10 replicas, each at its second. Returns the state and
+    /// the number of writes.
     fn noted(needs: &[(i64, u64)]) -> (Scaling, usize) {
         let (mut scaling, mut writes) = (Scaling::default(), 0);
         for (second, needed) in needs {
@@ -231,7 +242,7 @@ mod tests {
             let told: Vec<_> = told.collect();
             noted(&told).0.highest(at(until), WINDOW)
         };
-        // All ten until the beginning; seven at 400.
+        // All ten were needed until the start, and seven at second 400.
         assert_eq!([0, 300, 330].map(highest), [Some(10); 3]);
         assert_eq!([335, 395].map(highest), [Some(4); 2]);
         assert_eq!([400, 700, 730].map(highest), [Some(7); 3]);

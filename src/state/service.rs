@@ -1,4 +1,4 @@
-//! A service: its spec, the specs its tasks still run, its endpoint, its update in progress.
+//! Services: the current spec, the older specs that tasks still run, the endpoint and the rollout.
 
 mod stored;
 
@@ -29,33 +29,33 @@ pub struct Service {
     pub spec: Arc<ServiceSpec>,
     /// Changes only with the spec's task template or endpoint; tasks are compared with it.
     pub spec_version: u64,
-    /// The version at which it got this spec. Who has read it since knows what an update replaces,
-    /// whatever became of its tasks meanwhile.
+    /// The version at which the spec was last written. A client that read this version or a later
+    /// one has seen the current spec, whatever happened to the tasks since.
     pub spec_written: u64,
     /// The spec before the last update: what a rollback returns to.
     pub previous: Option<Previous>,
     /// Specs that tasks still refer to, by version; the current one is among them.
     pub specs: BTreeMap<u64, Arc<ServiceSpec>>,
-    /// What it has been, oldest first; the last is what it is.
+    /// The spec history, oldest first. The last entry is the current spec.
     pub revisions: Vec<Revision>,
     pub endpoint: Endpoint,
     pub rollout: Option<Rollout>,
     /// Has no tasks until it is started again; keeps its spec, ports and addresses.
     pub stopped: bool,
-    /// When it was last started again: tasks from before it say nothing of their slots any more.
+    /// When it was last started after a stop. Earlier tasks no longer affect their slots.
     pub started_at: Option<Timestamp>,
-    /// Tasks of earlier spec versions are to be replaced although they mean the same: somebody
-    /// asked for a restart.
+    /// The spec version of the last requested restart. Tasks of earlier versions are replaced even
+    /// if their specs are equivalent.
     pub renewed: u64,
-    /// What its runs were; only jobs have it.
+    /// The run history. Only jobs have one.
     pub job: Option<Job>,
-    /// Its tasks are to be moved until its nodes are even.
+    /// Whether a rebalance has been requested and has not finished.
     #[serde(default)]
     pub rebalance: bool,
-    /// At the registries of its images.
+    /// Credentials for the registries of its images.
     #[serde(default)]
     pub logins: Logins,
-    /// How it scaled by itself.
+    /// The autoscaling history.
     #[serde(default)]
     pub scaling: Scaling,
 }
@@ -65,24 +65,25 @@ impl Service {
         &self.spec.name
     }
 
-    /// Versions of it whose readers have seen its spec.
+    /// Returns the range of versions that have the current spec, and so are accepted in an update.
     pub const fn current_versions(&self) -> RangeInclusive<u64> {
         self.spec_written..=self.meta.version
     }
 
-    /// Whether it has rules that keep others away from its tasks.
+    /// Returns whether the service has anti-affinity rules.
     pub fn keeps_apart(&self) -> bool {
         let extension = self.spec.swarmr.as_ref();
         extension.is_some_and(|extension| !extension.anti_affinities.is_empty())
     }
 
-    /// Whether its tasks are to be near to others'.
+    /// Returns whether the service has affinity rules.
     pub fn keeps_near(&self) -> bool {
         let extension = self.spec.swarmr.as_ref();
         extension.is_some_and(|extension| !extension.affinities.is_empty())
     }
 
-    /// What it is, what its tasks still are, and what it can return to; some more than once.
+    /// Returns the current spec, the specs of existing tasks and all rollback targets, possibly
+    /// with duplicates.
     pub fn all_specs(&self) -> impl Iterator<Item = &Arc<ServiceSpec>> {
         let previous = self.previous.iter().map(|previous| &previous.spec);
         let revisions = self.revisions.iter().map(|revision| &revision.spec);
@@ -99,41 +100,42 @@ impl Service {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Previous {
     pub spec: Arc<ServiceSpec>,
-    /// The version its tasks carry: a rollback gives them back their own version, so that those
-    /// that were never replaced are not touched.
+    /// The spec version of its tasks. A rollback restores this version, so that tasks that were
+    /// never replaced are left alone.
     pub spec_version: u64,
 }
 
-/// What was allocated for a service's ports and names.
+/// The ports and virtual IPs allocated to a service.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Endpoint {
-    /// As asked for, with the published ports filled in.
+    /// The requested ports, with the published ports filled in.
     pub ports: Vec<PortConfig>,
     pub virtual_addresses: BTreeMap<NetworkId, Ipv4Addr>,
 }
 
-/// An update or rollback in progress, or how the last one ended. All of its memory is here, so
+/// An update or rollback in progress, or the outcome of the last one. All of its state is here, so
 /// that a new leader continues where the old one stopped.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rollout {
     pub state: RolloutState,
-    /// The spec version that it leads to.
+    /// The target spec version.
     pub target: u64,
     pub started_at: Timestamp,
     pub completed_at: Option<Timestamp>,
     pub message: String,
-    /// Slots that had to be replaced when it began: what the failure ratio is taken of.
+    /// Number of slots that needed replacement at the start: the denominator of the failure ratio.
     pub slots: u64,
     /// New tasks that failed before they had run for the monitor time.
     pub failures: u64,
-    /// Failed tasks that are counted in `failures` already are older than this.
+    /// Tasks that failed before this time are already counted in `failures`.
     pub counted_until: Timestamp,
-    /// Since when all slots of the present step run the target; the monitor time runs from here.
+    /// Since when all slots of the current step have run the target spec. The monitor time starts
+    /// here.
     pub settled_at: Option<Timestamp>,
-    /// Why it does not go on.
+    /// The reason why it is not progressing.
     #[serde(default)]
     pub hold: Option<Hold>,
-    /// Steps of the update that it has left behind.
+    /// Number of update steps that it has passed.
     #[serde(default)]
     pub step: u64,
     /// Slots whose new task did not run before the progress deadline: they count as failed and
@@ -143,23 +145,23 @@ pub struct Rollout {
     /// Progress deadlines run from here at the earliest.
     #[serde(default)]
     pub resumed_at: Option<Timestamp>,
-    /// Replaces tasks by such as mean the same.
+    /// Whether it is a restart, which replaces tasks with equivalent ones.
     #[serde(default)]
     pub restart: bool,
 }
 
-/// Why a rollout does not go on.
+/// The reason why a rollout is not progressing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Hold {
-    /// A step is done; the next one waits for a promotion. The rollout is under way all the same:
+    /// A step is complete, and the next one waits for promotion. The rollout is still active, so
     /// failures are counted.
     Promotion,
-    /// Somebody paused it.
+    /// A user paused it.
     User,
-    /// Too many new tasks failed; the last was this one, if it was not long ago.
+    /// Too many new tasks failed. Holds the last of them, if that failure was recent.
     Failure(Option<TaskId>),
-    /// A new task did not run in time, and that was one too many.
+    /// A new task missed the progress deadline, which exceeded the failure limit.
     Deadline(TaskId),
 }
 
@@ -213,8 +215,8 @@ impl Rollout {
         }
     }
 
-    /// The same, after another: slots that were given up then are taken like any other now, and
-    /// not as if they were still in flight.
+    /// Carries over the overdue slots of the previous rollout, so that they are updated like any
+    /// other slot instead of counting as in flight.
     pub(super) fn follows(self, former: Option<&Self>) -> Self {
         Self {
             overdue: former.map_or_else(BTreeSet::new, |former| former.overdue.clone()),
@@ -222,7 +224,8 @@ impl Rollout {
         }
     }
 
-    /// What it is to clients that know Docker's states: one that waits for a promotion is paused.
+    /// Returns the state that Docker's clients see, in which waiting for promotion is shown as
+    /// paused.
     pub fn shown_state(&self) -> RolloutState {
         match (self.hold, self.state) {
             (Some(Hold::Promotion), RolloutState::Updating) => RolloutState::Paused,
@@ -230,12 +233,12 @@ impl Rollout {
         }
     }
 
-    /// Updating, and not finished: under way or paused.
+    /// Returns whether the rollout is active or paused.
     pub fn is_unfinished(&self) -> bool {
         self.state.is_active() || self.state.is_paused()
     }
 
-    /// What it does, in a word.
+    /// Returns the kind of rollout, for messages.
     pub const fn noun(&self) -> &'static str {
         if self.restart {
             "restart"

@@ -1,4 +1,4 @@
-//! The state as one run of bytes: the tables, without the indexes that follow from them.
+//! Snapshots of the state. They contain the tables but not the derived indexes.
 
 use std::sync::Arc;
 
@@ -53,7 +53,7 @@ struct Stored {
 }
 
 impl State {
-    /// Bytes that [`State::from_snapshot`] reads back.
+    /// Encodes the state for [`State::from_snapshot`].
     pub fn to_snapshot(&self) -> Result<Vec<u8>, rmp_serde::encode::Error> {
         codec::encode(&Stored {
             index: self.index,
@@ -79,7 +79,7 @@ impl State {
         })
     }
 
-    /// The state that a snapshot holds, indexes rebuilt.
+    /// Decodes a snapshot and rebuilds the indexes.
     pub fn from_snapshot(bytes: &[u8]) -> Result<Self, DecodeError> {
         let stored: Stored = codec::decode(bytes)?;
         let mut state = Self {

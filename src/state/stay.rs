@@ -1,4 +1,4 @@
-//! Why a task is still on a node that it is to leave.
+//! Reasons why a task has not yet left a draining node.
 
 use std::fmt;
 
@@ -10,18 +10,18 @@ use crate::spec::{TaskId, Timestamp};
 /// What a running task waits for before it leaves its node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Stay {
-    /// There is no other place for it; holds why. It runs where it is until there is one, or until
-    /// the drain's deadline.
+    /// No other node can run it, for the given reason. It keeps running until one can, or until the
+    /// drain's deadline.
     NowhereElse(Box<Waiting>),
-    /// As many tasks of its service as may be away at once are, or a rollout will replace it.
+    /// Its service has reached the limit of slots in flight, or a rollout will replace it.
     Turn,
-    /// Nothing serves in that slot of its service, and that is all that may be down at once.
+    /// This slot of its service is not serving, and no more slots may be down at once.
     Down(Slot),
-    /// The service's delay between steps, or after a move that failed, runs until then.
+    /// The service's delay between steps, or after a failed move, lasts until this time.
     Delay(Timestamp),
-    /// The task that takes its place does not run yet.
+    /// Its replacement is not running yet.
     Successor(TaskId),
-    /// It belongs to its node and stops after those that can run elsewhere.
+    /// It is tied to its node, and stops after the tasks that can move.
     Last,
 }
 

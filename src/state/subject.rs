@@ -1,5 +1,5 @@
-//! What a change is about, in the words of the command line. Names and ids only: never what is in a
-//! secret, a token or a login.
+//! Describes an operation for the audit log, as a CLI command and its target. It uses only names
+//! and IDs, never the content of secrets, tokens or credentials.
 
 use std::borrow::Cow;
 
@@ -12,7 +12,7 @@ use crate::spec::{Availability, NodeId, NodeSpec, Role, ServiceId};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Subject {
     pub(super) action: Cow<'static, str>,
-    /// Of the object. A new one's was drawn by whoever proposes it.
+    /// The object's ID. For a new object, the proposer generated it.
     pub(super) id: String,
     pub(super) name: String,
 }
@@ -28,7 +28,7 @@ impl Subject {
 }
 
 impl State {
-    /// What a change would be about in this state.
+    /// Describes the action and target of `op` in this state.
     pub(super) fn subject(&self, op: &Op) -> Subject {
         match op {
             Op::InitCluster(init) => Subject::new("init", &init.id, ""),
@@ -140,7 +140,7 @@ impl State {
                 Subject::new(action, &"", &**name)
             }
 
-            // The managers' own: nobody asks for them.
+            // Internal operations, which no client requests.
             Op::ObserveNodes(_)
             | Op::Report(_)
             | Op::Plan(_)
@@ -170,7 +170,7 @@ impl State {
         Subject::new(action, &id, name.unwrap_or_default())
     }
 
-    /// Which command changes a node's spec to that.
+    /// Returns the CLI command that changes the node's spec to `spec`.
     fn verb_of(&self, id: NodeId, spec: &NodeSpec) -> &'static str {
         let Some(node) = self.node(id) else {
             return "node update";

@@ -31,32 +31,32 @@ pub struct Task {
     pub node: Option<NodeId>,
     pub desired: DesiredState,
     pub status: TaskStatus,
-    /// Its addresses, in the order of the service's networks; given with the node.
+    /// Its addresses, in the order of the service's networks. Allocated at placement.
     pub attachments: Box<[Attachment]>,
-    /// What it takes up of its node; given with the node.
+    /// The resources that it reserves on its node. Set at placement.
     #[serde(default)]
     pub reserved: Reserved,
-    /// What it was given of its node's generic resources and devices; `None` for most.
+    /// Its allocated generic resources and devices. `None` for most tasks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub claims: Option<Box<Claims>>,
-    /// When the managers learnt that it runs; `None` when they never did.
+    /// When the managers learned that it was running, if they ever did.
     #[serde(default)]
     pub running_since: Option<Timestamp>,
     /// What must have happened before a prepared task may start.
     pub gate: Rare<Gate>,
-    /// Took another task's place in a step of a rollout: its slot is in flight until it runs.
+    /// Whether it replaced another task in a rollout. Its slot is in flight until it runs.
     #[serde(default)]
     pub in_rollout: bool,
-    /// Took another task's place for its node's sake: its slot is in flight until it runs. Where
-    /// that task is still wanted, it goes on until this one runs.
+    /// Whether it replaced another task in a move off a node. Its slot is in flight until it runs.
+    /// If the old task's desired state is still running, that task keeps running until then.
     #[serde(default)]
     pub in_move: bool,
-    /// When its slot was taken, where that was for a task before this one that lost its node.
+    /// When the rollout took its slot, if that was for an earlier task that then lost its node.
     #[serde(default)]
     pub taken_at: Option<Timestamp>,
     /// Earlier attempts of the same slot at the same spec.
     pub restarts: Rare<Restarts>,
-    /// Why it has not got further; `None` when nothing holds it.
+    /// The reason why it is not progressing, if there is one.
     pub waiting: Option<Box<Waiting>>,
     /// Set if it was replaced because its node was declared down.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -72,7 +72,7 @@ pub enum Displaced {
 }
 
 impl Task {
-    /// Wanted to run, now or soon.
+    /// Returns whether its desired state is ready or running.
     pub fn is_wanted(&self) -> bool {
         self.desired <= DesiredState::Running
     }
@@ -84,37 +84,37 @@ impl Task {
             && !self.has_ended()
     }
 
-    /// Waits for a node to be chosen.
+    /// Returns whether it is waiting for a node.
     pub fn is_unplaced(&self) -> bool {
         self.node.is_none() && self.is_wanted() && !self.has_ended()
     }
 
-    /// Has ended and will never run again.
+    /// Returns whether it is in a terminal state.
     pub fn has_ended(&self) -> bool {
         self.status.state > TaskState::Running
     }
 
-    /// Has ended without being told to, well or not.
+    /// Returns whether it completed or failed without being stopped.
     pub const fn ended_by_itself(&self) -> bool {
         matches!(self.status.state, TaskState::Complete) || self.has_failed()
     }
 
-    /// Has ended badly.
+    /// Returns whether it failed or was rejected.
     pub const fn has_failed(&self) -> bool {
         matches!(self.status.state, TaskState::Failed | TaskState::Rejected)
     }
 
-    /// Holds its place on a node: reservations, ports, addresses.
+    /// Returns whether it holds reservations, ports and addresses on a node.
     pub fn occupies_node(&self) -> bool {
         self.node.is_some() && !self.has_ended()
     }
 
-    /// Whether it is the first in its slot after a step of a rollout or a move.
+    /// Returns whether it is the first task in its slot after a rollout step or a move.
     pub fn came_by_a_step(&self) -> bool {
         self.in_move || (self.in_rollout && self.restarts.count == 0)
     }
 
-    /// Whether what its service depends on has not let it start yet.
+    /// Returns whether its service's dependencies are holding back its start.
     pub fn waits_for_dependencies(&self) -> bool {
         self.gate.dependencies && self.desired == DesiredState::Ready
     }
@@ -142,20 +142,20 @@ impl Task {
         container.map_or(&[], |container| &container.open_ports)
     }
 
-    /// Serves requests, as far as its agent has told.
+    /// Returns whether it is serving requests, according to its agent's last report.
     pub fn is_serving(&self) -> bool {
         self.desired == DesiredState::Running && self.status.state == TaskState::Running
     }
 }
 
-/// Which of a service's places a task fills.
+/// The position in a service that a task fills.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Slot {
     /// The n-th replica, from 1.
     Replica(u64),
     /// The one task of a global service on that node.
     Node(NodeId),
-    /// One of the completions that a run of a replicated job wants, from 0.
+    /// One of the completions that a run of a replicated job requires, from 0.
     Completion { run: u64, number: u64 },
     /// The one task of a run of a global job on that node.
     RunOnNode { run: u64, node: NodeId },
@@ -196,7 +196,8 @@ impl fmt::Display for Slot {
     }
 }
 
-/// What the managers want of a task. It moves only down this list, except when a displaced task is reinstated.
+/// The desired state of a task. It moves only down this list, except when a displaced task is
+/// reinstated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum DesiredState {
@@ -205,11 +206,12 @@ pub enum DesiredState {
     Running,
     /// Stopped; kept for its history.
     Shutdown,
-    /// Stopped, then forgotten.
+    /// Stopped, then deleted.
     Remove,
 }
 
-/// How far a task has got, in Docker's order. A greater state wins, whenever it is heard of.
+/// The observed state of a task, in Docker's order. A later state takes precedence, regardless of
+/// the order in which reports arrive.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
 )]
@@ -234,7 +236,7 @@ pub enum TaskState {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskStatus {
     pub state: TaskState,
-    /// When the state was reached, by the clock of whoever saw it.
+    /// When the state was reached, by the clock of the node that observed it.
     pub at: Timestamp,
     /// When the managers learnt of it; failure windows and monitor times are counted from here.
     pub applied_at: Timestamp,
@@ -250,7 +252,7 @@ pub struct ContainerStatus {
     pub id: ContainerId,
     pub pid: i64,
     pub exit_code: i64,
-    /// It listens over IPv6 too on every port that it publishes.
+    /// Whether it also listens over IPv6 on every port that it publishes.
     #[serde(default)]
     pub takes_ipv6: bool,
     /// The published target ports that it listens on while its task still waits for others.
@@ -272,7 +274,7 @@ pub struct Gate {
     pub not_before: Option<Timestamp>,
     /// The task of the same slot that must have stopped (stop-first).
     pub after: Option<TaskId>,
-    /// What the service depends on must be as far as it asks.
+    /// Whether the service's dependencies must be met.
     #[serde(default)]
     pub dependencies: bool,
 }
@@ -294,13 +296,14 @@ pub enum PreparationDelay {
     UntilImageArrives,
 }
 
-/// Earlier attempts of a slot at the same spec: what restart limits count.
+/// Earlier attempts of a slot with the same spec, which restart limits count.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Restarts {
     pub count: u64,
     /// When the latest attempts failed, oldest first; kept only for policies with a window.
     pub recent: Vec<Timestamp>,
-    /// How many ended one after the other without having been well: what the delay grows with.
+    /// Number of consecutive attempts that ended before the backoff was reset. The delay grows with
+    /// it.
     #[serde(default)]
     pub streak: u64,
     /// How many of the streak's latest attempts were rejected. Counted from level 3 on.
@@ -324,17 +327,17 @@ pub enum Waiting {
     NoSuitableNode(Vec<(NodeRejection, u64)>),
     /// The restart delay runs until then.
     RestartDelay(Timestamp),
-    /// The slot's former task has not stopped yet.
+    /// The slot's previous task has not stopped yet.
     Predecessor(TaskId),
     /// The network has no free address.
     AddressesExhausted(NetworkId),
-    /// A service that it is to start after is not that far.
+    /// A dependency has not reached the required state.
     Dependency(Box<Unmet>),
-    /// It runs, but is to leave its node.
+    /// It is running, but has to leave its node.
     Leaving(Stay),
-    /// The restart delay runs until then, and not for the first time in a row.
+    /// It is in a restart delay after several consecutive restarts.
     CrashLoop(Box<CrashLoop>),
-    /// Its strict service's former task may still run, on a node that is silent.
+    /// The previous task of its strict service may still be running on an unresponsive node.
     Fence(Box<Fence>),
     /// The node of its volume cannot run it, or it cannot leave that node.
     Volume(Box<VolumeWait>),
@@ -351,27 +354,27 @@ pub enum Replacement {
     Never,
 }
 
-/// A task that may run on a node that nobody hears.
+/// A task that may still be running on an unresponsive node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fence {
     pub task: TaskId,
     pub node: NodeId,
-    /// When that node will have stopped it by itself.
+    /// When that node will have fenced the task itself.
     pub until: Timestamp,
 }
 
-/// A task that keeps ending.
+/// A task that keeps exiting.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CrashLoop {
     /// When it is restarted.
     pub until: Timestamp,
-    /// Which restart in a row that will be.
+    /// The number of that restart in the current streak.
     pub restart: u64,
     /// How the last attempt ended.
     pub last: String,
 }
 
-/// Why a node is not taken for a task.
+/// The reason why a node is not eligible for a task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum NodeRejection {
     NotAvailable,
@@ -389,7 +392,7 @@ pub enum NodeRejection {
 }
 
 impl fmt::Display for NodeRejection {
-    /// Docker's words without the count; clients show them as they are.
+    /// Uses Docker's wording, without the node count, because clients show it verbatim.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::NotAvailable => "not available for new tasks",

@@ -1,4 +1,4 @@
-//! Handing out published ports.
+//! Allocation of published ports.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use crate::spec::{ServiceId, ServiceSpec};
 use crate::state::State;
 use crate::state::rejected::Rejected;
 
-/// Ports given to services that ask for any: Docker's range.
+/// The range for services that request any free port, the same as Docker's.
 const DYNAMIC_PORTS: std::ops::RangeInclusive<u16> = 30_000..=32_767;
 
 impl State {

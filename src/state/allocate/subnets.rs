@@ -1,4 +1,4 @@
-//! Handing out subnets and VNIs to networks.
+//! Allocation of subnets and VNIs to networks.
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -19,7 +19,7 @@ const LAST_VNI: u32 = (1 << 24) - 1;
 const DEFAULT_POOL_START: Ipv4Addr = Ipv4Addr::new(10, 57, 0, 0);
 
 impl State {
-    /// Subnets and VNI for a new network.
+    /// Allocates the subnets and the VNI of a new network.
     pub(super) fn allocate_network(
         &self,
         spec: &NetworkSpec,
@@ -50,8 +50,8 @@ impl State {
         Ok((subnet, subnet6, vni))
     }
 
-    /// The IPv6 subnet beside `subnet`: the one that was asked for, or one that no other cluster
-    /// and no other network has.
+    /// Allocates the IPv6 subnet that accompanies `subnet`: the requested one, or else one that is
+    /// unique to this cluster and network.
     fn allocate_subnet6(
         &self,
         spec: &NetworkSpec,
@@ -88,8 +88,8 @@ impl State {
         }
     }
 
-    /// A /64 of the addresses that RFC 4193 leaves to everybody: the 56 bits that are to be unique
-    /// are 32 of the cluster's id and the VNI.
+    /// Derives a unique local /64 (RFC 4193). Its 56 unique bits are the cluster ID folded to 32
+    /// bits, followed by the VNI.
     fn unique_local(&self, vni: u32) -> Subnet6 {
         let id = self.cluster.as_ref().map_or(0, |cluster| cluster.id.bits());
         let folded = (0..4).fold(0, |folded, word| folded ^ (id >> (32 * word)) & 0xffff_ffff);

@@ -1,4 +1,4 @@
-//! What the manager that leads has found to be wrong or well again.
+//! Raises and resolves the alerts that the leader detects.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Clients from elsewhere: letting them in and locking them out.
+//! Registers and revokes remote clients.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ impl State {
         role: ClientRole,
         expires_at: Timestamp,
     ) -> Applied {
-        // Proposed again after its first answer was lost.
+        // A retry whose first reply was lost.
         if let Some(made) = self.clients.get(&id) {
             return Ok(Reply::Written {
                 version: made.meta.version,
@@ -33,7 +33,7 @@ impl State {
                 name,
             });
         }
-        // Expired certificates let nobody in; they are listed until somebody needs another.
+        // Expired certificates grant no access. They stay listed until the next client is created.
         let valid = self.clients.iter().filter(|(_, it)| it.expires_at > at);
         self.clients = valid.map(|(id, it)| (*id, it.clone())).collect();
         let client = Client {

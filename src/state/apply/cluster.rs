@@ -1,4 +1,4 @@
-//! Making the cluster and changing its settings.
+//! Creates the cluster and updates its settings.
 
 use std::sync::Arc;
 
@@ -42,7 +42,7 @@ impl State {
         let ingress = NetworkSpec {
             name: "ingress".to_owned(),
             ingress: true,
-            // A client of a published port may come by either.
+            // Clients of a published port may connect over IPv4 or IPv6.
             enable_ipv6: true,
             ..NetworkSpec::default()
         };

@@ -1,4 +1,4 @@
-//! Secrets and configs: making, relabelling, renewing and removing them.
+//! Creates, relabels, renews and removes secrets and configs.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use crate::state::{Service, State};
 
 impl<S: FileSpec> Files<S> {
     pub(super) fn create(&mut self, index: u64, at: Timestamp, id: S::Id, spec: S) -> Applied {
-        // Proposed again after its first answer was lost.
+        // A retry whose first reply was lost.
         if let Some(made) = self.all.get(&id) {
             return Ok(Reply::Written {
                 version: made.meta.version,
@@ -61,7 +61,7 @@ impl<S: FileSpec> Files<S> {
         Ok(Reply::Written { version: index })
     }
 
-    /// The file, if that is still its version.
+    /// Returns the file if `version` is still its current version.
     fn known(&self, id: S::Id, version: u64) -> Result<&Arc<File<S>>, Rejected> {
         let file = self.all.get(&id).ok_or_else(|| not_found(S::KIND, &id))?;
         let current = file.meta.version;
@@ -69,7 +69,7 @@ impl<S: FileSpec> Files<S> {
         Ok(file)
     }
 
-    /// Forgets older versions that nobody can return to.
+    /// Deletes superseded versions that are not in `used`.
     fn forget_unused(&mut self, used: &BTreeSet<FileId>) {
         let unused: Vec<S::Id> = self
             .superseded
@@ -91,10 +91,10 @@ fn immutable<S: FileSpec>(file: &File<S>) -> Rejected {
     }
 }
 
-/// Which of the state's tables it is.
+/// Selects the table of secrets or of configs.
 type Shelf<S> = fn(&mut State) -> &mut Files<S>;
 
-/// Another payload for a file.
+/// A new payload for a secret or config.
 pub(super) struct Renewal<S: FileSpec> {
     pub(super) former: S::Id,
     pub(super) version: u64,
@@ -103,7 +103,7 @@ pub(super) struct Renewal<S: FileSpec> {
 }
 
 impl State {
-    /// Makes the next version of a file and moves every service to it that has any of its versions.
+    /// Creates the next version of a file, and moves services that use any earlier version to it.
     pub(super) fn renew_file<S: FileSpec>(
         &mut self,
         index: u64,
@@ -112,7 +112,7 @@ impl State {
         renewal: Renewal<S>,
     ) -> Applied {
         let files = shelf(self);
-        // Proposed again after its first answer was lost.
+        // A retry whose first reply was lost.
         if let Some(made) = files.all.get(&renewal.id) {
             return Ok(Reply::Written {
                 version: made.meta.version,
@@ -146,7 +146,7 @@ impl State {
         from: &BTreeSet<FileId>,
         to: FileId,
     ) -> Applied {
-        // A job without a schedule would run again, which nobody asked for.
+        // Skip jobs without a schedule, because the update would run them again.
         let moves = |service: &&Arc<Service>| {
             (service.job.is_none() || service.spec.schedule().is_some())
                 && service.spec.task_template.container_spec.refers_to(from)
@@ -164,7 +164,7 @@ impl State {
         Ok(Reply::Written { version: index })
     }
 
-    /// Removes all versions of a file, unless a service has one of them.
+    /// Removes all versions of a file, unless a service uses one of them.
     pub(super) fn remove_file<S: FileSpec>(&mut self, shelf: Shelf<S>, id: S::Id) -> Applied {
         let files = shelf(self);
         let file = files.all.get(&id).ok_or_else(|| not_found(S::KIND, &id))?;
@@ -194,7 +194,7 @@ impl State {
         Ok(Reply::Done)
     }
 
-    /// Whether everything that a spec refers to is there, under the name that it says.
+    /// Checks that every secret and config that a spec refers to exists under the referenced name.
     pub(super) fn check_files(&self, spec: &ServiceSpec) -> Result<(), Rejected> {
         let mut files = spec.task_template.container_spec.files();
         files.try_for_each(|file| self.check_file(file))
@@ -224,8 +224,8 @@ impl State {
         }
     }
 
-    /// After a command that may have been the last to refer to an older version of a file: forgets
-    /// those that no service has or can return to.
+    /// Deletes superseded file versions that no service uses or can roll back to. Called after
+    /// commands that may have dropped the last reference to one.
     pub(super) fn forgetting_unused_files(&mut self, applied: Applied) -> Applied {
         let none = self.secrets.superseded.is_empty() && self.configs.superseded.is_empty();
         if none || applied.is_err() {

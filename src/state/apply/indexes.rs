@@ -1,4 +1,4 @@
-//! What is found by another key than its own.
+//! Secondary indexes of the state.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use crate::spec::{NodeId, ServiceId};
 use crate::state::State;
 
 impl State {
-    /// Fills the indexes from the tables, as after reading a snapshot.
+    /// Rebuilds the indexes from the tables, for example after loading a snapshot.
     pub(in crate::state) fn rebuild_indexes(&mut self) {
         let index = self.index;
         self.tasks = self.tasks.iter().cloned().collect();

@@ -1,4 +1,4 @@
-//! Jobs: what a new spec and a user's wish mean for their runs.
+//! Updates a job's runs after spec changes, run requests and the planner's decisions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use crate::state::rejected::Rejected;
 use crate::state::{Service, State};
 
 impl State {
-    /// Runs a job now, whatever its schedule says. Its concurrency holds here too.
+    /// Starts a run now, regardless of the schedule. The concurrency policy still applies.
     pub(super) fn run_job(
         &mut self,
         index: u64,
@@ -28,7 +28,7 @@ impl State {
             return Err(Rejected::NotAJob { name });
         };
         if job.last_request == Some(request) {
-            // Proposed again after its first answer was lost.
+            // A retry whose first reply was lost.
             return Ok(Reply::Written {
                 version: service.meta.version,
             });
@@ -63,7 +63,8 @@ impl State {
         Ok(Reply::Written { version: index })
     }
 
-    /// What the planner decided of a job's runs. Skipped when they have changed meanwhile.
+    /// Applies the planner's decision about a job's runs. Skipped if they have changed since
+    /// `revision`.
     pub(super) fn set_job(
         &mut self,
         index: u64,
@@ -93,8 +94,8 @@ impl State {
     }
 }
 
-/// What a new spec means for a job's runs: one without a schedule runs anew when its tasks are to
-/// be others.
+/// Updates a job's runs after a spec change. A job without a schedule runs again if the change
+/// replaces its tasks.
 pub(super) fn respecified(
     service: &mut Service,
     old: &ServiceSpec,
@@ -120,7 +121,7 @@ pub(super) fn respecified(
             let scaled = old.mode != service.spec.mode;
             let standing = job.standing_run().map(|run| run.number);
             if let Some(run) = standing.filter(|_| scaled) {
-                // There may be more to do; the planner sees.
+                // Reopen the run. The planner determines whether there is more to do.
                 job.set_end(run, None);
             }
         }

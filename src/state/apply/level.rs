@@ -1,4 +1,4 @@
-//! More than before is understood by all managers.
+//! Raises the cluster's format level once all managers support it.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ impl State {
         if raise.level <= cluster.level {
             return Ok(Reply::Done);
         }
-        // A manager may have come that does not understand it.
+        // A manager that does not support the level may have joined since the leader checked.
         let mut nodes = self.nodes.values();
         if let Some(node) = nodes.find(|node| node.meta.version > raise.seen) {
             return Err(Rejected::Stale {

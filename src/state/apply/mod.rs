@@ -1,5 +1,6 @@
-//! Applying one command. Total and deterministic: no clock, no randomness, no panic; a refused
-//! command leaves everything as it was. One file per kind of object.
+//! Applies commands to the state, with one file per kind of object. `apply` is total and
+//! deterministic: it has no clock, no randomness and no panics, and a rejected command changes no
+//! object.
 
 mod alerts;
 mod clients;
@@ -37,8 +38,8 @@ use files::Renewal;
 type Applied = Result<Reply, Rejected>;
 
 impl State {
-    /// Applies the command of log entry `index`. What somebody asked for is done once, however often it
-    /// is proposed, and leaves a record also where it is refused.
+    /// Applies the command of log entry `index`. A client's operation takes effect once, however
+    /// often it is proposed, and leaves an audit record even if it is rejected.
     pub fn apply(&mut self, index: u64, command: Command) -> Reply {
         self.index = index;
         let at = command.at.max(self.clock + Nanos(1));
@@ -76,7 +77,7 @@ impl State {
                 self.update_cluster(index, at, version, *spec, tokens, unlock_key)
             }
             Op::AddNode(node) => match self.nodes.get(&node.id) {
-                // Proposed again after its first answer was lost: an id is minted for one node.
+                // A retry whose first reply was lost. Each ID is generated for only one node.
                 Some(known) => Ok(Reply::Written {
                     version: known.meta.version,
                 }),
@@ -232,7 +233,7 @@ pub(super) fn not_found(kind: Kind, id: &impl ToString) -> Rejected {
     }
 }
 
-/// Refuses a change by somebody who has read another version than those.
+/// Rejects a write whose `sent` version is not in the `current` range.
 pub(super) fn check_version(
     kind: Kind,
     name: &str,

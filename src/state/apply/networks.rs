@@ -1,4 +1,4 @@
-//! Networks: making and removing them.
+//! Creates and removes networks.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ impl State {
         id: NetworkId,
         spec: NetworkSpec,
     ) -> Applied {
-        // Proposed again after its first answer was lost.
+        // A retry whose first reply was lost.
         if let Some(made) = self.networks.get(&id) {
             return Ok(Reply::Written {
                 version: made.meta.version,

@@ -1,4 +1,4 @@
-//! Nodes: joining, leaving, and what is seen of them.
+//! Node operations: joining, removal, updates and the leader's observations.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -54,8 +54,8 @@ impl State {
         Ok(Reply::Written { version: index })
     }
 
-    /// Where all are taken, which is more nodes than a cluster has, encrypted networks do not reach
-    /// the node.
+    /// Returns a free tunnel address. If all are taken, which needs more nodes than any cluster
+    /// has, the node is unreachable on encrypted networks.
     fn free_tunnel_addr(&self) -> Ipv4Addr {
         let taken: Vec<_> = self.nodes.values().map(|node| node.tunnel_addr).collect();
         tunnel::next_address(&taken).unwrap_or(Ipv4Addr::UNSPECIFIED)
@@ -253,7 +253,7 @@ impl State {
         Reply::Done
     }
 
-    /// Where it has said so before, the time that its tasks have goes on.
+    /// Records a host shutdown. A repeated report does not extend the deadline.
     pub(super) fn node_shuts_down(
         &mut self,
         index: u64,
@@ -292,22 +292,22 @@ impl State {
         node.member = raft_id.map(|raft_id| RaftMember { raft_id });
         node.meta.write(index, at);
         if raft_id.is_some() {
-            // Whoever votes here need not be told that another group is over.
+            // A member of this group does not need to be notified that the old group is gone.
             self.forget_former_manager(id);
         }
         self.touched.everything(index);
         Ok(Reply::Written { version: index })
     }
 
-    /// Looks at all nodes for managers' sake only: most changes are of workers.
+    /// Scans all nodes only if `node` is a manager, because most changes concern workers.
     fn is_last_manager(&self, node: &Node) -> bool {
         let managers = || self.nodes.values().filter(|node| node.is_manager());
         node.is_manager() && managers().nth(1).is_none()
     }
 
-    /// Lets those services look again to which a change of nodes can matter: they have tasks
-    /// there, or some that wait for a node or are to leave one, or want one on every node. `nodes`
-    /// are those that changed, with what they were before.
+    /// Marks for reconciliation the services that a change of nodes can affect: those with tasks on
+    /// these nodes, those with tasks that wait for a node or must leave one, and global services.
+    /// `nodes` lists the changed nodes with their previous values.
     fn nodes_changed(&mut self, index: u64, nodes: &[(NodeId, Option<Arc<Node>>)]) {
         for (node, before) in nodes {
             self.index_node(*node);
@@ -339,8 +339,8 @@ impl State {
         self.touched.everything(index);
     }
 
-    /// The services with tasks on a node that has changed, but for those to which it is the same:
-    /// where only labels differ, those that ask for none of these.
+    /// Returns the affected services among those with tasks on a changed node. If only the labels
+    /// changed, services whose constraints evaluate as before are left out.
     fn concerned_on(&self, id: NodeId, before: Option<&Node>) -> BTreeSet<ServiceId> {
         let here: BTreeSet<ServiceId> = self.tasks_on(id).map(|task| task.service).collect();
         let (Some(before), Some(after)) = (before, self.nodes.get(&id)) else {
@@ -370,7 +370,7 @@ impl State {
         here.into_iter().filter(concerned).collect()
     }
 
-    /// Files a node by whether its tasks may stay.
+    /// Updates the indexes of drained, down and blocked nodes.
     pub(super) fn index_node(&mut self, id: NodeId) {
         let node = self.nodes.get(&id);
         let drained = node.is_some_and(|node| node.is_drained());

@@ -1,4 +1,4 @@
-//! Giving tasks their places: what they take up of a node, and their addresses.
+//! Allocates node resources and addresses to tasks when they are placed.
 
 use std::sync::Arc;
 
@@ -8,19 +8,19 @@ use crate::state::task::{Attachment, Slot, TaskState};
 use crate::state::usage::Reserved;
 use crate::state::{Service, State, Task};
 
-/// What tasks of one spec of a service get: the same for all that a plan makes.
+/// The allocation requirements of one spec version, cached across the tasks of a plan.
 #[derive(Debug)]
 pub(super) struct Outfit {
     pub(super) service: Arc<Service>,
     pub(super) spec_version: u64,
     reserved: Reserved,
     networks: Vec<NetworkId>,
-    /// Whether they ask for generic resources or devices.
+    /// Whether the tasks request generic resources or devices.
     asks: bool,
     pub(super) has_volumes: bool,
 }
 
-/// What one task got with its node.
+/// The allocation that a task received on its node.
 #[derive(Debug)]
 pub(super) struct Given {
     node: NodeId,
@@ -29,16 +29,16 @@ pub(super) struct Given {
     claims: Option<Box<Claims>>,
 }
 
-/// Why a task is not put on a node.
+/// The reason why a placement was refused.
 #[derive(Debug)]
 pub(super) enum Refused {
-    /// The node takes no tasks, or has not what this one asks for.
+    /// The node accepts no tasks, or lacks what this task requires.
     NoRoom,
     AddressesExhausted(NetworkId),
 }
 
 impl State {
-    /// Works out what tasks of a service's spec get, unless that is known.
+    /// Computes the requirements of a service's spec version, unless `outfit` already holds them.
     pub(super) fn fit_out(
         &self,
         outfit: &mut Option<Outfit>,
@@ -64,7 +64,7 @@ impl State {
         });
     }
 
-    /// What a task gets on a node, which it holds from now on.
+    /// Allocates resources and addresses for a task on `node`. The task holds them from then on.
     pub(super) fn give(
         &mut self,
         (id, slot): (TaskId, Slot),
@@ -102,7 +102,7 @@ impl State {
     }
 }
 
-/// Puts a task on its node with what it got there.
+/// Assigns a task to its node with the given allocation.
 pub(super) fn put_on(task: &mut Task, at: Timestamp, given: Given) {
     task.node = Some(given.node);
     task.attachments = given.attachments;

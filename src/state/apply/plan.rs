@@ -1,5 +1,5 @@
-//! Applying what the planner decided. Each change is checked against the state it lands on and
-//! skipped when that has moved on; the planner looks again, for what moved was touched.
+//! Applies the planner's changes. Each is validated against the current state and skipped if it is
+//! stale. The planner then reconciles again, because whatever made it stale was marked as touched.
 
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ impl State {
         Reply::Planned { taken, skipped }
     }
 
-    /// Whether the change was taken.
+    /// Returns whether the change was applied.
     fn apply_change(
         &mut self,
         index: u64,
@@ -43,7 +43,7 @@ impl State {
                     self.fit_out(outfit, task.service, task.spec_version);
                 }
             }
-            // What it is made of may change.
+            // The change may invalidate the cached requirements.
             _ => *outfit = None,
         }
         match change {
@@ -204,8 +204,8 @@ impl State {
         }
     }
 
-    /// A rollback that cannot be done (its networks are gone, its ports taken) leaves the update
-    /// paused, and says why.
+    /// Starts a rollback. If that is impossible (its networks are gone or its ports are taken),
+    /// pauses the update and records the reason.
     fn roll_back_or_pause(
         &mut self,
         index: u64,

@@ -1,4 +1,4 @@
-//! Going on after a quorum was lost for good.
+//! Recovery from a permanent loss of quorum.
 
 use std::sync::Arc;
 
@@ -10,8 +10,8 @@ use crate::state::command::{Recovery, Reply};
 use crate::state::rejected::{Kind, Rejected};
 
 impl State {
-    /// This one manager is all of the group now. The others keep their role: whoever of them comes
-    /// back is told that the group it knows is over, and becomes a manager of this one.
+    /// Makes this manager the only Raft member. The other managers keep their role: one that
+    /// returns is notified that its old group is gone, and joins the new one.
     pub(super) fn recover(&mut self, index: u64, at: Timestamp, recovery: Recovery) -> Applied {
         let cluster = self.cluster.as_mut().ok_or(Rejected::NoCluster)?;
         let Recovery { node, raft_id } = recovery;
@@ -22,16 +22,17 @@ impl State {
             addr: it.addr.clone(),
         });
         let cluster = Arc::make_mut(cluster);
-        // Nobody else has to follow.
+        // No other manager has to support the level.
         cluster.level = cluster.level.max(node.description.level());
-        // Ids of tasks that nobody knows any more must not be drawn again: their containers may still run.
+        // Change the seed so that the IDs of lost tasks are not generated again. Their containers
+        // may still be running.
         cluster.seed = cluster.seed.wrapping_add(raft_id);
         for former in former.collect::<Vec<_>>() {
             cluster.former_managers.retain(|it| it.node != former.node);
             cluster.former_managers.push(former);
         }
         cluster.former_managers.retain(|it| it.node != me);
-        // It may take the place of one that was removed.
+        // The node may be taking over the identity of a removed one.
         cluster.revoked.retain(|it| it.node != me);
         let others: Vec<NodeId> = cluster.former_managers.iter().map(|it| it.node).collect();
         for other in others {
@@ -53,7 +54,7 @@ impl State {
         self.set_member(index, at, me, Some(raft_id))
     }
 
-    /// A manager of the group that was lost knows now that it is over.
+    /// Records that a manager of the lost group has been notified of the recovery.
     pub(super) fn former_manager_told(&mut self, id: NodeId) -> Applied {
         match self.forget_former_manager(id) {
             true => Ok(Reply::Done),
@@ -61,7 +62,8 @@ impl State {
         }
     }
 
-    /// Whether it was one.
+    /// Removes a node from the managers that still have to be notified. Returns whether it was
+    /// listed.
     pub(super) fn forget_former_manager(&mut self, id: NodeId) -> bool {
         let is_it = |it: &FormerManager| it.node == id;
         let cluster = self.cluster.as_mut();

@@ -1,4 +1,4 @@
-//! Logins of the cluster at registries: the newest counts.
+//! Cluster-wide registry credentials. A new login replaces the previous one.
 
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ impl State {
             credential,
         };
         self.registries.insert(name, Arc::new(registry));
-        // Tasks that wait for it are anywhere.
+        // Tasks that wait for these credentials may be on any node.
         self.touched.everything(index);
         Ok(Reply::Written { version: index })
     }

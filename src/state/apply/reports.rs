@@ -1,4 +1,4 @@
-//! What agents report of their tasks.
+//! Applies task status reports from agents.
 
 use super::Applied;
 use crate::spec::Timestamp;

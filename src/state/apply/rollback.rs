@@ -1,4 +1,4 @@
-//! Returning a service to an earlier spec.
+//! Rolls a service back to an earlier spec.
 
 use std::sync::Arc;
 
@@ -11,18 +11,18 @@ use crate::state::revision::RevisionCause;
 use crate::state::service::{Previous, Rollout, RolloutState};
 use crate::state::{Service, State};
 
-/// Where a rollback leads, and who wants it.
+/// The target and the cause of a rollback.
 struct Return<'a> {
     to: Previous,
-    /// What the next rollback returns to.
+    /// The target of the next rollback.
     previous: Option<Previous>,
     cause: RevisionCause,
     message: &'a str,
 }
 
 impl State {
-    /// A user returns to the previous spec. As in Docker, the two change places: doing it again
-    /// leads back.
+    /// Rolls back to the previous spec at a user's request. As in Docker, the two specs are
+    /// swapped, so a second rollback undoes the first.
     pub(super) fn roll_back_service(
         &mut self,
         index: u64,
@@ -50,7 +50,7 @@ impl State {
         Ok(Reply::Written { version: index })
     }
 
-    /// A user returns to some revision.
+    /// Rolls back to a given revision at a user's request.
     pub(super) fn return_to(
         &mut self,
         index: u64,
@@ -70,8 +70,8 @@ impl State {
         self.start_return(index, at, id, back)
     }
 
-    /// An update that failed makes the previous spec current again. That leaves nothing to roll
-    /// back to, so that it never oscillates.
+    /// Rolls back automatically after a failed update. This clears the previous spec, so that the
+    /// service cannot oscillate.
     pub(in crate::state) fn start_rollback(
         &mut self,
         index: u64,
@@ -100,7 +100,8 @@ impl State {
         back: Return<'_>,
     ) -> Applied {
         let service = self.known_service(id)?.clone();
-        // Networks and files of the old spec may be gone by now; a rollback to them cannot be done.
+        // The old spec's networks and files may have been removed, which makes the rollback
+        // impossible.
         self.check_networks(&back.to.spec)?;
         self.check_files(&back.to.spec)?;
         self.check_volumes(id, &back.to.spec)?;

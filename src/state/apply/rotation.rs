@@ -1,4 +1,4 @@
-//! Replacing the root of the cluster's certificates, and giving certificates up.
+//! Root CA rotation and certificate revocation.
 
 use std::sync::Arc;
 
@@ -13,8 +13,8 @@ use crate::state::rotation::{FormerRoot, RootChange, Rotation};
 use crate::state::token::with_digest;
 use crate::state::{Node, State};
 
-/// Until every node has heard that the former root is worth nothing, those are turned away that have
-/// certificates under no other.
+/// How long nodes with certificates only under the old root stay revoked after a rotation, so that
+/// every node has time to stop trusting that root.
 const LINGER: Nanos = Nanos::from_secs(3_600);
 
 impl State {
@@ -58,7 +58,8 @@ impl State {
         Ok(written)
     }
 
-    /// Gives the former root up, if nobody needs it. `digest` is the new one's, as tokens have it.
+    /// Retires the old root if no node needs it any more. `digest` is the new root's, as used in
+    /// join tokens.
     pub(super) fn end_rotation(
         &mut self,
         index: u64,
@@ -69,7 +70,8 @@ impl State {
         let can_go = self.former_root_can_go(at);
         let cluster = self.cluster.as_mut().ok_or(Rejected::NoCluster)?;
         let current = cluster.rotation.as_ref().map(|it| it.since);
-        // Ended already, superseded, or a node came that has yet to move.
+        // The rotation has already ended or was superseded, or a node has joined that still uses
+        // the old root.
         if current != Some(since) || !can_go {
             return Ok(Reply::Done);
         }
@@ -96,7 +98,8 @@ impl State {
             token.text = with_digest(&token.text, digest);
         }
         for revocation in &mut cluster.revoked {
-            // Who went later may have a certificate under the new root, and as a manager its key.
+            // A node that was removed later may hold a certificate under the new root, or, if it
+            // was a manager, the root's key.
             if revocation.removed_at < rotation.began_at {
                 revocation.until = revocation.until.min(at + LINGER);
             }
@@ -106,8 +109,8 @@ impl State {
         Ok(Reply::Written { version: index })
     }
 
-    /// Has a node that is removed turned away for as long as its certificate may be good. A manager
-    /// could have signed others for itself: it is remembered until the root is replaced.
+    /// Revokes a removed node for as long as its certificate may be valid. A manager could have
+    /// signed further certificates for itself, so it stays revoked until the root is replaced.
     pub(super) fn revoke(&mut self, at: Timestamp, node: &Node) {
         if self.level() < Level::SECOND {
             return;

@@ -1,4 +1,4 @@
-//! Services that scale by themselves: what the leader found.
+//! Applies the leader's autoscaling decisions.
 
 use std::sync::Arc;
 
@@ -23,7 +23,8 @@ impl State {
         Reply::Planned { taken, skipped }
     }
 
-    /// Whether it was taken. What is only to be remembered shows nowhere, and nobody need look at it.
+    /// Returns whether the decision was applied. An update of the history alone is not visible to
+    /// clients and triggers no reconciliation.
     fn scale_service(&mut self, index: u64, at: Timestamp, found: ServiceScaling) -> bool {
         let Some(service) = self.services.get_mut(&found.service) else {
             return false;

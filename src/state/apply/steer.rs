@@ -1,5 +1,5 @@
-//! Steering a service without changing what it is to be: pausing, promoting, restarting, stopping.
-//! Each is refused where it means nothing, and a request that comes twice does its work once.
+//! Service actions that leave the spec unchanged: pause, promote, restart, stop and so on. Each is
+//! idempotent, and is rejected where it does not apply.
 
 use std::sync::Arc;
 
@@ -47,7 +47,7 @@ fn not_now(service: &Service, problem: &str) -> Rejected {
     }
 }
 
-/// Goes on from step `from`; one that was left behind already was promoted already.
+/// Promotes the update past step `from`. Does nothing if that step has already been passed.
 fn promote(service: &mut Service, from: u64, to_the_end: bool) -> Result<bool, Rejected> {
     let refusal = not_now(
         service,
@@ -87,8 +87,8 @@ fn pause(service: &mut Service) -> Result<bool, Rejected> {
     Ok(changed)
 }
 
-/// What failed is forgiven, and what did not run in time has its time again, unless somebody
-/// paused it before anything was wrong.
+/// Resumes a paused rollout. Failure counts and progress deadlines are reset, unless a user paused
+/// it before anything failed.
 fn resume(service: &mut Service, at: Timestamp) -> Result<bool, Rejected> {
     let refusal = not_now(
         service,
@@ -118,8 +118,8 @@ fn resume(service: &mut Service, at: Timestamp) -> Result<bool, Rejected> {
     Ok(true)
 }
 
-/// Gives the spec a version of its own, so that all tasks are of an older one. What a rollback
-/// returns to stays, and so does the revision.
+/// Gives the spec a new version, which makes all tasks outdated. The rollback target and the
+/// revision do not change.
 fn restart(service: &mut Service, index: u64, at: Timestamp, seen: u64) -> Result<bool, Rejected> {
     if service.renewed > seen {
         return Ok(false);
@@ -203,7 +203,7 @@ impl State {
         let mut spec = revision.spec.clone();
         let spec_version = revision.spec_version;
         if spec.mode != service.spec.mode {
-            // As many tasks as it has now.
+            // Keep the current number of replicas.
             Arc::make_mut(&mut spec).mode = service.spec.mode.clone();
         }
         self.return_to(index, at, id, spec, spec_version, number)?;

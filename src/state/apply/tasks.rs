@@ -1,4 +1,4 @@
-//! Tasks begin, change and go, and what follows from that for others.
+//! Creates, updates and deletes tasks, and propagates the consequences.
 
 use crate::spec::{ServiceId, TaskId, Timestamp};
 use crate::state::command::NewTask;
@@ -9,7 +9,8 @@ use crate::state::usage::{Reserved, Share};
 use crate::state::{State, Task};
 
 impl State {
-    /// Changes a task and everything that follows from it. `false` when there is no such task.
+    /// Updates a task and everything that depends on it. Returns `false` if the task does not
+    /// exist.
     pub(in crate::state) fn change_task(
         &mut self,
         index: u64,
@@ -42,15 +43,17 @@ impl State {
         true
     }
 
-    /// Gives back what a task held, and lets those look again who wait for room.
+    /// Releases a task's addresses, and marks the services that wait for capacity for
+    /// reconciliation.
     fn release_task(&mut self, index: u64, task: &Task) {
         self.release_addresses(task);
         self.touch_waiting(index);
     }
 
-    /// Lets the services look again that have tasks without a node, or on one that they are to leave.
+    /// Marks for reconciliation the services with tasks that have no node or must leave theirs.
     pub(in crate::state) fn touch_waiting(&mut self, index: u64) {
-        // Who comes to wait by the same command is touched by that.
+        // Once per command is enough. A service that starts waiting later in the same command is
+        // marked by that change.
         if !self.touched.begins_to_tell(index) {
             return;
         }
@@ -92,10 +95,10 @@ impl State {
     }
 }
 
-/// What follows for a task from what it has become.
+/// Updates the fields that follow from a task's new state.
 fn settle(task: &mut Task, at: Timestamp) {
     if task.node.is_none() && !task.is_wanted() && !task.has_ended() {
-        // No node will ever report the end of what no node was given.
+        // No node will report the shutdown of a task that was never assigned.
         task.status.state = TaskState::Shutdown;
         task.status.at = at;
         task.status.applied_at = at;
@@ -107,7 +110,7 @@ fn settle(task: &mut Task, at: Timestamp) {
 }
 
 impl Task {
-    /// A task as it begins: without a node, waiting for one.
+    /// Creates a pending task without a node.
     pub fn new(new: NewTask, meta: Meta) -> Self {
         let at = meta.created_at;
         Self {
@@ -140,7 +143,8 @@ impl Task {
         }
     }
 
-    /// Whether nothing keeps a task that is to be removed: it has stopped, or never had a node.
+    /// Returns whether a task that is marked for removal can be deleted: it has stopped, or never
+    /// had a node.
     pub fn may_be_forgotten(&self) -> bool {
         self.desired == DesiredState::Remove && (self.has_ended() || self.node.is_none())
     }

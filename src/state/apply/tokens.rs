@@ -1,4 +1,4 @@
-//! Join tokens: made, redeemed, taken back.
+//! Creates, redeems and removes join tokens.
 
 use std::sync::Arc;
 
@@ -9,13 +9,14 @@ use crate::state::command::{AddNode, Reply};
 use crate::state::rejected::{Kind, Rejected};
 use crate::state::token::JoinToken;
 
-/// Tokens that are kept. Those that let nobody in any more go when another is made.
+/// Maximum number of valid tokens. Expired and used-up tokens are deleted when a new one is
+/// created.
 const MOST: usize = 1_000;
 
 impl State {
     pub(super) fn create_token(&mut self, index: u64, at: Timestamp, token: JoinToken) -> Applied {
         let cluster = self.cluster.as_mut().ok_or(Rejected::NoCluster)?;
-        // Proposed again after its first answer was lost.
+        // A retry whose first reply was lost.
         if cluster.tokens.iter().any(|known| known.id == token.id) {
             return Ok(Reply::Written { version: index });
         }
@@ -45,8 +46,8 @@ impl State {
         Ok(Reply::Done)
     }
 
-    /// Lets a node in and counts it, in one: whatever comes at the same time, a token lets in as many
-    /// as it says and no more.
+    /// Adds a node and counts the token's use atomically, so that concurrent joins cannot exceed
+    /// the token's limit.
     pub(super) fn add_node_by_token(
         &mut self,
         index: u64,

@@ -1,4 +1,4 @@
-//! Who is told of what happens, and how far that is.
+//! Webhooks and their delivery progress.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use crate::state::object::Meta;
 use crate::state::rejected::{Kind, Rejected};
 use crate::state::webhook::{Delivered, Webhook, WebhookWant};
 
-/// The manager that leads calls each of them.
+/// Maximum number of webhooks. The leader delivers to each of them.
 const MOST: usize = 100;
 
 impl State {
@@ -35,7 +35,7 @@ impl State {
             name: name.clone(),
             meta: Meta::new(index, at),
             want,
-            // Nobody wants to hear of what was before.
+            // Events from before the webhook's creation are not delivered.
             progress: Delivered {
                 until: at,
                 trouble: String::new(),
@@ -52,7 +52,8 @@ impl State {
         }
     }
 
-    /// One that was removed and made anew meanwhile begins where it was made.
+    /// Records delivery progress. It never moves backwards, so a webhook that was recreated in the
+    /// meantime starts at its creation time.
     pub(super) fn note_deliveries(&mut self, news: Vec<(String, Delivered)>) -> Applied {
         for (name, progress) in news {
             if let Some(webhook) = self.webhooks.get_mut(&name)

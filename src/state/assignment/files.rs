@@ -1,4 +1,4 @@
-//! The secrets and configs that a node gets: those that its tasks are about to mount.
+//! The secrets and configs in an assignment: those that the node's tasks are about to mount.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,22 +12,24 @@ use crate::spec::{ServiceId, ServiceSpec};
 use crate::state::task::{DesiredState, TaskState};
 use crate::state::{State, Task};
 
-/// Payloads in one assignment: half of what a session takes at once.
+/// Limit on the payloads in one assignment: half of a session's maximum message size.
 const BYTES_MAX: usize = 32 << 20;
 
 /// A secret or config that a task refers to.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AssignedFile {
     pub id: FileId,
-    /// It has placeholders, which are replaced for each task.
+    /// Whether it has placeholders, which are expanded for each task.
     pub is_template: bool,
-    /// `None` when it comes later, and in what an agent keeps on disk: payloads are never there.
+    /// `None` if the payload is deferred to a later assignment. It is also `None` in the copy that
+    /// an agent saves, because payloads are never written to its disk.
     pub data: Option<SecretPayload>,
 }
 
 impl State {
-    /// What these tasks will mount. A container that is made has its files, so nothing is sent for
-    /// it. What is too much at once comes when others have started.
+    /// Returns the files that these tasks will mount. Nothing is sent for existing containers,
+    /// which already have their files. Payloads beyond the size limit are deferred until other
+    /// tasks have started.
     pub(super) fn assigned_files(&self, tasks: &[&Arc<Task>]) -> Vec<AssignedFile> {
         let specs: BTreeSet<(ServiceId, u64)> = tasks
             .iter()
@@ -41,7 +43,8 @@ impl State {
         for spec in specs {
             let more = self.files_of(spec, &files);
             let size: usize = more.iter().map(size).sum();
-            // All of a container's or none: else each could wait for a part.
+            // Send all of a container's files or none. Otherwise every container could be waiting
+            // for a missing part.
             let fits = bytes == 0 || bytes + size <= BYTES_MAX;
             bytes += if fits { size } else { 0 };
             for file in more {
@@ -52,7 +55,7 @@ impl State {
         files.into_values().collect()
     }
 
-    /// Those of a spec that are not given yet.
+    /// Returns the files of a spec whose payloads are not in `given` yet.
     fn files_of(
         &self,
         spec: &ServiceSpec,
@@ -85,7 +88,7 @@ impl State {
     }
 }
 
-/// Whether its container is still to be made.
+/// Returns whether the task's container still has to be created.
 pub(super) fn is_waiting(task: &Task) -> bool {
     task.desired <= DesiredState::Running && task.status.state < TaskState::Starting
 }

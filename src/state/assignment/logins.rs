@@ -1,4 +1,5 @@
-//! The logins that a node gets: those for the images that its tasks are about to need.
+//! The registry credentials in an assignment: those for the images that the node's tasks are about
+//! to pull.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,21 +13,21 @@ use crate::state::login::registries;
 use crate::state::registry::Credential;
 use crate::state::{Service, State, Task};
 
-/// A login for the images of a service.
+/// Registry credentials for the images of a service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AssignedLogin {
     pub service: ServiceId,
     pub registry: String,
-    /// `None` in what an agent keeps on disk: no login is ever there.
+    /// `None` in the copy that an agent saves, because credentials are never written to its disk.
     pub auth: Option<SecretPayload>,
-    /// The node's own program that knows it instead.
+    /// The credential helper to run on the node instead.
     #[serde(default)]
     pub helper: Option<String>,
 }
 
 impl State {
-    /// What these tasks need before they have containers: their service's own logins, and the cluster's
-    /// where it has none.
+    /// Returns the credentials for tasks that have no container yet: the service's own, or else the
+    /// cluster's.
     pub(super) fn assigned_logins(&self, tasks: &[&Arc<Task>]) -> Vec<AssignedLogin> {
         let mut logins = BTreeMap::new();
         for task in tasks.iter().filter(|task| is_waiting(task)) {

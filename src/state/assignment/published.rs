@@ -1,4 +1,4 @@
-//! The ports that a node gets to answer on for the whole cluster.
+//! The routing mesh ports in an assignment.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use crate::spec::service::{Protocol, PublishMode};
 use crate::spec::{NetworkId, ServiceId};
 use crate::state::{State, Task};
 
-/// A port that every node answers on.
+/// A port that is published on every node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PublishedPort {
     pub service: ServiceId,
@@ -19,16 +19,16 @@ pub struct PublishedPort {
     pub protocol: Protocol,
     pub published: u16,
     pub target: u16,
-    /// Through which network its backends are reached.
+    /// The network through which the backends are reached.
     pub network: NetworkId,
     pub backends: Vec<Ipv4Addr>,
-    /// Those of them whose applications take connections over IPv6.
+    /// The backends that also accept connections over IPv6.
     #[serde(default)]
     pub backends6: Vec<Ipv4Addr>,
-    /// The only addresses of nodes that it answers at; none: at all.
+    /// Node addresses on which the port is published. Empty means all.
     #[serde(default)]
     pub host_ips: Vec<IpAddr>,
-    /// Nodes pass its connections on themselves and say who the client is.
+    /// If set, nodes proxy the connections and send the client's address in a PROXY header.
     #[serde(default)]
     pub proxy_protocol: Option<ProxyProtocol>,
     /// The entry node replaces the client's address with its own, because replies to the
@@ -94,7 +94,8 @@ impl State {
     }
 }
 
-/// Whether a task's application takes what comes over IPv6. Of datagrams it cannot be known.
+/// Returns whether a task accepts traffic over IPv6. This is known only for TCP, and assumed
+/// otherwise.
 fn takes_ipv6(task: &Task, protocol: Protocol) -> bool {
     let container = task.status.container.as_ref();
     protocol != Protocol::Tcp || container.is_some_and(|it| it.takes_ipv6)

@@ -1,4 +1,4 @@
-//! The tasks that a node gets, and the specs that these refer to.
+//! The tasks in an assignment, and the specs that they refer to.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -30,10 +30,10 @@ pub struct AssignedTask {
     pub spec_version: u64,
     pub want: Want,
     pub attachments: Vec<Attachment>,
-    /// What it was given of the node's generic resources.
+    /// The generic resources allocated to it.
     #[serde(default)]
     pub resources: Vec<GenericResource>,
-    /// The devices that it was given.
+    /// The devices allocated to it.
     #[serde(default)]
     pub devices: Vec<AssignedDevice>,
     /// Set while the task must not be prepared.
@@ -45,17 +45,18 @@ pub struct AssignedTask {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AssignedDevice {
     pub device: Device,
-    /// Which of the spec's requests it meets; `None` for a device node that the spec names.
+    /// Index of the device request that it satisfies, or `None` for a device that the spec maps by
+    /// path.
     pub request: Option<usize>,
 }
 
-/// What is wanted of a task now.
+/// The desired state of a task, as sent to the agent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Want {
     Ready,
     Running,
-    /// About to stop: out of this assignment's backends, not to be signalled before every node has
-    /// confirmed that it is out of its own.
+    /// About to stop. The task is no longer among this assignment's backends, but must not be
+    /// signalled until every node has confirmed that it has removed the task from its own.
     Draining,
     Stopped,
     Removed,
@@ -88,8 +89,8 @@ impl State {
     }
 }
 
-/// Nothing is left to do for it on its node: its container stays for its logs until the task is
-/// forgotten, and `Want::Removed` is what a missing task means to an agent.
+/// Returns whether the task can be left out of the assignment. An agent treats a missing task as
+/// `Want::Removed`. Other finished tasks stay listed, so that their containers and logs are kept.
 pub(super) fn is_over(task: &Task) -> bool {
     task.desired == DesiredState::Remove && task.has_ended()
 }
@@ -111,7 +112,7 @@ pub(super) fn assigned_task(task: &Task, node: &Node, drained: &BTreeSet<TaskId>
         slot: task.slot,
         spec_version: task.spec_version,
         want: match task.desired {
-            // A task never runs again, whatever is still wanted of it.
+            // A finished task never runs again, whatever its desired state.
             DesiredState::Ready | DesiredState::Running if task.has_ended() => Want::Stopped,
             DesiredState::Ready => Want::Ready,
             DesiredState::Running => Want::Running,

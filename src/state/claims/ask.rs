@@ -1,4 +1,4 @@
-//! What a spec asks of a node's generic resources and devices, and what meets it.
+//! Matches a spec's requests for generic resources and devices against a node.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -9,7 +9,7 @@ use crate::spec::device::{Device, DeviceMapping, DeviceRequest};
 use crate::spec::generic::GenericResource;
 use crate::state::node::NodeDescription;
 
-/// What a task of a spec needs one by one. Empty for most.
+/// The generic resources and devices that each task of a spec requires. Empty for most specs.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Ask<'a> {
     generic: &'a [GenericResource],
@@ -17,24 +17,24 @@ pub struct Ask<'a> {
     requests: &'a [DeviceRequest],
 }
 
-/// What a node lacks of it.
+/// A requirement that a node cannot satisfy.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Shortage {
-    /// Fewer are free than asked for.
+    /// Fewer are free than requested.
     Generic { kind: String, asked: i64, free: i64 },
-    /// The one that is asked for by name is taken, or not there.
+    /// A resource that was requested by name is taken or does not exist.
     Named {
         kind: String,
         name: String,
         exists: bool,
     },
-    /// Fewer devices are free than asked for; all of them are asked for where `asked` is `None`.
+    /// Fewer devices are free than requested. `asked` is `None` if all of them were requested.
     Devices {
         kind: String,
         asked: Option<usize>,
         free: usize,
     },
-    /// The device that is asked for is taken, or not there.
+    /// A specific device is taken or does not exist.
     Device { name: String, exists: bool },
 }
 
@@ -80,13 +80,13 @@ impl<'a> Ask<'a> {
         self.generic.is_empty() && self.mappings.is_empty() && self.requests.is_empty()
     }
 
-    /// Whether a node has enough left.
+    /// Returns whether a node has enough free resources.
     pub fn fits(&self, node: &NodeDescription, taken: &Taken) -> bool {
         self.is_empty() || self.claim(node, taken).is_ok()
     }
 
-    /// What a task would be given on a node: always the first that are free, in the node's own
-    /// order. Else everything that is missing.
+    /// Computes a task's allocation on a node, always taking the first free resources in the node's
+    /// order. The error lists everything that is missing.
     pub fn claim(&self, node: &NodeDescription, taken: &Taken) -> Result<Claims, Vec<Shortage>> {
         if self.is_empty() {
             return Ok(Claims::default());
@@ -98,7 +98,7 @@ impl<'a> Ask<'a> {
             given: BTreeSet::new(),
             short: Vec::new(),
         };
-        // What is asked for by name goes first: what is merely counted can be any other.
+        // Allocate named requests first, because a counted request can use any of the others.
         for resource in self.generic {
             if let GenericResource::Named(named) = resource {
                 giving.name(&named.kind, &named.value, resource);
@@ -156,7 +156,8 @@ impl<'a> Giving<'a> {
         !self.taken.has_name(kind, name) && !self.claims.generic.contains(resource)
     }
 
-    /// A node has a kind by names or by number.
+    /// Allocates `asked` units of a kind, which the node may offer as a count or as named
+    /// resources.
     fn count(&mut self, kind: &str, asked: i64) {
         let named: Vec<GenericResource> = self
             .node
@@ -187,7 +188,7 @@ impl<'a> Giving<'a> {
         }
     }
 
-    /// What was given of a counted kind so far.
+    /// Returns how many units of a counted kind have been allocated so far.
     fn counted(&self, kind: &str) -> i64 {
         let of_kind = self.claims.generic.iter().map(|given| match given {
             GenericResource::Discrete(discrete) if discrete.kind == kind => discrete.value,
@@ -233,7 +234,7 @@ impl<'a> Giving<'a> {
         }
         let free: Vec<&'a Device> = fitting().filter(|device| self.leaves(device)).collect();
         let all = fitting().count();
-        // All of none would be nothing, which nobody asks for.
+        // A request for all devices needs at least one.
         let asked = usize::try_from(request.count).ok();
         let wanted = asked.unwrap_or_else(|| all.max(1));
         if free.len() < wanted {

@@ -1,5 +1,5 @@
-//! What tasks have of their nodes' generic resources and devices: which ones they are given, and
-//! what is left. The planner counts with it and `apply` gives with it, so that the two agree.
+//! Allocation of a node's generic resources and devices to tasks. The planner and `apply` share
+//! this code, so that they agree.
 
 mod ask;
 mod taken;
@@ -11,22 +11,23 @@ use crate::spec::generic::GenericResource;
 pub use ask::{Ask, Shortage};
 pub use taken::Taken;
 
-/// What one task was given of its node's resources; given with the node.
+/// The node resources that were allocated to a task when it was placed.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Claims {
-    /// Named ones one by one, counted ones with their number.
+    /// Named resources individually, and counted resources with their amount.
     pub generic: Vec<GenericResource>,
     pub devices: Vec<ClaimedDevice>,
 }
 
-/// A device that a task was given.
+/// A device that was allocated to a task.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ClaimedDevice {
     pub kind: String,
     pub id: String,
-    /// Which of the spec's requests it meets; `None` for a device node that the spec names.
+    /// Index of the device request that it satisfies, or `None` for a device that the spec maps by
+    /// path.
     pub request: Option<usize>,
 }
 

@@ -1,4 +1,4 @@
-//! What the tasks of one node have of its generic resources and devices together.
+//! The generic resources and devices that are in use on one node.
 
 use std::collections::BTreeMap;
 
@@ -9,11 +9,11 @@ use crate::state::node::NodeDescription;
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Taken {
-    /// Of each kind that is counted, how many.
+    /// Units in use of each counted kind.
     counts: BTreeMap<String, i64>,
-    /// Kind and name, and how many tasks have it.
+    /// Number of tasks that hold each named resource, by kind and name.
     names: BTreeMap<(String, String), u32>,
-    /// Kind and id, and how many tasks have it.
+    /// Number of tasks that hold each device, by kind and ID.
     devices: BTreeMap<(String, String), u32>,
 }
 
@@ -63,7 +63,7 @@ impl Taken {
         }
     }
 
-    /// As if no task had anything of that kind.
+    /// Treats all resources of this kind as free.
     pub fn forget(&mut self, kind: &str) {
         self.counts.remove(kind);
         self.names.retain(|(known, _), _| known != kind);
@@ -79,7 +79,7 @@ impl Taken {
         self.names.contains_key(&(kind.to_owned(), name.to_owned()))
     }
 
-    /// Whether a task may still be given that device.
+    /// Returns whether the device can still be allocated.
     pub fn leaves(&self, device: &Device) -> bool {
         device.shared
             || !self
@@ -87,7 +87,8 @@ impl Taken {
                 .contains_key(&(device.kind.clone(), device.id.clone()))
     }
 
-    /// What a task has that its node does not, or that too many have.
+    /// Returns whether `claims` include a resource that the node no longer has or that is
+    /// overcommitted.
     pub fn exceeds(&self, claims: &Claims, node: &NodeDescription) -> bool {
         claims.generic.iter().any(|resource| match resource {
             GenericResource::Named(named) => {

@@ -49,7 +49,7 @@ fn extended(extension: Extension) -> ServiceSpec {
     }
 }
 
-/// Tasks of a spec until no more fit: what each was given, and why the next was not.
+/// Allocates tasks of a spec until none fits. Returns each allocation, and why the next one failed.
 fn fill(spec: &ServiceSpec) -> (Vec<Claims>, Vec<String>) {
     let (node, mut taken, mut given) = (node(), Taken::default(), Vec::new());
     for _ in 0..10 {

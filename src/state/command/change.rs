@@ -1,4 +1,5 @@
-//! What the planner decides, change by change. Shipped variants are frozen, as all of a command is.
+//! The changes that the planner can make. Released variants are frozen, like every part of a
+//! command.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,27 +9,27 @@ use crate::state::rare::Rare;
 use crate::state::service::Rollout;
 use crate::state::task::{DesiredState, Displaced, Gate, Restarts, Slot, TaskState, Waiting};
 
-/// The smallest edits of the planner. Each is checked against the state it lands on, and skipped
-/// when that has moved on in the meantime; the planner looks again then. What must hold together
-/// is one variant.
+/// An atomic edit by the planner. Each is validated against the current state and skipped if it is
+/// stale, after which the planner reconciles again. Edits that must apply together are a single
+/// variant.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Change {
     /// A new task for a slot. Skipped if the service or that version of its spec is gone.
     CreateTask(NewTask),
-    /// Replaces a slot's task: the old one is told to stop (or, start-first, goes on until a later
-    /// `SetDesired`), the new one is made. Skipped whole if the old one is gone.
+    /// Replaces a slot's task. The new task is created, and the old one is stopped (or, with
+    /// start-first, runs until a later `SetDesired`). Skipped entirely if the old task is gone.
     ReplaceTask {
         old: TaskId,
         old_desired: DesiredState,
         new: NewTask,
     },
-    /// Puts a waiting task on a node and gives it its addresses. Skipped if the task is no longer
-    /// waiting or the node takes no tasks.
+    /// Assigns a pending task to a node and allocates its addresses. Skipped if the task is no
+    /// longer pending or the node accepts no tasks.
     Assign { task: TaskId, node: NodeId },
-    /// Moves what is wanted of a task; never backwards.
+    /// Advances a task's desired state. Never moves it backwards.
     SetDesired { task: TaskId, desired: DesiredState },
-    /// The managers' own verdict on a task (its node is gone, its constraints no longer hold).
-    /// Never moves a state backwards.
+    /// Sets a task's observed state on the managers' behalf, because its node is gone or its
+    /// constraints no longer hold. Never moves the state backwards.
     SetState {
         task: TaskId,
         state: TaskState,
@@ -39,7 +40,8 @@ pub enum Change {
         task: TaskId,
         waiting: Option<Box<Waiting>>,
     },
-    /// Forgets a task: history beyond its limit, or a stopped task that was to be removed.
+    /// Deletes a task that exceeds the history limit, or that was marked for removal and has
+    /// stopped.
     DeleteTask { task: TaskId },
     /// Progress of an update. Skipped if the service has moved to another spec version.
     SetRollout {
@@ -47,14 +49,14 @@ pub enum Change {
         spec_version: u64,
         rollout: Box<Rollout>,
     },
-    /// Runs of a job that were started, ended or passed over. Skipped if they have changed since
-    /// `revision`.
+    /// Records the runs of a job that were started, finished or skipped. Skipped if they have
+    /// changed since `revision`.
     SetJob {
         service: ServiceId,
         revision: u64,
         job: Box<Job>,
     },
-    /// The service's tasks are as even as they can be.
+    /// Ends a rebalance, because the service's tasks are as balanced as possible.
     EndRebalance { service: ServiceId },
     /// The automatic rollback. Skipped if the service has moved to another spec version.
     RollBack {
@@ -72,7 +74,7 @@ pub enum Change {
 }
 
 impl Change {
-    /// The node that a task is put on.
+    /// Returns the node on which this change places a task.
     pub const fn placed_on(&self) -> Option<NodeId> {
         match self {
             Self::Assign { node, .. } => Some(*node),
@@ -81,7 +83,8 @@ impl Change {
         }
     }
 
-    /// Whether a task is not to stay on its node, perhaps because that does not suit it any more.
+    /// Returns whether this change evicts a task from its node, possibly because the node is no
+    /// longer eligible.
     pub const fn rejects(&self) -> bool {
         matches!(
             self,
@@ -96,14 +99,15 @@ impl Change {
     }
 }
 
-/// A task that the planner makes.
+/// A task that the planner creates.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct NewTask {
     pub id: TaskId,
     pub service: ServiceId,
     pub slot: Slot,
     pub spec_version: u64,
-    /// Where it is put at once, as by `Assign`; where that cannot be done it waits for a node.
+    /// The node to assign it to immediately, as with `Assign`. If that fails, the task stays
+    /// pending.
     #[serde(default)]
     pub node: Option<NodeId>,
     pub desired: DesiredState,

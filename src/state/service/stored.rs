@@ -1,5 +1,5 @@
-//! A service as snapshots hold it: each of its specs once, for its history, its tasks and its
-//! rollback mostly mean the same few.
+//! The snapshot format of a service. Each distinct spec is stored once, because the history, the
+//! tasks and the rollback target mostly share a few.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::state::object::Meta;
 use crate::state::revision::{Revision, RevisionCause};
 use crate::state::scaling::Scaling;
 
-/// Where a spec stands in `Stored::table`.
+/// An index into `Stored::table`.
 type Place = usize;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -53,7 +53,7 @@ pub(super) struct Stored {
     logins: Logins,
     #[serde(default, skip_serializing_if = "is_default")]
     scaling: Scaling,
-    /// Snapshots of older versions have whole specs instead of places.
+    /// Snapshots of older versions have whole specs instead of indexes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     spec: Option<Arc<ServiceSpec>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
