@@ -1,5 +1,5 @@
-//! Which services a pass looks at: those that changed since the last one, and those whose time
-//! has come. So a pass costs what changed and not what exists.
+//! The planner's work queue. A pass reconciles only the services that changed since the last pass
+//! or whose timer has expired, so its cost is proportional to the changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,60 +9,63 @@ use super::view::Views;
 use crate::spec::{ServiceId, Timestamp};
 use crate::state::{Change, State};
 
-/// Changes after which a pass leaves the rest for the next one, so that no command grows without
-/// bound. A single service may exceed it.
+/// Number of changes after which a pass defers the remaining services to the next one, which bounds
+/// the size of a command. A single service may exceed it.
 const ENOUGH: usize = 10_000;
 
-/// What the next pass has to look at. One per leadership; it may be thrown away at any time, for
-/// a new one only looks at more.
+/// The services that the next pass must reconcile. There is one per leadership term. It can be
+/// discarded at any time, because a new one only reconciles more.
 ///
-/// A leader first applies everything that was in the log when it was elected. Then, over and over:
-/// `pass`; if there are changes, propose them, wait until they are applied, and pass again; if
-/// there are none, wait for the state to move or for `wake_at`. One plan at a time: a second one,
-/// made from the same state, would decide the same things again.
+/// A leader first applies everything that was in the log when it was elected. It then calls `pass`
+/// in a loop. If there are changes, it proposes them and waits until they are applied. Otherwise it
+/// waits for a state change or for `wake_at`. Only one plan may be in flight, because a second one
+/// from the same state would repeat the same decisions.
 #[derive(Debug, Clone, Default)]
 pub struct Agenda {
-    /// Changes up to this log index have been looked at.
+    /// Changes up to this log index have been reconciled.
     seen: u64,
-    /// The cluster's version that was looked at: its settings concern every service.
+    /// The cluster version at the last pass. A change of the cluster's settings affects every
+    /// service.
     cluster_version: u64,
-    /// Services to look at once their time comes.
+    /// Services to reconcile when their timer expires.
     wakes: BTreeMap<ServiceId, Timestamp>,
-    /// Services to look at in the next pass in any case: changes were proposed for them that may
-    /// get lost, or the last pass had enough before their turn.
+    /// Services that the next pass must reconcile in any case, because their proposed changes may
+    /// be lost or because the last pass reached its limit before their turn.
     unsettled: BTreeSet<ServiceId>,
-    /// Tasks were placed or told to stop since the leader last came to rest: for those that still
-    /// wait for a node the reason may be another one by now.
+    /// Whether tasks were placed or stopped since the last pass without changes. If so, the reason
+    /// why other tasks wait for a node may have changed.
     placed: bool,
-    /// Up to this log index, what changes of nodes lead to has been written down for all services
-    /// but those in `unseen`.
+    /// Up to this log index, the consequences of node changes have been committed for all services
+    /// except those in `unseen`.
     settled: Option<u64>,
-    /// Services that this leader has not looked at yet, or that had tasks on nodes that do not suit
-    /// them when it did: that was decided, but may have got lost.
+    /// Services that this leader has not reconciled yet, or whose last reconciliation evicted tasks
+    /// from ineligible nodes. That decision may have been lost.
     unseen: BTreeSet<ServiceId>,
-    /// Nodes ranked for placement, kept so that a pass costs what has changed on them.
+    /// Cached node rankings, which make the cost of placement proportional to the changes on nodes.
     views: Views,
 }
 
-/// What one pass decided.
+/// The result of one pass.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Plan {
-    /// To be applied in this order; may be cut into several commands at any place.
+    /// Must be applied in this order. They may be split into several commands at any point.
     pub changes: Vec<Change>,
-    /// When to call again if nothing happens. As long as there are changes: once they are applied.
+    /// When to call again if the state does not change. If there are changes, call again as soon as
+    /// they are applied.
     pub wake_at: Option<Timestamp>,
 }
 
 impl Agenda {
-    /// The agenda of a manager that has just become the leader: everything.
+    /// Creates the queue of a newly elected leader, whose first pass reconciles every service.
     pub fn new_leader() -> Self {
         Self::default()
     }
 
-    /// Decides what should change in `state`. `now` is the leader's clock, which must not go back
-    /// while it leads; the pass takes the state's own if that is ahead. So after a leader whose
-    /// clock was fast, delays last longer by as much unless the new one starts from
-    /// `State::clock` and counts on from there.
+    /// Computes the changes to make to `state`.
+    ///
+    /// `now` is the leader's clock, which must be monotonic while it leads. If the state's clock is
+    /// ahead, the pass uses that instead. After a leader with a fast clock, delays are therefore
+    /// longer by the difference, unless the new leader starts its clock from `State::clock`.
     pub fn pass(&mut self, state: &State, now: Timestamp) -> Plan {
         let Some(cluster) = state.cluster() else {
             return Plan::default();
@@ -70,7 +73,8 @@ impl Agenda {
         let now = now.max(state.clock());
         let mut due = self.due(state, now, cluster.meta.version);
         if self.placed {
-            // Most placements only take room away, but these services may wait for one.
+            // Most placements only use up capacity, but services with affinity rules may be waiting
+            // for one.
             due.extend(state.services_waiting_for_neighbours());
         }
         let settled = *self.settled.get_or_insert_with(|| {
@@ -87,7 +91,8 @@ impl Agenda {
             changes = self.look_at(&mut due, state, now, &mut board);
         }
         self.views = board.into_views();
-        // What was decided may get lost, and is decided again only by who still knows of the change.
+        // A plan may be lost, and is only recomputed while the node changes behind it are still
+        // tracked.
         if due.is_empty() && changes.is_empty() {
             self.settled = Some(state.index());
         }
@@ -100,12 +105,12 @@ impl Agenda {
         }
     }
 
-    /// When the next pass is due if nothing happens.
+    /// Returns when the next pass is due if the state does not change.
     pub fn wake_at(&self) -> Option<Timestamp> {
         self.wakes.values().min().copied()
     }
 
-    /// Looks at services until there are enough changes; leaves the others in `due`.
+    /// Reconciles services until the limit of changes is reached, and leaves the rest in `due`.
     fn look_at(
         &mut self,
         due: &mut BTreeSet<ServiceId>,
@@ -154,7 +159,7 @@ impl Agenda {
         for id in state.touched().services_since(seen) {
             due.insert(id);
             if let Some(service) = state.service(id) {
-                // They may wait for what has just happened.
+                // Its dependents may be waiting for this change.
                 due.extend(state.dependents_of(service.name()));
             }
         }

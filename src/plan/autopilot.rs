@@ -1,9 +1,10 @@
-//! Which nodes are managers, where the cluster chooses them itself: one node's role at a time, and the
-//! next one only when the Raft group has followed.
+//! Automatic selection of managers. It changes one node's role at a time, and waits for the Raft
+//! membership to follow before the next change.
 //!
-//! An odd group takes one in and an even one lets one go, so a place is filled before it is given up, and
-//! the group never comes to rest with an even number. Neither lowers how many managers may be lost. Only
-//! where there are fewer nodes than before, or fewer managers are wanted, an odd group lets one go.
+//! An odd-sized group adds a manager and an even-sized group removes one. A replacement is
+//! therefore added before the old manager is removed, the group never settles at an even size, and
+//! neither step reduces the fault tolerance. An odd-sized group shrinks only if there are fewer
+//! nodes than before or fewer managers are desired.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,32 +13,33 @@ use crate::spec::{Autopilot, Nanos, NodeId, Role, Timestamp};
 use crate::state::node::NodeState;
 use crate::state::{Named as _, Node, State};
 
-/// How long nodes must have been as they are before a manager that is well has to go: one that comes and
-/// goes, or a label that is just being set, moves nothing.
+/// How long nodes must be stable before a healthy manager is demoted. A flapping node, or a label
+/// that is still being edited, therefore causes no change.
 const QUIET: Nanos = Nanos::from_secs(60);
 /// How long a node may take to become a manager before another one is tried.
 const PROMOTION_LIMIT: Nanos = Nanos::from_secs(120);
-/// How often to look whether the Raft group has followed: not all of that is in the state.
+/// Polling interval while waiting for the Raft membership to follow, which is not fully visible in
+/// the state.
 const FOLLOWS_WITHIN: Nanos = Nanos::from_secs(1);
 
-/// The Raft group, as a manager knows it.
+/// The Raft voters and leader, as a manager sees them.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Voters {
     pub nodes: Vec<NodeId>,
     pub leader: Option<NodeId>,
 }
 
-/// How far the cluster is with its managers.
+/// The autopilot's status and its next action.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Outlook {
     pub wanted: usize,
-    /// Managers that answer and may stay.
+    /// Number of managers that are responsive and eligible to stay.
     pub has: usize,
-    /// The node whose role is to change now, and what it is to be.
+    /// The node whose role should change now, and its new role.
     pub change: Option<(NodeId, Role)>,
-    /// What is under way, or missing; empty where all is as wanted.
+    /// Describes the change in progress or what is missing. Empty if the managers are as desired.
     pub why: String,
-    /// When to look again although nothing has happened.
+    /// When to evaluate again if the state does not change.
     pub wake_at: Option<Timestamp>,
 }
 
@@ -54,7 +56,7 @@ impl fmt::Display for Outlook {
     }
 }
 
-/// What to do about the managers now; `None` where users choose them.
+/// Decides the next change of managers. Returns `None` if the autopilot is disabled.
 pub fn choose_managers(state: &State, voters: &Voters, now: Timestamp) -> Option<Outlook> {
     let setting = state.autopilot()?;
     let look = Look {
@@ -114,18 +116,19 @@ struct Look<'a> {
     now: Timestamp,
 }
 
-/// The nodes while no change is under way.
+/// The nodes by category, while no change is in progress.
 struct Nodes<'a> {
     /// Managers that stay.
     sound: Vec<&'a Node>,
-    /// Managers that are to go, those that do not answer first and the leader last.
+    /// Managers to demote, with unresponsive ones first and the leader last.
     leaving: Vec<&'a Node>,
     /// Workers that could be managers.
     spares: Vec<&'a Node>,
 }
 
 impl<'a> Look<'a> {
-    /// What a former change still waits for: the group is not yet what the roles say.
+    /// Handles a role change that is still in progress, where the Raft membership does not match
+    /// the roles yet.
     fn unsettled(&self) -> Option<Advice> {
         let mut waits = None;
         for node in self.state.nodes() {
@@ -136,7 +139,7 @@ impl<'a> Look<'a> {
                     return Some(Advice::demote(node, format!("{name} has not become one")));
                 }
                 (true, ..) => waits = Some(format!("{name} is becoming one")),
-                // Others were lost before the group could do without it.
+                // Other managers failed before the group could do without this one.
                 (false, true, _) if answers(node) && !self.can_do_without(node) => {
                     let why = format!("{name} stays one, for too few others answer");
                     return Some(Advice::promote(node, why));
@@ -172,8 +175,8 @@ impl<'a> Look<'a> {
         match leaving.as_slice() {
             [first, ..] if count.is_multiple_of(2) => return self.let_go(first),
             _ if sound.len() < goal => return self.take_in(&nodes),
-            // Nobody could take the last one's place, and it may come back: without it their number would
-            // be even, and none more of them could be lost.
+            // No node can replace the last one, and it may return. Removing it would leave an even
+            // number of managers and gain no fault tolerance.
             [last] if sound.len() < self.wanted && may_manage(last) => {}
             [first, ..] if count > 1 => return self.let_go(first),
             [] if sound.len() > goal => return self.one_too_many(&nodes),
@@ -203,8 +206,8 @@ impl<'a> Look<'a> {
         }
     }
 
-    /// Another manager: one that takes tasks if there is any, in the zone with the fewest managers, and
-    /// there the one of which nothing new was heard for longest.
+    /// Promotes a worker. It prefers one that accepts tasks, then the zone with the fewest
+    /// managers, then the node that has been unchanged for longest.
     fn take_in(&self, nodes: &Nodes<'_>) -> Advice {
         let managers = by_zone(&nodes.sound);
         let best = nodes.spares.iter().min_by_key(|node| {
@@ -223,7 +226,7 @@ impl<'a> Look<'a> {
         Advice::promote(best, why)
     }
 
-    /// Demotes one that is to go.
+    /// Demotes a leaving manager, if the others keep a quorum without it.
     fn let_go(&self, node: &Node) -> Advice {
         let former = fault(node);
         match self.can_do_without(node) {
@@ -232,7 +235,7 @@ impl<'a> Look<'a> {
         }
     }
 
-    /// Whether a majority of the other voters answers.
+    /// Returns whether a majority of the other voters is responsive.
     fn can_do_without(&self, node: &Node) -> bool {
         let others = self.voters.nodes.iter().filter(|id| **id != node.id);
         let others: Vec<_> = others.map(|id| self.state.node(*id)).collect();
@@ -240,7 +243,8 @@ impl<'a> Look<'a> {
         answering.count() * 2 > others.len()
     }
 
-    /// Demotes one of those that are well: in the zone with the most, the newest, the leader last.
+    /// Demotes a healthy surplus manager: the newest in the zone with the most managers, and the
+    /// leader only as a last resort.
     fn one_too_many(&self, nodes: &Nodes<'_>) -> Advice {
         let is_steady = |node: &&Node| answers(node) && node.status.since + QUIET <= self.now;
         if !nodes.sound.iter().all(is_steady) {
@@ -262,8 +266,9 @@ impl<'a> Look<'a> {
         }
     }
 
-    /// A node whose zone should have a manager more and another one less. Only where the loss of any one
-    /// zone will leave a majority in the end, and does not now.
+    /// Returns a worker whose promotion spreads the managers better across zones. It does so only
+    /// if losing one zone would currently lose the quorum, and a distribution exists in which it
+    /// would not.
     fn better_zone(&self, nodes: &Nodes<'a>) -> Option<&'a Node> {
         let managers = by_zone(&nodes.sound);
         let bearable = nodes.sound.len().saturating_sub(1) / 2;
@@ -287,7 +292,7 @@ impl<'a> Look<'a> {
             .min_by_key(|node| (neighbours(node), node.meta.updated_at, node.id))
     }
 
-    /// Why there are fewer than wanted, and none can be added.
+    /// Explains why there are fewer managers than desired and none can be added.
     fn lack(&self, nodes: &Nodes<'_>) -> String {
         let count = nodes.sound.len();
         if let Some(silent) = nodes.sound.iter().find(|node| !answers(node)) {
@@ -307,7 +312,7 @@ impl<'a> Look<'a> {
         }
     }
 
-    /// When time alone may change the answer.
+    /// Returns the next time at which a timeout may change the decision.
     fn next_moment(&self) -> Option<Timestamp> {
         let moments = self.state.nodes().flat_map(|node| {
             let (since, updated_at) = (node.status.since, node.meta.updated_at);
@@ -316,7 +321,8 @@ impl<'a> Look<'a> {
         moments.filter(|at| *at > self.now).min()
     }
 
-    /// Whether a worker could be one: the others refuse whom their log would be new to.
+    /// Returns whether a worker can be promoted. Managers reject a node that does not support the
+    /// cluster's format level.
     fn could_manage(&self, node: &Node) -> bool {
         let stays = answers(node) && !node.goes_down();
         stays && may_manage(node) && node.description.level() >= self.state.level()
@@ -355,7 +361,7 @@ fn by_zone<'a>(nodes: &[&'a Node]) -> BTreeMap<&'a str, usize> {
     counts
 }
 
-/// A manager that is to go, and why.
+/// Describes a leaving manager and the reason for its demotion.
 fn fault(node: &Node) -> String {
     let name = node.name_text();
     match may_manage(node) {
@@ -364,7 +370,7 @@ fn fault(node: &Node) -> String {
     }
 }
 
-/// The largest odd number up to this one.
+/// Returns the largest odd number that does not exceed `count`.
 const fn odd(count: usize) -> usize {
     count.saturating_sub(1 - count % 2)
 }

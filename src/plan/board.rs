@@ -1,5 +1,5 @@
-//! What nodes and networks have left while a pass is being made: the state's own figures and what
-//! the pass itself has given away since.
+//! Tracks the free capacity of nodes and networks during a pass: the usage in the state, plus what
+//! the pass has allocated so far.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,20 +11,22 @@ use crate::state::{State, Task, Usage};
 #[derive(Debug)]
 pub(super) struct Board<'a> {
     state: &'a State,
-    /// Usage of the nodes that the pass has put tasks on or taken some from.
+    /// Usage of the nodes on which the pass has placed or evicted tasks.
     usage: ById<NodeId, Usage>,
-    /// Nodes that tasks of each service were put on.
+    /// The nodes on which the pass has placed each service's tasks.
     placed: BTreeMap<ServiceId, Vec<NodeId>>,
-    /// Addresses given away.
+    /// Number of addresses that the pass has allocated in each network.
     taken: BTreeMap<NetworkId, u64>,
-    /// Nodes that have come to take part in a network.
+    /// Nodes that the pass has added to a network.
     joined: BTreeSet<(NetworkId, NodeId)>,
     views: Views,
     /// Nodes whose usage the pass has changed, in that order.
     journal: Vec<NodeId>,
-    /// Nodes that have changed since all services were looked at; `None` if that is not known.
+    /// Nodes that have changed since all services were last reconciled, or `None` if that is
+    /// unknown.
     changed: Option<BTreeSet<NodeId>>,
-    /// The service that is being looked at is another than when it was looked at last, or was never.
+    /// Whether the current service has changed since it was last reconciled, or has never been
+    /// reconciled.
     is_new: bool,
 }
 
@@ -33,7 +35,7 @@ impl<'a> Board<'a> {
         Self::with(state, Views::default(), None)
     }
 
-    /// A board for the next pass, with what the last one left.
+    /// Creates the tracker for the next pass, reusing the cached rankings of the last one.
     pub(super) fn with(
         state: &'a State,
         mut views: Views,
@@ -53,13 +55,14 @@ impl<'a> Board<'a> {
         }
     }
 
-    /// Whether what a node is to the service may be another thing than when that was looked at last.
+    /// Returns whether a node's eligibility for the current service may have changed since its last
+    /// reconciliation.
     pub(super) fn may_have_changed(&self, node: NodeId) -> bool {
         let changed = self.changed.as_ref().filter(|_| !self.is_new);
         changed.is_none_or(|changed| changed.contains(&node))
     }
 
-    /// Another service is looked at; `is_new` where it was not before, or has changed since.
+    /// Starts on the next service. `is_new` is set if it has changed or has never been reconciled.
     pub(super) const fn begin_look(&mut self, is_new: bool) {
         self.is_new = is_new;
     }
@@ -82,7 +85,7 @@ impl<'a> Board<'a> {
             .unwrap_or_else(|| self.state.usage(node))
     }
 
-    /// A task was put on a node.
+    /// Records that a task was placed on a node.
     pub(super) fn take(&mut self, node: NodeId, task: &Task, networks: &[NetworkId]) {
         for network in networks {
             let needed = self.needed_by(*network, node);
@@ -94,18 +97,18 @@ impl<'a> Board<'a> {
             .add(&task.reserved, task.claims.as_deref(), true);
     }
 
-    /// The nodes that the pass has put tasks of a service on.
+    /// Returns the nodes on which the pass has placed tasks of a service.
     pub(super) fn placed(&self, service: ServiceId) -> impl Iterator<Item = NodeId> {
         self.placed.get(&service).into_iter().flatten().copied()
     }
 
-    /// A task was taken from a node.
+    /// Records that a task was evicted from a node.
     pub(super) fn give_back(&mut self, node: NodeId, task: &Task) {
         self.usage_mut(node)
             .remove(&task.reserved, task.claims.as_deref(), true);
     }
 
-    /// The network that has no address left for any task.
+    /// Returns a network that has no free address, if any.
     pub(super) fn exhausted(&self, networks: &[NetworkId]) -> Option<NetworkId> {
         networks
             .iter()
@@ -113,7 +116,7 @@ impl<'a> Board<'a> {
             .copied()
     }
 
-    /// The network that has too few addresses left for a task on that node.
+    /// Returns a network that has too few free addresses for a task on `node`, if any.
     pub(super) fn exhausted_for(&self, networks: &[NetworkId], node: NodeId) -> Option<NetworkId> {
         networks
             .iter()

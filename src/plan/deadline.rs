@@ -1,5 +1,5 @@
-//! New tasks that do not come to run: after the progress deadline their slots count as failed, so
-//! that no rollout waits for ever.
+//! The progress deadline. A slot whose new task does not start running in time counts as failed, so
+//! that no rollout waits forever.
 
 use super::desk::Desk;
 use super::judge::Reason;
@@ -9,8 +9,8 @@ use crate::state::Task;
 use crate::state::service::Rollout;
 use crate::state::task::TaskState;
 
-/// Counts the slots whose time is over since the last look, and remembers them: they are not in
-/// flight any more. A rollout that does not go on has no deadline.
+/// Counts the slots that have newly missed the deadline as failures, and marks them overdue, which
+/// takes them out of flight. A rollout that is not active has no deadline.
 pub(super) fn count_overdue(
     desk: &mut Desk<'_>,
     record: &mut Rollout,
@@ -23,7 +23,7 @@ pub(super) fn count_overdue(
     let waited_for: Vec<_> = desk
         .tasks()
         .filter(|task| task.is_wanted() && flight::is_in_flight(task))
-        // What an earlier rollout made and this one has not come to holds nothing up.
+        // A task of an earlier rollout that this one has not reached yet blocks nothing.
         .filter(|task| desk.is_clean(task) || !rollout::is_open(desk, task.slot))
         .filter(|task| !record.overdue.contains(&task.slot))
         .map(|task| (task.slot, ends_at(task, record, allowed), task.clone()))
@@ -45,7 +45,7 @@ pub(super) fn count_overdue(
     reason
 }
 
-/// A task that an earlier rollout made has its whole time again.
+/// Returns a task's deadline. A task from an earlier rollout gets the full time again.
 fn ends_at(task: &Task, rollout: &Rollout, allowed: Nanos) -> Timestamp {
     let since = flight::taken_at(task)
         .max(rollout.started_at)
@@ -53,13 +53,13 @@ fn ends_at(task: &Task, rollout: &Rollout, allowed: Nanos) -> Timestamp {
     since + allowed
 }
 
-/// What a task waits for.
+/// Describes what a task is waiting for.
 fn lacks(desk: &Desk<'_>, task: &Task) -> String {
     if let Some(waiting) = &task.waiting {
         return waiting.to_string();
     }
     let err = &task.status.err;
-    // Its node knows better.
+    // Prefer the error that its node reported.
     if !err.is_empty() && (TaskState::Preparing..=TaskState::Starting).contains(&task.status.state)
     {
         return err.to_string();

@@ -1,4 +1,5 @@
-//! What tasks of one spec ask of nodes and networks, worked out once for a look that places many.
+//! The node and network requirements of a spec's tasks, computed once for a reconciliation that
+//! places many.
 
 use super::board::Board;
 use crate::spec::{NetworkId, NodeId, ServiceSpec};
@@ -22,7 +23,7 @@ impl<'a> Demand<'a> {
         }
     }
 
-    /// What the task will be given there, as the state gives it out.
+    /// Returns the generic resources and devices that `apply` will allocate to the task on `node`.
     pub(super) fn claims_on(
         &self,
         state: &State,

@@ -1,4 +1,4 @@
-//! Start order: how far the services are that a service depends on.
+//! Start order: evaluates the conditions of a service's dependencies.
 
 use std::collections::BTreeSet;
 
@@ -10,8 +10,8 @@ use crate::state::job::{Job, Outcome, completed_by_run};
 use crate::state::task::{Slot, TaskState};
 use crate::state::{Service, State, Task};
 
-/// The first dependency that keeps tasks from starting; of those that concern updates alone, if
-/// that is what is asked for.
+/// Returns the first unmet dependency. With `of_updates`, only dependencies that gate updates are
+/// considered.
 pub(super) fn unmet(desk: &Desk<'_>, of_updates: bool) -> Option<Unmet> {
     let extension = desk.service.spec.swarmr.as_ref()?;
     extension
@@ -21,7 +21,7 @@ pub(super) fn unmet(desk: &Desk<'_>, of_updates: bool) -> Option<Unmet> {
         .find_map(|dependency| lacks(desk.state, dependency, of_updates))
 }
 
-/// How far a dependency is; `None` once its condition holds.
+/// Returns the progress of a dependency, or `None` once its condition holds.
 fn lacks(state: &State, dependency: &Dependency, of_updates: bool) -> Option<Unmet> {
     let unmet = |standing| {
         Some(Unmet {
@@ -31,7 +31,7 @@ fn lacks(state: &State, dependency: &Dependency, of_updates: bool) -> Option<Unm
         })
     };
     let Some(service) = state.find_service_named(&dependency.service) else {
-        // What runs already goes on without it.
+        // A missing dependency does not block the update of a service that is already running.
         return if of_updates {
             None
         } else {
@@ -51,7 +51,7 @@ fn lacks(state: &State, dependency: &Dependency, of_updates: bool) -> Option<Unm
     }
 }
 
-/// How many slots of a service are as far as the condition asks, and how many there are to be.
+/// Returns how many slots of a service meet the condition, and how many must.
 fn progress(state: &State, service: &Service, condition: Condition) -> (u64, u64) {
     if let (Some(job), Condition::Completed) = (&service.job, condition) {
         return job_progress(state, service, job);
@@ -71,14 +71,14 @@ fn progress(state: &State, service: &Service, condition: Condition) -> (u64, u64
                 .filter(|task| is_live(state, task) || holds(state, task, condition))
                 .map(|task| task.slot)
                 .collect();
-            // Before it has any task nothing can be said of it.
+            // A service that has no tasks yet does not meet the condition.
             (slots.len() as u64).max(1)
         }
     };
     (reached, wanted)
 }
 
-/// How far the newest run of a job is.
+/// Returns the progress of a job's newest run.
 fn job_progress(state: &State, service: &Service, job: &Job) -> (u64, u64) {
     let completed = completed_by_run(state.tasks_of(service.id));
     let reached = completed.get(&job.iteration).copied().unwrap_or(0);
@@ -90,7 +90,7 @@ fn job_progress(state: &State, service: &Service, job: &Job) -> (u64, u64) {
         Mode::ReplicatedJob(job) => job.total_completions.unwrap_or(1),
         _ => 1,
     };
-    // Not all of it, as long as the run has not ended well.
+    // Report less than the total until the run has completed successfully.
     (reached, total.max(reached + 1))
 }
 
@@ -108,8 +108,8 @@ fn holds(state: &State, task: &Task, condition: Condition) -> bool {
     }
 }
 
-/// Whether its container was started. A task is said to be starting before its engine is asked, and
-/// that may take long or fail; a process is proof.
+/// Returns whether the task's container was started. The state `starting` is reported before the
+/// engine is called, which may be slow or fail, so a process ID is required.
 fn has_begun(task: &Task) -> bool {
     let status = &task.status;
     match status.state {

@@ -1,5 +1,5 @@
-//! One service laid out for a look: its tasks by slot as they will be once the changes decided so
-//! far are applied, and those changes. Every step reads and writes here.
+//! The working state of one service during reconciliation: the changes decided so far, and its
+//! tasks by slot as they will be once those are applied. Every step reads and writes it.
 
 mod decisions;
 
@@ -26,21 +26,22 @@ pub(super) struct Desk<'a> {
     pub(super) state: &'a State,
     pub(super) service: &'a Service,
     pub(super) now: Timestamp,
-    /// What the wanted spec asks of a node, where that decides whether a task is as it should be.
+    /// The current spec's node requirements. Set only if an older spec differs in placement alone,
+    /// so that they decide whether a task is up to date.
     needs: Option<Needs<'a>>,
-    /// As it will be; written back when it has changed.
+    /// The working copy, which is written back if it changes.
     pub(super) rollout: Option<Rollout>,
-    /// As it will be; written back when it has changed.
+    /// The working copy, which is written back if it changes.
     pub(super) job: Option<Job>,
     ids: Ids,
     roster: Roster<'a>,
-    /// Slots of which more is to be said than that their one task runs as it should.
+    /// Slots that may need a decision, that is, all except those whose single task runs as desired.
     restless: BTreeSet<Slot>,
-    /// What tasks of each spec version ask for.
+    /// The requirements of each spec version.
     demands: BTreeMap<u64, Arc<Demand<'a>>>,
-    /// How each spec version that tasks carry relates to the wanted one.
+    /// How each spec version of the existing tasks relates to the current one.
     kinships: BTreeMap<u64, Kinship>,
-    /// What tasks are found to wait for.
+    /// The reasons for waiting that this reconciliation has found.
     holds: BTreeMap<TaskId, Waiting>,
     changes: Vec<Change>,
     waits: Vec<Wait>,
@@ -48,7 +49,7 @@ pub(super) struct Desk<'a> {
 }
 
 impl<'a> Desk<'a> {
-    /// `None` when there is no such service (any more).
+    /// Returns `None` if the service does not exist.
     pub(super) fn of(state: &'a State, id: ServiceId, now: Timestamp) -> Option<Self> {
         let service = state.service(id)?;
         let kinships: BTreeMap<u64, Kinship> = service
@@ -93,9 +94,9 @@ impl<'a> Desk<'a> {
         Some(desk)
     }
 
-    /// Whether there is nothing to decide for the one task of a slot: it runs or is about
-    /// to, is what is wanted, may stay where it is, and whatever brought it there is over. `delay`
-    /// is the one after each step of a rollout.
+    /// Returns whether a slot's only task needs no decision: it is running or about to, is up to
+    /// date, may stay on its node, and the step that created it is over. `delay` is the delay after
+    /// each step of a rollout.
     fn is_quiet(&self, task: &Task, delay: Nanos) -> bool {
         let over = match task.running_since {
             Some(since) => !task.came_by_a_step() || since + delay <= self.now,
@@ -107,7 +108,7 @@ impl<'a> Desk<'a> {
             && task.node.is_some_and(|node| self.state.is_steady(node))
     }
 
-    /// Those of the slots that something may have to be decided for.
+    /// Returns those of `slots` that may need a decision.
     pub(super) fn restless(&self, slots: &[Slot]) -> Vec<Slot> {
         if self.restless.is_empty() {
             return Vec::new();
@@ -125,17 +126,17 @@ impl<'a> Desk<'a> {
         self.roster.slots()
     }
 
-    /// All tasks, in an order that is the same for the same state.
+    /// Returns all tasks, in a deterministic order.
     pub(super) fn tasks(&self) -> impl Iterator<Item = &Arc<Task>> {
         self.roster.tasks()
     }
 
-    /// All tasks, each with what the state has of it.
+    /// Returns all tasks, each with its value in the state, if it exists there.
     pub(super) fn tasks_before(&self) -> impl Iterator<Item = (&Arc<Task>, Option<&Arc<Task>>)> {
         self.roster.tasks_before()
     }
 
-    /// One task as it will be.
+    /// Returns a task with the pending changes applied.
     pub(super) fn task(&self, id: TaskId) -> Option<&Arc<Task>> {
         self.roster.get(id)
     }
@@ -145,7 +146,8 @@ impl<'a> Desk<'a> {
         self.roster.in_slot(slot)
     }
 
-    /// The wanted tasks of a slot, ended ones included, oldest first.
+    /// Returns the tasks of a slot whose desired state is ready or running, including finished
+    /// ones, oldest first.
     pub(super) fn wanted(&self, slot: Slot) -> Vec<Arc<Task>> {
         self.in_slot(slot)
             .filter(|task| task.is_wanted())
@@ -165,13 +167,13 @@ impl<'a> Desk<'a> {
         let policy = &spec.task_template.restart_policy;
         let mut policy = policy.clone().unwrap_or_default();
         if spec.mode.is_job() && policy.condition() == RestartCondition::Any {
-            // What has completed is never done again.
+            // A job never repeats a completed task.
             policy.condition = Some(RestartCondition::OnFailure);
         }
         policy
     }
 
-    /// Whether a task is what the service wants now, so that a rollout has nothing to do for it.
+    /// Returns whether a task is up to date, so that a rollout need not replace it.
     pub(super) fn is_clean(&self, task: &Task) -> bool {
         if task.spec_version == self.service.spec_version {
             return true;
@@ -187,7 +189,7 @@ impl<'a> Desk<'a> {
         }
     }
 
-    /// The spec that decides where a task may be.
+    /// Returns the spec that determines a task's placement.
     pub(super) fn placing_spec_of(&self, task: &Task) -> &'a Arc<ServiceSpec> {
         if self.is_clean(task) {
             &self.service.spec
@@ -196,13 +198,13 @@ impl<'a> Desk<'a> {
         }
     }
 
-    /// The version of a task that takes a task's place for another reason than a rollout. While
-    /// one is under way or paused, only its own steps change versions.
+    /// Returns the spec version for a task that replaces `task` outside of a rollout. While a
+    /// rollout is active or paused, only its own steps change versions.
     pub(super) fn successor_version(&self, task: &Task) -> u64 {
         let rolling = self.rollout.as_ref().is_some_and(Rollout::is_unfinished);
         let known = self.service.spec_at(task.spec_version).is_some();
         if known && task.slot.run().is_some() {
-            // A run is of one spec from its beginning to its end.
+            // A run uses one spec from start to finish.
             return task.spec_version;
         }
         if rolling && known && !self.is_clean(task) {
@@ -212,8 +214,8 @@ impl<'a> Desk<'a> {
         }
     }
 
-    /// The version of a task for a slot that is new. While an update still has steps before it,
-    /// only they spread the new spec: the slot begins with what most others have.
+    /// Returns the spec version for a new slot. While a staged update has steps left, only those
+    /// steps spread the new spec, so the slot gets the most common outdated version.
     pub(super) fn newcomer_version(&self) -> u64 {
         if super::steps::next(self).is_none() {
             return self.service.spec_version;
@@ -244,9 +246,9 @@ impl<'a> Desk<'a> {
         })
     }
 
-    /// Whether nothing that follows a task in its slot need wait for it any more, for its node is gone
-    /// or silent. One of a strict service is waited for until its node has stopped it by itself, and
-    /// one with a bound volume until its node reports that it has stopped.
+    /// Returns whether a task's successors need no longer wait for it, because its node is gone or
+    /// unresponsive. A strict task is waited for until its node has fenced it, and a task with a
+    /// bound volume until its node reports that it has stopped.
     pub(super) fn is_given_up(&self, task: &Task) -> bool {
         self.is_lost(task)
             && !self.state.may_run_unseen(task)
@@ -262,26 +264,26 @@ impl<'a> Desk<'a> {
             || node_loss::forbids_duplicate(self, task)
     }
 
-    /// Whether a slot never has two tasks running, as far as this task and what follows it go.
+    /// Returns whether this task and its successor must never run at once.
     pub(super) fn is_strict(&self, task: &Task) -> bool {
         self.service.spec.is_strict_single() || self.spec_of(task).is_strict_single()
     }
 
-    /// Since when a task's node is what it is.
+    /// Returns since when a task's node has been in its current state.
     pub(super) fn node_since(&self, task: &Task) -> Timestamp {
         let node = task.node.and_then(|node| self.state.node(node));
         node.map(|node| node.status.since).unwrap_or_default()
     }
 
-    /// Whether a task's node is being drained, so that it is to move in its turn.
+    /// Returns whether a task's node is draining, so that the task will move in its turn.
     pub(super) fn is_leaving(&self, task: &Task) -> bool {
         task.node
             .and_then(|node| self.state.node(node))
             .is_some_and(|node| node.is_draining(self.now))
     }
 
-    /// What must have stopped before a task may start that takes this one's place: this one, if
-    /// its node can still tell, or what it waited for itself.
+    /// Returns the task that must stop before a successor of `old` may start: `old` itself, if its
+    /// node can still report that, or else an earlier task of the slot that is still stopping.
     pub(super) fn still_stopping(&self, old: &Task) -> Option<TaskId> {
         let stops = |task: &Task| task.occupies_node() && !self.is_given_up(task);
         if stops(old) {
@@ -293,7 +295,7 @@ impl<'a> Desk<'a> {
             .map(|task| task.id)
     }
 
-    /// What tasks of a spec version ask for.
+    /// Returns the requirements of a spec version's tasks.
     pub(super) fn demand(&mut self, version: u64) -> Arc<Demand<'a>> {
         let (state, service) = (self.state, self.service);
         let demand = self.demands.entry(version).or_insert_with(|| {
@@ -303,7 +305,7 @@ impl<'a> Desk<'a> {
         demand.clone()
     }
 
-    /// What the look found.
+    /// Finishes the reconciliation and returns its result.
     pub(super) fn close(mut self) -> Look {
         if let Some(rollout) = self
             .rollout
@@ -324,7 +326,7 @@ impl<'a> Desk<'a> {
                 revision: job.revision,
                 job: Box::new(job),
             };
-            // A run's tasks are made after the run.
+            // A run must be recorded before its tasks are created.
             self.changes.insert(0, change);
         }
         Look {
@@ -335,12 +337,12 @@ impl<'a> Desk<'a> {
     }
 }
 
-/// A sequence of ids of its own for each service and state, so that what a pass decides for one
-/// service does not depend on which others it looks at.
+/// Returns a separate ID sequence for each service and state, so that the decisions for one service
+/// do not depend on which others the pass reconciles.
 fn ids(state: &State, service: ServiceId) -> Ids {
     let seed = state.cluster().map_or(0, |cluster| cluster.seed);
     let bits = service.bits();
-    // The halves of the id are folded together; what is cut off is meant to be.
+    // Fold the two halves of the ID together. The cast truncates on purpose.
     let folded = (bits ^ (bits >> 64)) as u64;
     Ids::new(seed ^ folded, state.index())
 }

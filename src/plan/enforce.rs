@@ -1,5 +1,5 @@
-//! Tasks that may not stay where they are: their node no longer meets the constraints, or has
-//! shrunk below what its tasks reserve.
+//! Evicts tasks whose node no longer satisfies their constraints, or has fewer resources than its
+//! tasks reserve.
 
 use std::collections::BTreeMap;
 
@@ -13,9 +13,9 @@ use crate::state::{Node, Task};
 
 const MISPLACED: &str = "assigned node no longer meets constraints";
 
-/// Rejects misplaced tasks; what becomes of their slots is decided as after any other failure.
-/// Paused nodes keep their tasks, drained and silent ones lose them anyway. A task that suits its
-/// node goes on to do so until the node changes.
+/// Rejects misplaced tasks. Their slots are then handled as after any other failure. Paused nodes
+/// keep their tasks, and drained or down nodes lose them anyway. A task is checked again only when
+/// its node may have changed.
 pub(super) fn reject_misplaced(desk: &mut Desk<'_>, board: &mut Board<'_>) {
     let placed: Vec<_> = desk
         .tasks()
@@ -38,7 +38,7 @@ pub(super) fn reject_misplaced(desk: &mut Desk<'_>, board: &mut Board<'_>) {
         let settled = node.spec.availability == Availability::Active && !node.is_down();
         if settled && (!suits(desk, &needs, &task, node) || overcommits(&task, node, board)) {
             if desk.is_exclusive(&task) {
-                // It has ended when its node says so.
+                // It counts as finished only when its node reports that.
                 desk.set_desired(task.id, DesiredState::Shutdown);
             } else {
                 desk.end(task.id, TaskState::Rejected, MISPLACED);
@@ -48,7 +48,8 @@ pub(super) fn reject_misplaced(desk: &mut Desk<'_>, board: &mut Board<'_>) {
     }
 }
 
-/// A global service's tasks on nodes that do not suit it are stopped, not rejected.
+/// Returns whether a node is still eligible for a task. Always true for global services, whose
+/// tasks on ineligible nodes are stopped instead of rejected.
 fn suits(desk: &Desk<'_>, needs: &BTreeMap<u64, Needs<'_>>, task: &Task, node: &Node) -> bool {
     let version = if desk.is_clean(task) {
         desk.service.spec_version

@@ -1,4 +1,5 @@
-//! Why a service's tasks wait, node by node, and what would let them run.
+//! Explains why a service's tasks are waiting, node by node, and suggests changes that would let
+//! them run.
 
 use std::collections::BTreeMap;
 
@@ -16,31 +17,31 @@ use crate::state::task::{Slot, Waiting};
 use crate::state::volume::VolumeProblem;
 use crate::state::{Node, State, Task};
 
-/// Remedies that are named at most.
+/// Maximum number of suggestions.
 const REMEDIES: usize = 3;
 
 /// Everything that a service waits for.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Explanation {
-    /// Tasks that wait for the same.
+    /// The waiting tasks, grouped by reason.
     pub waiting: Vec<WaitingTasks>,
     /// What its rollout waits for.
     pub rollout: Vec<Wait>,
 }
 
-/// Tasks of one spec that wait for the same.
+/// Tasks of one spec that wait for the same reason.
 #[derive(Debug, Clone, PartialEq)]
 pub struct WaitingTasks {
     pub slots: Vec<Slot>,
     pub spec_version: u64,
     pub reason: Waiting,
-    /// What each node says; empty where it is not a node that they wait for.
+    /// The filter results of each node. Empty if the tasks are not waiting for a node.
     pub nodes: Vec<Verdict>,
-    /// What would let one of them run, the smallest change first.
+    /// Suggestions that would let one of them run, smallest change first.
     pub remedies: Vec<Remedy>,
 }
 
-/// Explains a service as it stands. Pure: any manager can tell from its state.
+/// Explains the current state of a service. This is a pure function, so any manager can answer.
 pub fn explain(state: &State, service: ServiceId, now: Timestamp) -> Explanation {
     let now = now.max(state.clock());
     let Some(desk) = Desk::of(state, service, now) else {
@@ -140,7 +141,7 @@ fn judge(
     (verdicts, remedies)
 }
 
-/// Whether a changed spec's own rules, and the others', let a task be on a changed node.
+/// Returns whether all affinity rules allow a task of the modified spec on the modified node.
 fn keeps_rules(desk: &Desk<'_>, board: &Board<'_>, spec: &ServiceSpec, node: &Node) -> bool {
     Neighbours::of(desk, board, spec).reject(node).is_none()
 }

@@ -1,7 +1,9 @@
-//! The nodes as one group of tasks sees them: those of a view, and what the service has there.
+//! Candidate nodes for one group of tasks: the cached ranking, adjusted for the tasks that this
+//! service already has on each node.
 //!
-//! What the service has on a node can only make it worse than the view says, but for the few cases
-//! that are judged at once. So the others are judged when they come to the front.
+//! A service's own tasks can only make a node rank worse than in the cache, except in a few cases
+//! that are evaluated up front. All other nodes are therefore evaluated lazily, when they reach the
+//! front.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,15 +27,15 @@ pub(super) struct Field<'a> {
     pub(super) needs: Needs<'a>,
     pub(super) neighbours: Neighbours<'a>,
     strategy: Strategy,
-    /// A node where the service has nothing is as the view says.
+    /// Whether the cached rank is exact for nodes that have no task of the service.
     is_plain: bool,
     view: View,
     tallies: ById<NodeId, Tally>,
-    /// What was counted for the leaves of the view.
+    /// The task counts that were added to the leaves of the cached tree.
     counted: BTreeMap<Leaf, i64>,
-    /// Candidates that are not as the view had them.
+    /// Candidates whose cached rank must be restored.
     moved: Vec<Candidate>,
-    /// Why no node takes a task, while nothing has changed since.
+    /// The cached reasons why no node is eligible, valid until the next placement.
     rejected: Option<Vec<(NodeRejection, u64)>>,
     exhausted: Option<NetworkId>,
 }
@@ -71,7 +73,7 @@ impl<'a> Field<'a> {
         field
     }
 
-    /// Counts what the service has on nodes.
+    /// Counts the service's existing tasks on each node.
     fn take_in(&mut self, desk: &Desk<'_>, board: &Board<'_>, spec_version: u64) {
         let (tallies, on) = tallies(desk, spec_version);
         self.tallies = tallies;
@@ -80,7 +82,7 @@ impl<'a> Field<'a> {
             let Some(candidate) = self.view.candidate(node) else {
                 continue;
             };
-            // What is to leave its node counts for no branch any more.
+            // Tasks that must leave their node no longer count towards any branch.
             let leaves = self
                 .view
                 .node(candidate)
@@ -98,7 +100,7 @@ impl<'a> Field<'a> {
         }
     }
 
-    /// Gives the view back as it was.
+    /// Restores the cached ranking and returns it to the cache.
     pub(super) fn close(mut self, board: &mut Board<'_>) {
         for (leaf, tasks) in &self.counted {
             self.view.count(*leaf, -tasks);
@@ -108,7 +110,7 @@ impl<'a> Field<'a> {
         board.views().give_back(self.view);
     }
 
-    /// The best node, taken out of the field, or why there is none.
+    /// Removes and returns the best node, or the reason why there is none.
     pub(super) fn choose(
         &mut self,
         board: &Board<'_>,
@@ -123,7 +125,7 @@ impl<'a> Field<'a> {
                 continue;
             };
             let found = if self.is_plain && !self.tallies.contains(&node.id) {
-                // The view has said all there is to say.
+                // The cached rank is exact.
                 Ok(rank)
             } else {
                 self.judge(board, node, true)
@@ -132,7 +134,7 @@ impl<'a> Field<'a> {
                 Err(_) => {}
                 Ok(found) if found > rank => self.put_back(candidate, found),
                 Ok(_) => match board.exhausted_for(networks, node.id) {
-                    // Addresses only get fewer, so this node is out for all the group's tasks.
+                    // Free addresses only decrease, so this node is out for all tasks of the group.
                     Some(network) => self.exhausted = Some(network),
                     None => return Ok((candidate, node.id, rank)),
                 },
@@ -144,7 +146,8 @@ impl<'a> Field<'a> {
         })
     }
 
-    /// A task was put on a node that was chosen under that rank. It may or may not take another.
+    /// Records a placement on a candidate that was chosen with `rank`, and re-ranks it for the next
+    /// task.
     pub(super) fn placed(&mut self, board: &Board<'_>, candidate: Candidate, rank: Rank) {
         let Some(id) = self.view.node(candidate).map(|node| node.id) else {
             return;
@@ -159,7 +162,7 @@ impl<'a> Field<'a> {
         if self.neighbours.change() {
             return self.judge_around(board, candidate, id);
         }
-        // Where its rank can be told, it is judged when it comes to the front.
+        // If its new rank can be derived, defer the evaluation until it reaches the front.
         let node = || self.view.node(candidate);
         let next = rank
             .with_one_more(self.strategy)
@@ -169,7 +172,8 @@ impl<'a> Field<'a> {
         }
     }
 
-    /// Judges a candidate anew on which a task was put, and those to which that matters.
+    /// Re-evaluates a candidate after a placement, together with the nodes that affinity rules link
+    /// to it.
     fn judge_around(&mut self, board: &Board<'_>, candidate: Candidate, node: NodeId) {
         let Some(node) = self.state.node(node) else {
             return;
@@ -184,13 +188,13 @@ impl<'a> Field<'a> {
         self.judge_anew(board, candidate);
     }
 
-    /// Puts a candidate back that was taken out, no better than it was.
+    /// Reinserts a popped candidate, with a rank that is no better than before.
     fn put_back(&mut self, candidate: Candidate, rank: Rank) {
         if self.neighbours.change() {
-            // It may become better by what is placed next.
+            // Later placements may improve its rank.
             return self.view.set_rank(candidate, Some(rank));
         }
-        // Its leaf is cleared when the view is given back.
+        // Record its leaf, so that `close` clears it.
         self.counted.entry(self.view.leaf(candidate)).or_default();
         self.view.put_aside(candidate, rank);
     }
@@ -205,8 +209,8 @@ impl<'a> Field<'a> {
         self.moved.push(candidate);
     }
 
-    /// How good a node is for the next task, or why it takes none. `suits` says that it is known to
-    /// be of the kind that the spec asks for.
+    /// Ranks a node for the next task, or returns why it is not eligible. `suits` means that the
+    /// node is already known to satisfy the spec's constraints and platforms.
     fn judge(&self, board: &Board<'_>, node: &Node, suits: bool) -> Result<Rank, NodeRejection> {
         let usage = board.usage(node.id);
         let tally = self.tallies.get(&node.id).copied().unwrap_or_default();
@@ -225,7 +229,7 @@ impl<'a> Field<'a> {
         Ok(tally.marks(node, usage, dislike).rank(self.strategy))
     }
 
-    /// Why nodes take no task, most frequent first.
+    /// Returns the reasons why nodes are not eligible, most frequent first.
     fn rejections(&mut self, board: &Board<'_>) -> Vec<(NodeRejection, u64)> {
         if let Some(known) = &self.rejected {
             return known.clone();

@@ -1,4 +1,4 @@
-//! Which nodes may run a task of a spec, and why the others may not.
+//! The scheduler's filters: which nodes may run a task of a spec, and why the others may not.
 
 use super::plugins::Plugins;
 use crate::spec::constraint::Constraint;
@@ -11,17 +11,18 @@ use crate::state::task::NodeRejection;
 use crate::state::usage::Reserved;
 use crate::state::{Level, Node, State, Usage};
 
-/// What a spec asks of a node, made ready for many nodes.
+/// A spec's node requirements, parsed once for evaluation against many nodes.
 #[derive(Debug)]
 pub(super) struct Needs<'a> {
     pub(super) reserved: Reserved,
     /// Generic resources and devices.
     pub(super) ask: Ask<'a>,
     pub(super) plugins: Plugins<'a>,
-    /// As written, and `None` for one that cannot be read: no node meets it.
+    /// Each constraint's text and parsed form. No node satisfies one that cannot be parsed
+    /// (`None`).
     constraints: Vec<(&'a str, Option<Constraint>)>,
     pub(super) platforms: &'a [Platform],
-    /// Tasks of the service on one node at most; 0 is no limit.
+    /// Maximum number of the service's tasks per node. 0 means no limit.
     pub(super) max_replicas: u64,
     /// The spec's networks. Left empty while every node can install every network.
     networks: Vec<NetworkId>,
@@ -52,13 +53,13 @@ impl<'a> Needs<'a> {
         }
     }
 
-    /// Why a node is not taken, `None` when it is. `own` is the number of the service's wanted
-    /// tasks there.
+    /// Returns why a node is not eligible, or `None` if it is. `own` is the number of the service's
+    /// desired tasks on it.
     pub(super) fn reject(&self, node: &Node, usage: &Usage, own: u64) -> Option<NodeRejection> {
         self.reject_if(node, usage, own, || self.meets_constraints(node))
     }
 
-    /// The same for a node that is known to suit.
+    /// Like `reject`, for a node that is known to satisfy the constraints.
     pub(super) fn reject_suitable(
         &self,
         node: &Node,
@@ -98,8 +99,8 @@ impl<'a> Needs<'a> {
         }
     }
 
-    /// Whether a node that suits and has room takes a task of a service that has none there: the
-    /// spec asks for nothing besides.
+    /// Returns whether constraints, platforms and capacity alone decide the eligibility of a node
+    /// that has no task of the service.
     pub(super) fn are_plain(&self) -> bool {
         self.ask.is_empty()
             && self.plugins.is_empty()
@@ -119,12 +120,13 @@ impl<'a> Needs<'a> {
         networks.find_map(|id| node.blocked_networks.get(id).cloned())
     }
 
-    /// Whether a node is of the kind that the spec asks for, whatever runs there.
+    /// Returns whether a node satisfies the spec's constraints and platforms, regardless of its
+    /// tasks.
     pub(super) fn suits(&self, node: &Node) -> bool {
         self.meets_constraints(node) && self.runs_on(node)
     }
 
-    /// What of generic resources and devices a node has too few left of.
+    /// Returns the rejection for a node that has too few free generic resources or devices.
     fn lacks(&self, node: &Node, usage: &Usage) -> Option<NodeRejection> {
         if self.ask.is_empty() {
             return None;
@@ -137,7 +139,7 @@ impl<'a> Needs<'a> {
         self.constraints.is_empty() || self.unmet_constraints(node).next().is_none()
     }
 
-    /// The constraints that a node does not meet, as they were written.
+    /// Returns the text of each constraint that a node does not satisfy.
     pub(super) fn unmet_constraints<'b>(
         &'b self,
         node: &'b Node,
@@ -161,7 +163,8 @@ impl<'a> Needs<'a> {
     }
 }
 
-/// Whether a node has CPUs, memory and ports left for one more task that takes up this much.
+/// Returns whether a node has enough free CPU, memory and ports for one more task with these
+/// reservations.
 pub(super) fn has_room(reserved: &Reserved, node: &Node, usage: &Usage) -> bool {
     fits(reserved, node, usage) && !ports_taken(reserved, usage)
 }
@@ -185,7 +188,7 @@ pub(super) const fn network_rejection(blocked: &BlockedNetwork) -> NodeRejection
     }
 }
 
-/// Generic resources are resources, as Docker sees it.
+/// As in Docker, a shortage of generic resources counts as insufficient resources.
 const fn rejection_of(shortage: &Shortage) -> NodeRejection {
     match shortage {
         Shortage::Generic { .. } | Shortage::Named { .. } => NodeRejection::InsufficientResources,

@@ -1,9 +1,8 @@
-//! Slots in flight: their task was taken away on purpose, and the one that takes its place has not
-//! come to run. How many there may be at once is what keeps a service up while its tasks are
-//! replaced.
+//! Slots in flight: those whose task was deliberately replaced and whose new task is not running
+//! yet. Limiting their number keeps a service available while its tasks are replaced.
 //!
-//! All of it is read off the tasks themselves, so that a new leader sees what the old one saw: a
-//! task that took another's place in a step says so, and when it came to run.
+//! Everything is derived from the tasks themselves, so a new leader sees what the old one saw. Each
+//! task records whether a step created it, and when it started running.
 
 use super::desk::{Desk, Successor};
 use super::wait::Wait;
@@ -19,20 +18,20 @@ pub(super) struct Flight {
     limit: Option<u64>,
     /// Tasks that do not run yet.
     tasks: Vec<TaskId>,
-    /// Slots whose task runs, while the delay before the next step goes on.
+    /// For slots whose new task is running, the end of the delay before the next step.
     delays: Vec<Timestamp>,
-    /// Slots taken in this look.
+    /// Slots taken in this reconciliation.
     taken: u64,
 }
 
-/// How far a slot is whose task took another's place.
+/// The progress of a slot whose task was replaced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Progress {
     /// Its new task does not run yet.
     InFlight(TaskId),
-    /// Its new task runs; the delay before the next step goes on until then.
+    /// Its new task is running, and the delay before the next step lasts until this time.
     Delay(Timestamp),
-    /// It takes nothing up, and perhaps never did.
+    /// It is not in flight, and may never have been.
     Landed,
 }
 
@@ -46,7 +45,7 @@ impl Flight {
         }
     }
 
-    /// Counts a slot by how far it is.
+    /// Counts a slot according to its progress.
     pub(super) fn note(&mut self, desk: &mut Desk<'_>, progress: Progress) {
         match progress {
             Progress::InFlight(task) => self.tasks.push(task),
@@ -58,7 +57,7 @@ impl Flight {
         }
     }
 
-    /// Takes one more slot if there is room for it.
+    /// Takes one more slot if the limit allows it.
     pub(super) const fn take_off(&mut self) -> bool {
         let busy = self.tasks.len() as u64 + self.delays.len() as u64 + self.taken;
         let room = match self.limit {
@@ -71,7 +70,7 @@ impl Flight {
         room
     }
 
-    /// Whether every slot's task has come to run, or was given up.
+    /// Returns whether every slot's new task is running or was abandoned.
     pub(super) const fn has_landed(&self) -> bool {
         self.tasks.is_empty() && self.taken == 0
     }
@@ -88,25 +87,26 @@ impl Flight {
     }
 }
 
-/// Whether a task took another's place in a step and has not come to run.
+/// Returns whether a task was created by a step and has not started running.
 pub(super) fn is_in_flight(task: &Task) -> bool {
     task.came_by_a_step() && task.running_since.is_none() && !task.has_ended()
 }
 
-/// When the slot of a task in flight was taken. Losing a node on the way does not change that.
+/// Returns when the slot of an in-flight task was taken. Losing a node in between does not reset
+/// it.
 pub(super) fn taken_at(task: &Task) -> Timestamp {
     task.taken_at.unwrap_or(task.meta.created_at)
 }
 
-/// Whether a slot is not waited for any more: its task did not run in time.
+/// Returns whether a slot missed the progress deadline and is no longer waited for.
 pub(super) fn is_overdue(desk: &Desk<'_>, slot: Slot) -> bool {
     desk.rollout
         .as_ref()
         .is_some_and(|rollout| rollout.overdue.contains(&slot))
 }
 
-/// How far a slot is whose task is of the wanted spec. A slot counts with its first attempt only:
-/// later ones say nothing new.
+/// Returns the progress of a slot whose task is up to date. Only a slot's first attempt counts,
+/// because later ones add no information.
 pub(super) fn progress(desk: &Desk<'_>, task: &Task, delay: Nanos) -> Progress {
     if is_overdue(desk, task.slot) {
         return Progress::Landed;
@@ -124,7 +124,7 @@ pub(super) fn progress(desk: &Desk<'_>, task: &Task, delay: Nanos) -> Progress {
     } else if first {
         task.running_since.unwrap_or(desk.now) + delay
     } else if task.restarts.count == 1 && task.running_since.is_none() {
-        // The first attempt failed when this one was made; the delay runs from there.
+        // This task was created when the first attempt failed, so the delay starts there.
         task.meta.created_at + delay
     } else {
         return Progress::Landed;
@@ -136,9 +136,9 @@ pub(super) fn progress(desk: &Desk<'_>, task: &Task, delay: Nanos) -> Progress {
     }
 }
 
-/// Replaces a slot's task by one of the wanted spec: stop-first it waits until the old one has
-/// stopped; start-first the old one goes on until the new one runs. `in_flight` says whether the
-/// slot counts as in flight until then.
+/// Replaces a slot's task with one of the current spec. With stop-first, the new task waits until
+/// the old one has stopped. With start-first, the old one keeps running until the new one runs.
+/// `in_flight` sets whether the slot counts as in flight until then.
 pub(super) fn replace(desk: &mut Desk<'_>, old: &Task, order: UpdateOrder, in_flight: bool) {
     let serves = old.is_wanted() && old.status.state == TaskState::Running;
     let start_first = order == UpdateOrder::StartFirst && serves && !desk.is_lost(old);

@@ -1,5 +1,5 @@
-//! Letting prepared tasks start: after the restart delay, once the task whose place they take has
-//! stopped, and once the services are far enough that theirs depends on.
+//! Releases prepared tasks for starting, once the restart delay has elapsed, their predecessor has
+//! stopped and the service's dependencies are met.
 
 use super::depends;
 use super::desk::Desk;
@@ -8,13 +8,13 @@ use crate::state::fence::FENCED_AFTER;
 use crate::state::task::{CrashLoop, DesiredState, Fence, TaskState, Waiting};
 use crate::state::{Level, Task};
 
-/// How long a task waits for another to stop at most, unless two must never run.
+/// Maximum wait for a predecessor to stop, unless the two tasks must never run at once.
 const PATIENCE: Nanos = Nanos::from_secs(60);
 
-/// Characters of a task's error that others repeat.
+/// Maximum number of characters of a task's error that are repeated in its successor's status.
 const LONGEST_REASON: usize = 120;
 
-/// Promotes the tasks whose gates are open; says of the others what they wait for.
+/// Sets tasks whose gates are open to running, and records what the others wait for.
 pub(super) fn open(desk: &mut Desk<'_>) {
     let ready: Vec<_> = desk
         .tasks()
@@ -37,8 +37,8 @@ pub(super) fn open(desk: &mut Desk<'_>) {
     }
 }
 
-/// Whether a silent node may still run what this task takes the place of. As long as it has no node of
-/// its own it starts nowhere, and that node may be back by the time that it has one.
+/// Returns whether an unresponsive node may still be running this task's predecessor. An unplaced
+/// task cannot start anyway, and that node may be back by the time that it is placed.
 fn former_may_return(desk: &Desk<'_>, task: &Task) -> bool {
     task.gate.after.is_some()
         && desk
@@ -46,7 +46,7 @@ fn former_may_return(desk: &Desk<'_>, task: &Task) -> bool {
             .any(|other| other.id != task.id && other.occupies_node() && desk.is_lost(other))
 }
 
-/// What keeps a gate closed, and until when at the latest.
+/// Returns what keeps a gate closed, and until when at the latest.
 fn closed(desk: &Desk<'_>, task: &Task) -> Option<(Waiting, Option<Timestamp>)> {
     let delayed_until = task.gate.not_before.filter(|start| *start > desk.now);
     if let Some(start) = delayed_until.filter(|_| !has_image_arrived(desk, task)) {
@@ -59,7 +59,7 @@ fn closed(desk: &Desk<'_>, task: &Task) -> Option<(Waiting, Option<Timestamp>)> 
         if desk.is_exclusive(predecessor) {
             return Some((Waiting::Predecessor(predecessor.id), None));
         }
-        // A node that is back could not be told to stop it before.
+        // A node that has just returned could not be instructed to stop it any earlier.
         let since = task.meta.created_at.max(desk.node_since(predecessor));
         let until = since + PATIENCE;
         if until > desk.now {
@@ -81,7 +81,7 @@ fn has_image_arrived(desk: &Desk<'_>, task: &Task) -> bool {
         && node.is_some_and(|node| node.description.level() >= Level::THIRD)
 }
 
-/// What a silent node is waited for that may run the former task still.
+/// Returns the fence to wait for, if an unresponsive node may still be running the previous task.
 fn fence(desk: &Desk<'_>, former: &Task) -> Option<Fence> {
     let node = former
         .node
@@ -129,8 +129,8 @@ fn abridged(text: &str) -> String {
     format!("{words} …")
 }
 
-/// The oldest task of the slot that is still to stop. Not only the direct predecessor: that may
-/// itself have waited for another.
+/// Returns the oldest task of the slot that has yet to stop. Checking only the direct predecessor
+/// is not enough, because that may itself have been waiting for another task.
 fn predecessor<'a>(desk: &'a Desk<'_>, task: &Task) -> Option<&'a Task> {
     task.gate.after?;
     desk.in_slot(task.slot)

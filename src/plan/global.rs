@@ -1,5 +1,5 @@
-//! Global services: one task on every node that suits. On a node that is drained it goes on until
-//! all tasks have left that can run elsewhere: they may need it.
+//! Global services: one task on every eligible node. On a draining node, that task keeps running
+//! until all movable tasks have left, because they may depend on it.
 
 use super::desk::Desk;
 use super::filters::Needs;
@@ -8,7 +8,8 @@ use crate::state::stay::Stay;
 use crate::state::task::{DesiredState, Slot, TaskState, Waiting};
 use crate::state::{Node, State};
 
-/// Makes missing tasks, stops those on nodes that no longer qualify. Returns the slots that stay.
+/// Creates missing tasks and stops those on nodes that are no longer eligible. Returns the
+/// remaining slots.
 pub(super) fn settle(desk: &mut Desk<'_>) -> Vec<Slot> {
     let needs = Needs::of(desk.state, &desk.service.spec);
     let (state, service, now) = (desk.state, desk.service, desk.now);
@@ -47,13 +48,13 @@ pub(super) fn settle(desk: &mut Desk<'_>) -> Vec<Slot> {
     let mut slots = Vec::new();
     for node in desk.state.nodes().filter(|node| qualifies(node)) {
         let slot = Slot::Node(node.id);
-        // A paused node keeps what it has and gets nothing new.
+        // A paused node keeps its task but gets no new one.
         if node.takes_tasks() && restart::is_vacant(desk, slot) {
             restart::fill(desk, slot, version);
         }
         if node.is_draining(now) {
             if restart::is_vacant(desk, slot) {
-                // It has none there to stay, and whether others stay is nothing to it.
+                // The service has no task here, so it need not wait for the others to leave.
                 continue;
             }
             stay_till_last(desk, slot, node);
@@ -63,7 +64,7 @@ pub(super) fn settle(desk: &mut Desk<'_>) -> Vec<Slot> {
     slots
 }
 
-/// Whether tasks are on a node that can also run elsewhere.
+/// Returns whether a node has tasks that can also run on other nodes.
 fn has_movable_tasks(state: &State, node: &Node) -> bool {
     state
         .tasks_on(node.id)

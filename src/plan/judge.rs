@@ -1,4 +1,5 @@
-//! Counting the failures of a rollout's new tasks, and what follows when there are too many.
+//! Counts the failures of a rollout's new tasks, and applies the failure action when there are too
+//! many.
 
 use super::desk::Desk;
 use super::{deadline, rollout};
@@ -8,24 +9,25 @@ use crate::state::Task;
 use crate::state::service::{Hold, Rollout, RolloutState};
 use crate::state::task::TaskState;
 
-/// Whether the rollout goes on.
+/// Whether reconciliation continues with the current spec.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Judgement {
-    /// As it is, or paused.
+    /// Continue. The rollout may have been paused.
     Go,
-    /// The service is about to return to its previous spec.
+    /// The service is about to roll back to its previous spec.
     RollBack,
 }
 
-/// What was one too many.
+/// The failure that exceeded the limit.
 #[derive(Debug)]
 pub(super) struct Reason {
     hold: Hold,
     because: String,
 }
 
-/// Counts what failed since the last look and acts by the policy's failure action. While somebody
-/// has paused it, failures are counted all the same; what follows, follows when it goes on.
+/// Counts the failures since the last reconciliation and applies the policy's failure action. While
+/// a user has paused the rollout, failures are still counted, but the action waits until it is
+/// resumed.
 pub(super) fn count_failures(desk: &mut Desk<'_>) -> Judgement {
     let Some(mut rollout) = desk
         .rollout
@@ -60,7 +62,7 @@ fn act(
     reason: Reason,
 ) -> Judgement {
     let (because, noun) = (reason.because, rollout.noun());
-    // There is nothing to return to from a restart: the spec stayed what it was.
+    // A restart cannot be rolled back, because the spec has not changed.
     let updating = rollout.state == RolloutState::Updating && !rollout.restart;
     match policy.failure_action {
         FailureAction::Rollback if updating => {
@@ -83,12 +85,12 @@ fn act(
 }
 
 fn too_many(rollout: &Rollout, policy: &UpdatePolicy) -> bool {
-    // Ratios are shares of slots; their precision is not the point.
+    // The casts may lose precision, which does not matter for a ratio of slots.
     let ratio = rollout.failures as f64 / rollout.slots.max(1) as f64;
     ratio > f64::from(policy.max_failure_ratio)
 }
 
-/// Counts the new tasks that ended.
+/// Counts the new tasks that have failed or exited early.
 fn count_ended(desk: &Desk<'_>, rollout: &mut Rollout, policy: &UpdatePolicy) -> Option<Reason> {
     let mut failed: Vec<_> = desk
         .tasks()
@@ -118,9 +120,9 @@ impl Reason {
     }
 }
 
-/// Whether a task is the first attempt of the rollout's own spec in its slot, and ended, unasked,
-/// before it had run for the monitor time. Later attempts say nothing new of the spec, and neither
-/// does a slot that was given up already.
+/// Returns whether a task is its slot's first attempt with the rollout's spec, and ended on its own
+/// before it had run for the monitor time. Later attempts and overdue slots add no information
+/// about the spec.
 fn is_failure(desk: &Desk<'_>, task: &Task, rollout: &Rollout, policy: &UpdatePolicy) -> bool {
     let of_rollout = task.spec_version == rollout.target
         && task.meta.created_at > rollout.started_at
@@ -136,7 +138,7 @@ fn is_failure(desk: &Desk<'_>, task: &Task, rollout: &Rollout, policy: &UpdatePo
 fn ended_badly(desk: &Desk<'_>, task: &Task) -> bool {
     match task.status.state {
         TaskState::Failed | TaskState::Rejected => true,
-        // The end is as good as any where the policy does not restart it.
+        // A clean exit is a failure only if the policy would restart the task.
         TaskState::Complete => desk.restart_policy_of(task).condition() == RestartCondition::Any,
         _ => false,
     }

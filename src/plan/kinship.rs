@@ -1,15 +1,15 @@
-//! How a task's spec relates to the one that its service wants now.
+//! Compares a task's spec with its service's current spec.
 
 use crate::spec::ServiceSpec;
 
-/// How an older spec of a service relates to the wanted one.
+/// How an older spec of a service differs from the current one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kinship {
-    /// Means the same tasks.
+    /// Both produce identical tasks.
     Same,
-    /// Differs only in where tasks may be: one on a node that suits the wanted spec may stay.
+    /// Only the placement differs. A task may stay if its node is eligible under the current spec.
     Moved,
-    /// Means other tasks.
+    /// The tasks must be replaced.
     Different,
 }
 

@@ -1,10 +1,11 @@
-//! What should change now: `State` and the time go in, a list of `Change`s comes out. Layer: pure.
+//! The orchestrator and scheduler: a function from `State` and the time to a list of `Change`s.
+//! Layer: pure.
 //!
-//! The leader loop calls [`Agenda::pass`] whenever the state has moved or a wake time has come,
-//! proposes the changes as one command, waits until that is applied, and calls again until a pass
-//! finds nothing to do. Nothing is remembered between passes but which services to look at: all
-//! memory of restarts and rollouts is in the state, so a new leader goes on where the last one
-//! stopped, with the same decisions.
+//! The leader loop calls [`Agenda::pass`] whenever the state changes or a timer expires. It
+//! proposes the changes as one command, waits until that is applied, and repeats until a pass finds
+//! nothing to do. Between passes, the planner keeps only its work queue and caches. All progress of
+//! restarts and rollouts is in the state, so a new leader continues where the old one stopped and
+//! makes the same decisions.
 
 mod agenda;
 mod autopilot;
@@ -63,23 +64,25 @@ use board::Board;
 use desk::Desk;
 use judge::Judgement;
 
-/// What a service's rollout waits for, or a job's next run; empty when there is none under way.
-/// Any manager can tell, for it is read off the state. What a task waits for is in its `Task::waiting`.
+/// Returns what a service's rollout or a job's next run is waiting for, or nothing if there is
+/// none. It is derived from the state, so any manager can answer. A task's own reason is in
+/// `Task::waiting`.
 pub fn waits(state: &State, service: ServiceId, now: Timestamp) -> Vec<Wait> {
     let now = now.max(state.clock());
     look(state, service, now, &mut Board::new(state)).waits
 }
 
-/// What one look at one service found.
+/// The result of reconciling one service.
 #[derive(Debug, Default)]
 struct Look {
     changes: Vec<Change>,
-    /// When to look again although nothing has happened.
+    /// When to reconcile again if the state does not change.
     wake_at: Option<Timestamp>,
     waits: Vec<Wait>,
 }
 
-/// Looks at one service: the steps, in the order in which each sees what those before it changed.
+/// Reconciles one service. The order of the steps matters, because each sees the changes of those
+/// before it.
 fn look(state: &State, service: ServiceId, now: Timestamp, board: &mut Board<'_>) -> Look {
     let Some(mut desk) = Desk::of(state, service, now) else {
         return reap::remains(state, service, now);
@@ -93,7 +96,7 @@ fn look(state: &State, service: ServiceId, now: Timestamp, board: &mut Board<'_>
     }
     enforce::reject_misplaced(&mut desk, board);
     if judge::count_failures(&mut desk) == Judgement::RollBack {
-        // All that follows would be for a spec that is on its way out.
+        // The remaining steps would act on a spec that is about to be replaced.
         return desk.close();
     }
     let slots = match &desk.service.spec.mode {

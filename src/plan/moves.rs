@@ -1,8 +1,8 @@
-//! Moving tasks off nodes that are being drained, as an update would replace them: in the service's
-//! order, as many at a time as its parallelism allows, with its delay between them.
+//! Moves tasks off draining nodes. Like an update, it follows the service's order, parallelism and
+//! delay.
 //!
-//! A task moves only where there is a node for it; one that has none runs on where it is and says
-//! why. What is in flight is read off the tasks, as in a rollout, and counts for both.
+//! A task moves only once a node has been found for it. Until then it keeps running and reports
+//! why. In-flight slots are derived from the tasks, as in a rollout, and both share one limit.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ pub(super) struct Pair {
     pub(super) new: Arc<Task>,
 }
 
-/// The tasks of a slot of which one is about to take the other's place in a move.
+/// Returns the old and the new task of a slot in which a start-first move is in progress.
 pub(super) fn pair(desk: &Desk<'_>, slot: Slot) -> Option<Pair> {
     let mut alive: Vec<Arc<Task>> = desk.wanted(slot);
     alive.retain(|task| !task.has_ended() && !restart::has_lost_node(desk, task));
@@ -34,8 +34,8 @@ pub(super) fn pair(desk: &Desk<'_>, slot: Slot) -> Option<Pair> {
     Some(Pair { old, new })
 }
 
-/// Ends the moves whose new tasks run, and calls off those that are of no use any more: a newer
-/// spec is being rolled out, or the new task has lost the place that it was made for.
+/// Completes the moves whose new task is running. Cancels those that are obsolete, because a newer
+/// spec is being rolled out or the new task has lost its placement.
 pub(super) fn settle(desk: &mut Desk<'_>, slots: &[Slot]) {
     let rolls = rollout::advances(desk);
     for slot in desk.restless(slots) {
@@ -50,7 +50,7 @@ pub(super) fn settle(desk: &mut Desk<'_>, slots: &[Slot]) {
     }
 }
 
-/// Moves those tasks whose turn it is; says of the others what they wait for.
+/// Moves the tasks whose turn it is, and records what the others wait for.
 pub(super) fn step(desk: &mut Desk<'_>, board: &mut Board<'_>, slots: &[Slot]) {
     let leaving = leaving(desk, slots);
     if leaving.is_empty() {
@@ -66,7 +66,8 @@ pub(super) fn step(desk: &mut Desk<'_>, board: &mut Board<'_>, slots: &[Slot]) {
     }
 }
 
-/// Moves a job's tasks at once: nobody is served by them, and their work begins anew elsewhere.
+/// Moves all of a job's tasks immediately. They serve no clients, and their work restarts on the
+/// new node.
 pub(super) fn step_job(desk: &mut Desk<'_>, board: &mut Board<'_>, slots: &[Slot]) {
     let mut places = Places::default();
     for task in leaving(desk, slots) {
@@ -76,8 +77,8 @@ pub(super) fn step_job(desk: &mut Desk<'_>, board: &mut Board<'_>, slots: &[Slot
     }
 }
 
-/// Says why a task does not leave its node yet. A machine that goes down waits for no other place: what has
-/// none stops, and its successor waits for one, or for the machine.
+/// Records why a task cannot leave its node yet. A host shutdown does not wait for another node to
+/// be found: the task stops, and its successor waits for a node or for the host to return.
 fn stay(desk: &mut Desk<'_>, task: &Task, why: Stay) {
     let node = task.node.and_then(|node| desk.state.node(node));
     if why.is_blocked() && node.is_some_and(|node| node.goes_down()) {
@@ -94,8 +95,8 @@ fn stay(desk: &mut Desk<'_>, task: &Task, why: Stay) {
     desk.hold(task.id, Waiting::Leaving(why));
 }
 
-/// Tasks on nodes that are being drained; those that do not run first, for moving them takes
-/// nothing away. The tasks of a global service belong to their nodes.
+/// Returns the tasks on draining nodes. Those that are not running come first, because moving them
+/// costs no availability. Tasks of global services are tied to their nodes and are left out.
 fn leaving(desk: &Desk<'_>, slots: &[Slot]) -> Vec<Arc<Task>> {
     let mut leaving: Vec<Arc<Task>> = desk
         .restless(slots)
@@ -108,7 +109,7 @@ fn leaving(desk: &Desk<'_>, slots: &[Slot]) -> Vec<Arc<Task>> {
     leaving
 }
 
-/// Moves one task, or says why it stays for now.
+/// Moves one task, or returns why it has to stay for now.
 fn leave(
     desk: &mut Desk<'_>,
     board: &mut Board<'_>,
@@ -136,7 +137,7 @@ fn leave(
         return Err(Stay::Delay(until));
     }
     let version = desk.successor_version(task);
-    // A place first: what has none takes no room from the others.
+    // Find a node first, so that a task without one does not use up the in-flight limit.
     let node = places.best(desk, board, task, version)?;
     take_off(desk, flight)?;
     take_place(desk, board, task, node, policy.order);
@@ -144,7 +145,7 @@ fn leave(
     Ok(())
 }
 
-/// Gives a running task's slot a new task on another node, in that order.
+/// Replaces a running task with a new one on `node`, in the given order.
 pub(super) fn take_place(
     desk: &mut Desk<'_>,
     board: &mut Board<'_>,
@@ -186,7 +187,7 @@ fn leave_at_once(
     Ok(())
 }
 
-/// Where the next task of each spec would go, until one does.
+/// Caches the best node for the next task of each spec version, until a task is placed.
 #[derive(Debug, Default)]
 struct Places {
     known: BTreeMap<u64, Result<NodeId, Waiting>>,
@@ -212,7 +213,8 @@ impl Places {
     }
 }
 
-/// Until when a task is left alone whose last move failed: for the delay of its restart policy.
+/// Returns until when a task whose last move failed is left alone. The wait is its restart policy's
+/// delay.
 fn failed_until(desk: &Desk<'_>, task: &Task) -> Option<Timestamp> {
     let last = desk.in_slot(task.slot).next_back()?;
     let failed = last.in_move && last.ended_by_itself();
@@ -224,8 +226,9 @@ fn runs(task: &Task) -> bool {
     task.status.state == TaskState::Running
 }
 
-/// The slots that are in flight, by a rollout's steps or by moves. Stop-first, slots that do not
-/// serve for another reason count too: one more would leave fewer up than an update does.
+/// Returns the slots that are in flight because of a rollout or a move. With stop-first, slots that
+/// are not serving for another reason count too, so that a drain never leaves fewer tasks up than
+/// an update would.
 fn flight(desk: &mut Desk<'_>, slots: &[Slot], policy: &UpdatePolicy) -> Flight {
     let mut flight = Flight::new(policy.parallelism);
     for slot in slots {
@@ -252,7 +255,7 @@ fn flight(desk: &mut Desk<'_>, slots: &[Slot], policy: &UpdatePolicy) -> Flight 
     flight
 }
 
-/// Takes one more slot, or says what keeps it from being taken.
+/// Takes one more slot, or returns what prevents that.
 fn take_off(desk: &Desk<'_>, flight: &mut Flight) -> Result<(), Stay> {
     if flight.take_off() {
         return Ok(());
@@ -268,8 +271,8 @@ fn take_off(desk: &Desk<'_>, flight: &mut Flight) -> Result<(), Stay> {
     })
 }
 
-/// Whether a task waits for a node and may do so for ever: the service is not what it should be,
-/// but nothing is on its way.
+/// Returns whether a task is waiting for a node and may do so indefinitely. The service is then
+/// degraded, but nothing is in flight.
 fn has_no_place(task: &Task) -> bool {
     matches!(
         task.waiting.as_deref(),
@@ -282,7 +285,7 @@ fn has_no_place(task: &Task) -> bool {
     )
 }
 
-/// When the delay ends that a task's own step began.
+/// Returns the end of the delay that follows the step that created this task.
 fn free_at(task: &Task, delay: Nanos) -> Option<Timestamp> {
     let since = task.running_since.filter(|_| task.came_by_a_step())?;
     Some(since + delay)

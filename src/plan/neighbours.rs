@@ -1,10 +1,10 @@
-//! Affinity and anti-affinity: where the tasks of other services, and of the service itself, let a
-//! task be.
+//! Affinity and anti-affinity: how the tasks of other services, and of the service itself, restrict
+//! placement.
 //!
-//! Of other services every task counts to keep apart from until it has ended, and to be near to as
-//! long as it is wanted. Of the service itself what stays counts: not what is told to stop, and not
-//! what a newer task is about to take the place of or has to leave its node. Required rules decide
-//! where tasks are put, not whether they stay when the world around them changes.
+//! Another service's task counts for anti-affinity until it has finished, and for affinity as long
+//! as it is desired. Of the service's own tasks, only those that stay count: not those that are
+//! stopping, being replaced or leaving their node. Required rules are evaluated only at placement,
+//! and never evict a task when other tasks change.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -18,7 +18,8 @@ use crate::spec::{NodeId, ServiceSpec};
 use crate::state::task::NodeRejection;
 use crate::state::{Node, Service, Task};
 
-/// All rules that concern one service's tasks: its own, and those by which others keep apart.
+/// All rules that apply to one service's tasks: its own, and the anti-affinity rules of other
+/// services.
 #[derive(Debug, Default)]
 pub(super) struct Neighbours<'a> {
     rules: Vec<Rule<'a>>,
@@ -28,12 +29,12 @@ pub(super) struct Neighbours<'a> {
 pub(super) struct Rule<'a> {
     pub(super) kind: Kind,
     pub(super) rule: &'a AffinityRule,
-    /// Whose rule it is.
+    /// The name of the service that defines the rule.
     pub(super) owner: &'a str,
     topology: Topology<'a>,
-    /// Tasks that the rule speaks of, by the value of the topology key.
+    /// Number of matching tasks for each value of the topology key.
     tasks: BTreeMap<Cow<'a, str>, u64>,
-    /// The service's own tasks are among them.
+    /// Whether the rule matches the service's own tasks.
     counts_own: bool,
 }
 
@@ -44,7 +45,8 @@ pub(super) enum Kind {
 }
 
 impl<'a> Neighbours<'a> {
-    /// The rules for tasks of `spec`, which the service on the desk has or had.
+    /// Collects the rules for tasks of `spec`, which is a current or earlier spec of the service
+    /// being reconciled.
     pub(super) fn of(desk: &Desk<'a>, board: &Board<'_>, spec: &'a ServiceSpec) -> Self {
         let mut rules = Vec::new();
         if let Some(extension) = spec.swarmr.as_ref() {
@@ -74,7 +76,7 @@ impl<'a> Neighbours<'a> {
         self.rules.is_empty()
     }
 
-    /// Whether where a task is put decides where the next may be.
+    /// Returns whether placing one task affects where the next may go.
     pub(super) fn change(&self) -> bool {
         self.rules.iter().any(|rule| rule.counts_own)
     }
@@ -86,12 +88,12 @@ impl<'a> Neighbours<'a> {
         })
     }
 
-    /// The required rules that do not hold for a task on a node.
+    /// Returns the required rules that a task on `node` would violate.
     pub(super) fn broken_on(&self, node: &Node) -> impl Iterator<Item = &Rule<'a>> {
         self.rules.iter().filter(|rule| rule.is_broken_on(node))
     }
 
-    /// How little the preferred rules like a node; less is better.
+    /// Returns a node's penalty under the preferred rules. Lower is better.
     pub(super) fn dislike(&self, node: &Node) -> i64 {
         let of_rule = |rule: &Rule<'_>| match rule.kind {
             Kind::Together(Strength::Preferred) => -i64::from(rule.tasks_near(node) > 0),
@@ -103,7 +105,7 @@ impl<'a> Neighbours<'a> {
         self.rules.iter().map(of_rule).fold(0, i64::saturating_add)
     }
 
-    /// A task of the service was put on a node.
+    /// Records that a task of the service was placed on `node`.
     pub(super) fn placed(&mut self, node: &'a Node) {
         for rule in self.rules.iter_mut().filter(|rule| rule.counts_own) {
             if let Some(value) = value_of(rule.topology, node) {
@@ -112,7 +114,7 @@ impl<'a> Neighbours<'a> {
         }
     }
 
-    /// Whether a task on `placed` can have changed what the rules say of `node`.
+    /// Returns whether a placement on `placed` can change how the rules evaluate `node`.
     pub(super) fn tells_on(&self, placed: &Node, node: &Node) -> bool {
         self.rules
             .iter()
@@ -160,8 +162,8 @@ impl<'a> Rule<'a> {
         let tasks = desk.state.tasks_of(other.id);
         let there = tasks.filter(|task| task.occupies_node() && (apart || task.is_wanted()));
         self.count(desk, there.filter_map(|task| task.node));
-        // What this very pass has placed makes nodes worse, but none better: a service that waits
-        // for a neighbour is looked at again once that is there.
+        // Placements of this pass count only against nodes, never in their favour. A service that
+        // waits for an affinity is reconciled again once the placement has been applied.
         if apart {
             self.count(desk, board.placed(other.id));
         }
@@ -179,7 +181,8 @@ impl<'a> Rule<'a> {
         }
     }
 
-    /// Nodes without the label are near to nobody.
+    /// Returns the number of matching tasks in the node's topology domain, or 0 if it lacks the
+    /// label.
     fn tasks_near(&self, node: &Node) -> u64 {
         value_of(self.topology, node)
             .and_then(|value| self.tasks.get(&value).copied())
@@ -189,7 +192,8 @@ impl<'a> Rule<'a> {
     fn is_broken_on(&self, node: &Node) -> bool {
         match self.kind {
             Kind::Apart(Strength::Required) => self.tasks_near(node) > 0,
-            // The first of tasks that belong together may be anywhere that has the label.
+            // The first task of a group with affinity to itself may go to any node that has the
+            // label.
             Kind::Together(Strength::Required) if self.counts_own && self.tasks.is_empty() => {
                 value_of(self.topology, node).is_none()
             }
@@ -199,7 +203,7 @@ impl<'a> Rule<'a> {
     }
 }
 
-/// The rules of another service that keep tasks of `spec` away from its own.
+/// Returns the required anti-affinity rules of another service that match `spec`.
 fn theirs<'a>(
     desk: &Desk<'a>,
     board: &Board<'_>,
@@ -231,7 +235,7 @@ fn place_of(task: &Task) -> Option<NodeId> {
     task.node.filter(|_| task.is_wanted() && !task.has_ended())
 }
 
-/// A node's value of a topology key; `None` where it has no such label.
+/// Returns a node's value for a topology key, or `None` if it lacks the label.
 pub(super) fn value_of<'a>(topology: Topology<'_>, node: &'a Node) -> Option<Cow<'a, str>> {
     let label = |value: Option<&'a String>| value.map(|value| Cow::Borrowed(value.as_str()));
     match topology {

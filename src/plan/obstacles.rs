@@ -1,5 +1,5 @@
-//! Everything that keeps a node from taking a task, with how much is missing: for people, who want
-//! to know more than the first filter that said no.
+//! Lists every filter that a node fails, with the missing amounts. The scheduler stops at the first
+//! failure, but users need all of them.
 
 use std::fmt;
 
@@ -13,12 +13,12 @@ use crate::state::node::NodeState;
 use crate::state::task::NodeRejection;
 use crate::state::{Node, Usage};
 
-/// One thing that keeps a node from taking a task.
+/// One reason why a node cannot run a task.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Obstacle {
     State(NodeState),
     Availability(Availability),
-    /// Its machine is being shut down.
+    /// Its host is shutting down.
     Shutdown,
     Cpus {
         asked: i64,
@@ -35,7 +35,7 @@ pub enum Obstacle {
     },
     /// The constraint, as it was written.
     Constraint(String),
-    /// What the image is for, and what the node is.
+    /// The image's platforms, and the node's.
     Platform {
         wanted: Vec<String>,
         has: String,
@@ -46,7 +46,8 @@ pub enum Obstacle {
         limit: u64,
         has: u64,
     },
-    /// A rule, as it is written on a command line, and whose it is.
+    /// An affinity rule in command-line syntax. `AntiAffinity` also names the service that defines
+    /// it.
     Affinity {
         rule: String,
     },
@@ -57,7 +58,7 @@ pub enum Obstacle {
 }
 
 impl Obstacle {
-    /// The filter that rejects the node for it.
+    /// Returns the corresponding filter rejection.
     pub const fn rejection(&self) -> NodeRejection {
         match self {
             Self::State(_) | Self::Availability(_) | Self::Shutdown => NodeRejection::NotAvailable,
@@ -125,7 +126,7 @@ impl fmt::Display for Obstacle {
     }
 }
 
-/// CPUs with as many digits as it takes: `1.5 CPUs`.
+/// Formats nano-CPUs with as many decimals as needed: `1.5 CPUs`.
 pub(super) fn cpus(nano: i64) -> String {
     let text = format!(
         "{}.{:09}",
@@ -139,7 +140,7 @@ pub(super) fn cpus(nano: i64) -> String {
     )
 }
 
-/// Bytes in the largest unit that they are whole in, as `--reserve-memory` reads them.
+/// Formats bytes in the largest unit that divides them evenly, in the syntax of `--reserve-memory`.
 pub(super) fn bytes(count: i64) -> String {
     for (unit, size) in [("g", 1 << 30), ("m", 1 << 20), ("k", 1 << 10)] {
         if count != 0 && count % size == 0 {
@@ -149,7 +150,8 @@ pub(super) fn bytes(count: i64) -> String {
     format!("{count}b")
 }
 
-/// All that keeps a node from taking a task: empty exactly where the filters let it pass.
+/// Returns all reasons why a node cannot run a task. The result is empty if and only if the node
+/// passes the filters.
 pub(super) fn of(
     needs: &Needs<'_>,
     neighbours: &Neighbours<'_>,
@@ -233,10 +235,10 @@ fn amounts(needs: &Needs<'_>, node: &Node, usage: &Usage, found: &mut Vec<Obstac
     }
 }
 
-/// What one node says to a task.
+/// The filter results of one node for a task.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Verdict {
     pub node: NodeId,
-    /// Empty where it takes the task.
+    /// Empty if the node is eligible.
     pub obstacles: Vec<Obstacle>,
 }

@@ -1,4 +1,4 @@
-//! Choosing nodes for tasks that have none.
+//! Schedules pending tasks onto nodes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,12 +16,12 @@ use crate::spec::{Nanos, NodeId, ServiceSpec};
 use crate::state::task::{NodeRejection, Slot, Waiting};
 use crate::state::{Node, Task, Usage};
 
-/// Failures of a spec on a node count against it from this many on,
+/// Number of recent failures of a spec on a node from which that node is ranked lower.
 const FAILURES: u64 = 5;
-/// if they are no older than this.
+/// Period for which a failure counts towards `FAILURES`.
 const FAILURES_WITHIN: Nanos = Nanos::from_secs(5 * 60);
 
-/// Gives nodes to the service's tasks that have none; says why where there is no node.
+/// Assigns nodes to the service's pending tasks, or records why there is none.
 pub(super) fn place(desk: &mut Desk<'_>, board: &mut Board<'_>) {
     let mut groups: BTreeMap<u64, Vec<Arc<Task>>> = BTreeMap::new();
     let mut fixed = Vec::new();
@@ -44,7 +44,7 @@ pub(super) fn place(desk: &mut Desk<'_>, board: &mut Board<'_>) {
     }
 }
 
-/// Places a task that can be on one node only.
+/// Places a task that is tied to one node.
 fn place_on(desk: &mut Desk<'_>, board: &mut Board<'_>, task: &Task, node: NodeId) {
     let spec = desk.placing_spec_of(task);
     let (needs, neighbours) = (
@@ -71,7 +71,7 @@ fn place_on(desk: &mut Desk<'_>, board: &mut Board<'_>, task: &Task, node: NodeI
     }
 }
 
-/// Places tasks of one spec, each on the node that is best by then.
+/// Places tasks of one spec, each on the best node given the earlier placements.
 fn place_group(desk: &mut Desk<'_>, board: &mut Board<'_>, tasks: &[Arc<Task>]) {
     let Some(first) = tasks.first() else { return };
     let spec = desk.placing_spec_of(first);
@@ -93,7 +93,7 @@ fn place_group(desk: &mut Desk<'_>, board: &mut Board<'_>, tasks: &[Arc<Task>]) 
     field.close(board);
 }
 
-/// The node that is best for one more task of a spec that is to leave another node, or why there is
+/// Returns the best node for a task of this spec that is moving off another node, or why there is
 /// none.
 pub(super) fn node_for(
     desk: &Desk<'_>,
@@ -109,19 +109,19 @@ pub(super) fn node_for(
     found
 }
 
-/// What a service has on one node.
+/// A service's task counts on one node.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Tally {
-    /// Wanted tasks, but those that a newer one is about to take the place of.
+    /// Desired tasks, except those that a newer task is about to replace.
     pub(super) own: u64,
-    /// Tasks that the board counts as active.
+    /// Tasks that the `Board` counts as active.
     pub(super) counted: u64,
     /// Recent failures of the spec that is being placed.
     failures: u64,
 }
 
 impl Tally {
-    /// What a node is ranked by, with that on it.
+    /// Returns the ranking criteria of a node with these counts.
     pub(super) fn marks(self, node: &Node, usage: &Usage, dislike: i64) -> Marks {
         Marks {
             failures: if self.failures >= FAILURES {
@@ -153,8 +153,8 @@ impl Tally {
     }
 }
 
-/// Whether the board counts a task as active: it did in the state and was not ended by this look,
-/// or it was placed by this look.
+/// Returns whether the `Board` counts a task as active: either it was active in the state and this
+/// reconciliation has not ended it, or this reconciliation placed it.
 fn is_counted(task: &Task, before: Option<&Arc<Task>>) -> bool {
     match before.filter(|was| was.node.is_some()) {
         Some(was) => was.is_wanted() && !was.has_ended() && !task.has_ended(),
@@ -162,7 +162,7 @@ fn is_counted(task: &Task, before: Option<&Arc<Task>>) -> bool {
     }
 }
 
-/// Start-first: a newer task of the slot is there already.
+/// Returns whether the slot already has a newer task, as in a start-first replacement.
 pub(super) fn is_on_its_way_out(desk: &Desk<'_>, task: &Task) -> bool {
     // One that is alone in its slot has no newer one.
     desk.is_restless(task.slot)
@@ -173,7 +173,7 @@ pub(super) fn is_on_its_way_out(desk: &Desk<'_>, task: &Task) -> bool {
             .any(|newer| newer.is_wanted() && !newer.has_ended())
 }
 
-/// What the service has on nodes, and which those are.
+/// Returns the service's task counts by node, and the list of those nodes.
 pub(super) fn tallies(desk: &Desk<'_>, spec_version: u64) -> (ById<NodeId, Tally>, Vec<NodeId>) {
     let (mut tallies, mut on) = (ById::<NodeId, Tally>::default(), Vec::new());
     for (task, before) in desk.tasks_before() {
@@ -189,8 +189,8 @@ pub(super) fn tallies(desk: &Desk<'_>, spec_version: u64) -> (ById<NodeId, Tally
     (tallies, on)
 }
 
-/// The tasks that count against the limit on the one node of a global service's slot. Runs of a job
-/// that go on side by side share it.
+/// Counts the tasks that apply to the per-node limit on the node of a global slot. Concurrent runs
+/// of a job share that limit.
 fn own_beside(desk: &Desk<'_>, placed: &Task, node: NodeId) -> u64 {
     let runs = desk.job.iter().flat_map(|job| job.live_runs());
     let of_runs = runs.map(|run| Slot::RunOnNode {
@@ -228,7 +228,7 @@ pub(super) fn own_on(desk: &Desk<'_>, node: NodeId) -> u64 {
     there.filter(|task| holds_place(desk, task)).count() as u64
 }
 
-/// The levels of placement preferences. A descriptor that names no label divides nothing.
+/// Returns the levels of the placement preferences. Invalid descriptors are ignored.
 pub(super) fn levels(spec: &ServiceSpec) -> Vec<Topology<'_>> {
     let placement = spec.task_template.placement.as_ref();
     placement
@@ -239,7 +239,7 @@ pub(super) fn levels(spec: &ServiceSpec) -> Vec<Topology<'_>> {
         .collect()
 }
 
-/// What of a node's CPUs and memory is left to reserve, each in parts of ten thousand.
+/// Returns the sum of a node's unreserved shares of CPU and memory, each in units of 1/10,000.
 fn free_share(node: &Node, usage: &Usage) -> i32 {
     const WHOLE: i32 = 10_000;
     let share = |has: i64, used: i64| {

@@ -1,12 +1,12 @@
-//! Plugins of the engine that a spec needs: drivers of its volumes and of its log.
+//! The engine plugins that a spec needs: its volume drivers and its log driver.
 
 use crate::spec::ServiceSpec;
 use crate::state::Node;
 
-/// What every engine brings along.
+/// Drivers that every engine has.
 const BUILT_IN: [&str; 2] = ["local", "none"];
 
-/// Kind and name of each.
+/// The kind and name of each required plugin.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Plugins<'a>(Vec<(&'static str, &'a str)>);
 
@@ -37,7 +37,8 @@ impl<'a> Plugins<'a> {
         self.missing_on(node).next().is_none()
     }
 
-    /// Those that a node lacks. One that tells of no plugin of a kind is too old to tell.
+    /// Returns the plugins that a node lacks. A node that reports no plugin of a kind is assumed to
+    /// be too old to report them, and passes.
     pub(super) fn missing_on<'b>(
         &'b self,
         node: &'b Node,

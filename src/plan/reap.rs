@@ -1,4 +1,5 @@
-//! Forgetting tasks: those that were to be removed and have stopped, and history beyond its limit.
+//! Garbage collection of tasks: those that were marked for removal and have stopped, and history
+//! beyond the limit.
 
 use super::Look;
 use super::desk::Desk;
@@ -8,11 +9,12 @@ use crate::spec::{Nanos, ServiceId, TaskId, Timestamp};
 use crate::state::task::{DesiredState, Slot, TaskState};
 use crate::state::{Change, State, Task};
 
-/// How long a task of a silent node may still be running there; after that it is given up.
+/// How long a task on a down node is assumed to be possibly running before it is marked as
+/// orphaned.
 const ORPHANED_AFTER: Nanos = Nanos::from_secs(24 * 60 * 60);
 const ORPHANED: &str = "its node has been down for a day";
 
-/// What is left of a service that is gone.
+/// Cleans up the remaining tasks of a removed service.
 pub(super) fn remains(state: &State, service: ServiceId, now: Timestamp) -> Look {
     let mut look = Look::default();
     for task in state.tasks_of(service) {
@@ -33,7 +35,7 @@ pub(super) fn remains(state: &State, service: ServiceId, now: Timestamp) -> Look
     look
 }
 
-/// Forgets what of a service's tasks need not be remembered.
+/// Deletes the tasks of a service that no longer need to be kept.
 pub(super) fn forget(desk: &mut Desk<'_>) {
     give_up(desk);
     let limit = desk
@@ -55,7 +57,7 @@ pub(super) fn forget(desk: &mut Desk<'_>) {
     }
 }
 
-/// Ends the tasks of which nothing has been heard for a day.
+/// Marks stopping tasks as orphaned once their node has been down for a day.
 fn give_up(desk: &mut Desk<'_>) {
     let stopping: Vec<_> = desk
         .tasks()
@@ -79,9 +81,9 @@ fn given_up_at(state: &State, task: &Task) -> Option<Timestamp> {
     (!task.has_ended() && node.is_down()).then(|| node.status.since + ORPHANED_AFTER)
 }
 
-/// Forgets the oldest ended tasks of a slot beyond the limit, which counts its living tasks too.
-/// As many stay as the restart policy counts, and the last one where it is all that tells that the
-/// slot has had its attempts.
+/// Deletes the oldest finished tasks of a slot beyond the limit, which also counts its live tasks.
+/// It keeps as many as the restart policy counts, and keeps the last one if only that shows that
+/// the slot has used up its attempts.
 fn trim(desk: &mut Desk<'_>, slot: Slot, limit: usize) {
     let Some(newest) = desk.in_slot(slot).next_back() else {
         return;
@@ -92,7 +94,7 @@ fn trim(desk: &mut Desk<'_>, slot: Slot, limit: usize) {
             .unwrap_or(usize::MAX)
             .saturating_add(1)
     });
-    // A move that failed is not tried again at once; only its task tells of it.
+    // A failed move is not retried immediately, and its task is the only record of it.
     let tells = restart::is_finished(desk, slot) || newest.in_move;
     let kept = tells.then_some(newest.id);
     let surplus = desk
@@ -102,7 +104,7 @@ fn trim(desk: &mut Desk<'_>, slot: Slot, limit: usize) {
     let oldest: Vec<TaskId> = desk
         .in_slot(slot)
         .filter(|task| task.has_ended() && task.desired >= DesiredState::Shutdown)
-        // It tells that its slot of a job's run is done.
+        // A completed task records that its slot of a job's run is done.
         .filter(|task| !(task.slot.run().is_some() && job::has_completed(task)))
         .map(|task| task.id)
         .filter(|task| Some(*task) != kept)

@@ -1,11 +1,10 @@
-//! Moving tasks from the fullest nodes to the emptiest, once asked for or where a service wants it
-//! always.
+//! Rebalancing: moves tasks from the fullest nodes to the emptiest, on request or automatically.
 //!
-//! One task of a service at a time, only while all of its slots serve and nothing else is changing
-//! them. A move must make the spread better by the first level of the placement preferences at
-//! which the two nodes differ, or else between the nodes themselves, by two tasks at least: so
-//! every move lowers the unevenness of that level and leaves the levels above it as they are, and
-//! moving ends.
+//! It moves one task of a service at a time, and only while all slots are serving and nothing else
+//! is changing them. A move requires a difference of at least two tasks, either at the first level
+//! of the placement preferences at which the two nodes differ, or else between the nodes
+//! themselves. Every move therefore reduces the imbalance of that level without affecting the
+//! levels above it, so rebalancing terminates.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -22,15 +21,15 @@ use crate::state::service::Rollout;
 use crate::state::task::{DesiredState, Slot, TaskState};
 use crate::state::{Change, Node, Task};
 
-/// How long a node must have taken tasks before any is moved to it unasked: one that comes and goes
-/// gets nothing.
+/// How long a node must have accepted tasks before automatic rebalancing moves any to it. A
+/// flapping node therefore gets none.
 const QUIET: Nanos = Nanos::from_secs(60);
-/// Between one move of a service and the next: twelve a minute at most.
+/// Minimum time between two moves of a service, which allows at most twelve a minute.
 const PACE: Nanos = Nanos::from_secs(5);
-/// For how long nothing of a service is moved after a move that failed.
+/// How long a service's rebalancing pauses after a failed move.
 const AFTER_FAILURE: Nanos = Nanos::from_secs(60);
 
-/// Takes the next move, if there is one to be taken now.
+/// Starts the next move, if one is due.
 pub(super) fn step(desk: &mut Desk<'_>, board: &mut Board<'_>, slots: &[Slot]) {
     let extension = desk.service.spec.swarmr.as_ref();
     let always = extension.is_some_and(|it| it.rebalance == Some(Rebalance::Auto));
@@ -66,14 +65,14 @@ pub(super) fn step(desk: &mut Desk<'_>, board: &mut Board<'_>, slots: &[Slot]) {
     }
 }
 
-/// Whether evenness is what the service wants: not where its tasks are to fill nodes up, or to be
-/// near to others.
+/// Returns whether the service should be spread evenly, which is not the case with binpacking or
+/// affinity rules.
 fn wants_spread(extension: &Extension) -> bool {
     extension.strategy == Strategy::Spread && extension.affinities.is_empty()
 }
 
-/// The one task of each slot, if each has one that runs where it may stay, and no rollout is under
-/// way or paused.
+/// Returns the single task of each slot, provided that each is running on a node where it may stay
+/// and that no rollout is active or paused.
 fn all_serving(desk: &Desk<'_>, slots: &[Slot]) -> Option<Vec<Arc<Task>>> {
     let rollout = desk.rollout.as_ref();
     if rollout.is_some_and(Rollout::is_unfinished) {
@@ -96,7 +95,7 @@ fn all_serving(desk: &Desk<'_>, slots: &[Slot]) -> Option<Vec<Arc<Task>>> {
         .collect()
 }
 
-/// Until when nothing is moved after the last move.
+/// Returns the end of the pause after the last move, if it has not passed.
 fn paused_until(desk: &Desk<'_>) -> Option<Timestamp> {
     let delay = rollout::policy(desk).delay;
     let pace = if delay > PACE { delay } else { PACE };
@@ -120,7 +119,7 @@ struct Place<'a> {
     labels: Vec<Cow<'a, str>>,
     tasks: u64,
     takes: bool,
-    /// When it may be moved to unasked, if that is still to come.
+    /// When automatic rebalancing may start using it, if that is still in the future.
     quiet_at: Option<Timestamp>,
 }
 
@@ -162,8 +161,8 @@ impl<'a> Nodes<'a> {
         }
     }
 
-    /// From where to where the next task moves; `None` when the service is even, or will be looked
-    /// at again when a node has been quiet for long enough.
+    /// Returns the source and target of the next move. Returns `None` if the service is balanced,
+    /// or must wait until a node has been stable for long enough.
     fn best(mut self, desk: &mut Desk<'_>) -> Option<(NodeId, NodeId)> {
         let places: Vec<&Place<'_>> = self.places.iter().collect();
         let (from, to) = improve(&places, 0)?;
@@ -171,12 +170,12 @@ impl<'a> Nodes<'a> {
         if quiet_at.is_none() {
             return Some((from, to));
         }
-        // The first of those that are still to be quiet may do before this one is.
+        // Another new node may become usable before this one does.
         let open = self.places.iter().filter(|place| place.takes);
         if let Some(first) = open.filter_map(|place| place.quiet_at).min() {
             desk.wake(first);
         }
-        // Until then the others may gain from each other.
+        // Until then, balance the other nodes among themselves.
         for place in &mut self.places {
             place.takes &= place.quiet_at.is_none();
         }
@@ -185,8 +184,8 @@ impl<'a> Nodes<'a> {
     }
 }
 
-/// The move that makes these nodes most even: between the branches of this level, or else within
-/// one of them.
+/// Returns the move that best balances these nodes: between the branches of this level, or else
+/// within one of them.
 fn improve(places: &[&Place<'_>], level: usize) -> Option<(NodeId, NodeId)> {
     let branches = branches(places, level);
     let tasks = |branch: &[&Place<'_>]| branch.iter().map(|place| place.tasks).sum::<u64>();
@@ -198,7 +197,7 @@ fn improve(places: &[&Place<'_>], level: usize) -> Option<(NodeId, NodeId)> {
     if tasks(fullest) >= tasks(emptiest) + 2 {
         return Some((donor(fullest)?, receiver(emptiest, level + 1)?));
     }
-    // A branch of one node has nothing within.
+    // A branch with one node cannot be balanced internally.
     let within = |branch: &Vec<&Place<'_>>| {
         (branch.len() > 1)
             .then(|| improve(branch, level + 1))
@@ -207,7 +206,7 @@ fn improve(places: &[&Place<'_>], level: usize) -> Option<(NodeId, NodeId)> {
     branches.iter().find_map(within)
 }
 
-/// The nodes by their label at that level; below the last level each is its own.
+/// Groups the nodes by their label at `level`. Below the last level, each node is its own group.
 fn branches<'p, 'a>(places: &[&'p Place<'a>], level: usize) -> Vec<Vec<&'p Place<'a>>> {
     let mut by_label: BTreeMap<&str, Vec<&Place<'_>>> = BTreeMap::new();
     let mut alone = Vec::new();
@@ -226,7 +225,7 @@ fn donor(places: &[&Place<'_>]) -> Option<NodeId> {
     (fullest.tasks > 0).then_some(fullest.node)
 }
 
-/// The emptiest node that takes tasks, in the emptiest branch of each level.
+/// Returns the emptiest node that accepts tasks, following the emptiest branch at each level.
 fn receiver(places: &[&Place<'_>], level: usize) -> Option<NodeId> {
     if let [place] = places {
         return place.takes.then_some(place.node);
@@ -254,7 +253,8 @@ mod tests {
         nodes.iter().enumerate().map(place).collect()
     }
 
-    /// Moves until there is nothing to move; how many moves, and what each node has then.
+    /// Moves tasks until the nodes are balanced. Returns the number of moves and the final task
+    /// counts.
     fn settle(mut places: Vec<Place<'_>>) -> (u64, Vec<u64>) {
         let mut moves = 0;
         while let Some((from, to)) = improve(&places.iter().collect::<Vec<_>>(), 0) {
@@ -275,7 +275,7 @@ mod tests {
         let rows: [Row; 4] = [
             (&[(6, true), (0, true), (0, true)], 4, &[2, 2, 2]),
             (&[(3, true), (2, true)], 0, &[3, 2]),
-            // A node that takes none keeps what it has and may give.
+            // A node that accepts no tasks can still give some away.
             (&[(5, false), (1, true)], 2, &[3, 3]),
             (&[(1, true), (0, false), (5, true)], 2, &[3, 0, 3]),
         ];
@@ -288,7 +288,7 @@ mod tests {
     #[test]
     fn branches_come_before_their_nodes() {
         let (a, b): (&[&str], &[&str]) = (&["a"], &["b"]);
-        // Zone b has one node only: it gets half of all, and no move takes that back.
+        // Zone b has only one node. It gets half of all tasks, and no later move undoes that.
         let (moves, even) = settle(places(&[(a, 4, true), (a, 4, true), (b, 0, true)]));
         assert_eq!((moves, even), (4, vec![2, 2, 4]));
         let (moves, even) = settle(places(&[(a, 4, true), (a, 0, true), (b, 4, true)]));

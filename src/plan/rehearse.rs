@@ -1,8 +1,8 @@
-//! What would happen: a change is made to a copy of the state, and the planner works on that copy
-//! until it comes to rest. Nothing of it is proposed.
+//! Dry runs: applies a change to a copy of the state, and runs the planner on that copy until it
+//! converges. Nothing is proposed.
 //!
-//! The rest of the world stands still meanwhile: every container starts and stops within a second,
-//! and no other service is looked at.
+//! The simulation assumes that every container starts or stops within a second, and reconciles no
+//! other service.
 
 use super::board::Board;
 use super::look;
@@ -14,33 +14,33 @@ use crate::state::{Change, Command, Op, Rejected, Reply, State, Task};
 
 /// How long a container takes to start or to stop.
 const TICK: Nanos = Nanos::from_secs(1);
-/// Steps after which the rest is left out.
+/// Number of steps after which the result is truncated.
 const STEPS: usize = 5_000;
-/// Rounds after which a service that never comes to rest is left.
+/// Number of rounds after which the simulation of a service that does not converge is abandoned.
 const ROUNDS: usize = 20_000;
 
-/// What would happen, in order.
+/// The steps of a dry run, in order.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Rehearsal {
     pub steps: Vec<(Nanos, Step)>,
-    /// There would be more of them.
+    /// Whether the steps were truncated.
     pub cut_short: bool,
-    /// What still waits when nothing happens any more.
+    /// The tasks that are still waiting at the end.
     pub waiting: Vec<(Slot, Waiting)>,
 }
 
-/// One thing that would happen.
+/// One event of a dry run.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Step {
-    /// A slot's task is told to stop.
+    /// A slot's task is instructed to stop.
     Stop {
         slot: Slot,
         image: String,
         node: String,
     },
-    /// A task is made for a slot.
+    /// A task is created for a slot.
     Make { slot: Slot, image: String },
-    /// A task goes to a node.
+    /// A task is assigned to a node.
     Place {
         slot: Slot,
         image: String,
@@ -51,7 +51,7 @@ pub enum Step {
         image: String,
         node: String,
     },
-    /// A task waits for something that does not pass by itself within the step.
+    /// A task waits for something that does not resolve within the step.
     Wait { slot: Slot, why: Waiting },
     Rollout {
         state: RolloutState,
@@ -59,7 +59,7 @@ pub enum Step {
     },
 }
 
-/// Rehearses a change of one service.
+/// Simulates a change of one service. Fails if `apply` rejects the operation.
 pub fn rehearse(
     state: &State,
     op: Op,
@@ -86,7 +86,7 @@ pub fn rehearse(
         }
         match wake {
             _ if acted => {}
-            // What the clock brings later is no part of the change.
+            // Future scheduled runs are not part of the change.
             Some(_) if stage.is_scheduled() => break,
             Some(at) => stage.now = at.max(stage.now + Nanos(1)),
             None => break,
@@ -114,7 +114,7 @@ impl Stage {
         self.state.apply(index, Command::new(self.now, op))
     }
 
-    /// Lets the planner come to rest; when it wants to look again.
+    /// Runs the planner until it has no more changes, and returns its next wake time.
     fn plan(&mut self) -> Option<Timestamp> {
         loop {
             let at = self.now.max(self.state.clock());
@@ -122,7 +122,8 @@ impl Stage {
             if look.changes.is_empty() || self.rehearsal.steps.len() >= STEPS {
                 return look.wake_at;
             }
-            // One by one, so that each is told in the state that it lands on.
+            // Apply them one by one, so that each is described against the state that it applies
+            // to.
             for change in look.changes {
                 self.note(&change);
                 self.apply(Op::Plan(vec![change]));
@@ -130,7 +131,8 @@ impl Stage {
         }
     }
 
-    /// Lets every container of the service come to what is wanted of it.
+    /// Advances every container of the service towards its desired state. Returns whether any
+    /// changed.
     fn act(&mut self) -> bool {
         let mut reports = Vec::new();
         let mut tasks: Vec<_> = self.state.tasks_of(self.service).collect();

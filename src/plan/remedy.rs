@@ -1,5 +1,5 @@
-//! The smallest change that would let a task run on a node. Nothing is proposed that was not tried:
-//! a remedy is applied to copies of the spec and the node, and the filters are asked again.
+//! Suggests the smallest change that would let a task run on a node. Every suggestion is tested
+//! first, by applying it to copies of the spec and the node and running the filters again.
 
 use super::filters::Needs;
 use super::neighbours::Neighbours;
@@ -14,7 +14,7 @@ use crate::state::claims::{Claims, Shortage};
 use crate::state::node::NodeState;
 use crate::state::{Node, State, Task, Usage};
 
-/// One change of the service, of a node, or of what runs there.
+/// One change to the service, to a node, or to the tasks on that node.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fix {
     Activate,
@@ -25,7 +25,7 @@ pub enum Fix {
     RaiseMaxReplicas {
         limit: u64,
     },
-    /// So much less than is asked for.
+    /// Reserve `nano` instead, which is `less` below the current request.
     ReserveCpus {
         less: i64,
         nano: i64,
@@ -59,7 +59,7 @@ pub enum Fix {
     FreeMemory {
         bytes: i64,
     },
-    /// A generic resource or a device; `what` is as it is asked for.
+    /// Free a generic resource or a device. `what` is its name in the request.
     Free {
         what: String,
         kind: String,
@@ -85,19 +85,20 @@ pub struct Remedy {
 }
 
 impl Remedy {
-    /// What to do, in words.
+    /// Describes the changes for a user.
     pub fn text(&self) -> String {
         let texts: Vec<String> = self.fixes.iter().map(|fix| fix.text(&self.node)).collect();
         texts.join(", and ")
     }
 
-    /// The same advice, on whichever node it was found.
+    /// Returns whether `other` is the same suggestion. Changes to the service alone are equal
+    /// regardless of the node.
     pub(super) fn repeats(&self, other: &Self) -> bool {
         self.fixes == other.fixes
             && (self.node == other.node || self.fixes.iter().all(Fix::is_of_service))
     }
 
-    /// Fewer changes are smaller; among as many, those that take nothing away.
+    /// Returns the sort key: fewer changes first, and then the less disruptive ones.
     pub(super) fn size(&self) -> (usize, Vec<Fix>) {
         (self.fixes.len(), self.fixes.clone())
     }
@@ -165,7 +166,7 @@ impl Fix {
         }
     }
 
-    /// Whether it is about the service, whatever the node.
+    /// Returns whether this changes the service, independently of the node.
     const fn is_of_service(&self) -> bool {
         matches!(
             self,
@@ -180,12 +181,12 @@ impl Fix {
         )
     }
 
-    /// What takes an obstacle away; `None` where no change of one thing does.
+    /// Returns the change that removes an obstacle, or `None` if no single change does.
     fn of(obstacle: &Obstacle, node: &Node, state: &State) -> Option<Self> {
         Some(match obstacle {
             Obstacle::State(_) => Self::Return,
             Obstacle::Availability(_) => Self::Activate,
-            // It is back soon.
+            // The host will be back soon.
             Obstacle::Shutdown => return None,
             // A network cannot be changed, only replaced.
             Obstacle::Network(_) => return None,
@@ -308,7 +309,8 @@ impl Fix {
     }
 }
 
-/// The changes that clear a node's obstacles; `None` where they do not.
+/// Returns the changes that remove all of a node's obstacles, or `None` if there are no such
+/// changes.
 pub(super) fn of(
     state: &State,
     spec: &ServiceSpec,
@@ -341,7 +343,7 @@ fn reservations(spec: &mut ServiceSpec) -> &mut Resources {
     resources.reservations.get_or_insert_default()
 }
 
-/// The label that meets `node.labels.KEY==VALUE`.
+/// Returns the label that satisfies a `node.labels.KEY==VALUE` constraint.
 fn label_of(text: &str) -> Option<(String, String)> {
     let constraint: Constraint = text.parse().ok()?;
     let text = constraint.to_string();
@@ -349,7 +351,7 @@ fn label_of(text: &str) -> Option<(String, String)> {
     Some((key.to_owned(), value.to_owned()))
 }
 
-/// The task that has a port of a node.
+/// Returns the name of the task that holds a port on a node.
 fn holder_of(state: &State, node: &Node, port: &PortBinding) -> Option<String> {
     let has = |task: &Task| task.reserved.host_ports.iter().any(|it| it.overlaps(port));
     let holder = state
@@ -358,7 +360,7 @@ fn holder_of(state: &State, node: &Node, port: &PortBinding) -> Option<String> {
     Some(name_of(state, holder))
 }
 
-/// What a node has, but has given to another task.
+/// Suggests freeing a resource that the node has but has allocated to another task.
 fn free(shortage: &Shortage, node: &Node, state: &State) -> Option<Fix> {
     let (what, kind) = match shortage {
         Shortage::Generic { kind, .. } | Shortage::Devices { kind, .. } => {

@@ -1,4 +1,4 @@
-//! Replicated services: as many slots as wanted, each with a task.
+//! Replicated services: maintains the desired number of slots, each with a task.
 
 use std::collections::BTreeMap;
 
@@ -7,10 +7,10 @@ use super::{restart, volumes};
 use crate::spec::NodeId;
 use crate::state::task::{DesiredState, Gate, Slot, TaskState};
 
-/// New slots that one look makes at most; the rest are made in the next passes.
+/// Maximum number of slots that one reconciliation creates. Later passes create the rest.
 const SLOTS_AT_ONCE: u64 = 10_000;
 
-/// Makes missing tasks, takes away surplus slots. Returns the slots that stay, in order.
+/// Creates missing tasks and removes surplus slots. Returns the remaining slots, in order.
 pub(super) fn settle(desk: &mut Desk<'_>) -> Vec<Slot> {
     let replicas = desk.service.spec.replicas().unwrap_or(0);
     let slots = desk.slots();
@@ -23,7 +23,7 @@ pub(super) fn settle(desk: &mut Desk<'_>) -> Vec<Slot> {
     if count < replicas {
         held.extend(add(desk, &held, replicas - count));
     } else if count > replicas {
-        // As many as an index can hold are more than there are.
+        // `replicas` is less than the number of slots, so it fits in a usize.
         keep_best(
             desk,
             &mut held,
@@ -78,9 +78,10 @@ fn add(desk: &mut Desk<'_>, held: &[Slot], missing: u64) -> Vec<Slot> {
     free
 }
 
-/// Keeps that many slots. Those that do not run go first, then those on the nodes with the most,
-/// then high numbers, so that the nodes stay even. Slots with bound volumes go by number alone, highest
-/// first, so that a service that is deployed again finds the volumes of the slots that were kept.
+/// Keeps `count` slots. It first drops those that are not running, then those on the nodes with the
+/// most tasks, then the highest numbers, so that the nodes stay balanced. Slots with bound volumes
+/// are dropped by number alone, highest first, so that a redeployed service finds the volumes of
+/// the slots that were kept.
 fn keep_best(desk: &Desk<'_>, held: &mut Vec<Slot>, count: usize) {
     let is_bound = |slot: &Slot| {
         desk.wanted(*slot)
@@ -99,7 +100,8 @@ fn keep_best(desk: &Desk<'_>, held: &mut Vec<Slot>, count: usize) {
                 .any(|task| task.status.state == TaskState::Running && !desk.is_lost(task));
             let node = match wanted.as_slice() {
                 [task] if !desk.is_leaving(task) && !desk.is_lost(task) => task.node,
-                // Being replaced or moved, or ended: it counts for no node and is the first to go.
+                // The slot is being replaced or moved, or has ended. It counts for no node and is
+                // dropped first.
                 _ => None,
             };
             (idle, *slot, node)
@@ -118,7 +120,8 @@ fn keep_best(desk: &Desk<'_>, held: &mut Vec<Slot>, count: usize) {
             (nth, slot)
         })
         .collect();
-    // Stable: among the n-th of each node, those that run and have low numbers stay in front.
+    // The sort is stable, so among the n-th tasks of the nodes, running ones with low numbers stay
+    // in front.
     numbered.sort_by_key(|(nth, _)| *nth);
     *held = numbered
         .into_iter()
@@ -127,7 +130,7 @@ fn keep_best(desk: &Desk<'_>, held: &mut Vec<Slot>, count: usize) {
         .collect();
 }
 
-/// Gives a slot up, history included.
+/// Removes a slot, including its task history.
 pub(super) fn remove(desk: &mut Desk<'_>, slot: Slot) {
     let tasks: Vec<_> = desk.in_slot(slot).map(|task| task.id).collect();
     for task in tasks {

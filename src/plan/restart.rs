@@ -1,5 +1,5 @@
-//! What becomes of a slot whose task has ended or lost its node: another attempt, now or after a
-//! delay, or none.
+//! Handles slots whose task has ended or lost its node: it restarts them immediately, after a
+//! delay, or not at all.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::state::rare::Rare;
 use crate::state::task::{DesiredState, Gate, Restarts, Slot, TaskState};
 use crate::state::{Level, Task};
 
-/// Gives ended and lost tasks of these slots their successors.
+/// Creates successors for the ended and lost tasks of these slots.
 pub(super) fn repair(desk: &mut Desk<'_>, slots: &[Slot]) {
     for slot in desk.restless(slots) {
         repair_slot(desk, slot);
@@ -42,8 +42,8 @@ fn repair_slot(desk: &mut Desk<'_>, slot: Slot) {
     }
 }
 
-/// Which of a slot's tasks that have ended or lost their nodes has a successor: of those whose policy
-/// allows it the newest, or, while a rollout is paused, what was there before it.
+/// Chooses which of a slot's ended or lost tasks gets a successor. Among those whose policy allows
+/// one, it is the newest or, while a rollout is paused, the one from before the rollout.
 fn heir(desk: &Desk<'_>, wanted: &[Arc<Task>]) -> Option<TaskId> {
     let mut due = wanted.iter().filter(|task| {
         let policy = desk.restart_policy_of(task);
@@ -65,12 +65,12 @@ fn is_paused(desk: &Desk<'_>) -> bool {
     rollout.is_some_and(|rollout| rollout.state.is_paused())
 }
 
-/// Whether a slot has neither a task nor one that ended for good, so that a new one is due.
+/// Returns whether a slot needs a new task: it has no desired task and has not finished for good.
 pub(super) fn is_vacant(desk: &Desk<'_>, slot: Slot) -> bool {
     desk.in_slot(slot).all(|task| !task.is_wanted()) && !is_finished(desk, slot)
 }
 
-/// Whether a slot's last task ended, and by the restart policy there is not to be another.
+/// Returns whether a slot's last task has ended and the restart policy allows no other.
 pub(super) fn is_finished(desk: &Desk<'_>, slot: Slot) -> bool {
     desk.in_slot(slot).next_back().is_some_and(|newest| {
         let policy = desk.restart_policy_of(newest);
@@ -88,8 +88,8 @@ pub(super) fn is_finished(desk: &Desk<'_>, slot: Slot) -> bool {
     })
 }
 
-/// A new task for a vacant slot. It waits for what still stops there, unless the slot itself was
-/// given up. A slot that never had one gets that version.
+/// Creates a task for a vacant slot. It waits for any task that is still stopping there, unless
+/// that task was given up. A slot that never had a task gets `newcomer_version`.
 pub(super) fn fill(desk: &mut Desk<'_>, slot: Slot, newcomer_version: u64) {
     let newest = desk.in_slot(slot).next_back();
     let spec_version = newest.map_or(newcomer_version, |newest| desk.successor_version(newest));
@@ -113,8 +113,8 @@ pub(super) fn has_lost_node(desk: &Desk<'_>, task: &Task) -> bool {
         .is_none_or(|node| !node.keeps_tasks(desk.now) || desk.is_lost(task))
 }
 
-/// Whether another task of the slot makes a successor needless: one of the wanted spec, or any if
-/// this one is not of it. While a rollout is paused, what still serves is enough.
+/// Returns whether another task of the slot makes a successor unnecessary: an up-to-date one, or
+/// any task if this one is outdated. While a rollout is paused, any live task is enough.
 fn has_stand_in(desk: &Desk<'_>, wanted: &[Arc<Task>], task: &Task) -> bool {
     let paused = is_paused(desk);
     let clean = desk.is_clean(task);
@@ -127,18 +127,18 @@ fn has_stand_in(desk: &Desk<'_>, wanted: &[Arc<Task>], task: &Task) -> bool {
         .any(|other| paused || !clean || desk.is_clean(other))
 }
 
-/// Whether a task that lost its node goes on elsewhere. One that must not be restarted and has run
-/// does not.
+/// Returns whether a task that lost its node is rescheduled. It is not if it has already started
+/// and must not be restarted.
 fn moves(task: &Task, policy: &RestartPolicy) -> bool {
     policy.condition() != RestartCondition::None || task.status.state < TaskState::Starting
 }
 
-/// Whether the restart policy allows an ended task another attempt. Depends on the task alone and
-/// not on the time, so that the answer stays what it was.
+/// Returns whether the restart policy allows an ended task another attempt. The result depends only
+/// on the task and not on the time, so it never changes.
 fn allows_another(task: &Task, policy: &RestartPolicy) -> bool {
     let status = &task.status;
     match policy.condition() {
-        // Nothing was attempted where there was no node.
+        // A task that never had a node was not an attempt.
         RestartCondition::None => return task.node.is_none(),
         RestartCondition::OnFailure if status.state == TaskState::Complete => return false,
         RestartCondition::OnFailure | RestartCondition::Any => {}
@@ -168,7 +168,7 @@ fn recent(
         .filter(move |restart| at - *restart < window)
 }
 
-/// Another attempt after the delay of the restart policy.
+/// Returns the successor for another attempt after the restart delay.
 fn restarted(desk: &Desk<'_>, task: &Task) -> Successor {
     let policy = desk.restart_policy_of(task);
     let ended_at = task.status.applied_at;
@@ -226,7 +226,8 @@ fn back_off(desk: &Desk<'_>, task: &Task, backoff: &Backoff, streak: u64) -> (Na
     (delay, streak + 1, counted)
 }
 
-/// Attempts count for the same spec only; one that means the same is the same.
+/// Returns whether the attempt count carries over, which it does only for the same or an equivalent
+/// spec.
 fn keeps_count(desk: &Desk<'_>, task: &Task, spec_version: u64) -> bool {
     spec_version == task.spec_version || desk.is_clean(task)
 }
@@ -246,8 +247,8 @@ fn counted(restarts: &Restarts, at: Timestamp, policy: &RestartPolicy) -> Restar
     }
 }
 
-/// The same attempt on another node: it is nobody's failure, so nothing is counted and no delay
-/// applies, and what was in flight still is.
+/// Returns the successor that continues the same attempt on another node. This is not a failure, so
+/// no restart is counted, no new delay applies, and an in-flight slot stays in flight.
 pub(super) fn moved(desk: &Desk<'_>, task: &Task) -> Successor {
     let spec_version = desk.successor_version(task);
     let restarts = if keeps_count(desk, task, spec_version) {
@@ -259,7 +260,7 @@ pub(super) fn moved(desk: &Desk<'_>, task: &Task) -> Successor {
         spec_version,
         gate: Gate {
             not_before: task.gate.not_before.filter(|start| *start > desk.now),
-            // A node that is back in time stops the former one first.
+            // A node that returns in time stops the old task first.
             after: desk.still_stopping(task).or(Some(task.id)),
             dependencies: task.waits_for_dependencies(),
         },

@@ -1,7 +1,8 @@
-//! Updates and rollbacks: replacing the tasks of older specs, as many slots at a time as the
-//! policy allows.
+//! Updates and rollbacks: replaces the tasks of older specs, as many slots at a time as the policy
+//! allows.
 //!
-//! Which slots are in flight is `flight`'s; here is which slots are to be replaced, and the record.
+//! `flight` tracks the slots in flight. This module chooses the slots to replace and maintains the
+//! `Rollout`.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use crate::state::Task;
 use crate::state::service::{Hold, Rollout, RolloutState};
 use crate::state::task::{DesiredState, Slot, TaskState};
 
-/// The policy by which the service's tasks are replaced now.
+/// Returns the policy that currently governs replacing the service's tasks.
 pub(super) fn policy(desk: &Desk<'_>) -> UpdatePolicy {
     let rolling_back = desk
         .rollout
@@ -29,26 +30,26 @@ pub(super) fn policy(desk: &Desk<'_>) -> UpdatePolicy {
     }
 }
 
-/// Whether a rollout is about to replace what is not of the wanted spec. One that waits for a
-/// promotion is not, however long that takes.
+/// Returns whether a rollout is actively replacing outdated tasks. One that waits for promotion is
+/// not, however long it waits.
 pub(super) fn advances(desk: &Desk<'_>) -> bool {
     desk.rollout
         .as_ref()
         .is_some_and(|rollout| rollout.state.is_active() && rollout.hold.is_none())
 }
 
-/// Where one slot stands in a rollout.
+/// The state of one slot in a rollout.
 #[derive(Debug)]
 enum Standing {
-    /// Has a task of the wanted spec, or has tried it.
+    /// It has an up-to-date task, or has attempted one.
     Clean(Progress),
-    /// Still has a task of another spec.
+    /// It still has an outdated task.
     Dirty(Arc<Task>),
-    /// The same, but it is on its way to another node, which ends first.
+    /// It has an outdated task that is moving to another node. The move finishes first.
     Moving(TaskId),
 }
 
-/// Takes the steps that are due in `slots` and keeps the rollout's record.
+/// Performs the steps that are due in `slots`, and updates the rollout's state.
 pub(super) fn step(desk: &mut Desk<'_>, slots: &[Slot]) {
     let policy = policy(desk);
     let (mut dirty, mut closed, mut moving) = (Vec::new(), 0, 0);
@@ -61,7 +62,7 @@ pub(super) fn step(desk: &mut Desk<'_>, slots: &[Slot]) {
                 flight.note(desk, Progress::InFlight(task));
             }
             Standing::Dirty(task) if is_open(desk, slot) => dirty.push(task),
-            // Its turn comes when its node takes tasks again.
+            // It is updated when its node accepts tasks again.
             Standing::Dirty(task) => {
                 closed += 1;
                 if flight::is_in_flight(&task) && !flight::is_overdue(desk, slot) {
@@ -111,7 +112,8 @@ pub(super) fn step(desk: &mut Desk<'_>, slots: &[Slot]) {
     }
 }
 
-/// Whether a new task can come to run in a slot: not where its node takes none.
+/// Returns whether a new task can run in a slot. It cannot if the slot is tied to a node that
+/// accepts no tasks.
 pub(super) fn is_open(desk: &Desk<'_>, slot: Slot) -> bool {
     slot.node().is_none_or(|node| {
         let node = desk.state.node(node);
@@ -119,7 +121,7 @@ pub(super) fn is_open(desk: &Desk<'_>, slot: Slot) -> bool {
     })
 }
 
-/// Sees where a slot stands, and stops what is needless there.
+/// Classifies a slot and stops its redundant tasks.
 fn stand(desk: &mut Desk<'_>, slot: Slot, policy: &UpdatePolicy) -> Standing {
     if let Some(moving) = moves::pair(desk, slot) {
         return if flight::is_overdue(desk, slot) {
@@ -153,7 +155,8 @@ fn stand(desk: &mut Desk<'_>, slot: Slot, policy: &UpdatePolicy) -> Standing {
     Standing::Clean(flight::progress(desk, best, policy.delay))
 }
 
-/// A slot with no task of the wanted spec: of several, the one that serves is kept until its turn.
+/// Classifies a slot that has no up-to-date task. Of several tasks, the serving one is kept until
+/// its turn.
 fn stand_dirty(desk: &mut Desk<'_>, slot: Slot, wanted: &[Arc<Task>]) -> Standing {
     let serving = wanted
         .iter()
@@ -170,9 +173,10 @@ fn stand_dirty(desk: &mut Desk<'_>, slot: Slot, wanted: &[Arc<Task>]) -> Standin
     Standing::Dirty(old.clone())
 }
 
-/// Replaces the tasks of as many dirty slots as may be in flight, and as the step has `room` for.
-/// Those that do not run go first: replacing them takes nothing away. Where there are steps, the
-/// newest of the other specs goes next: it is what the last steps tried.
+/// Replaces the tasks of as many outdated slots as the in-flight limit and the step's remaining
+/// `room` allow. Tasks that are not running go first, because replacing them costs no availability.
+/// In a staged update, the newest of the outdated specs goes next, because that is what the
+/// previous steps were trying out.
 fn take(
     desk: &mut Desk<'_>,
     mut dirty: Vec<Arc<Task>>,
@@ -186,7 +190,7 @@ fn take(
         let runs = task.status.state == TaskState::Running && !desk.is_lost(task);
         (runs, age(task), task.slot)
     });
-    // A former rollout took some of these slots; they stay in flight.
+    // An earlier rollout took some of these slots, and they stay in flight.
     let (taken, dirty): (Vec<_>, Vec<_>) = dirty
         .into_iter()
         .partition(|old| flight::is_in_flight(old) && !flight::is_overdue(desk, old.slot));
@@ -197,13 +201,13 @@ fn take(
         flight::replace(desk, old, order, true);
     }
     for old in dirty {
-        // What has no node, and took no place from another, costs nobody anything. A step waits
-        // for it all the same.
+        // Replacing a task that has no node and replaced no other costs no availability. A staged
+        // update still counts it.
         let free = old.node.is_none() && !old.in_rollout && !stepped;
         if *room > 0 && (free || flight.take_off()) {
             spend(room);
             flight::replace(desk, &old, order, !free);
-            // Its time begins anew.
+            // The slot's progress deadline starts again.
             if let Some(rollout) = desk.rollout.as_mut() {
                 rollout.overdue.remove(&old.slot);
             }
@@ -211,14 +215,15 @@ fn take(
     }
 }
 
-/// Takes one of what is left, if there is any.
+/// Decrements `room`, and returns whether any was left.
 const fn spend(room: &mut u64) -> bool {
     let some = *room > 0;
     *room = room.saturating_sub(1);
     some
 }
 
-/// Ends the rollout, or its step, once all slots have been settled for the monitor time.
+/// Completes the rollout, or its current step, once all slots have been settled for the monitor
+/// time.
 fn record(desk: &mut Desk<'_>, settled: bool, monitor: Nanos, stage: Option<Stage>) {
     let now = desk.now;
     let Some(mut rollout) = desk.rollout.clone().filter(|it| it.state.is_active()) else {

@@ -1,9 +1,9 @@
-//! Room for tasks that run beside the ones whose places they take.
+//! Falls back to stop-first when there is no capacity for a start-first replacement.
 //!
-//! Start-first needs a place for both for a while. Where nodes have a port, a device or CPUs for
-//! one only and none is spare, waiting for a place would be waiting for ever: there the slot's old
-//! task stops first after all. It does so only if the filters say that the new one can then run, and
-//! not while the rollout is paused.
+//! Start-first needs capacity for both tasks for a while. If the nodes have a port, a device or
+//! CPUs for only one of them, the new task would wait forever, so the slot's old task is stopped
+//! first instead. That happens only if the filters confirm that the new task can then run, and not
+//! while the rollout is paused.
 
 use std::sync::Arc;
 
@@ -16,8 +16,8 @@ use crate::spec::NodeId;
 use crate::state::Task;
 use crate::state::task::{DesiredState, Waiting};
 
-/// What a task that no node takes waits for: the old task of its slot, which is told to stop if
-/// nothing else will make room.
+/// Returns what an unschedulable task waits for. If only stopping the slot's old task frees enough
+/// capacity, this stops that task and waits for it.
 pub(super) fn make(
     desk: &mut Desk<'_>,
     board: &Board<'_>,
@@ -51,7 +51,7 @@ pub(super) fn make(
     let Some(old) = old.iter().filter(|old| old.is_wanted()).find(with_place) else {
         return waiting;
     };
-    // Others of the service are stopping: their room may do, and the slot stays up.
+    // Other tasks of the service are stopping. If their capacity is enough, this slot can stay up.
     let leaving: Vec<Arc<Task>> = desk
         .tasks()
         .filter(|other| !other.is_wanted() && other.occupies_node() && !desk.is_lost(other))
@@ -66,7 +66,7 @@ pub(super) fn make(
     Waiting::Predecessor(old)
 }
 
-/// Whether a node takes a task once those others have stopped.
+/// Returns whether node `at` is eligible once the tasks in `gone` have stopped.
 fn fits_without(
     desk: &Desk<'_>,
     board: &Board<'_>,

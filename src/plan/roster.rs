@@ -1,7 +1,7 @@
-//! The tasks of one service as a look finds and leaves them, by id and by slot.
+//! An index of one service's tasks during reconciliation, by ID and by slot.
 //!
-//! Tasks that the look does not change are borrowed from the state, and what is derived from them
-//! is kept in arrays: a service of many thousands is looked at again with each of its steps.
+//! Unchanged tasks are borrowed from the state, and the derived data is kept in arrays, because a
+//! service with many thousands of tasks is reconciled again for each of its steps.
 
 use std::sync::Arc;
 
@@ -12,31 +12,31 @@ use crate::state::task::{DesiredState, Slot};
 
 #[derive(Debug, Default)]
 pub(super) struct Roster<'a> {
-    /// Those of the state by id, then those that the look has made.
+    /// The state's tasks in ID order, followed by the newly created ones.
     entries: Vec<Entry<'a>>,
-    /// The ids of those of the state.
+    /// The IDs of the state's tasks.
     ids: Vec<TaskId>,
-    /// Where those are that the look has made.
+    /// The index in `entries` of each newly created task.
     made: ById<TaskId, usize>,
-    /// Slots that have tasks of the state, and where those are in `by_slot`.
+    /// The slots that have tasks in the state, each with its range in `by_slot`.
     slots: Vec<Group>,
     by_slot: Vec<usize>,
-    /// The tasks that the look has made, which are the newest of their slots: where the first is,
-    /// and the others.
+    /// The newly created tasks of each slot, which are its newest: the index of the first, and
+    /// those of the others.
     made_in: ById<Slot, (usize, Vec<usize>)>,
-    /// The slots of those.
+    /// The keys of `made_in`.
     made_slots: Vec<Slot>,
 }
 
 #[derive(Debug)]
 struct Entry<'a> {
-    /// As the state has it.
+    /// The task in the state.
     known: Option<&'a Arc<Task>>,
-    /// As the look leaves it, where that is something else.
+    /// The modified copy, if this reconciliation has changed or created the task.
     ours: Option<Arc<Task>>,
-    /// Forgotten by the look.
+    /// Whether this reconciliation has deleted the task.
     gone: bool,
-    /// Which of the look's changes makes it.
+    /// The index of the change that creates it.
     birth: Option<usize>,
 }
 
@@ -48,7 +48,7 @@ struct Group {
 }
 
 impl<'a> Roster<'a> {
-    /// `tasks` are those of the state, by id.
+    /// Builds the index from the state's tasks, which must be ordered by ID.
     pub(super) fn of(tasks: impl Iterator<Item = &'a Arc<Task>>) -> Self {
         let mut roster = Self::default();
         let mut ages: Vec<(Slot, Timestamp, usize)> = Vec::new();
@@ -62,7 +62,7 @@ impl<'a> Roster<'a> {
                 birth: None,
             });
         }
-        // Of the same age, the one with the lesser id comes first.
+        // Tasks of the same age are ordered by ID.
         if !put_in_order(&mut ages) {
             ages.sort_unstable();
         }
@@ -94,8 +94,8 @@ impl<'a> Roster<'a> {
         slots
     }
 
-    /// The slots that have tasks of the state, each with its task if all others are but history, and
-    /// no more of that than `most` tasks leave room for.
+    /// Returns the slots that have tasks in the state. Each comes with its single current task,
+    /// provided that all its other tasks are history and that it has at most `most` tasks.
     pub(super) fn only(&self, most: usize) -> impl Iterator<Item = (Slot, Option<&Arc<Task>>)> {
         self.slots.iter().map(move |group| {
             let mut tasks = self.by_slot[group.begin..group.end]
@@ -112,7 +112,7 @@ impl<'a> Roster<'a> {
         self.group(slot).is_some() || self.made_in.contains(&slot)
     }
 
-    /// Which of the look's changes makes a task, if one does.
+    /// Returns the index of the change that creates a task, if it is new.
     pub(super) fn birth(&self, id: TaskId) -> Option<usize> {
         self.entries.get(self.place(id)?)?.birth
     }
@@ -121,7 +121,7 @@ impl<'a> Roster<'a> {
         self.entries.iter().filter_map(Entry::task)
     }
 
-    /// All tasks, each with what the state has of it.
+    /// Returns all tasks, each with its value in the state, if it exists there.
     pub(super) fn tasks_before(&self) -> impl Iterator<Item = (&Arc<Task>, Option<&Arc<Task>>)> {
         self.entries
             .iter()
@@ -145,7 +145,7 @@ impl<'a> Roster<'a> {
             .filter_map(|place| self.entries[*place].task())
     }
 
-    /// A task to be changed.
+    /// Returns a mutable working copy of a task.
     pub(super) fn change(&mut self, id: TaskId) -> Option<&mut Task> {
         let place = self.place(id)?;
         let entry = self.entries.get_mut(place).filter(|entry| !entry.gone)?;
@@ -155,7 +155,7 @@ impl<'a> Roster<'a> {
         entry.ours.as_mut().map(Arc::make_mut)
     }
 
-    /// Makes room for that many tasks that the look is about to make.
+    /// Reserves capacity for `more` new tasks.
     pub(super) fn reserve(&mut self, more: usize) {
         self.entries.reserve(more);
         self.made.reserve(more);
@@ -163,7 +163,7 @@ impl<'a> Roster<'a> {
         self.made_slots.reserve(more);
     }
 
-    /// A task that the look makes by the change of that number: the newest of its slot.
+    /// Adds a task that change number `birth` creates. It is the newest of its slot.
     pub(super) fn add(&mut self, task: Task, birth: usize) {
         let place = self.entries.len();
         self.made.insert(task.id, place);
@@ -185,7 +185,7 @@ impl<'a> Roster<'a> {
         });
     }
 
-    /// Forgets a task; whether it was there.
+    /// Removes a task and returns whether it existed.
     pub(super) fn remove(&mut self, id: TaskId) -> bool {
         let entry = self.place(id).and_then(|place| self.entries.get_mut(place));
         entry.is_some_and(|entry| !std::mem::replace(&mut entry.gone, true))
@@ -211,15 +211,15 @@ impl Entry<'_> {
     }
 }
 
-/// Puts tasks in the order of their slots without comparing each with many: where slots are
-/// numbered, and the numbers are no greater than is usual. Whether that could be done.
+/// Sorts tasks by slot with a counting sort. Returns `false` and does nothing unless all slots are
+/// replicas with reasonably small numbers.
 fn put_in_order(ages: &mut Vec<(Slot, Timestamp, usize)>) -> bool {
     let most = ages.len() * 2 + 16;
     let number = |slot: Slot| match slot {
         Slot::Replica(number) => usize::try_from(number).ok().filter(|number| *number < most),
         _ => None,
     };
-    // How many tasks there are before those of each number.
+    // For each slot number, the number of tasks that precede its own.
     let mut begins = vec![0; most + 1];
     for (slot, ..) in ages.iter() {
         let Some(number) = number(*slot) else {
@@ -232,7 +232,7 @@ fn put_in_order(ages: &mut Vec<(Slot, Timestamp, usize)>) -> bool {
     }
     let mut ordered = ages.clone();
     for age in ages.drain(..) {
-        // All have a number, as was seen above.
+        // Every slot has a number, as checked above.
         if let Some(begin) = number(age.0).and_then(|number| begins.get_mut(number)) {
             ordered[*begin] = age;
             *begin += 1;

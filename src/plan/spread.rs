@@ -1,8 +1,8 @@
-//! Candidates for placement, so arranged that the best one is found without looking at all.
+//! A tree of placement candidates, which finds the best one without scanning them all.
 //!
-//! Placement preferences make a tree: each level divides the nodes by the value of a label, and a
-//! task goes to the branch that has the fewest tasks of the service. In the leaves the nodes are
-//! kept in order. Finding and moving a node costs the logarithm of their number.
+//! The placement preferences define the tree: each level groups the nodes by the value of a label,
+//! and a task goes to the branch with the fewest tasks of the service. Each leaf keeps its nodes
+//! sorted, so finding or re-ranking a node takes logarithmic time.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
@@ -11,20 +11,20 @@ use std::sync::Arc;
 use crate::spec::NodeId;
 use crate::spec::extension::Strategy;
 
-/// How a node compares with others; the least is the best.
+/// The sort key of a node. The smallest is the best.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Rank {
-    /// Recent failures of the same spec there, as far as they count.
+    /// Recent failures of the same spec on the node, if they reach the threshold.
     failures: u32,
-    /// How little the preferred affinities like it.
+    /// The penalty from preferred affinity rules.
     dislike: i32,
-    /// By the strategy.
+    /// The criteria of the placement strategy.
     keys: [i32; 3],
 }
 
 impl Rank {
-    /// The best that it can be once the node has one more task of the service; `None` where that is
-    /// not told by the rank.
+    /// Returns the best rank that the node can have with one more task of the service, or `None` if
+    /// that cannot be derived from this rank.
     pub(super) const fn with_one_more(self, strategy: Strategy) -> Option<Self> {
         match strategy {
             Strategy::Spread => {
@@ -32,28 +32,29 @@ impl Rank {
                 let keys = [own.saturating_add(1), others, free];
                 Some(Self { keys, ..self })
             }
-            // There, less room is better.
+            // With binpacking, another task improves the rank.
             Strategy::Binpack => None,
         }
     }
 }
 
-/// What a node is ranked by.
+/// The criteria by which a node is ranked.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Marks {
     pub(super) failures: u64,
     pub(super) dislike: i64,
-    /// Wanted tasks of the same service.
+    /// Desired tasks of the same service.
     pub(super) own: u64,
-    /// Wanted tasks of other services.
+    /// Desired tasks of other services.
     pub(super) others: u64,
-    /// Share of CPUs and memory that is left to reserve.
+    /// The unreserved share of CPU and memory.
     pub(super) free: i32,
 }
 
 impl Marks {
     pub(super) fn rank(self, strategy: Strategy) -> Rank {
-        // Small, for there are many and they are compared often; no node has two thousand million.
+        // Ranks are kept small because there are many and they are compared often. No node has two
+        // billion tasks.
         let count = |tasks: u64| i32::try_from(tasks).unwrap_or(i32::MAX);
         let (own, others) = (count(self.own), count(self.others));
         Rank {
@@ -68,20 +69,20 @@ impl Marks {
     }
 }
 
-/// A candidate, by the number under which it was added.
+/// The index of a candidate, in order of insertion.
 pub(super) type Candidate = usize;
 
-/// A leaf of the tree, by the number under which it was made.
+/// The index of a leaf, in order of creation.
 pub(super) type Leaf = usize;
 
-/// All candidates of one group of tasks.
+/// All candidates for one group of tasks.
 ///
-/// Of equals the one with the least id, or label, is taken: what is decided must not depend on the
-/// order in which nodes came into the tree.
+/// Ties are broken by the smallest ID or label, so that decisions do not depend on the order in
+/// which nodes were added.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Tree {
     root: Branch,
-    /// The way to each leaf.
+    /// The path to each leaf.
     leaves: Vec<Vec<usize>>,
     /// Each candidate's node and leaf.
     places: Vec<(NodeId, Leaf)>,
@@ -90,17 +91,18 @@ pub(super) struct Tree {
 #[derive(Debug, Clone, Default)]
 struct Branch {
     label: Arc<str>,
-    /// Tasks of the service below, on candidates or not.
+    /// The service's tasks below this branch, including those on nodes that are not candidates.
     tasks: i64,
-    /// The leaf's candidates in order; empty in a fork.
+    /// The leaf's candidates in order. Empty in an inner branch.
     ranked: BTreeSet<(Rank, NodeId, Candidate)>,
-    /// More of them, for a while: cheaper to put in, and never taken out but in order.
+    /// Temporary further candidates. A heap has cheaper insertion, and these are only ever removed
+    /// in order.
     aside: BinaryHeap<Reverse<(Rank, NodeId, Candidate)>>,
     by_label: BTreeMap<Arc<str>, usize>,
     children: Vec<Self>,
     /// The children that have candidates, those with the fewest tasks first.
     open: BTreeSet<(i64, Arc<str>, usize)>,
-    /// Its number, where it is a leaf.
+    /// Its index, if it is a leaf.
     leaf: Option<Leaf>,
 }
 
@@ -109,7 +111,7 @@ impl Branch {
         !self.ranked.is_empty() || !self.aside.is_empty() || !self.open.is_empty()
     }
 
-    /// Takes the best of a leaf's candidates out.
+    /// Removes and returns the best of a leaf's candidates.
     fn pop(&mut self) -> Option<(Rank, NodeId, Candidate)> {
         match (self.ranked.first(), self.aside.peek()) {
             (Some(ranked), Some(Reverse(aside))) if aside < ranked => {
@@ -120,7 +122,7 @@ impl Branch {
         }
     }
 
-    /// The key of a child among those that are open.
+    /// Returns a child's key in `open`.
     fn key(&self, child: usize) -> (i64, Arc<str>, usize) {
         let branch = &self.children[child];
         (branch.tasks, branch.label.clone(), child)
@@ -128,8 +130,8 @@ impl Branch {
 }
 
 impl Tree {
-    /// Adds a node; it is no candidate before it is put in. `labels` are its values at each level
-    /// of the tree.
+    /// Adds a node, which becomes a candidate only after `put`. `labels` are its values at each
+    /// level of the tree.
     pub(super) fn add<L: AsRef<str>>(&mut self, node: NodeId, labels: &[L]) -> Candidate {
         let mut path = Vec::with_capacity(labels.len());
         let mut branch = &mut self.root;
@@ -159,7 +161,7 @@ impl Tree {
         self.places[candidate].1
     }
 
-    /// Takes the best candidate out.
+    /// Removes and returns the best candidate.
     pub(super) fn pop(&mut self) -> Option<(Candidate, Rank)> {
         fn pop(branch: &mut Branch) -> Option<(Candidate, Rank)> {
             if let Some((rank, _, candidate)) = branch.pop() {
@@ -175,21 +177,21 @@ impl Tree {
         pop(&mut self.root)
     }
 
-    /// Puts a candidate in, or back in.
+    /// Inserts or reinserts a candidate.
     pub(super) fn put(&mut self, candidate: Candidate, rank: Rank) {
         let (node, leaf) = self.places[candidate];
         let branch = self.open(leaf);
         branch.ranked.insert((rank, node, candidate));
     }
 
-    /// The same until `clear_aside`; before that it comes out by being popped only.
+    /// Inserts a candidate temporarily. Only `pop` and `clear_aside` can remove it.
     pub(super) fn put_aside(&mut self, candidate: Candidate, rank: Rank) {
         let (node, leaf) = self.places[candidate];
         let branch = self.open(leaf);
         branch.aside.push(Reverse((rank, node, candidate)));
     }
 
-    /// Takes out what was put aside in a leaf.
+    /// Removes a leaf's temporary candidates.
     pub(super) fn clear_aside(&mut self, leaf: Leaf) {
         fn clear(branch: &mut Branch, path: &[usize]) {
             let Some((child, rest)) = path.split_first() else {
@@ -203,7 +205,7 @@ impl Tree {
         clear(&mut self.root, &self.leaves[leaf]);
     }
 
-    /// A leaf that is to have a candidate.
+    /// Returns a leaf that is about to get a candidate, and marks the path to it as open.
     fn open(&mut self, leaf: Leaf) -> &mut Branch {
         let mut branch = &mut self.root;
         for child in &self.leaves[leaf] {
@@ -215,7 +217,7 @@ impl Tree {
         branch
     }
 
-    /// Takes a candidate of that rank out.
+    /// Removes a candidate that was inserted with `rank`.
     pub(super) fn remove(&mut self, candidate: Candidate, rank: Rank) {
         fn remove(branch: &mut Branch, path: &[usize], key: &(Rank, NodeId, Candidate)) {
             let Some((child, rest)) = path.split_first() else {
@@ -231,7 +233,7 @@ impl Tree {
         remove(&mut self.root, &self.leaves[leaf], &(rank, node, candidate));
     }
 
-    /// Counts tasks more, or less, on nodes of a leaf.
+    /// Adds `tasks`, which may be negative, to the counts on the path to a leaf.
     pub(super) fn count(&mut self, leaf: Leaf, tasks: i64) {
         let mut branch = &mut self.root;
         for child in &self.leaves[leaf] {
@@ -271,7 +273,7 @@ mod tests {
         tree.pop().map(|(candidate, _)| candidate)
     }
 
-    /// Places `tasks` tasks on nodes of these labels; how many each node got.
+    /// Places `tasks` tasks on nodes with these labels, and returns each node's final count.
     fn place(nodes: &[&[&str]], had: &[u64], tasks: usize) -> Vec<u64> {
         let mut tree = Tree::default();
         for (labels, had) in nodes.iter().zip(had) {

@@ -1,8 +1,8 @@
-//! Updates that go on only when somebody, or time, says so: so many slots get the new spec, then
-//! the update rests.
+//! Staged updates: a number of slots get the new spec, and the update then waits for promotion or
+//! for a delay.
 //!
-//! A step counts the slots that there are at the time, so a change of scale changes how many it
-//! takes. Nothing that has the new spec is ever taken back but by a rollback, which has no steps.
+//! A step is measured against the current number of slots, so scaling changes its size. Slots that
+//! have the new spec are reverted only by a rollback, which has no steps.
 
 use super::desk::Desk;
 use super::wait::{Stage, Wait};
@@ -10,7 +10,7 @@ use crate::spec::Timestamp;
 use crate::spec::extension::Step;
 use crate::state::service::{Hold, Rollout, RolloutState};
 
-/// The step that an update is at.
+/// The current step of an update.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Next {
     step: Step,
@@ -19,7 +19,7 @@ pub(super) struct Next {
 }
 
 impl Next {
-    /// What it comes to with so many slots.
+    /// Resolves the step's size for `total` slots.
     pub(super) fn stage(&self, total: u64) -> Stage {
         Stage {
             number: self.number,
@@ -30,7 +30,7 @@ impl Next {
     }
 }
 
-/// The step that bounds the service's update now; `None` where it may take all slots.
+/// Returns the step that currently limits the service's update, or `None` if it may take all slots.
 pub(super) fn next(desk: &Desk<'_>) -> Option<Next> {
     let rollout = desk.rollout.as_ref().filter(|it| it.is_unfinished())?;
     if rollout.state.is_rollback() || rollout.restart {
@@ -41,12 +41,13 @@ pub(super) fn next(desk: &Desk<'_>) -> Option<Next> {
     Some(Next {
         step,
         number: rollout.step + 1,
-        // The rest is the last.
+        // The remaining slots form an implicit last step.
         of: steps.len() as u64 + 1,
     })
 }
 
-/// A step is done since then, and its tasks were well for the monitor time.
+/// Waits for promotion or for the step's delay, and then advances. The step was completed at
+/// `since`, and its tasks have run for the monitor time.
 pub(super) fn rest(desk: &mut Desk<'_>, rollout: &mut Rollout, stage: Stage, since: Timestamp) {
     let Some(next) = next(desk) else {
         return;
@@ -67,7 +68,7 @@ pub(super) fn rest(desk: &mut Desk<'_>, rollout: &mut Rollout, stage: Stage, sin
     rollout.settled_at = None;
 }
 
-/// There is more to do in the step, as after a change of scale.
+/// Lifts the wait for promotion because the step has more to do, for example after scaling.
 pub(super) fn go_on(desk: &mut Desk<'_>) {
     if let Some(rollout) = desk.rollout.as_mut()
         && rollout.hold == Some(Hold::Promotion)

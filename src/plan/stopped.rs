@@ -1,4 +1,4 @@
-//! Services that somebody stopped: no task, and everything else as it was.
+//! Stopped services, which have no running tasks but keep everything else.
 
 use super::desk::Desk;
 use super::reap;
@@ -6,8 +6,8 @@ use super::wait::Wait;
 use crate::state::service::Rollout;
 use crate::state::task::DesiredState;
 
-/// Stops what is left. The slots stay, and a rollout waits: once the service is started, both go
-/// on from where they were.
+/// Stops the remaining tasks. The slots are kept and any rollout waits, so both resume when the
+/// service is started.
 pub(super) fn settle(desk: &mut Desk<'_>) {
     let wanted: Vec<_> = desk
         .tasks()

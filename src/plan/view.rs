@@ -1,8 +1,9 @@
-//! Candidates kept from one look to the next, so that a task is placed without a look at all nodes.
+//! Node rankings that are cached between reconciliations, so that placing a task does not scan all
+//! nodes.
 //!
-//! A view ranks the nodes that specs of one kind may be put on, as for a service that has nothing
-//! there yet. A look borrows it, puts in what its own service has on nodes, and gives it back as it
-//! was. What changed on nodes in between is read from the journals of the state and of the board.
+//! A view ranks the eligible nodes for one kind of spec, as if the service had no tasks yet. A
+//! reconciliation borrows it, adds its own service's tasks, and restores it afterwards. Intervening
+//! changes on nodes are read from the journals of the state and of the `Board`.
 
 use std::sync::Arc;
 
@@ -18,10 +19,10 @@ use crate::spec::{NodeId, ServiceSpec};
 use crate::state::usage::Reserved;
 use crate::state::{Node, State};
 
-/// Views that are kept; the one that was not used for the longest time goes first.
+/// Number of cached views. The least recently used one is evicted first.
 const KEPT: usize = 64;
 
-/// What specs have in common that can share a view.
+/// The cache key: the parts of a spec that affect the ranking.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(super) struct Kind {
     placement: Option<Placement>,
@@ -44,17 +45,17 @@ pub(super) fn strategy_of(spec: &ServiceSpec) -> Strategy {
     extension.map_or(Strategy::default(), |extension| extension.strategy)
 }
 
-/// The views of one leadership.
+/// The cached views of one leadership term.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Views {
-    /// The one used last is the last.
+    /// Ordered from least to most recently used.
     views: Vec<View>,
     /// Counts the passes.
     pass: u64,
 }
 
 impl Views {
-    /// What boards said so far may not have come to be.
+    /// Starts a new pass. The placements of earlier passes may not have been committed.
     pub(super) const fn begin_pass(&mut self) {
         self.pass += 1;
     }
@@ -84,42 +85,43 @@ impl Views {
     }
 }
 
-/// The nodes for one kind of spec. All nodes of the cluster are in it, those that do not suit with
-/// no rank, for their tasks count for their branch.
+/// The node ranking for one kind of spec. It contains all nodes of the cluster. Ineligible ones
+/// have no rank, but their tasks still count towards their branch.
 #[derive(Debug, Clone, Default)]
 pub(super) struct View {
     kind: Kind,
     tree: Tree,
     entries: Vec<Entry>,
     candidates: ById<NodeId, Candidate>,
-    /// Changes of the state up to this log index are in it; `None` before the first.
+    /// The log index up to which the view reflects the state. `None` before its first use.
     seen: Option<u64>,
-    /// The pass that it was used in last, and how much of that pass's journal is in it.
+    /// The pass in which it was last used. `journal_seen` is how much of that pass's journal it
+    /// reflects.
     pass: u64,
     journal_seen: usize,
-    /// Nodes as a board of this pass had them.
+    /// Nodes whose rank reflects uncommitted placements of this pass.
     provisional: Vec<NodeId>,
-    /// Nodes to be looked at again.
+    /// Nodes that must be ranked again.
     stale: Vec<NodeId>,
-    /// Counts the times that it was brought up to date.
+    /// Number of times that the view has been refreshed.
     round: u64,
 }
 
 #[derive(Debug, Clone)]
 struct Entry {
-    /// As it was looked at; `None` once it is gone, or is another candidate by now.
+    /// The node as it was last ranked. `None` if it was removed or has become another candidate.
     node: Option<Arc<Node>>,
     suits: bool,
     /// Its values at each level of the tree.
     labels: Vec<String>,
     /// The rank under which it is in the tree now.
     rank: Option<Rank>,
-    /// When it was last looked at.
+    /// The round in which it was last refreshed.
     round: u64,
 }
 
 impl View {
-    /// Takes in what has changed since it was used last.
+    /// Applies the changes since the view was last used.
     pub(super) fn catch_up(
         &mut self,
         state: &State,
@@ -160,7 +162,7 @@ impl View {
         }
     }
 
-    /// Whether a node was looked at in this round; from now on it was.
+    /// Marks a node as refreshed in this round, and returns whether it already was.
     fn is_seen(&mut self, node: NodeId) -> bool {
         let Some(candidate) = self.candidates.get(&node) else {
             return false;
@@ -169,7 +171,7 @@ impl View {
         std::mem::replace(round, self.round) == self.round
     }
 
-    /// The candidate of a node, which is new, or is what it was, or has changed.
+    /// Returns a node's candidate, creating or updating it as needed.
     fn admit(&mut self, node: &Arc<Node>, spec: &ServiceSpec, needs: &Needs<'_>) -> Candidate {
         let known = self.candidates.get(&node.id).copied();
         let same = |known: &Candidate| {
@@ -211,7 +213,8 @@ impl View {
         }
     }
 
-    /// Ranks a candidate as for a service that has nothing there. Without room it has no rank.
+    /// Ranks a candidate as if the service had no tasks on it. A node without capacity gets no
+    /// rank.
     fn rest(&mut self, candidate: Candidate, board: &Board<'_>) {
         let entry = &self.entries[candidate];
         let rank = entry.node.as_ref().filter(|_| entry.suits);
@@ -226,8 +229,8 @@ impl View {
         self.set_rank(candidate, rank);
     }
 
-    /// Ranks those candidates again as for a service that has nothing there. The board's journal is
-    /// known by then: it tells of no others.
+    /// Restores the ranks of `candidates` as if the service had no tasks on them. This also catches
+    /// up with the `Board`'s journal, whose new entries are all among these candidates.
     pub(super) fn settle(&mut self, candidates: &mut Vec<Candidate>, board: &Board<'_>) {
         candidates.sort_unstable();
         candidates.dedup();
@@ -248,12 +251,12 @@ impl View {
         self.candidates.get(&node).copied()
     }
 
-    /// The node of a candidate that has not gone.
+    /// Returns the node of a candidate, unless it has been removed.
     pub(super) fn node(&self, candidate: Candidate) -> Option<&Arc<Node>> {
         self.entries[candidate].node.as_ref()
     }
 
-    /// Whether a candidate is of the kind that the specs ask for.
+    /// Returns whether a candidate accepts tasks and satisfies the constraints and platforms.
     pub(super) fn suits(&self, candidate: Candidate) -> bool {
         self.entries[candidate].suits
     }
@@ -266,7 +269,7 @@ impl View {
         self.entries[candidate].rank.is_some()
     }
 
-    /// Puts a candidate under that rank, or out of the running.
+    /// Sets a candidate's rank. `None` removes it from the tree.
     pub(super) fn set_rank(&mut self, candidate: Candidate, rank: Option<Rank>) {
         let had = std::mem::replace(&mut self.entries[candidate].rank, rank);
         if had == rank {
@@ -280,22 +283,22 @@ impl View {
         }
     }
 
-    /// Puts a candidate that was popped back under that rank, until the view is given back.
+    /// Reinserts a popped candidate with `rank`, until the view is returned to the cache.
     pub(super) fn put_aside(&mut self, candidate: Candidate, rank: Rank) {
         self.tree.put_aside(candidate, rank);
     }
 
-    /// Takes out what was put aside in a leaf.
+    /// Removes a leaf's temporary candidates.
     pub(super) fn clear_aside(&mut self, leaf: Leaf) {
         self.tree.clear_aside(leaf);
     }
 
-    /// Counts tasks of the service on nodes of a leaf, or takes them off.
+    /// Adds `tasks`, which may be negative, to the service's task count in a leaf.
     pub(super) fn count(&mut self, leaf: Leaf, tasks: i64) {
         self.tree.count(leaf, tasks);
     }
 
-    /// Takes the best candidate out.
+    /// Removes and returns the best candidate.
     pub(super) fn pop(&mut self) -> Option<(Candidate, Rank)> {
         let (candidate, rank) = self.tree.pop()?;
         self.entries[candidate].rank = None;

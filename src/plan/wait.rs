@@ -1,4 +1,4 @@
-//! What a rollout or a job's next run waits for.
+//! Reasons why a rollout or a job's next run is waiting.
 
 use std::fmt;
 
@@ -9,22 +9,22 @@ use crate::state::volume::VolumeWait;
 /// Why the next step is not taken now.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Wait {
-    /// As many slots as may be in flight are: these tasks must run first. What each of them waits
-    /// for is in its `Task::waiting`.
+    /// The in-flight limit is reached, and these tasks must start running first. Each one's own
+    /// reason is in `Task::waiting`.
     InFlight(Vec<TaskId>),
     /// The delay between steps runs until then.
     Delay(Timestamp),
-    /// All slots are replaced; the last ones are watched until then.
+    /// All slots are replaced, and the last ones are monitored until this time.
     Monitor(Timestamp),
-    /// A service that updates wait for is not that far.
+    /// A dependency that gates updates has not reached the required state.
     Dependency(Unmet),
-    /// Of the slots, as many have the new spec as this step allows; somebody must promote it.
+    /// The step is complete and waits for promotion.
     Promotion { step: Stage },
-    /// The same, but the next step follows by itself then.
+    /// The step is complete, and the next one starts automatically at `until`.
     Step { step: Stage, until: Timestamp },
-    /// Somebody paused it, and must resume it.
+    /// A user paused the rollout and must resume it.
     PausedByUser,
-    /// A new spec, a rollback or a resumption must come from the user. Holds why it was paused.
+    /// The rollout was paused for the given reason. The user must update, roll back or resume it.
     Paused(String),
     /// The service is stopped.
     Stopped,
@@ -32,21 +32,21 @@ pub enum Wait {
     NextRun(Timestamp),
     /// The user has suspended the schedule.
     Suspended,
-    /// The schedule names no times that this version understands. Holds why.
+    /// This version cannot parse the schedule, for the given reason.
     NoTimes(String),
-    /// Tasks of runs that were stopped for a new one are still stopping.
+    /// Tasks of replaced runs are still stopping.
     RunsStopping(Vec<TaskId>),
     /// The only node that a global job can run on is unavailable.
     Volume(Box<VolumeWait>),
 }
 
-/// Where an update with steps is.
+/// The progress of a staged update.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Stage {
     /// From 1.
     pub number: u64,
     pub of: u64,
-    /// Slots that may have the new spec, of all.
+    /// Number of slots, out of `total`, that may have the new spec.
     pub slots: u64,
     pub total: u64,
 }

@@ -1,4 +1,4 @@
-//! All tasks, arranged so that whoever looks at one service or one node touches nothing else.
+//! The task table, indexed so that reading one service's or one node's tasks touches no others.
 
 use std::sync::Arc;
 
@@ -11,29 +11,29 @@ use super::{Difference, Task, Usage};
 use crate::spec::id::Family;
 use crate::spec::{NodeId, ServiceId, TaskId};
 
-/// The tasks of one service. Small enough to lie close together, so that a look at a service costs
-/// no search in a table of a million.
+/// The tasks of one service. A separate small map has good locality, and avoids searching a table
+/// of a million tasks when a service is reconciled.
 type OfService = OrdMap<TaskId, Arc<Task>>;
 
-/// The table of tasks with its indexes, which cannot get out of step.
+/// The task table and its indexes, which are always updated together.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Tasks {
-    /// By what the ids of each service's tasks end with, so that a task is found of which only the
-    /// id is known. No service without tasks is in it.
+    /// Keyed by the ID suffix that a service's tasks share, so that a task can be found by its ID
+    /// alone. Services without tasks have no entry.
     by_service: OrdMap<Family, OfService>,
     count: usize,
-    /// Nodes that tasks were given to.
+    /// The tasks assigned to each node.
     by_node: OrdMap<NodeId, Arc<OnNode>>,
-    /// How many tasks of a service no node has been chosen for; services without any are not in it.
+    /// Number of tasks of each service that wait for a node. Services with none have no entry.
     unplaced: OrdMap<ServiceId, u64>,
 }
 
-/// What one node was given.
+/// The tasks assigned to one node.
 #[derive(Debug, Clone, Default)]
 struct OnNode {
-    /// In no order, which makes it quick to add one. Ended ones included.
+    /// Unordered, so that insertion is fast. Includes finished tasks.
     tasks: Vec<TaskId>,
-    /// What they take up.
+    /// The resources that they occupy.
     usage: Usage,
 }
 
@@ -51,13 +51,13 @@ impl PartialEq for OnNode {
     }
 }
 
-/// What became of a task.
+/// The result of changing a task.
 #[derive(Debug)]
 pub(super) struct Changed<'a, R> {
-    /// What the change said.
+    /// The value that the closure returned.
     pub(super) result: R,
     pub(super) task: &'a Arc<Task>,
-    /// Its part in its node's usage, before and after.
+    /// The task's share of its node's usage, before and after the change.
     pub(super) had: Option<Share>,
     pub(super) has: Option<Share>,
 }
@@ -67,7 +67,8 @@ impl Tasks {
         self.count
     }
 
-    /// Tasks that are not as they were in `former`, in both forms. Costs what changed.
+    /// Returns the old and new value of each task that differs from `former`. The cost is
+    /// proportional to the changes.
     pub(super) fn changes<'a>(&'a self, former: &'a Self) -> Vec<Difference<'a, Task>> {
         let mut changes = Vec::new();
         for of_service in former.by_service.diff(&self.by_service) {
@@ -102,7 +103,7 @@ impl Tasks {
             .flat_map(OrdMap::values)
     }
 
-    /// The tasks that were given to one node, by id.
+    /// Returns the tasks assigned to a node, ordered by ID.
     pub(super) fn on(&self, node: NodeId) -> impl Iterator<Item = &Arc<Task>> {
         self.by_node
             .get(&node)
@@ -111,7 +112,7 @@ impl Tasks {
             .filter_map(|task| self.get(task))
     }
 
-    /// What tasks take up of a node.
+    /// Returns the resources that tasks occupy on a node.
     pub(super) fn usage(&self, node: NodeId) -> &Usage {
         self.by_node.get(&node).map_or(&usage::NONE, |on| &on.usage)
     }
@@ -127,9 +128,10 @@ impl Tasks {
         self.unplaced.keys().copied()
     }
 
-    /// Whether a new task of a service may have that id.
+    /// Returns whether `id` is valid and unused for a new task of `service`.
     pub(super) fn may_be_called(&self, id: TaskId, service: ServiceId) -> bool {
-        // Another service whose id ends alike is as good as impossible, and refused all the same.
+        // A collision with another service's ID suffix is practically impossible, but is still
+        // rejected.
         let fits = |siblings: &OfService| {
             let other = siblings.get_min();
             other.is_none_or(|(_, other)| other.service == service) && !siblings.contains_key(&id)
@@ -137,7 +139,7 @@ impl Tasks {
         id.family() == service.family() && self.by_service.get(&id.family()).is_none_or(fits)
     }
 
-    /// A new task, which may be called as it is.
+    /// Inserts a new task, whose ID must have passed `may_be_called`.
     pub(super) fn insert(&mut self, task: Arc<Task>) {
         if let Some(node) = task.node {
             self.put_on(node, &task);
@@ -155,7 +157,7 @@ impl Tasks {
         self.count += usize::from(before.is_none());
     }
 
-    /// Changes a task. Which service it is of never changes; a node is given once and stays.
+    /// Changes a task. Its service must not change, and neither must its node once it has one.
     pub(super) fn change<R>(
         &mut self,
         id: TaskId,

@@ -1,4 +1,4 @@
-//! Tests of `apply`: tables of single rules, and what holds after any commands whatever.
+//! Tests of `apply`: individual rules, and invariants under arbitrary commands.
 
 mod addresses;
 mod any;
@@ -38,7 +38,7 @@ use crate::spec::{
     Timestamp,
 };
 
-/// A state, and the next log index.
+/// A state and a fake clock, to which operations can be applied.
 #[derive(Debug, Clone, Default)]
 struct Log {
     state: State,
@@ -94,7 +94,7 @@ impl Log {
         service.meta.version
     }
 
-    /// How many changes were taken.
+    /// Applies a plan and returns how many of its changes were applied.
     fn plan(&mut self, changes: Vec<super::Change>) -> u64 {
         match self.apply(Op::Plan(changes)) {
             Reply::Planned { taken, .. } => taken,
@@ -157,7 +157,7 @@ fn init() -> Op {
     Op::InitCluster(Box::new(begun_by(add_node(1, Role::Manager))))
 }
 
-/// A cluster of that node.
+/// Returns the settings of a new cluster with this first node.
 pub(crate) fn begun_by(first_node: AddNode) -> InitCluster {
     let pool: Subnet = "10.0.0.0/24".parse().expect("a subnet");
     InitCluster {

@@ -1,11 +1,12 @@
-//! Short texts of which nearly all are one of a few.
+//! Compact storage for short strings that are almost always one of a few known values.
 
 use std::fmt;
 use std::ops::Deref;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// What managers and agents say of tasks that are well. A million tasks say it without a copy each.
+/// The status messages of healthy tasks. They are interned, so that a million tasks need no copy
+/// each.
 const USUAL: &[&str] = &[
     "",
     "pending task scheduling",
@@ -22,13 +23,13 @@ const USUAL: &[&str] = &[
     "node removed",
 ];
 
-/// A text that takes up two words, and nothing else where it is a usual one.
+/// A string that occupies two words, and allocates only if it is not one of the known values.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Text(Kind);
 
 #[derive(Clone, PartialEq, Eq)]
 enum Kind {
-    /// Its place among the usual ones.
+    /// An index into `USUAL`.
     Usual(u8),
     Other(Box<str>),
 }

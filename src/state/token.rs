@@ -1,4 +1,5 @@
-//! Join tokens beside Docker's two: each for one role, for a time, for so many nodes.
+//! Join tokens other than Docker's two standard ones. Each is for one role, and can have an expiry
+//! and a use limit.
 
 use std::sync::Arc;
 
@@ -7,20 +8,20 @@ use serde::{Deserialize, Serialize};
 use super::State;
 use crate::spec::{Role, Timestamp, TokenId};
 
-/// One token that somebody made.
+/// A join token that a user created.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinToken {
     pub id: TokenId,
-    /// What it is for, in its maker's words; may be empty.
+    /// A description of its purpose. May be empty.
     pub label: String,
     pub role: Role,
-    /// In Docker's written form. It changes with the cluster's root.
+    /// The token in Docker's format. It changes with the cluster's root.
     pub text: String,
     pub created_at: Timestamp,
     pub expires_at: Option<Timestamp>,
-    /// Nodes that it lets in; `None` for any number.
+    /// Maximum number of nodes that may join with it. `None` means no limit.
     pub uses: Option<u32>,
-    /// Nodes that it has let in.
+    /// Number of nodes that have joined with it.
     pub used: u32,
 }
 
@@ -34,7 +35,7 @@ impl std::fmt::Debug for JoinToken {
 }
 
 impl JoinToken {
-    /// Why it lets nobody in any more, if so.
+    /// Returns why the token is no longer valid, if it is not.
     pub fn problem(&self, now: Timestamp) -> Option<String> {
         match (self.expires_at, self.uses) {
             (Some(end), _) if end <= now => Some(format!("it expired at {end}")),
@@ -49,7 +50,7 @@ impl JoinToken {
     }
 }
 
-/// The same token for another root: only the digest between its dashes changes.
+/// Returns the token with the root digest replaced by `digest`.
 pub(super) fn with_digest(token: &str, digest: &str) -> String {
     let mut parts: Vec<&str> = token.split('-').collect();
     // SWMTKN, version, digest, secret.
@@ -60,7 +61,7 @@ pub(super) fn with_digest(token: &str, digest: &str) -> String {
 }
 
 impl State {
-    /// Join tokens beside Docker's two, in the order in which they were made.
+    /// Returns the join tokens other than Docker's two standard ones, in order of creation.
     pub fn tokens(&self) -> &[Arc<JoinToken>] {
         self.cluster().map_or(&[], |cluster| &cluster.tokens)
     }

@@ -1,41 +1,42 @@
-//! What changed lately: so that a look costs what changed and not what exists.
+//! Change tracking, which makes the cost of reconciliation proportional to the changes instead of
+//! the size of the cluster.
 
 use imbl::{OrdMap, OrdSet, Vector};
 
 use crate::spec::{NodeId, ServiceId};
 
-/// Log indexes of the last change to each service, its tasks included, and to everything that
-/// assignments are made of. Derived while applying; the same on every manager that applied the
-/// same entries since its start.
+/// The log index of the last change to each service (including its tasks), and to any input of the
+/// assignments. It is derived during `apply`, and is identical on managers that have applied the
+/// same entries since they started.
 #[derive(Debug, Clone, Default)]
 pub struct Touched {
     services: OrdMap<ServiceId, u64>,
     order: OrdSet<(u64, ServiceId)>,
     assignments: u64,
-    /// The last one, for most changes concern the same service as those before.
+    /// Cache of the last mark, because consecutive changes mostly concern the same service.
     last: Option<(ServiceId, u64)>,
-    /// The log index at which those were last told that wait for others.
+    /// The log index at which the waiting services were last marked.
     waiting: u64,
-    /// Nodes that changed themselves.
+    /// Nodes whose own object changed.
     nodes: Journal,
-    /// Nodes that changed, or what runs on them.
+    /// Nodes whose object or tasks changed.
     loads: Journal,
 }
 
-/// The last changes of nodes with their log indexes, oldest first.
+/// Recent changes of nodes with their log indexes, oldest first.
 #[derive(Debug, Clone, Default)]
 struct Journal {
     changes: Vector<(u64, NodeId)>,
-    /// Changes up to this log index are forgotten.
+    /// Changes up to this log index have been dropped.
     forgotten: u64,
 }
 
 impl Journal {
-    /// Changes that are remembered.
+    /// Number of changes that are kept.
     const LENGTH: usize = 65_536;
 
-    /// Nodes that changed after that log index, some of them twice; `None` when that is too long
-    /// ago to be remembered.
+    /// Returns the nodes that changed after `index`, possibly with duplicates, or `None` if the
+    /// journal does not reach back that far.
     fn since(&self, index: u64) -> Option<impl Iterator<Item = NodeId>> {
         let later = self.changes.iter().rev();
         (index >= self.forgotten).then(|| {
@@ -54,7 +55,7 @@ impl Journal {
         self.changes.push_back((index, node));
     }
 
-    /// Nothing is known of what changed up to that log index.
+    /// Clears the journal, and treats all changes up to `index` as unknown.
     fn begin(&mut self, index: u64) {
         *self = Self {
             forgotten: index,
@@ -64,47 +65,48 @@ impl Journal {
 }
 
 impl Touched {
-    /// Services changed after that log index, each once.
+    /// Returns the services that changed after `index`, each once.
     pub fn services_since(&self, index: u64) -> impl Iterator<Item = ServiceId> {
         let first = (index.saturating_add(1), ServiceId::from_bits(0));
         self.order.range(first..).map(|(_, service)| *service)
     }
 
-    /// The log index of the last change that can show in any node's assignment.
+    /// Returns the log index of the last change that can affect any node's assignment.
     pub const fn assignments(&self) -> u64 {
         self.assignments
     }
 
-    /// Nodes that changed after that log index, some of them twice. `None` when that is too long ago
-    /// to be remembered.
+    /// Returns the nodes that changed after `index`, possibly with duplicates, or `None` if the
+    /// journal does not reach back that far.
     pub fn nodes_since(&self, index: u64) -> Option<impl Iterator<Item = NodeId>> {
         self.nodes.since(index)
     }
 
-    /// The same, with those on which tasks came, went or ended.
+    /// Like `nodes_since`, but includes nodes on which tasks were added, removed or finished.
     pub fn loads_since(&self, index: u64) -> Option<impl Iterator<Item = NodeId>> {
         self.loads.since(index)
     }
 
-    /// Whether those that wait have yet to be told of what the command of that index does.
+    /// Returns `true` on the first call for each log index, when the waiting services still have to
+    /// be marked.
     pub(super) const fn begins_to_tell(&mut self, index: u64) -> bool {
         let begins = self.waiting != index;
         self.waiting = index;
         begins
     }
 
-    /// A node has changed.
+    /// Records a change of a node.
     pub(super) fn node(&mut self, node: NodeId, index: u64) {
         self.nodes.push(index, node);
         self.loads.push(index, node);
     }
 
-    /// What runs on a node has changed.
+    /// Records a change of a node's tasks.
     pub(super) fn load(&mut self, node: NodeId, index: u64) {
         self.loads.push(index, node);
     }
 
-    /// Nothing is known of what changed up to that log index.
+    /// Treats all changes of nodes up to `index` as unknown.
     pub(super) fn begin(&mut self, index: u64) {
         self.nodes.begin(index);
         self.loads.begin(index);

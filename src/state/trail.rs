@@ -1,5 +1,5 @@
-//! What was asked for lately, by whom, and how it ended: the answer to whoever asks the same again, and
-//! the newest part of the audit trail.
+//! Records of recent client operations and their outcomes. They deduplicate retries and form the
+//! tail of the audit log.
 
 use std::sync::Arc;
 
@@ -13,31 +13,32 @@ use super::rejected::Rejected;
 use super::subject::Subject;
 use crate::spec::{Digest, OperationId, Timestamp};
 
-/// The last changes that somebody asked for.
+/// The most recent audit records.
 #[derive(Debug, Clone, Default)]
 pub struct Trail {
     /// Oldest first.
     entries: Vector<Arc<Entry>>,
     /// Index: the number of each operation's record.
     numbers: OrdMap<OperationId, u64>,
-    /// What the oldest entry follows.
+    /// The link that precedes the oldest entry.
     base: Link,
-    /// When the newest record was made that is not here any more.
+    /// The time of the newest record that has been evicted.
     forgotten: Option<Timestamp>,
 }
 
-/// A record with its place in the chain.
+/// A record with its hash in the chain.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
     pub record: Record,
-    /// The same as it is written down.
+    /// The record as it is written to disk.
     pub json: Box<str>,
     pub hash: Digest,
-    /// Of the request, as in [`Origin`]. No part of the audit trail, for there may be a secret in it.
+    /// The request's digest, as in [`Origin`]. It is not part of the audit log, because the request
+    /// may contain a secret.
     digest: u64,
 }
 
-/// What a snapshot holds: hashes follow from the rest.
+/// The snapshot format. Hashes are recomputed on load.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Stored {
     base: Link,
@@ -46,15 +47,15 @@ pub(super) struct Stored {
 }
 
 impl Trail {
-    /// Records that are kept here. Managers write all of them to their disks.
+    /// Number of records kept in the state. Managers write all records to disk.
     pub const LENGTH: usize = 2_048;
 
-    /// Oldest first.
+    /// Returns the entries, oldest first.
     pub fn entries(&self) -> impl DoubleEndedIterator<Item = &Arc<Entry>> {
         self.entries.iter()
     }
 
-    /// The entries after the record of that number.
+    /// Returns the entries after record `number`.
     pub fn after(&self, number: u64) -> impl Iterator<Item = &Arc<Entry>> {
         let known = number.saturating_sub(self.base.number);
         let known = usize::try_from(known).unwrap_or(usize::MAX);
@@ -65,18 +66,18 @@ impl Trail {
         self.entry(*self.numbers.get(&operation)?)
     }
 
-    /// Of operations up to that time nothing may be known any more.
+    /// Returns the time up to which records of operations may have been evicted.
     pub const fn forgotten(&self) -> Option<Timestamp> {
         self.forgotten
     }
 
-    /// The end of the chain.
+    /// Returns the head of the chain.
     pub fn head(&self) -> Link {
         let last = self.entries.last();
         last.map_or(self.base, |entry| entry.link())
     }
 
-    /// The place of a record, while it is known here.
+    /// Returns the link of a record, unless it has been evicted.
     pub fn link(&self, number: u64) -> Option<Link> {
         match number == self.base.number {
             true => Some(self.base),
@@ -89,7 +90,7 @@ impl Trail {
         self.entries.get(usize::try_from(place).ok()?)
     }
 
-    /// What was answered when that operation was carried out; `None` if it is a new one.
+    /// Returns the reply to a retry of an operation, or `None` if the operation is new.
     pub(super) fn answered(&self, origin: &Origin, subject: &Subject) -> Option<Reply> {
         let operation = origin.operation;
         let entry = self.find(operation)?;
@@ -97,8 +98,8 @@ impl Trail {
         Some(match &record.refused {
             _ if !entry.is_of(origin.digest) => Reply::Rejected(Rejected::KeyInUse { operation }),
             Some(refused) => Reply::Rejected(refused.clone()),
-            // Whoever proposes a thing again has its id. Others have drawn another one, which must not be
-            // what they answer.
+            // An internal re-proposal has the same object ID. A client's retry has generated a new
+            // one, which must not be returned to the client.
             None if record.object != subject.id => {
                 Reply::Rejected(Rejected::DoneBefore { operation })
             }
@@ -133,7 +134,7 @@ impl Trail {
     }
 
     pub(super) fn add_refusal(&mut self, at: Timestamp, refusal: Refusal) {
-        // Proposed again after its first answer was lost.
+        // A retry whose first reply was lost.
         if self.numbers.contains_key(&refusal.origin.operation) {
             return;
         }
@@ -166,7 +167,7 @@ impl Trail {
         }
     }
 
-    /// Whether the index says what the entries say.
+    /// Returns whether the index matches the entries.
     pub(super) fn is_indexed(&self) -> bool {
         let mut entries = self.entries.iter();
         self.numbers.len() == self.entries.len()
@@ -201,7 +202,8 @@ impl Trail {
 }
 
 impl Entry {
-    /// Whether it was a request of that digest, as far as is known: only those with a key have one.
+    /// Returns whether the entry matches a request with this digest. Only requests with a client's
+    /// key have a digest; the others always match.
     pub const fn is_of(&self, digest: u64) -> bool {
         self.digest == 0 || self.digest == digest
     }

@@ -1,4 +1,4 @@
-//! A node's end of the encrypted tunnels, as others must know it.
+//! The endpoints of the encrypted tunnels, as nodes advertise them to each other.
 
 use std::fmt;
 use std::net::Ipv4Addr;
@@ -8,17 +8,17 @@ use serde::{Deserialize, Serialize};
 use crate::spec::NodeId;
 use crate::spec::network::Subnet;
 
-/// What a node's tunnel key is known by: 64 hexadecimal digits.
+/// The public form of a node's tunnel key: 64 hexadecimal digits.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct TunnelKey(String);
 
-/// Text that is no key.
+/// An error from parsing a tunnel key.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is not a tunnel key of 64 hexadecimal digits")]
 pub struct ParseKeyError(String);
 
-/// What a node says of its end. Said under its certificate.
+/// The tunnel endpoint that a node reports, authenticated by its certificate.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TunnelEnd {
     /// UDP port on the address of its data path.
@@ -30,7 +30,7 @@ pub struct TunnelEnd {
 /// The tunnels of one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AssignedTunnel {
-    /// Its own address inside.
+    /// The node's address inside the tunnels.
     pub addr: Ipv4Addr,
     /// Its own keys, as the managers know them.
     pub keys: Vec<TunnelKey>,
@@ -38,25 +38,25 @@ pub struct AssignedTunnel {
     pub peers: Vec<TunnelPeer>,
 }
 
-/// Another node's end.
+/// Another node's tunnel endpoint.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TunnelPeer {
     pub node: NodeId,
-    /// Inside the tunnels.
+    /// Its address inside the tunnels.
     pub addr: Ipv4Addr,
-    /// On the network that carries them.
+    /// Its address on the underlay network.
     pub data_path_addr: Ipv4Addr,
-    /// `None` until it has told.
+    /// `None` until the peer has reported it.
     pub end: Option<TunnelEnd>,
 }
 
-/// Where addresses inside the tunnels are from: routed nowhere, and used by nobody else.
+/// Returns the range of addresses inside the tunnels. It is not routable and is otherwise unused.
 pub fn range() -> Subnet {
     Subnet::new(Ipv4Addr::new(240, 83, 0, 0), 16).expect("16 is at most 32")
 }
 
-/// The next address after those that are `taken`: one that was just given back is not used again
-/// while there are others. `None` where all are.
+/// Returns the address after the highest one in `taken`, so that a released address is not reused
+/// while others are free. Returns `None` if all are taken.
 pub fn next_address(taken: &[Ipv4Addr]) -> Option<Ipv4Addr> {
     let range = range();
     let highest = taken.iter().filter_map(|it| range.offset(*it)).max();

@@ -1,5 +1,5 @@
-//! What tasks take up of their nodes. Derived from the tasks with every change, so that placing a
-//! task never has to count the tasks of a node.
+//! The resources that tasks occupy on their nodes. The totals are updated with every change, so
+//! that placement never has to scan a node's tasks.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::spec::extension::PortBinding;
 use crate::spec::service::PublishMode;
 use crate::spec::{NodeId, ServiceSpec};
 
-/// What one task takes up.
+/// The resources that one task reserves.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Reserved {
@@ -23,7 +23,7 @@ pub struct Reserved {
 }
 
 impl Reserved {
-    /// What a task of that spec takes up.
+    /// Returns the reservations of a task of `spec`.
     pub fn of(spec: &ServiceSpec) -> Self {
         let reservations = spec.task_template.reservations();
         Self {
@@ -39,16 +39,16 @@ impl Reserved {
     }
 }
 
-/// What the tasks of one node take up together.
+/// The total reservations of one node's tasks.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Usage {
-    /// Tasks that have not ended and are wanted.
+    /// Unfinished tasks whose desired state is ready or running.
     pub active: u64,
-    /// Tasks that have not ended, wanted or not.
+    /// All unfinished tasks, including those that are stopping.
     pub present: u64,
     pub nano_cpus: i64,
     pub memory_bytes: i64,
-    /// Ports of the node that tasks have, and how many tasks have each.
+    /// The host ports in use, with the number of tasks that hold each.
     pub host_ports: BTreeMap<PortBinding, u32>,
     /// Generic resources and devices.
     pub taken: Taken,
@@ -65,12 +65,12 @@ pub(super) static NONE: Usage = Usage {
 };
 
 impl Usage {
-    /// Whether a task has `port` already, or a part of it.
+    /// Returns whether a task already holds a binding that overlaps `port`.
     pub fn has_port(&self, port: &PortBinding) -> bool {
         self.host_ports.keys().any(|taken| taken.overlaps(port))
     }
 
-    /// One task more.
+    /// Adds a task's reservations.
     pub fn add(&mut self, reserved: &Reserved, claims: Option<&Claims>, active: bool) {
         self.active += u64::from(active);
         self.present += 1;
@@ -84,7 +84,7 @@ impl Usage {
         }
     }
 
-    /// One task less.
+    /// Removes a task's reservations.
     pub fn remove(&mut self, reserved: &Reserved, claims: Option<&Claims>, active: bool) {
         self.active = self.active.saturating_sub(u64::from(active));
         self.present = self.present.saturating_sub(1);
@@ -102,7 +102,7 @@ impl Usage {
     }
 }
 
-/// A task's part in the usage of its node; none for a task that has ended or has no node.
+/// A task's share of its node's usage. Finished and unassigned tasks have none.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Share {
     pub(super) node: NodeId,

@@ -1,4 +1,4 @@
-//! Who is told of what happens, at an address outside of the cluster.
+//! Webhooks, which deliver events to URLs outside the cluster.
 
 use std::fmt;
 
@@ -8,7 +8,7 @@ use super::object::Meta;
 use crate::spec::Timestamp;
 use crate::spec::secret::SecretPayload;
 
-/// One address. Its name is its own.
+/// A webhook, identified by its unique name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Webhook {
     pub name: String,
@@ -17,23 +17,24 @@ pub struct Webhook {
     pub progress: Delivered,
 }
 
-/// What its user said.
+/// The settings of a webhook.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WebhookWant {
-    /// `http://…` or `https://…`. There may be a password in it.
+    /// `http://…` or `https://…`. It may contain a password.
     pub url: String,
-    /// Kinds of objects whose events it gets: `alert`, `service`, ….
+    /// The kinds of objects whose events it receives, such as `alert` or `service`.
     pub events: Vec<String>,
-    /// What deliveries are signed with; `None`: they are not.
+    /// The key with which deliveries are signed. If it is `None`, they are unsigned.
     pub secret: Option<SecretPayload>,
 }
 
-/// How far it is. Whoever leads writes it down now and then, for the next one to go on from there.
+/// A webhook's delivery progress. The leader records it periodically, so that the next leader can
+/// resume from there.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Delivered {
-    /// All events up to that time have arrived, or were given up.
+    /// All events up to this time have been delivered or abandoned.
     pub until: Timestamp,
-    /// Why the last one that was tried has not arrived.
+    /// Why the last delivery attempt failed.
     pub trouble: String,
 }
 

@@ -1,4 +1,5 @@
-//! Fake agents: every node's containers, moved on one step a second by what is wanted of them.
+//! Fake agents, which advance every node's containers towards their desired state by one step a
+//! second.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +15,7 @@ use swarmr::state::{State, Task};
 pub(super) enum Image {
     #[default]
     Works,
-    /// Nobody has it.
+    /// The image cannot be found.
     Missing,
     /// Exits with 1 when started.
     Fails,
@@ -22,7 +23,7 @@ pub(super) enum Image {
     Hangs,
     /// The engine never gets it started.
     Stalls,
-    /// Does not stop when told to.
+    /// Ignores requests to stop.
     Stays,
     /// Exits with 1 after so many seconds.
     Crashes(u64),
@@ -32,7 +33,7 @@ pub(super) enum Image {
 
 #[derive(Debug)]
 pub(super) struct Agents {
-    /// Nodes that are not up, and since when: their containers go on, but nobody hears of them.
+    /// Nodes that are down, and since when. Their containers keep running, but are not reported.
     down: BTreeMap<NodeId, Timestamp>,
     /// Nodes on which every container fails.
     broken: BTreeSet<NodeId>,
@@ -85,7 +86,7 @@ impl Agents {
         self.images.insert(image.to_owned(), behaviour);
     }
 
-    /// Whether a container really runs, whatever is known of it.
+    /// Returns whether a container is actually running, regardless of what the managers know.
     pub(super) fn runs(&self, task: TaskId) -> bool {
         self.containers
             .get(&task)
@@ -104,14 +105,14 @@ impl Agents {
         }
     }
 
-    /// Lets a container have completed, whatever is wanted of it.
+    /// Marks a container as completed, regardless of its desired state.
     pub(super) fn complete(&mut self, task: TaskId) {
         if let Some(container) = self.containers.get_mut(&task) {
             container.state = TaskState::Complete;
         }
     }
 
-    /// One second of all agents; what they report.
+    /// Simulates one second on all agents and returns their reports.
     pub(super) fn act(&mut self, state: &State, now: Timestamp) -> Vec<TaskReport> {
         let mut reports = Vec::new();
         let mut known = BTreeSet::new();
@@ -155,7 +156,7 @@ impl Agents {
             .unwrap_or_default()
     }
 
-    /// How the init container behaves whose turn it is.
+    /// Returns the behaviour of the task's next init container.
     fn next_init(&self, state: &State, task: &Task) -> Option<Image> {
         let service = state.service(task.service)?;
         let spec = service.spec_at(task.spec_version)?;
@@ -177,7 +178,7 @@ impl Agents {
         container.state
     }
 
-    /// A second of an init container: only a task that may start runs any.
+    /// Simulates one second of an init container. They run only once the task may start.
     fn prepare(&mut self, task: &Task, init: Image) -> TaskState {
         let container = self.containers.entry(task.id).or_insert(Container {
             state: TaskState::Preparing,
@@ -202,7 +203,7 @@ impl Agents {
             .as_mut()
             .map_or(1, |ids| u64::try_from(ids.next_bits() % 4).unwrap_or(0) + 1);
         let container = self.containers.entry(task.id).or_insert(Container {
-            // A container is only made for a task that is new to its agent.
+            // A container is created only for a task that is new to its agent.
             state: task.status.state,
             age: 0,
             patience,
@@ -277,7 +278,7 @@ fn report(node: NodeId, task: TaskId, state: TaskState, at: Timestamp) -> TaskRe
     }
 }
 
-/// A container's process, where it has one.
+/// Returns a container status that has a process ID if the container is starting or running.
 fn process(state: TaskState) -> ContainerStatus {
     let runs = matches!(state, TaskState::Starting | TaskState::Running);
     ContainerStatus {

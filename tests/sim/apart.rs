@@ -4,8 +4,9 @@ use swarmr::plan::Plan;
 use swarmr::spec::extension::Strength;
 use swarmr::state::{Change, Command, Op, Service, State, Task};
 
-/// Where a plan puts a task there is none in the end that it, or that one, keeps apart from. In the
-/// end: a task is made with its node, and who leaves that for its sake may be told later in the plan.
+/// Asserts that no task that a plan places shares its node with a task that violates either one's
+/// anti-affinity. It checks the state after the whole plan, because a task is created together with
+/// its node, and a task that makes way for it may be stopped later in the plan.
 pub(super) fn keeps_apart(state: &State, plan: &Plan) {
     if state.services_keeping_apart().next().is_none() {
         return;
@@ -34,7 +35,7 @@ pub(super) fn keeps_apart(state: &State, plan: &Plan) {
     }
 }
 
-/// Whether a newer task of its slot is there: then it does not stay.
+/// Returns whether the task's slot has a newer task, which will replace it.
 fn has_successor(state: &State, task: &Task) -> bool {
     state.tasks_of(task.service).any(|newer| {
         newer.slot == task.slot
@@ -44,7 +45,7 @@ fn has_successor(state: &State, task: &Task) -> bool {
     })
 }
 
-/// Whether one task's service keeps apart, host by host, from the other's.
+/// Returns whether one task's service has a required per-host anti-affinity to the other's.
 fn keep_apart(state: &State, one: &Task, other: &Task) -> bool {
     let (Some(one), Some(other)) = (state.service(one.service), state.service(other.service))
     else {

@@ -1,4 +1,4 @@
-//! What must hold of services that scale by themselves, whatever they have to do.
+//! Properties of autoscaled services under arbitrary load.
 
 use proptest::prelude::*;
 use swarmr::spec::{Nanos, Timestamp};
@@ -9,12 +9,12 @@ use super::rounds::rounds;
 use super::specs::{Words, spec};
 use super::world::{START, World};
 
-/// Follows a service, which is to have a hundred connections a second for each task.
+/// Monitors a service with a target of 100 connections per second for each task.
 struct Watch {
     min: u64,
     max: u64,
     window: Nanos,
-    /// Connections a second, at each look of the leader.
+    /// Connections per second at each of the leader's evaluations.
     loads: Vec<(Timestamp, f64)>,
     replicas: u64,
 }
@@ -40,7 +40,7 @@ impl Watch {
         self.replicas = replicas;
     }
 
-    /// Whether none has more than a tenth too much.
+    /// Returns whether no task is more than 10% above the target.
     fn is_enough(&self, replicas: u64, load: f64) -> bool {
         replicas == self.max || replicas as f64 * 110.0 + 1.0 >= load
     }
@@ -83,7 +83,7 @@ proptest! {
                 world.crash_leader();
             }
         }
-        // Nothing changes any more: it takes what it needs, and keeps it.
+        // With constant load, the replica count converges and stays there.
         let rest = Nanos::from_secs(3 * window_s + 120);
         world.advance(rest, |world| watch.check(world, last));
         let settled = replicas(&world);

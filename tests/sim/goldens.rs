@@ -1,6 +1,6 @@
-//! The scripts in this folder print what they say they print.
+//! Golden tests: each script in this directory must produce the output that it records.
 //!
-//! `SWARMR_BLESS=1 cargo test --test it goldens` writes down what they print now.
+//! `SWARMR_BLESS=1 cargo test --test it goldens` records the current output.
 
 use std::path::PathBuf;
 
@@ -25,7 +25,7 @@ fn folder() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/sim")
 }
 
-/// The lines from the first that differs, of both.
+/// Shows both texts from the first line that differs.
 fn difference(old: &str, new: &str) -> String {
     let same = old
         .lines()

@@ -1,4 +1,4 @@
-//! What the figures of a moment come to, with the reasons.
+//! The autoscaler's recommendation for the current metrics, with its reasons.
 
 use std::fmt;
 
@@ -7,38 +7,38 @@ use crate::spec::Nanos;
 use crate::spec::extension::Bounds;
 use crate::state::command::ServiceScaling;
 
-/// How many tasks a service should have now, and why.
+/// The recommended replica count of a service, and the reasons for it.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Advice {
-    /// As many as it has.
+    /// The current replica count.
     pub present: u64,
     pub bounds: Bounds,
-    /// What each target asks for.
+    /// The replica count that each target calls for.
     pub needs: Vec<Need>,
-    /// As many as it should have from now on.
+    /// The recommended replica count.
     pub replicas: u64,
-    /// Why these are others than are asked for.
+    /// Why the recommendation differs from what the targets call for.
     pub held: Option<Restraint>,
-    /// Nobody calls it.
+    /// Whether the service receives no connections.
     is_idle: bool,
-    /// What there is to write down, if anything is.
+    /// The change to commit, if any.
     pub change: Option<ServiceScaling>,
 }
 
-/// Why a service has not as many tasks as its targets ask for.
+/// The reason why a service does not get the replica count that its targets call for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Restraint {
-    /// Somebody has stopped it.
+    /// A user has stopped the service.
     Stopped,
-    /// Some tasks do not say what they have to do.
+    /// Some tasks report no metrics.
     Silence,
-    /// An update goes on.
+    /// An update is in progress.
     Update,
-    /// So many were needed within that time.
+    /// This many replicas were needed within the scale-down window.
     Window(Nanos),
-    /// More come a little later.
+    /// Scaling up is rate-limited; more replicas follow shortly.
     Pace,
-    /// No node takes more, for that reason.
+    /// No node can take more tasks, for the given reason.
     NoRoom(String),
 }
 
@@ -49,9 +49,9 @@ impl Advice {
         let has_work = |need: &Need| need.is_told && need.mean != Some(0.0);
         let is_idle = is_idle && bounds.min == 0 && !needs.iter().any(has_work);
         let wanted = match highest {
-            // Without a task nothing can be measured: others wake it.
+            // Without tasks there are no metrics. An incoming connection wakes the service.
             _ if present == 0 || is_idle => 0,
-            // The bounds alone say how many.
+            // Without targets, only the bounds determine the count.
             None if needs.is_empty() => 1,
             highest => highest.unwrap_or(1).max(1),
         };
@@ -70,13 +70,13 @@ impl Advice {
         advice
     }
 
-    /// Takes another number for that reason.
+    /// Overrides the recommendation for the given reason.
     pub(super) fn hold(&mut self, replicas: u64, why: Restraint) {
         self.replicas = replicas.min(self.bounds.max);
         self.held = Some(why);
     }
 
-    /// Why the number changes, in a few words.
+    /// Returns a short reason for the change of the replica count.
     pub(super) fn why(&self, window: Nanos) -> String {
         let asks = |need: &&Need| need.replicas.is_some();
         let highest = self.needs.iter().filter(asks).max_by_key(|it| it.replicas);
@@ -91,7 +91,7 @@ impl Advice {
         }
     }
 
-    /// The figures line by line, then what follows from them.
+    /// Returns one line for each metric, followed by the decision.
     pub fn lines(&self) -> Vec<String> {
         let needs = self.needs.iter().map(|need| match need.replicas {
             Some(replicas) => format!("{need}: {replicas} would do"),

@@ -1,10 +1,10 @@
-//! How many tasks a service should have that scales by itself: what was measured goes in, a number with its
-//! reason comes out.
+//! The autoscaler: computes a service's replica count, and the reason for it, from task metrics.
 //!
-//! Each target asks for as many tasks as would have just that to do, and the highest number counts. More are
-//! made at once, though only so many at a time and none that no node takes. Fewer are left only when no more
-//! were needed for a while. Who says nothing of himself never makes it fewer. All memory of it is in the state
-//! (`state/scaling.rs`), so a new leader goes on where the last one stopped.
+//! Each target calls for the number of replicas at which it would be met exactly, and the highest
+//! number wins. Scaling up is immediate, but is rate-limited and never exceeds what the nodes can
+//! run. Scaling down happens only after the replicas have been unneeded for a whole window. Missing
+//! metrics never cause a scale-down. All history is replicated (`state/scaling.rs`), so a new
+//! leader continues where the old one stopped.
 
 mod advice;
 mod needs;
@@ -19,26 +19,26 @@ use crate::spec::{Nanos, ServiceId, TaskId, Timestamp};
 use crate::state::command::ServiceScaling;
 use crate::state::{Service, State};
 
-/// In such a time tasks at most double, or four are added.
+/// Within one period, the replica count may double or grow by `ADDED`, whichever is more.
 const PERIOD: Nanos = Nanos::from_secs(15);
 const ADDED: u64 = 4;
 
-/// What one task uses, as far as that is known.
+/// The metrics of one task, as far as they are known.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Figures {
     pub cores: Option<f64>,
     pub memory_bytes: Option<u64>,
     pub connections_per_s: Option<f64>,
-    /// Connections that others made to it, and that stand or have ended a little while ago.
+    /// Incoming connections that are open or were closed recently.
     pub callers: Option<u64>,
-    /// What it tells itself.
+    /// The custom metrics that the task exposes.
     pub custom: BTreeMap<String, f64>,
 }
 
-/// What was measured, by task. One that is missing says nothing.
+/// Metrics by task. A task without an entry has reported nothing.
 pub type Measured = BTreeMap<TaskId, Figures>;
 
-/// How many tasks a service should have now; `None` where others decide that.
+/// Computes the recommended replica count of a service. Returns `None` if it is not autoscaled.
 pub fn autoscale(
     state: &State,
     service: ServiceId,
@@ -59,7 +59,7 @@ pub fn autoscale(
         return Some(advice);
     }
     if advice.replicas < present && is_rolling(service) {
-        // Some of its tasks do the work of others meanwhile.
+        // During an update, some tasks carry the load of those being replaced.
         advice.hold(present, Restraint::Update);
     }
     let mut scaling = service.scaling.clone();
@@ -95,7 +95,7 @@ pub fn autoscale(
     Some(advice)
 }
 
-/// What gives a service a task that has none, for somebody has called it.
+/// Returns the change that scales a service up from zero after an incoming connection.
 pub fn wake(state: &State, service: ServiceId, now: Timestamp) -> Option<ServiceScaling> {
     let service = state.service(service)?;
     let autoscale = service.spec.autoscale()?;
@@ -109,7 +109,8 @@ pub fn wake(state: &State, service: ServiceId, now: Timestamp) -> Option<Service
     })
 }
 
-/// Whether tasks are being replaced. An update that waits for somebody may do so for days.
+/// Returns whether tasks are being replaced. An update that is on hold does not count, because it
+/// may wait for days.
 fn is_rolling(service: &Service) -> bool {
     let rollout = service.rollout.as_ref();
     rollout.is_some_and(|rollout| rollout.state.is_active() && rollout.hold.is_none())

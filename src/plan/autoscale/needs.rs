@@ -1,4 +1,4 @@
-//! What each target asks for.
+//! Computes the replica count that each autoscaling target calls for.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -9,27 +9,27 @@ use crate::spec::{Nanos, Timestamp};
 use crate::state::task::Slot;
 use crate::state::{Service, State, Task};
 
-/// Tasks that differ so little from their target are left as they are.
+/// Relative deviation from the target within which the replica count is left unchanged.
 const TOLERANCE: f64 = 0.1;
-/// What a task uses of its node in its first time may come from starting alone.
+/// Period after a task's start in which its CPU and memory usage may be due to startup alone.
 const WARM_UP: Nanos = Nanos::from_secs(30);
 
-/// How many tasks a target asks for, and why.
+/// The replica count that one target calls for, and the metric behind it.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Need {
     /// What is measured, such as `CPU`.
     pub measure: String,
     unit: &'static str,
     pub target: f64,
-    /// What a task has of it, on the average; `None` where none tells.
+    /// The average per task, or `None` if no task reports it.
     pub mean: Option<f64>,
-    /// `None` where nobody knows.
+    /// `None` if no task reports the metric.
     pub replicas: Option<u64>,
-    /// Tasks tell it themselves: they may have work that nobody calls for.
+    /// Whether this is a custom metric, which can show work that does not come from connections.
     pub(super) is_told: bool,
 }
 
-/// What every target of a service asks for.
+/// Evaluates every target of a service.
 pub(super) fn of(
     state: &State,
     service: &Service,
@@ -65,15 +65,16 @@ pub(super) fn of(
     autoscale.targets().into_iter().map(need).collect()
 }
 
-/// What a service's tasks have to do, in parts of what each is to do.
+/// The total load of a service's tasks, in units of the per-task target.
 #[derive(Default)]
 struct Work {
     all: f64,
-    /// Less what may come from starting alone.
+    /// Lower bound, in which tasks that are warming up count as at most the target.
     least: f64,
-    /// With as much as is right for those that start.
+    /// Upper bound, in which tasks that are warming up count as at least the target.
     most: f64,
-    /// Who tells of it. Where one task takes another's place, the two do the work of one.
+    /// The slots that report the metric. During a replacement, the two tasks of a slot count as
+    /// one.
     slots: BTreeSet<Slot>,
 }
 
@@ -85,8 +86,8 @@ impl Work {
         self.slots.insert(slot);
     }
 
-    /// How many tasks there are to be for it, of so many that there are. Of those that say nothing it is taken
-    /// that they have nothing to do where more might be made, and enough where fewer might.
+    /// Returns the replica count for this load, given `present` replicas. Tasks without metrics are
+    /// assumed to be idle for scaling up, and to be at the target for scaling down.
     fn needs(&self, present: u64) -> u64 {
         let silent = present.saturating_sub(self.slots.len() as u64);
         let most = self.most + silent as f64;
@@ -101,7 +102,7 @@ impl Work {
     }
 }
 
-/// Whether all of its tasks serve, and nobody has called one of them lately.
+/// Returns whether all replicas are serving and none has had a connection recently.
 pub(super) fn is_idle(state: &State, service: &Service, measured: &Measured) -> bool {
     let mut slots = BTreeSet::new();
     for task in serving(state, service) {
@@ -119,7 +120,7 @@ fn serving<'a>(state: &'a State, service: &Service) -> impl Iterator<Item = &'a 
     tasks.filter(move |task| state.is_serving(task))
 }
 
-/// What a task has of what is measured; percent are those of its own spec.
+/// Returns a task's value of a metric. Percentages are relative to the task's own spec.
 fn figure(service: &Service, task: &Task, figures: &Figures, measure: Measure<'_>) -> Option<f64> {
     let percent = |used: f64| {
         let spec = service.spec_at(task.spec_version).unwrap_or(&service.spec);
@@ -144,7 +145,7 @@ impl fmt::Display for Need {
     }
 }
 
-/// Whole from ten on, else with two digits after the point at most.
+/// Formats a number without decimals from ten upwards, and with at most two below that.
 fn short(figure: f64) -> String {
     if figure >= 10.0 {
         return format!("{figure:.0}");
@@ -157,7 +158,7 @@ fn short(figure: f64) -> String {
 mod tests {
     use super::*;
 
-    /// Tasks that have so much to do each, and whether they start.
+    /// Returns the replica count for tasks with the given loads, each marked as warming up or not.
     fn needs(tasks: &[(f64, bool)], present: u64) -> u64 {
         let mut work = Work::default();
         for (number, (figure, starts)) in (1..).zip(tasks) {
@@ -177,7 +178,7 @@ mod tests {
             (0.6, 3, 3, 2),
             (2.4, 4, 4, 10),
             (0.0, 4, 4, 0),
-            // Two of five say nothing.
+            // Two of five tasks report nothing.
             (0.6, 3, 5, 4),
             (1.0, 3, 5, 5),
             (1.8, 3, 5, 5),

@@ -1,4 +1,4 @@
-//! How many tasks of a service would find a node: nobody is served by one that waits.
+//! Limits scaling to the replicas that can be scheduled, because a pending task serves no clients.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,8 @@ use crate::state::command::ServiceScaling;
 use crate::state::task::Waiting;
 use crate::state::{Change, Command, Op, Service, State};
 
-/// How many of so many tasks could be placed, and what keeps the next one from it. Found out on a copy.
+/// Returns how many of `replicas` could be placed, and why the next one could not. It runs the
+/// planner on a copy of the state.
 pub(super) fn placeable(
     state: &State,
     service: &Service,

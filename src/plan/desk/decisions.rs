@@ -1,4 +1,5 @@
-//! What is decided at a desk: the change is written down, and the tasks are at once as it will make them.
+//! The decisions of a reconciliation. Each records a change and immediately applies it to the
+//! working copy of the tasks.
 
 use super::Desk;
 use crate::plan::board::Board;
@@ -20,7 +21,7 @@ impl Desk<'_> {
         }
     }
 
-    /// The managers' own verdict that a task has ended.
+    /// Marks a task as finished on the managers' behalf.
     pub(in crate::plan) fn end(&mut self, id: TaskId, state: TaskState, err: &str) {
         let now = self.now;
         let Some(task) = self.roster.change(id) else {
@@ -37,14 +38,14 @@ impl Desk<'_> {
         });
     }
 
-    /// Makes room for that many tasks that are about to be made.
+    /// Reserves capacity for `more` new tasks.
     pub(in crate::plan) fn reserve(&mut self, more: usize) {
         self.roster.reserve(more);
         self.changes.reserve(more);
     }
 
-    /// A task for a slot that has none.
-    /// While none of the service's tasks was ever started, it waits for what the service depends on.
+    /// Creates a task for an empty slot. If none of the service's tasks has ever started, it waits
+    /// for the service's dependencies.
     pub(in crate::plan) fn create(&mut self, slot: Slot, spec_version: u64, gate: Gate) {
         let depends = self
             .service
@@ -76,7 +77,7 @@ impl Desk<'_> {
         })
     }
 
-    /// A task that takes another's place in its slot.
+    /// Creates a task that replaces `old` in its slot.
     pub(in crate::plan) fn replace(
         &mut self,
         old: &Task,
@@ -109,7 +110,8 @@ impl Desk<'_> {
         task.waiting = None;
         task.claims = claims;
         board.take(node, task, &demand.networks);
-        // What is claimed by name is given in the order in which it was decided.
+        // Tasks with claims get a separate `Assign`, so that `apply` allocates in the order of the
+        // decisions.
         let birth = self.roster.birth(id).filter(|_| demand.ask.is_empty());
         match birth.and_then(|birth| self.changes.get_mut(birth)) {
             Some(Change::CreateTask(new) | Change::ReplaceTask { new, .. }) => {
@@ -133,27 +135,27 @@ impl Desk<'_> {
         });
     }
 
-    /// Says what keeps a task. What keeps it off its node was said first, and stays.
+    /// Records why a task waits. The first reason is kept, so a placement failure takes precedence.
     pub(in crate::plan) fn hold(&mut self, task: TaskId, waiting: Waiting) {
         self.holds.entry(task).or_insert(waiting);
     }
 
-    /// Decides what concerns the service and none of its tasks.
+    /// Records a change that concerns the service itself and none of its tasks.
     pub(in crate::plan) fn note(&mut self, change: Change) {
         self.changes.push(change);
     }
 
-    /// Says what the rollout waits for.
+    /// Records what the rollout waits for.
     pub(in crate::plan) fn wait(&mut self, wait: Wait) {
         self.waits.push(wait);
     }
 
-    /// Asks to be looked at again at that time.
+    /// Requests another reconciliation at time `at`.
     pub(in crate::plan) fn wake(&mut self, at: Timestamp) {
         self.wake_at = Some(self.wake_at.map_or(at, |earlier| earlier.min(at)));
     }
 
-    /// Writes down what tasks wait for, where that has changed.
+    /// Emits a change for each task whose reason for waiting has changed.
     pub(in crate::plan) fn say_what_tasks_wait_for(&mut self) {
         for task in self.roster.tasks() {
             if task.waiting.is_none() && self.holds.is_empty() {
@@ -190,11 +192,11 @@ impl Desk<'_> {
             restarts: successor.restarts,
         };
         let meta = Meta::new(self.state.index(), self.now);
-        // There is nothing more to decide for a task of the wanted spec in a slot of its own.
+        // An up-to-date task in a new slot needs no further decision.
         if new.spec_version != self.service.spec_version || self.roster.has_slot(slot) {
             self.restless.insert(slot);
         }
-        // It is made by the change that comes next.
+        // The next change is the one that creates it.
         let birth = self.changes.len();
         self.roster.add(Task::new(new.clone(), meta), birth);
         new
@@ -207,20 +209,20 @@ impl Desk<'_> {
         self.restless.insert(task.slot);
         task.desired = task.desired.max(desired);
         if !task.is_wanted() && task.node.is_none() && !task.has_ended() {
-            // As the state does for what was never placed.
+            // `apply` does the same for a task that was never placed.
             task.status.state = TaskState::Shutdown;
         }
     }
 }
 
-/// What a task is replaced by. It starts at once if its gate is open from the beginning.
+/// The settings of a replacement task. It starts immediately if its gate has no conditions.
 #[derive(Debug)]
 pub(in crate::plan) struct Successor {
     pub(in crate::plan) spec_version: u64,
     pub(in crate::plan) gate: Gate,
     pub(in crate::plan) in_rollout: bool,
     pub(in crate::plan) in_move: bool,
-    /// When its slot was taken, if that was before it is made.
+    /// When the rollout took its slot, if that was before this task is created.
     pub(in crate::plan) taken_at: Option<Timestamp>,
     pub(in crate::plan) restarts: Rare<Restarts>,
 }

@@ -1,4 +1,4 @@
-//! Runs by the clock: which times have come, and what becomes of them.
+//! Scheduled runs: determines which times are due, and whether each is run or skipped.
 
 use std::collections::BTreeMap;
 
@@ -9,13 +9,13 @@ use crate::spec::{Schedule, Timestamp};
 use crate::state::Job;
 use crate::state::job::{Cause, Why, completed_by_run};
 
-/// Missed times that are counted one by one; more are "at least" so many.
+/// Maximum number of missed times that are counted. Beyond it, the count is a lower bound.
 const COUNTED: usize = 1_000;
 
-/// Starts the run that is due, or remembers why there was none. Whether one was started.
+/// Starts the run that is due, or records why it was skipped. Returns whether a run was started.
 ///
-/// That a time has had its run is written down together with the run, so no leader starts it
-/// again.
+/// A time is marked as handled in the same change that starts its run, so no leader starts it
+/// twice.
 pub(super) fn start(desk: &mut Desk<'_>) -> bool {
     let Some(schedule) = desk.service.spec.schedule() else {
         return false;
@@ -27,7 +27,7 @@ pub(super) fn start(desk: &mut Desk<'_>) -> bool {
     let clock = match schedule.clock() {
         Ok(clock) => clock,
         Err(error) => {
-            // Written by a newer version, which knew more.
+            // The schedule was written by a newer release that accepts more.
             desk.wait(Wait::NoTimes(error.to_string()));
             return false;
         }
@@ -54,19 +54,19 @@ pub(super) fn start(desk: &mut Desk<'_>) -> bool {
     started
 }
 
-/// What has become due since times were last dealt with.
+/// The times that have become due since the last decision.
 #[derive(Debug, PartialEq, Eq)]
 struct Due {
-    /// First, last and number of those that are too late to be made up for.
+    /// The first, the last and the number of the times that are too late to run.
     missed: Option<(Timestamp, Timestamp, u64)>,
-    /// The time that is to have its run.
+    /// The time for which a run should start.
     run: Option<Timestamp>,
-    /// The last of all.
+    /// The latest due time.
     last: Timestamp,
 }
 
 impl Due {
-    /// `None` when nothing is due. Of several times at once, only the last has a run.
+    /// Returns `None` if nothing is due. If several times are due at once, only the last one runs.
     fn at(now: Timestamp, since: Timestamp, clock: &Clock, schedule: &Schedule) -> Option<Self> {
         let times: Vec<Timestamp> = clock
             .times_after(since)
@@ -91,7 +91,7 @@ impl Due {
         })
     }
 
-    /// Writes down what becomes of these times. Whether a run was started.
+    /// Records the outcome of these times in `job`. Returns whether a run was started.
     fn decide(
         self,
         job: &mut Job,

@@ -1,12 +1,13 @@
-//! Forgetting the tasks of runs that are over.
+//! Deletes the tasks of old job runs.
 
 use std::collections::BTreeSet;
 
 use crate::plan::desk::Desk;
 use crate::spec::TaskId;
 
-/// Keeps the ended tasks of as many ended runs as the cluster keeps ended tasks of a slot. The
-/// tasks of the run that a job without a schedule has are what tells that it is done.
+/// Keeps the tasks of as many finished runs as the cluster's task history limit allows, and deletes
+/// the rest. The current run of a job without a schedule always keeps its tasks, because they
+/// record that it is done.
 pub(in crate::plan) fn forget(desk: &mut Desk<'_>) {
     let Some(job) = &desk.job else { return };
     let limit = desk

@@ -1,5 +1,5 @@
-//! Jobs: tasks that are there to end. A run wants so many of them to complete, or one on each node;
-//! it is started by the service's creation or update, by its schedule, or by its user.
+//! Jobs: tasks that run to completion. A run requires a number of completions, or one on each node.
+//! It is started when the service is created or updated, by its schedule, or on request.
 
 mod due;
 mod history;
@@ -13,12 +13,12 @@ use crate::state::Task;
 use crate::state::job::Run;
 use crate::state::task::DesiredState;
 
-/// How long a run's tasks wait at most for those of runs that were stopped.
+/// Maximum time that a run's tasks wait for those of replaced runs to stop.
 const PATIENCE: Nanos = Nanos::from_secs(60);
 
 pub(super) use history::forget;
 
-/// Sees to the runs that go on, and starts those that are due.
+/// Reconciles the active runs, and starts those that are due.
 pub(super) fn step(desk: &mut Desk<'_>, board: &mut Board<'_>) {
     settle_runs(desk, board);
     if due::start(desk) {
@@ -30,7 +30,7 @@ fn settle_runs(desk: &mut Desk<'_>, board: &mut Board<'_>) {
     stop_ended_runs(desk);
     let Some(job) = &desk.job else { return };
     let mut runs: Vec<Run> = job.live_runs().cloned().collect();
-    // The newest run of a job without a schedule has ended only as long as nothing is left to do.
+    // The newest run of a job without a schedule is reopened when there is more work.
     runs.extend(job.standing_run().filter(|run| run.end.is_some()).cloned());
     for run in runs {
         let may_begin = may_begin(desk, &run);
@@ -45,7 +45,7 @@ fn settle_runs(desk: &mut Desk<'_>, board: &mut Board<'_>) {
     }
 }
 
-/// Stops what still runs of runs that are over: a newer one took their place.
+/// Stops the remaining tasks of runs that a newer run has replaced.
 fn stop_ended_runs(desk: &mut Desk<'_>) {
     let Some(job) = &desk.job else { return };
     let standing = job.standing_run().map(|run| run.number);
@@ -55,7 +55,7 @@ fn stop_ended_runs(desk: &mut Desk<'_>) {
         .filter_map(|task| {
             let run = task.slot.run()?;
             let over = !job.is_live(run) && Some(run) != standing;
-            // A schedule's runs are remembered, and so is what they wrote.
+            // Scheduled runs stay in the history, so keep their tasks and logs.
             let kept = job.run(run).is_some_and(|run| !run.standing);
             let desired = if kept {
                 DesiredState::Shutdown
@@ -74,8 +74,8 @@ pub(super) fn has_completed(task: &Task) -> bool {
     task.status.state == crate::state::task::TaskState::Complete
 }
 
-/// Whether tasks of a run may be made: not as long as those of runs that were stopped for it go on,
-/// but for a minute at most.
+/// Returns whether a run's tasks may be created. They wait for the tasks of replaced runs to stop,
+/// for at most a minute.
 fn may_begin(desk: &mut Desk<'_>, run: &Run) -> bool {
     let until = run.started_at + PATIENCE;
     if until <= desk.now {

@@ -1,4 +1,5 @@
-//! One run: which of its slots are done, which get a task now, and whether it is over.
+//! Reconciles one run: which slots are done, which get a task now, and whether the run has
+//! finished.
 
 use std::collections::BTreeSet;
 
@@ -13,23 +14,23 @@ use crate::state::Node;
 use crate::state::job::{End, Outcome, Run};
 use crate::state::task::{DesiredState, Gate, Slot};
 
-/// New tasks that one look makes at most; the rest are made in the next passes.
+/// Maximum number of tasks that one reconciliation creates. Later passes create the rest.
 const TASKS_AT_ONCE: u64 = 10_000;
 
-/// What a slot of a run has come to.
+/// The state of one slot of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Standing {
-    /// A task of it has completed.
+    /// One of its tasks has completed.
     Done,
-    /// There is no further attempt, by the restart policy.
+    /// The restart policy allows no further attempt.
     GivenUp,
-    /// Has a task that runs, or will.
+    /// It has a task that is running or will run.
     Live,
-    /// Wants a task.
+    /// It needs a task.
     Vacant,
 }
 
-/// How many slots of a run stand where.
+/// The number of a run's slots in each state.
 #[derive(Debug, Default)]
 struct Counts {
     done: u64,
@@ -37,8 +38,8 @@ struct Counts {
     live: u64,
 }
 
-/// Mends what failed and makes what is missing; says how the run ended if nothing is left to do.
-/// New tasks are made only if it `may_begin`.
+/// Restarts failed tasks and, if `may_begin` is set, creates missing ones. Returns the run's
+/// outcome if nothing is left to do.
 pub(super) fn settle(
     desk: &mut Desk<'_>,
     board: &mut Board<'_>,
@@ -88,12 +89,12 @@ pub(super) fn settle(
     (left == 0).then(|| end(desk, &slots))
 }
 
-/// Whether two ends say the same, whenever they were written.
+/// Returns whether two outcomes have the same result and counts, ignoring their times.
 pub(super) fn same_end(one: &End, other: &End) -> bool {
     (one.outcome, one.completed, one.failed) == (other.outcome, other.completed, other.failed)
 }
 
-/// The slots of a run that have tasks, without those beyond the total, which are given up.
+/// Returns the slots of a run that have tasks. Slots beyond `total` are removed instead.
 fn slots_below(desk: &mut Desk<'_>, run: &Run, total: u64) -> Vec<Slot> {
     let (slots, surplus): (Vec<Slot>, Vec<Slot>) = desk
         .slots()
@@ -106,8 +107,8 @@ fn slots_below(desk: &mut Desk<'_>, run: &Run, total: u64) -> Vec<Slot> {
     slots
 }
 
-/// The nodes that a run is for: those that suit, and those where it has completed. What runs
-/// elsewhere is stopped.
+/// Returns the nodes of a run: the eligible ones, and those on which it has completed. Tasks on
+/// other nodes are stopped.
 fn nodes(desk: &mut Desk<'_>, run: &Run) -> BTreeSet<NodeId> {
     let spec = desk.service.spec_at(run.spec_version);
     let needs = Needs::of(desk.state, spec.unwrap_or(&desk.service.spec));
@@ -163,7 +164,7 @@ fn outage_ends(desk: &Desk<'_>, slot: Slot, node: NodeId, needs: &Needs<'_>) -> 
     is_kept.then(|| node.silent_since() + ReplaceAfter::CAUTIOUS)
 }
 
-/// Slots that want a task and whose nodes take some. A paused node keeps what it has.
+/// Returns the vacant slots whose nodes accept tasks. A paused node gets no new task.
 fn vacant_on_open_nodes(desk: &Desk<'_>, slots: &[Slot]) -> Vec<Slot> {
     slots
         .iter()
@@ -176,7 +177,7 @@ fn vacant_on_open_nodes(desk: &Desk<'_>, slots: &[Slot]) -> Vec<Slot> {
         .collect()
 }
 
-/// Gives failed and lost tasks their successors, stops what is needless; counts what there is then.
+/// Replaces failed and lost tasks, stops redundant ones, and counts the slots by state.
 fn mend(desk: &mut Desk<'_>, slots: &[Slot]) -> Counts {
     let (done, open): (Vec<Slot>, Vec<Slot>) = slots
         .iter()
@@ -185,7 +186,7 @@ fn mend(desk: &mut Desk<'_>, slots: &[Slot]) -> Counts {
     for slot in done {
         for task in desk.wanted(slot) {
             if !has_completed(&task) {
-                // Its node was taken for lost, and was not.
+                // The slot completed on a node that was wrongly considered lost.
                 desk.set_desired(task.id, DesiredState::Shutdown);
             }
         }
@@ -215,7 +216,7 @@ fn stand(desk: &Desk<'_>, slot: Slot) -> Standing {
     }
 }
 
-/// Fills the lowest numbers that want a task.
+/// Creates tasks for the `count` vacant slots with the lowest numbers.
 fn fill_lowest(desk: &mut Desk<'_>, run: &Run, total: u64, count: u64) {
     if count == 0 {
         return;
@@ -233,7 +234,7 @@ fn fill_lowest(desk: &mut Desk<'_>, run: &Run, total: u64, count: u64) {
     }
 }
 
-/// A task for a vacant slot. It waits for what still stops there.
+/// Creates a task for a vacant slot. It waits for any task that is still stopping there.
 fn fill(desk: &mut Desk<'_>, run: &Run, slot: Slot) {
     let after = desk
         .in_slot(slot)
@@ -254,7 +255,7 @@ fn fill(desk: &mut Desk<'_>, run: &Run, slot: Slot) {
     desk.create(slot, spec_version, gate);
 }
 
-/// How a run ended of which no slot is left to do.
+/// Returns the outcome of a run that has no slots left to do.
 fn end(desk: &Desk<'_>, slots: &[Slot]) -> End {
     let count = |standing| {
         let slots = slots.iter();

@@ -1,4 +1,4 @@
-//! What holds after any commands, sensible or not.
+//! Property tests: invariants that hold after any sequence of commands, valid or not.
 //!
 //! `SWARMR_TEST_ROUNDS` sets the number of histories.
 
@@ -18,26 +18,26 @@ use crate::state::check::check;
 use crate::state::codec;
 use crate::state::origin::Origin;
 
-/// Numbers that a command is made of: what it is, and choices.
+/// The random input for one command: its kind and its parameters.
 type Dice = (u8, [u8; 6]);
 
 fn pick<T: Copy>(from: &[T], die: u8) -> T {
     from[usize::from(die) % from.len()]
 }
 
-/// One of a few ids, so that commands meet.
+/// Picks from a few IDs, so that commands often refer to the same objects.
 fn few(die: u8, count: u8) -> u128 {
     u128::from(die % count) + 1
 }
 
-/// The current version most of the time.
+/// Returns the current version most of the time, and a wrong one otherwise.
 fn version(current: Option<u64>, die: u8) -> u64 {
     current
         .filter(|_| !die.is_multiple_of(8))
         .unwrap_or(u64::from(die))
 }
 
-/// Some of what is asked for has been asked for before.
+/// Sometimes returns an origin. There are few operation IDs, so that some requests are retries.
 fn some_origin((_, [.., d, e, f]): Dice) -> Option<Box<Origin>> {
     (f % 4 == 1).then(|| Box::new(origin(few(e, 40), d)))
 }
@@ -52,7 +52,7 @@ fn origin(operation: u128, digest: u8) -> Origin {
     }
 }
 
-/// Whether a node gets nothing but secrets and configs of services that have tasks there.
+/// Returns whether a node receives only the secrets and configs of its own tasks.
 fn tells_only_what_is_needed(state: &State, to: NodeId) -> bool {
     let assignment = state.assignment(to, Stamp::default(), &BTreeSet::new());
     let given = assignment.map_or_else(Vec::new, |assignment| assignment.files);
@@ -110,7 +110,7 @@ proptest! {
             if matches!(reply, Reply::Rejected(_)) {
                 before.index = index;
                 if command.origin.is_some() {
-                    // The record of it stays.
+                    // The audit record is kept.
                     before.trail = state.trail.clone();
                     before.clock = state.clock;
                 }

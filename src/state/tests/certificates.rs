@@ -1,4 +1,4 @@
-//! Roots that are replaced, nodes that are turned away.
+//! Root rotation and node revocation.
 
 use super::rules::rejected;
 use super::tokens::token;
@@ -43,7 +43,7 @@ impl Log {
         });
     }
 
-    /// A node says that it has the certificate that is wanted of it now.
+    /// Reports that a node has a certificate that meets the current requirements.
     fn certified(&mut self, id: u128) {
         let mut description = self.state.node(node(id)).unwrap().description.clone();
         description.certificate = Some(NodeCertificate {
@@ -76,7 +76,7 @@ impl Log {
     }
 }
 
-/// Two nodes with certificates, and tokens of Docker's form.
+/// Returns a cluster of two nodes with certificates, and join tokens in Docker's format.
 fn settled() -> Log {
     let mut log = Log::started();
     log.worker(2);
@@ -132,7 +132,7 @@ fn a_root_goes_when_every_node_has_a_certificate_under_the_next() {
     assert_eq!(again.cluster(), log.state.cluster());
 }
 
-/// Begins to replace a root whose key may be stolen.
+/// Starts an emergency rotation.
 fn supplant(log: &mut Log) {
     let RootChange::Replace(next) = root("B") else {
         unreachable!("it replaces the root");
@@ -169,7 +169,8 @@ fn in_an_emergency_the_root_goes_without_nodes_that_are_down() {
         nodes.map(|it| it.id.bits()).collect()
     };
     assert_eq!(cut_off(&log), [2]);
-    // It holds up nothing later, and is as any other when it has come back.
+    // The cut-off node does not block later rotations, and is an ordinary node once it has
+    // returned.
     log.change_root(root("C"));
     log.certified(1);
     log.certified(3);
@@ -251,7 +252,7 @@ fn a_rotation_is_called_off_or_overtaken() {
     log.certified(2);
     let first = log.cluster().rotation.as_ref().unwrap().since;
     log.change_root(root("C"));
-    // The end of the first is proposed by somebody who has not heard.
+    // A proposer with stale state tries to end the first rotation.
     log.apply(Op::EndRotation {
         since: first,
         digest: "b".to_owned(),
@@ -287,7 +288,7 @@ fn another_life_of_certificates_is_told_at_once_and_other_settings_are_not() {
         log.trusts(2).since
     };
     assert_eq!(update(None, 3), 0);
-    // What Docker's client sends where nobody said anything.
+    // Docker's client sends the default when the user specified nothing.
     assert_eq!(update(Some(crate::state::certificate::USUAL_LIFE), 4), 0);
     let since = update(Some(Nanos::from_secs(3_600)), 4);
     assert!(since > 0);

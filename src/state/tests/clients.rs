@@ -1,4 +1,4 @@
-//! Clients from elsewhere: who is let in, until when, and that a snapshot remembers them.
+//! Remote clients: registration, expiry and persistence in snapshots.
 
 use super::rules::rejected;
 use super::*;

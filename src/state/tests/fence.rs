@@ -1,4 +1,4 @@
-//! What is known of nodes that may run a task of a strict service unseen.
+//! Fencing of unresponsive nodes that may still run a strict task.
 
 use super::{Log, named, node, service, task};
 use crate::spec::Timestamp;
@@ -55,7 +55,7 @@ fn a_node_that_may_run_a_strict_task_stays_until_its_time_is_over() {
         let refused = matches!(reply, Reply::Rejected(Rejected::NodeNotFenced { .. }));
         assert!(refused, "{reply:?}");
     }
-    // Also when its service is gone.
+    // The task is still assumed to run after its service is removed.
     log.apply(Op::RemoveService { id: service(1) });
     assert!(log.state.may_run_unseen(log.state.task(task(1)).unwrap()));
     let since = since(&log);

@@ -1,4 +1,4 @@
-//! Secrets and configs: versions, who refers to them, and which node gets them.
+//! Secrets and configs: versions, references and distribution to nodes.
 
 use std::collections::BTreeSet;
 
@@ -27,7 +27,7 @@ pub(super) fn secret_spec(name: &str, data: &'static str) -> Box<SecretSpec> {
     })
 }
 
-/// The spec with that secret in its containers.
+/// Adds a reference to a secret to the spec.
 pub(super) fn with_secret(mut spec: ServiceSpec, id: u128, name: &str) -> ServiceSpec {
     spec.task_template.container_spec.secrets.push(json!({
         "File": {"Name": name, "UID": "0", "GID": "0", "Mode": 292},
@@ -56,7 +56,7 @@ fn renew(log: &mut Log, former: u128, id: u128, name: &str) -> Reply {
     })
 }
 
-/// What a service refers to.
+/// Returns the files that a service refers to.
 fn referred(state: &State, id: u128) -> Vec<FileId> {
     let spec = &state.service(service(id)).expect("the service").spec;
     let files = spec.task_template.container_spec.files();
@@ -113,7 +113,7 @@ fn services_move_to_the_new_version_in_one_step_and_can_return() {
         Rejected::Immutable { .. }
     ));
 
-    // Back to the old one, and on to the third with all others.
+    // Roll one service back to the first version. The next renewal moves all services to the third.
     let (id, steer) = (service(1), Steer::RollBackTo { revision: 1 });
     log.apply(Op::SteerService { id, steer });
     assert_eq!(referred(&log.state, 1), [secret(1).into()]);
@@ -134,7 +134,7 @@ fn services_move_to_the_new_version_in_one_step_and_can_return() {
     );
     assert_eq!(check(&log.state), []);
 
-    // Without services nobody can return to the older ones.
+    // Without the services, nothing can roll back to the older versions.
     for id in [1, 2] {
         log.apply(Op::RemoveService { id: service(id) });
     }

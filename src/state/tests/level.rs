@@ -8,7 +8,7 @@ use crate::state::level::{Level, NotUnderstood};
 use crate::state::node::NodeState;
 use crate::state::rejected::Rejected;
 
-/// Managers from before there were levels.
+/// Returns a cluster of managers that predate format levels.
 fn older_managers(count: u128) -> Log {
     let mut log = Log::default();
     let Op::InitCluster(mut init) = init() else {
@@ -41,7 +41,7 @@ fn promotion(id: u128) -> Op {
     }
 }
 
-/// What managers of the second level know.
+/// Returns an operation that needs level 2.
 fn newer_op() -> Op {
     Op::RemoveToken {
         id: TokenId::from_bits(1),

@@ -1,4 +1,4 @@
-//! Networks, ports, and what nodes are told of both.
+//! Networks, ports, and how both appear in assignments.
 
 use super::rules::{create_network, create_spec, rejected, update};
 use super::*;

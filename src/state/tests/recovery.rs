@@ -1,4 +1,4 @@
-//! One manager goes on alone.
+//! Recovery from a lost quorum with a single manager.
 
 use super::rules::rejected;
 use super::*;

@@ -1,4 +1,4 @@
-//! Logins of the cluster at registries: for services without one of their own.
+//! Cluster-wide registry credentials, used for services that have none of their own.
 
 use super::*;
 use crate::spec::secret::SecretPayload;

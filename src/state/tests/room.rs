@@ -52,7 +52,7 @@ fn writing_ends_before_a_majority_has_no_room() {
     }
     log.tell_room(2, false);
     assert_eq!(log.state.no_room(), None);
-    // Now the one with little room is needed.
+    // Now the majority depends on the manager that is short of space.
     log.observe(3, NodeState::Down);
     assert!(log.state.no_room().is_some());
 }

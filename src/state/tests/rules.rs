@@ -1,4 +1,4 @@
-//! The cluster and its nodes, one rule each; and what the other tests of rules share.
+//! Rules for the cluster and its nodes, and helpers that the other tests share.
 
 use super::*;
 use crate::spec::NetworkSpec;
@@ -80,7 +80,7 @@ fn a_node_that_is_added_again_is_the_same_node() {
     let add = || Op::AddNode(Box::new(add_node(2, Role::Worker)));
     let first = log.apply(add());
     assert!(matches!(first, Reply::Written { .. }));
-    // Its first answer was lost, and it was proposed to the next leader.
+    // The first reply was lost, and the operation was proposed to the next leader.
     assert_eq!(log.apply(add()), first);
     assert_eq!(log.state.nodes().count(), 2);
 }

@@ -1,4 +1,4 @@
-//! Services that scale by themselves, and people who say something else.
+//! Autoscaling and its interaction with manual updates.
 
 use super::rules::update;
 use super::*;
@@ -31,7 +31,7 @@ fn replicas(log: &Log) -> Option<u64> {
     log.state.service(service(1)).unwrap().spec.replicas()
 }
 
-/// Whether the leader's word was taken.
+/// Applies an autoscaling decision and returns whether it was accepted.
 fn scale(log: &mut Log, seen: u64, to: Option<u64>) -> bool {
     let peak = Peak {
         at: Timestamp(1),
@@ -51,7 +51,7 @@ fn written(log: &Log) -> u64 {
     log.state.service(service(1)).unwrap().scaling.written
 }
 
-/// Somebody who has read that version sends another image, and that number of tasks.
+/// Updates the image and the replica count, as a client that has read `version`.
 fn send(log: &mut Log, version: u64, replicas: Option<u64>, image: &str) {
     let reply = log.apply(Op::UpdateService {
         login: None,

@@ -1,4 +1,4 @@
-//! Services: their names, versions, rollouts and the way back.
+//! Services: names, versions, rollouts and rollbacks.
 
 use super::rules::{create_network, rejected, update};
 use super::*;
@@ -132,7 +132,7 @@ fn a_rollback_gives_tasks_their_own_version_back() {
     assert_eq!(found.spec_version, first);
     assert_eq!(found.spec.task_template.container_spec.image, "a");
     assert_eq!(found.specs.len(), 1, "the spec that nobody runs is dropped");
-    // As in Docker, the two have changed places.
+    // As in Docker, the rollback swapped the two specs.
     update(&mut log, 1, ServiceChange::RollBack);
     let found = log.state.service(service(1)).unwrap();
     assert_eq!(found.spec.task_template.container_spec.image, "b");

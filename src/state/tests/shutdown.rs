@@ -1,4 +1,4 @@
-//! What is known of machines that are shut down and come back.
+//! Hosts that shut down and return.
 
 use super::{Log, named, new_task, node, task};
 use crate::spec::{Nanos, Timestamp};
@@ -18,7 +18,7 @@ fn seen(log: &Log) -> Node {
     Node::clone(log.state.node(node(2)).unwrap())
 }
 
-/// Its daemon has started for the n-th time.
+/// Reports the n-th start of the node's daemon.
 fn start(log: &mut Log, n: u64) {
     let mut description = seen(log).description;
     description.start = n;
@@ -61,7 +61,7 @@ fn who_says_it_again_gets_no_more_time_for_it() {
     assert_eq!(shut_down(&mut log).drained_by(), Some(deadline));
     assert!(seen(&log).is_draining(Timestamp(deadline.0 - 1)));
     assert!(!seen(&log).keeps_tasks(deadline));
-    // Another time is another matter.
+    // A later shutdown gets a new deadline.
     start(&mut log, 1);
     assert_eq!(seen(&log).drained_by(), None);
     assert!(shut_down(&mut log).drained_by() > Some(deadline));

@@ -1,4 +1,4 @@
-//! Tasks: what plans and reports may do to them.
+//! The effects of plans and reports on tasks.
 
 use super::*;
 use crate::state::Change;

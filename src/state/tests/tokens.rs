@@ -1,4 +1,4 @@
-//! Tokens that are counted, and that end.
+//! Join tokens with a use limit or an expiry.
 
 use super::rules::rejected;
 use super::*;
@@ -36,7 +36,7 @@ fn of_a_hundred_nodes_with_a_token_for_one_one_gets_in() {
     let let_in = |reply: &&Reply| matches!(reply, Reply::Written { .. });
     assert_eq!(replies.iter().filter(let_in).count(), 1);
     assert_eq!(log.state.nodes().len(), 2);
-    // Proposed again after its first answer was lost: it is in already.
+    // A retry whose first reply was lost: the node has already joined.
     assert!(matches!(
         log.apply(join(1, 10, Role::Worker)),
         Reply::Written { .. }
@@ -59,7 +59,7 @@ fn a_token_ends_with_its_time_its_removal_and_its_role() {
     let ends = log.now + 10_000;
     let expiring = JoinToken {
         expires_at: Some(Timestamp(ends)),
-        // That is for more than come.
+        // The use limit is higher than the test reaches.
         ..token(1, Some(9))
     };
     log.apply(Op::CreateToken(Box::new(expiring)));
@@ -81,7 +81,7 @@ fn a_token_ends_with_its_time_its_removal_and_its_role() {
         id: TokenId::from_bits(2),
     });
     assert!(refused(&mut log, join(2, 11, Role::Worker)).contains("removed"));
-    // The next one takes the place of those that are over.
+    // Creating a token deletes the expired ones.
     log.apply(Op::CreateToken(Box::new(token(3, None))));
     let left: Vec<_> = log.state.tokens().iter().map(|it| it.id.bits()).collect();
     assert_eq!(left, [3]);

@@ -1,4 +1,4 @@
-//! What somebody asked for is done once, and the record of it cannot be changed.
+//! Idempotent writes and the tamper-evident audit log.
 
 use super::*;
 use crate::spec::{OperationId, TokenId};
@@ -52,7 +52,7 @@ fn what_was_asked_for_is_done_once() {
     let Reply::Written { version } = made else {
         panic!("{made:?}");
     };
-    // Proposed again, for its answer was lost; then sent again, when another id was drawn.
+    // First an internal re-proposal after a lost reply, then a client's retry with a new object ID.
     assert_eq!(log.ask_for(1, 1, "web"), made);
     let operation = OperationId::from_bits(1);
     let again = Reply::Rejected(Rejected::DoneBefore { operation });
@@ -192,7 +192,7 @@ fn the_oldest_are_forgotten_and_it_is_known_since_when() {
     assert!(restored.trail().is_indexed());
 }
 
-/// A trail of some records, and its lines but for the last two.
+/// Returns an audit log with a few records, and the lines of all but the last two.
 fn written_down() -> (Trail, Vec<String>) {
     let mut log = Log::started();
     for operation in 1..=8 {
@@ -232,7 +232,7 @@ fn whatever_is_done_to_the_lines_is_found() {
     torn[5].truncate(90);
     said(&torn, &["line 6 cannot be read"]);
 
-    // Somebody who knows how it works makes all hashes anew.
+    // An attacker who knows the format recomputes all hashes.
     let mut former = Link::START;
     let forged: Vec<String> = changed
         .iter()

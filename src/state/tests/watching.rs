@@ -1,4 +1,4 @@
-//! What stands for all managers alike: alerts, who hears of them, and the last backup.
+//! Replicated monitoring state: alerts, webhooks and the time of the last backup.
 
 use super::*;
 use crate::spec::Nanos;

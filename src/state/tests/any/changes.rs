@@ -1,4 +1,4 @@
-//! What planners may come to, sensible or not.
+//! Generates arbitrary planner changes, valid or not.
 
 use super::super::*;
 use super::{few, pick, version};
@@ -42,7 +42,7 @@ pub(super) fn some_id(die: u8) -> TaskId {
 fn some_task(state: &State, dice: [u8; 6]) -> NewTask {
     let [id, of, slot, version, want, gate] = dice;
     let mut new = new_task(state, 1, few(of, 4), u64::from(slot % 3));
-    // Some may have ids as another service's tasks have them.
+    // Sometimes use an ID that may belong to another service.
     new.id = if of % 8 == 0 {
         some_id(id)
     } else {

@@ -1,4 +1,4 @@
-//! Everything that may be proposed, by whomever.
+//! Generates arbitrary operations.
 
 use super::super::files::{secret, secret_spec, with_secret};
 use super::super::watching::{alert, create_webhook, delivered};
@@ -105,7 +105,7 @@ pub(super) fn some_op(state: &State, (kind, dice): Dice) -> Op {
         }]),
         7 => Op::SetMember {
             node,
-            // Never used again, as the managers see to.
+            // Managers never reuse a Raft ID.
             raft_id: (b % 2 == 0).then(|| state.index() + 100),
         },
         8 | 9 => Op::CreateService {
@@ -281,7 +281,7 @@ fn some_token_op([a, b, c, d, ..]: [u8; 6]) -> Op {
     }
 }
 
-/// The same, perhaps with a secret that there is.
+/// Sometimes adds an existing secret to the spec.
 fn some_files(state: &State, spec: ServiceSpec, die: u8) -> ServiceSpec {
     let known = state.secrets().nth(usize::from(die % 4));
     match known {
