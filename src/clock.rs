@@ -1,15 +1,15 @@
-//! The wall clock, as a value: shells are given one, so that tests can give another.
+//! The wall clock as a value. It is injected into the I/O layers, so that tests can replace it.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use crate::spec::Timestamp;
 
-/// Tells the time.
+/// A source of the current time.
 pub trait Clock: Send + Sync + std::fmt::Debug + 'static {
     fn now(&self) -> Timestamp;
 }
 
-/// This machine's clock.
+/// The host's clock.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct SystemClock;
 
@@ -19,7 +19,7 @@ impl Clock for SystemClock {
     }
 }
 
-/// The system's time as ours.
+/// Converts a `SystemTime` to a `Timestamp`.
 pub fn timestamp(at: SystemTime) -> Timestamp {
     let since = at.duration_since(UNIX_EPOCH).unwrap_or_default();
     Timestamp(i64::try_from(since.as_nanos()).unwrap_or(i64::MAX))

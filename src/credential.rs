@@ -1,5 +1,5 @@
-//! Logins at registries as engines take them, and Docker's credential helpers, which know some:
-//! programs called `docker-credential-NAME`. Layer: shell, used by `cli`, `api` and `agent`.
+//! Registry credentials in the engine's format, and Docker's credential helpers (programs named
+//! `docker-credential-NAME`). Layer: shell, used by `cli`, `api` and `agent`.
 
 use std::fmt;
 use std::io;
@@ -11,16 +11,16 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
 use tokio::time::timeout;
 
-/// For a helper: it may ask a keyring, or a cloud.
+/// Deadline for a credential helper, which may query a keyring or a cloud service.
 const DEADLINE: Duration = Duration::from_secs(30);
-/// How a helper says that it has none.
+/// The message with which a helper reports that it has no credentials.
 const NO_LOGIN: &str = "credentials not found";
-/// The name of a user that stands for a token.
+/// The user name that marks the secret as an identity token.
 const TOKEN: &str = "<token>";
-/// Some helpers keep files there, and a service of systemd has not been told where that is.
+/// The default for `HOME`. Some helpers keep files there, and systemd does not set it for services.
 const HOME: &str = "/root";
 
-/// Docker's `AuthConfig`. It prints as nothing.
+/// Docker's `AuthConfig`. Its `Debug` output is redacted.
 #[derive(Default, PartialEq, Eq, Serialize)]
 pub struct AuthConfig {
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -39,7 +39,8 @@ impl fmt::Debug for AuthConfig {
 }
 
 impl AuthConfig {
-    /// The user `<token>` has a token for a password.
+    /// Creates credentials. If `username` is `<token>`, `secret` is an identity token instead of a
+    /// password.
     pub fn new(username: String, secret: String, server: &str) -> Self {
         let serveraddress = server.to_owned();
         if username == TOKEN {
@@ -62,13 +63,14 @@ impl AuthConfig {
         Self::new(TOKEN.to_owned(), token, server)
     }
 
-    /// What engines read.
+    /// Serializes the credentials in the format that engines expect.
     pub fn to_json(&self) -> serde_json::Result<Vec<u8>> {
         serde_json::to_vec(self)
     }
 }
 
-/// What Docker calls a registry where it keeps logins: `docker.io` has another name there.
+/// Returns the key under which Docker stores a registry's credentials, which differs for
+/// `docker.io`.
 pub fn server(registry: &str) -> &str {
     match registry {
         "docker.io" => "https://index.docker.io/v1/",
@@ -76,7 +78,7 @@ pub fn server(registry: &str) -> &str {
     }
 }
 
-/// What a helper answers.
+/// A helper's response.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Known {
@@ -84,7 +86,8 @@ struct Known {
     secret: String,
 }
 
-/// The login that a helper knows for a registry, if it knows one.
+/// Runs a credential helper, and returns its credentials for `server` if it has any. Fails if the
+/// helper cannot be run, times out or reports another error.
 pub async fn ask_helper(helper: &str, server: &str) -> io::Result<Option<AuthConfig>> {
     let mut command = Command::new(format!("docker-credential-{helper}"));
     if std::env::var_os("HOME").is_none() {
@@ -101,7 +104,7 @@ pub async fn ask_helper(helper: &str, server: &str) -> io::Result<Option<AuthCon
     let answer = async {
         if let Some(mut stdin) = stdin {
             match stdin.write_all(server.as_bytes()).await {
-                // One that needs no name need not read it.
+                // A helper that does not need the server name may not read it.
                 Err(error) if error.kind() != io::ErrorKind::BrokenPipe => return Err(error),
                 _ => {}
             }
@@ -112,14 +115,14 @@ pub async fn ask_helper(helper: &str, server: &str) -> io::Result<Option<AuthCon
         .await
         .map_err(|_| io::Error::other(format!("no answer within {} s", DEADLINE.as_secs())))??;
     if !output.status.success() {
-        // It says why on standard output.
+        // Helpers write their error to standard output.
         let why = String::from_utf8_lossy(&output.stdout).trim().to_owned();
         return match why.starts_with(NO_LOGIN) {
             true => Ok(None),
             false => Err(io::Error::other(why)),
         };
     }
-    // The error must not show what could not be read.
+    // The error must not include the unparsed output, which may contain a secret.
     let known: Known = serde_json::from_slice(&output.stdout)
         .map_err(|_| io::Error::other("its answer is no login"))?;
     Ok(Some(AuthConfig::new(known.username, known.secret, server)))

@@ -1,6 +1,6 @@
-//! Doors to decoders that modules keep to themselves, for `tests/fuzz` alone. Each takes any bytes and gives
-//! `None` where they are not understood. Where they are, it writes them again, and panics if that reads as
-//! something else.
+//! Entry points to private decoders, only for `tests/fuzz`. Each takes arbitrary bytes and returns
+//! `None` if they are invalid. Otherwise it encodes the value again, and panics if that does not
+//! round-trip.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -13,7 +13,7 @@ pub use crate::cli::fuzzing::{output_template, streams};
 pub use crate::daemon::fuzzing::{node_keys, settings};
 pub use crate::page::fuzzing::websocket;
 
-/// A value in the form of [`codec`].
+/// Checks that a value in the format of [`codec`] round-trips.
 pub fn again<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Option<()> {
     let value: T = codec::decode(bytes).ok()?;
     let written = codec::encode(&value).expect("what was read can be written");
@@ -23,7 +23,7 @@ pub fn again<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Option<()> {
     Some(())
 }
 
-/// The same of a value in JSON that was read already.
+/// Checks that an already decoded value round-trips through JSON.
 pub fn again_in_json<T: Serialize + DeserializeOwned>(value: &T) {
     let written = serde_json::to_string(value).expect("what was read can be written");
     let read: T = serde_json::from_str(&written).expect("what was written can be read");

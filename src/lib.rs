@@ -1,13 +1,27 @@
-//! swarmr: a decentralized container orchestrator that speaks Docker's own API.
+//! swarmr: a decentralized container orchestrator that implements Docker's API.
 //!
-//! Modules from the inside out, each using only those above it and the crates it names:
-//! `spec` (what users write) → `state` (what is replicated) → `plan` (what should change now),
-//! `message` (what nodes say to each other), `access` (what clients from elsewhere and other nodes may do) and `backup`
-//! (a state in a file), all
-//! pure, as are `stack` (Compose files into specs) and `import` (services of Docker's Swarm); then
-//! the shells: `api` (HTTP), `deploy` (brings stacks to what their files say), `page` (what people see of it in a
-//! browser), `agent` (containers of one node), `manager` (leader loop, sessions, certificates), `daemon` (puts them
-//! together), `cli` (a client of `api`). ARCHITECTURE.md has the map and a journey through it.
+//! The modules are listed from the inside out, and each uses only those before it. These are pure:
+//!
+//! - `spec`: what users write
+//! - `state`: the replicated state
+//! - `plan`: the orchestrator and scheduler
+//! - `message`: messages between nodes
+//! - `access`: authorization of remote clients and of nodes
+//! - `backup`: the backup file format
+//! - `stack`: the Compose loader
+//! - `import`: migration from Docker Swarm
+//!
+//! These perform I/O:
+//!
+//! - `api`: the HTTP API
+//! - `deploy`: stack deployment
+//! - `page`: the web UI
+//! - `agent`: the containers of one node
+//! - `manager`: the leader loop, agent sessions and certificates
+//! - `daemon`: startup and wiring
+//! - `cli`: the commands, which are clients of `api`
+//!
+//! ARCHITECTURE.md has the full map and follows one request from end to end.
 
 pub mod import;
 pub mod spec;

@@ -1,4 +1,4 @@
-//! The `swarmr` program: the daemon, or one command that talks to it.
+//! The `swarmr` program, which runs either the daemon or a client command.
 
 use std::process::ExitCode;
 
@@ -8,7 +8,8 @@ use swarmr::cli::{self, DaemonArgs, DataplaneArgs, Parsed};
 use swarmr::daemon::dataplane::{self, DataplaneOptions};
 use swarmr::daemon::{self, DaemonOptions, LogFormat};
 
-/// One thread makes each published state and others drop it, which the C library's allocator is slow at.
+/// One thread allocates each published state and other threads free it, which the C library's
+/// allocator handles slowly.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -22,7 +23,7 @@ fn main() -> ExitCode {
 }
 
 fn run_daemon(args: DaemonArgs) -> ExitCode {
-    // A session of its own, so that closing the terminal does not end it.
+    // Start a new session, so that closing the terminal does not stop the daemon.
     if args.detached
         && let Err(error) = nix::unistd::setsid()
     {

@@ -18,21 +18,21 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
-/// For all of it: finding the host, connecting, and the answer.
+/// Deadline for a whole request: name resolution, connecting and the response.
 const DEADLINE: Duration = Duration::from_secs(10);
 
-/// Where to. Its path may be as good as a password, so only its origin is printed.
+/// A request URL. Its path may act as a password, so only the origin is printed.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Target {
     is_encrypted: bool,
     host: String,
     port: u16,
-    /// As the header `Host` has it.
+    /// The value of the `Host` header.
     authority: String,
     path: String,
 }
 
-/// Why it was not taken.
+/// The reason why a POST request failed.
 #[derive(Debug, thiserror::Error)]
 pub enum PostError {
     #[error("it cannot be reached: {0}")]
@@ -43,18 +43,18 @@ pub enum PostError {
     Refused(StatusCode),
 }
 
-/// A text that names nobody who can be told.
+/// An error from parsing a target URL.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("want http://HOST[:PORT][/PATH] or https://…, without a user or password before the host")]
 pub struct NoTarget;
 
 impl Target {
-    /// All of it, for whoever has to hand it on.
+    /// Returns the full URL, including the possibly secret path.
     pub fn reveal(&self) -> String {
         format!("{self}{}", self.path)
     }
 
-    /// The same host with another path, below this one's.
+    /// Returns this URL with `path` appended.
     #[must_use]
     pub fn below(&self, path: &str) -> Self {
         Self {
@@ -63,7 +63,8 @@ impl Target {
         }
     }
 
-    /// Sends JSON and waits for the answer, which says only whether it was taken.
+    /// Posts a JSON body. Fails if the server is unreachable, times out or responds with a status
+    /// other than 2xx.
     pub async fn post(&self, headers: HeaderMap, body: Vec<u8>) -> Result<(), PostError> {
         let posted = timeout(DEADLINE, self.send(headers, body)).await;
         let status = posted.map_err(|_| PostError::Silent)?;
@@ -133,7 +134,7 @@ impl FromStr for Target {
         let port = match authority.as_str().strip_prefix(authority.host()) {
             None | Some("") if is_encrypted => 443,
             None | Some("") => 80,
-            // What is no port there passes for none with the reader.
+            // The URI parser treats an invalid port as absent, so reject it here.
             Some(_) => authority.port_u16().ok_or(NoTarget)?,
         };
         Ok(Self {
@@ -141,7 +142,7 @@ impl FromStr for Target {
             host: host.to_owned(),
             port,
             authority: authority.to_string(),
-            // Printed it begins with a slash, also where there is nothing before the query.
+            // The formatted path starts with a slash even if it is empty before the query.
             path: uri
                 .path_and_query()
                 .map_or_else(|| "/".to_owned(), |path| path.to_string()),

@@ -1,7 +1,7 @@
-//! The tree of dependencies keeps to `deny.toml`: licences and banned crates.
+//! Checks the dependency tree against the licences and banned crates in `deny.toml`.
 //!
-//! `cargo deny` reads the same file and knows more; this needs nothing but
-//! cargo, so it runs wherever the tests do.
+//! `cargo deny` reads the same file and checks more. This test needs only cargo, so it runs
+//! wherever the other tests do.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -37,7 +37,7 @@ fn no_banned_crate_is_in_the_tree() {
     assert!(found.is_empty(), "banned by deny.toml: {found:#?}");
 }
 
-/// Whether only crates that `deny.toml` lets use a banned one do so.
+/// Returns whether a banned crate is used only by the wrappers that `deny.toml` allows.
 fn is_wrapped(name: &str) -> bool {
     let users = tree(&["--invert", name, "--depth=1", "--format={p}"]);
     let users: BTreeSet<_> = users
@@ -73,7 +73,7 @@ fn a_choice_of_licences_needs_one_and_a_sum_needs_all() {
     );
 }
 
-/// A package that is compiled for this kind of machine.
+/// A package that is compiled for this platform.
 struct Package {
     name: String,
     licence: String,
@@ -96,9 +96,8 @@ fn packages() -> Vec<Package> {
         .collect()
 }
 
-/// What `cargo tree` says of everything that is compiled for this kind of
-/// machine. Not `cargo metadata`: it also lists what only other platforms'
-/// features bring in.
+/// Runs `cargo tree` on everything that is compiled for this platform. `cargo metadata` would also
+/// list crates that only other platforms' features bring in.
 fn tree(arguments: &[&str]) -> String {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let output = Command::new(cargo)
@@ -169,7 +168,7 @@ impl Expression {
     fn either(&mut self, allowed: &dyn Fn(&str) -> bool) -> bool {
         let mut holds = self.all(allowed);
         while self.take("OR") {
-            // Both sides are read to their end, whatever the first one said.
+            // Do not short-circuit: the right side must be parsed in any case.
             holds |= self.all(allowed);
         }
         holds

@@ -1,4 +1,4 @@
-//! The import rules of ARCHITECTURE.md, kept true by reading the `use` lines and paths of the code.
+//! Enforces the import rules of ARCHITECTURE.md by scanning the `use` lines and paths in the code.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -207,7 +207,7 @@ const RULES: &[(&str, &[&str])] = &[
     ("src/volume/src", &["swarmr::", "tokio"]),
 ];
 
-/// What a function of its inputs alone cannot need.
+/// What pure modules must not use.
 const PURE: &[&str] = &[
     "tokio",
     "async fn",
@@ -225,10 +225,11 @@ const PURE: &[&str] = &[
     "std::thread",
 ];
 
-/// A table that cannot be walked through has no order that could differ.
+/// A map that cannot be iterated has no order that could vary.
 const EXEMPT: &[(&str, &str)] = &[("src/spec/by_id.rs", "HashMap")];
 
-/// Whether a line has a name that begins with this: neither the end of a longer one nor a text.
+/// Returns whether a line has a name that starts with `begin`. The end of a longer name or the
+/// start of a string literal does not count.
 fn names(line: &str, begin: &str) -> bool {
     line.match_indices(begin).any(|(at, _)| {
         let before = line[..at].chars().next_back();
@@ -344,7 +345,7 @@ fn rust_files(folder: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// Files of tests alone may use what they test with.
+/// Returns whether a file contains only tests, which are exempt from the rules.
 fn is_test(path: &Path) -> bool {
     path.file_stem()
         .is_some_and(|stem| stem == "tests" || stem.to_string_lossy().ends_with("_tests"))

@@ -1,4 +1,4 @@
-//! A cluster in memory: state, leader and clock; agents that do at once what they are told.
+//! An in-memory cluster: the state, a leader, a clock, and agents that respond instantly.
 
 mod objects;
 
@@ -31,7 +31,7 @@ impl Size {
     }
 }
 
-/// Reports that agents make at a time.
+/// Number of task reports in one command.
 const BATCH: usize = 10_000;
 
 #[derive(Debug)]
@@ -53,7 +53,7 @@ impl Cluster {
         cluster
     }
 
-    /// Nodes of which nine tenths are taken, all tasks running.
+    /// Creates a cluster that is 90% full, with all tasks running.
     pub(crate) fn nearly_full(nodes: u64) -> Self {
         let size = Size {
             nodes,
@@ -98,7 +98,7 @@ impl Cluster {
 
     fn id(&mut self) -> u128 {
         self.next_id += 1;
-        // As random ids are: spread over the whole range, in no order.
+        // Spread the IDs over the whole range in no order, like random ones.
         self.next_id
             .wrapping_mul(0x9E37_79B9_7F4A_7C15_F39C_C060_5CED_C835)
     }
@@ -130,7 +130,7 @@ impl Cluster {
         });
     }
 
-    /// Three zones; every third node is of the kind that the services do not want.
+    /// Spreads the nodes over three zones. The services' constraint excludes every third node.
     fn label(&mut self, node: NodeId, n: u64) {
         let kind = if n.is_multiple_of(3) { "slow" } else { "fast" };
         let zone = format!("z{}", n / 3 % 3);
@@ -150,7 +150,7 @@ impl Cluster {
         id
     }
 
-    /// Lets the leader act until it finds nothing to do; how many tasks it placed.
+    /// Runs the planner until it has no more changes, and returns the number of tasks placed.
     pub(crate) fn settle(&mut self) -> u64 {
         let mut placed = 0;
         loop {
@@ -166,7 +166,7 @@ impl Cluster {
         }
     }
 
-    /// Agents start whatever was given to them, and stop what is to stop.
+    /// Reports all desired tasks as running and all others as stopped. Returns whether any changed.
     fn act(&mut self, services: &[ServiceId]) -> bool {
         let mut reports = Vec::new();
         for service in services {
@@ -192,7 +192,7 @@ impl Cluster {
         news
     }
 
-    /// Every task comes to run.
+    /// Starts all tasks.
     pub(crate) fn run_all(&mut self) {
         let services: Vec<ServiceId> = self.state.services().map(|service| service.id).collect();
         while self.act(&services) {
@@ -200,7 +200,7 @@ impl Cluster {
         }
     }
 
-    /// On the nodes that services want, no service has two tasks more on one than on another.
+    /// Checks that each service's task counts on the eligible nodes differ by at most one.
     pub(crate) fn check_balance(&self) {
         let wanted: Vec<NodeId> = self
             .state
@@ -229,7 +229,7 @@ impl Cluster {
         }
     }
 
-    /// A task of the n-th service fails and is replaced: the time to decide and write that.
+    /// Fails a task of the n-th service, and measures the time to plan and apply its replacement.
     pub(crate) fn exit_one(&mut self, n: u64) -> Duration {
         let task = self.some_task(n);
         let (id, node) = (task.0, task.1);
@@ -260,7 +260,7 @@ impl Cluster {
         (task.id, task.node.expect("a node"))
     }
 
-    /// A node gets a label that nobody asks for.
+    /// Measures adding a node label that no service refers to.
     pub(crate) fn relabel(&mut self, n: u64) -> Duration {
         let id = self.nth_node(n);
         let start = Instant::now();
@@ -276,7 +276,7 @@ impl Cluster {
         self.state.nodes().nth(place).expect("a node").id
     }
 
-    /// The tasks of a node that goes silent get other nodes.
+    /// Measures rescheduling the tasks of a node that goes down.
     pub(crate) fn lose_node(&mut self, n: u64) -> Duration {
         let busy = (n..n + self.size.nodes)
             .map(|n| self.nth_node(n))
@@ -296,7 +296,7 @@ impl Cluster {
         time
     }
 
-    /// One more service of one task: the time to decide where it goes and to write that.
+    /// Creates a service with one task, and measures the time to plan and apply its placement.
     pub(crate) fn place_one(&mut self, n: u64) -> Duration {
         let id = self.create(service(&format!("one-{n}"), 1));
         let start = Instant::now();
@@ -309,7 +309,7 @@ impl Cluster {
         time
     }
 
-    /// The first service gets another image; until the update has ended.
+    /// Updates the first service's image and runs until the update completes.
     pub(crate) fn roll(&mut self) {
         let service = self.state.services().next().expect("a service").clone();
         let mut spec = (*service.spec).clone();

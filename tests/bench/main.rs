@@ -1,8 +1,8 @@
-//! How fast the core decides, and how much memory its state takes. `scripts/bench-core` runs it.
+//! Benchmarks of the planner's speed and the state's memory use. `scripts/bench-core` runs them.
 //!
-//! Everything happens in one process with a clock of its own: commands are applied, the leader
-//! plans until it finds nothing to do, agents report at once. What is timed is planning and
-//! applying together, for that is what stands between a wish and an assignment.
+//! Everything runs in one process with a simulated clock: commands are applied, the leader plans
+//! until it has no more changes, and agents report instantly. Planning and applying are timed
+//! together, because both lie between a request and an assignment.
 
 mod cluster;
 mod memory;
@@ -16,7 +16,7 @@ use rows::Rows;
 #[global_allocator]
 static MEMORY: memory::Counting = memory::Counting;
 
-/// `--scale N` divides the sizes by N, to see that the benchmark itself works.
+/// `--scale N` divides the sizes by N, for a quick test of the benchmark itself.
 fn main() {
     let words: Vec<String> = std::env::args().skip(1).collect();
     let after = |word: &str| {
@@ -42,8 +42,8 @@ fn main() {
     }
 }
 
-/// A million tasks on ten thousand nodes, then, unless that is all, small changes to that cluster and
-/// one of twice the size.
+/// Places a million tasks on ten thousand nodes. Unless `just_placing` is set, it then measures
+/// small changes to that cluster and to one of twice the size.
 fn place(scale: u64, just_placing: bool, rows: &mut Rows) {
     let before = memory::live_bytes();
     let size = Size {
@@ -65,7 +65,7 @@ fn place(scale: u64, just_placing: bool, rows: &mut Rows) {
     let held = (memory::live_bytes() - created) as f64;
     rows.number("bytes_per_task_assigned", held / tasks, "bytes");
     if just_placing {
-        // To be looked at by a profiler: not even the memory is given back.
+        // This mode is for profiling, so skip freeing the memory.
         return std::mem::forget(cluster);
     }
     cluster.run_all();
@@ -92,14 +92,14 @@ fn small_changes(suffix: &str, cluster: &mut Cluster, rows: &mut Rows) {
     rows.seconds(&format!("node_lost{suffix}"), cluster.lose_node(7));
 }
 
-/// One task after the other on a cluster that is nine tenths full.
+/// Places single tasks in sequence on a cluster that is 90% full.
 fn placement(name: &str, nodes: u64, scale: u64, rows: &mut Rows) {
     let mut cluster = Cluster::nearly_full(nodes / scale);
     let times = (0..2_000).map(|n| cluster.place_one(n)).collect();
     rows.p99(name, times);
 }
 
-/// One service of ten thousand tasks gets another image, a hundred at a time.
+/// Updates the image of a service with ten thousand tasks, a hundred at a time.
 fn roll(scale: u64, rows: &mut Rows) {
     let size = Size {
         nodes: 10_000 / scale,

@@ -1,4 +1,4 @@
-//! An allocator that counts: bytes that are held, and calls.
+//! An allocator that counts live bytes and allocations.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
@@ -10,11 +10,11 @@ static ALLOCATIONS: AtomicU64 = AtomicU64::new(0);
 pub(crate) struct Counting;
 
 #[expect(unsafe_code, reason = "an allocator can be written in no other way")]
-// SAFETY: everything is handed to the system's allocator as it came.
+// SAFETY: every call is forwarded unchanged to the system allocator.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         count(layout.size());
-        // SAFETY: the caller keeps the contract, which is the same.
+        // SAFETY: the caller upholds this method's contract, which is the same as `System`'s.
         unsafe { System.alloc(layout) }
     }
 
@@ -34,7 +34,7 @@ fn signed(size: usize) -> i64 {
     i64::try_from(size).unwrap_or(i64::MAX)
 }
 
-/// Bytes that are allocated and not freed, as asked for.
+/// Returns the requested size of all live allocations, in bytes.
 pub(crate) fn live_bytes() -> i64 {
     LIVE_BYTES.load(Ordering::Relaxed)
 }

@@ -1,4 +1,4 @@
-//! What was measured, a line each: for people, or as JSON.
+//! Prints the results, one per line, as text or as JSON.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! What becomes of a Docker Swarm: one with a bit of everything, as its API shows it.
+//! Tests of importing a Docker Swarm. The fixture is the API output of a Swarm that uses most
+//! features.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -16,7 +17,7 @@ fn dockers() -> Swarm {
     serde_json::from_slice(&text).unwrap()
 }
 
-/// A cluster with nothing in it but nodes.
+/// Returns a cluster that has only nodes.
 fn cluster(nodes: &[(&str, &str)]) -> Swarm {
     let node = |(name, address): &(&str, &str)| {
         json!({"ID": format!("id-of-{name}"), "Version": {"Index": 7},
@@ -48,7 +49,8 @@ fn wishes(contents: &[&str], moved: &[&str]) -> Wishes {
     }
 }
 
-/// The cluster after the plan: every object has an id of its own, and others refer to it by that.
+/// Returns the cluster after the plan is executed. Every object gets a new ID, by which others
+/// refer to it.
 fn carried_out(plan: &Plan, here: Swarm) -> Swarm {
     let mut value = serde_json::to_value(here).unwrap();
     for (number, item) in plan.items.iter().enumerate() {
@@ -113,7 +115,7 @@ fn compare(golden: &str, now: &str) {
     );
 }
 
-/// The plan in words, and the requests that it comes to.
+/// Formats the plan and the requests that it results in.
 fn shown(plan: &Plan) -> String {
     let mut text = format!("{plan}---\n");
     for item in &plan.items {
@@ -273,7 +275,7 @@ fn an_import_goes_on_where_it_was_interrupted() {
     let wishes = wishes(&["shop_key"], &["shop_web"]);
     let (mut old, here) = (dockers(), same_machines());
     let here = carried_out(&plan(&old, &here, &wishes), here);
-    // Made here, and not yet stopped there.
+    // The service was created in swarmr, but has not been stopped in Docker yet.
     assert_eq!(moves(&old, &wishes.moved, true).len(), 1);
     let mut services = old.services.iter_mut();
     let web = services.find(|it| it.spec.name == "shop_web").unwrap();
@@ -282,7 +284,7 @@ fn an_import_goes_on_where_it_was_interrupted() {
     assert_eq!(moves(&old, &wishes.moved, true), []);
     let done = plan(&old, &here, &wishes).to_string();
     assert!(done.contains("= service shop_web: moved before"), "{done}");
-    // Somebody removed it here: it comes again with the scale that it had.
+    // If a user removes it from swarmr, it is imported again with its original scale.
     let again = plan(&old, &same_machines(), &wishes);
     let mut items = again.items.iter();
     let Fate::Made(body) = &items.find(|it| it.name == "shop_web").unwrap().fate else {

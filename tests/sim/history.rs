@@ -1,4 +1,4 @@
-//! Random histories: what may happen to a cluster, in any order.
+//! Random histories: events that can happen to a cluster, in any order.
 
 use proptest::prelude::*;
 use swarmr::spec::device::Device;
@@ -16,7 +16,7 @@ use super::shapes::{Shape, shape};
 use super::specs::spec;
 use super::world::World;
 
-/// One thing that happens. Numbers choose among what there is at the time.
+/// One event. Indexes select among the nodes, services or tasks that exist at the time.
 #[expect(clippy::large_enum_variant, reason = "a few of each history")]
 #[derive(Debug, Clone)]
 pub(super) enum Event {
@@ -32,7 +32,8 @@ pub(super) enum Event {
     Scale(usize, u64),
     Constrain(usize, bool),
     Strategy(usize, bool),
-    /// A node comes to have that many, or as many as all had at first.
+    /// Restores a node's full inventory if `true`, and otherwise reduces it to one of each
+    /// resource.
     Inventory(usize, bool),
     RollBack(usize),
     RollBackTo(usize, u64),
@@ -45,17 +46,17 @@ pub(super) enum Event {
     LimitHistory(i64),
     /// Runs a job now.
     Run(usize),
-    /// Suspends a job's schedule, or takes that back.
+    /// Suspends or resumes a job's schedule.
     Suspend(usize, bool),
     LeaderCrash,
-    /// The leader crashes when so many of its decisions are written down.
+    /// The leader crashes after this many of its changes are committed.
     CrashHalfway(u8),
     Advance(u8),
-    /// Nobody leads and nothing happens for so many seconds.
+    /// This many seconds pass without a leader and without reports.
     Jump(u8),
 }
 
-/// What a user asks of a service beside changing it.
+/// A service action that leaves the spec unchanged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verb {
     Promote,
@@ -126,7 +127,7 @@ pub(super) fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
-/// A machine with two of each.
+/// Returns a host with two SSDs and two GPUs.
 pub(super) fn equipped(name: &str) -> Machine {
     let gpu = |id: &str| Device {
         kind: "gpu".to_owned(),
@@ -142,7 +143,7 @@ pub(super) fn equipped(name: &str) -> Machine {
 }
 
 impl World {
-    /// Lets one thing happen, as far as it can, and the leader act on it.
+    /// Applies one event, as far as it is applicable, and lets the leader react.
     pub(super) fn happen(&mut self, event: &Event, mut seen: impl FnMut(&Self)) {
         match event {
             Event::AddNode => {
@@ -347,7 +348,8 @@ impl World {
         }
     }
 
-    /// Everything that can be well is: nodes up and active, images good. No run is due any more.
+    /// Restores a healthy cluster: all nodes are up and active, all images work, and schedules are
+    /// suspended.
     pub(super) fn heal(&mut self) {
         for image in 1..5 {
             self.agents.set_image(&format!("app:{image}"), Image::Works);

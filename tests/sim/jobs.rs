@@ -1,4 +1,4 @@
-//! What must hold of jobs, whatever happens.
+//! Invariants of jobs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,14 +13,14 @@ use super::world::World;
 /// How long a run waits at most for the tasks of those that it replaced.
 const PATIENCE: Nanos = Nanos::from_secs(60);
 
-/// Follows the runs of all jobs.
+/// Tracks the runs of all jobs.
 #[derive(Debug, Default)]
 pub(super) struct Jobs {
-    /// Which run each due time had.
+    /// The run that each due time started.
     runs: BTreeMap<(ServiceId, Timestamp), u64>,
-    /// Slots of runs in which a task has completed: none is ever tried again.
+    /// Slots in which a task has completed. They must never be attempted again.
     done: BTreeSet<(ServiceId, Slot)>,
-    /// Tasks on nodes that were silent, or that the managers have given up.
+    /// Tasks whose node was down, or that the managers have marked as ended.
     exempt: BTreeSet<TaskId>,
 }
 
@@ -55,14 +55,14 @@ impl Jobs {
 
     fn nothing_is_done_twice(&mut self, world: &World, service: &Service) {
         if let Mode::ReplicatedJob(job) = &service.spec.mode {
-            // Beyond the total, even if it is there again the next time.
+            // A slot beyond the total starts afresh if the job is scaled up again.
             let total = job.total_completions();
             let given_up = |slot: &Slot| slot.number().is_some_and(|number| number >= total);
             self.done
                 .retain(|(id, slot)| *id != service.id || !given_up(slot));
         }
         for task in world.state.tasks_of(service.id) {
-            // A slot that was given up, as when a job is scaled down, begins anew.
+            // A removed slot, for example after scaling down, starts afresh.
             if task.desired == DesiredState::Remove {
                 self.done.remove(&(service.id, task.slot));
             }
@@ -78,7 +78,7 @@ impl Jobs {
         }
     }
 
-    /// Containers of two runs are never there together unless the schedule allows it.
+    /// Containers of two runs never run together unless the schedule allows it.
     fn stopped_runs_end_first(&self, world: &World, service: &Service, job: &Job) {
         let schedule = service.spec.schedule();
         if schedule.is_some_and(|schedule| schedule.concurrency == Concurrency::Allow) {
@@ -124,7 +124,7 @@ fn runs_side_by_side(service: &Service, job: &Job) {
     assert!(live.len() <= most, "runs {live:?} go on at once");
 }
 
-/// No random event changes how many tasks may run at once, so what was made under it must keep it.
+/// No random event changes a job's concurrency, so the limit must hold for all of its tasks.
 fn no_more_at_once_than_allowed(world: &World, service: &Service) {
     let Mode::ReplicatedJob(job) = &service.spec.mode else {
         return;
@@ -148,8 +148,8 @@ fn no_more_at_once_than_allowed(world: &World, service: &Service) {
     }
 }
 
-/// With everything well again: nothing is left of runs that are over, and each run that goes on
-/// has as many tasks as it may.
+/// Checks a job after the cluster has healed: finished runs have no live tasks, and each active run
+/// has tasks, but no more than it needs.
 pub(super) fn rest(world: &World, service: &Service) {
     let Some(job) = &service.job else { return };
     for task in living(world, service) {
@@ -180,7 +180,7 @@ pub(super) fn rest(world: &World, service: &Service) {
         assert!(live > 0, "goes on with nothing to do: {run:#?}");
         if let Mode::ReplicatedJob(mode) = &service.spec.mode {
             let left = mode.total_completions() - done;
-            // Those that are given up are at most what is missing then.
+            // This is only an upper bound, because abandoned slots have no live task.
             assert!(live <= left, "{live} of {left}");
         }
     }

@@ -1,4 +1,4 @@
-//! What tasks have to do, for services that scale by themselves; and the leader's looks at it.
+//! Simulated load on autoscaled services, and the leader's periodic evaluation of it.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -11,22 +11,22 @@ use swarmr::state::{Op, Reply, Service, Task};
 use super::show::clock;
 use super::world::World;
 
-/// Seconds between two looks.
+/// Seconds between two evaluations.
 pub(super) const EVERY_S: i64 = 5;
 
-/// What a service's tasks have to do, by what is measured: `cpu`, `memory`, `requests`, `callers`, or a name of
-/// their own. What is not there nobody knows.
+/// The load on a service's tasks by metric: `cpu`, `memory`, `requests`, `callers` or a custom
+/// name. A missing metric is unknown.
 pub(super) type Load = BTreeMap<String, Amount>;
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Amount {
-    /// Percent of what each may use, however many there are.
+    /// Each task's usage in percent of its allowance, regardless of the number of tasks.
     Each(f64),
-    /// All of it together, shared by those that serve: cores, GiB, connections a second, or a figure.
+    /// A total that the serving tasks share: cores, GiB, connections per second or a custom metric.
     Shared(f64),
 }
 
-/// `cpu=80%` is each task's, `cpu=4.8` is shared; `cpu=?` nobody knows.
+/// Parses a load. `cpu=80%` is per task, `cpu=4.8` is shared, and `cpu=?` is unknown.
 pub(super) fn put(load: &mut Load, word: &str) {
     let (name, amount) = word.split_once('=').expect("NAME=AMOUNT");
     let number = |text: &str| text.parse().expect("a number");
@@ -42,7 +42,7 @@ pub(super) fn put(load: &mut Load, word: &str) {
 }
 
 impl World {
-    /// One look of the leader at all services that scale by themselves. Whether it wrote anything down.
+    /// Evaluates all autoscaled services once. Returns whether anything was proposed.
     pub(super) fn look_at_loads(&mut self) -> bool {
         let measured = self.measured();
         let services: Vec<ServiceId> = self.state.services().map(|it| it.id).collect();
@@ -55,7 +55,7 @@ impl World {
         any
     }
 
-    /// Somebody calls a service.
+    /// Simulates an incoming connection to a service.
     pub(super) fn call(&mut self, name: &str) -> Reply {
         let id = self.state.find_service(name).expect("the service").id;
         match wake(&self.state, id, self.now) {
@@ -64,7 +64,7 @@ impl World {
         }
     }
 
-    /// What the figures say of a service now, and how it scaled.
+    /// Shows the current recommendation for a service, and its scaling history.
     pub(super) fn scaling(&self, name: &str) -> String {
         let service = self.state.find_service(name).expect("the service");
         let mut text = String::new();
@@ -73,7 +73,7 @@ impl World {
             let _ = writeln!(text, "  {line}");
         }
         for step in &service.scaling.steps {
-            // Times of the state are ahead of the clock by the nanoseconds that order commands.
+            // The state's timestamps are ahead of the clock by the nanoseconds that order commands.
             let at = clock(step.at.whole_seconds());
             let _ = writeln!(text, "  {at:<5} {} to {}: {}", step.from, step.to, step.why);
         }
@@ -126,7 +126,7 @@ fn figures(service: &Service, load: &Load, tasks: usize) -> Figures {
     }
 }
 
-/// Whether the leader looks at that moment.
+/// Returns whether the leader evaluates the load at this time.
 pub(super) fn is_due(since_start: Nanos) -> bool {
     since_start.0 % (EVERY_S * 1_000_000_000) == 0
 }

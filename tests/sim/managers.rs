@@ -1,4 +1,4 @@
-//! Clusters that choose their managers: the planner decides, and the Raft group follows the roles.
+//! Simulation of the autopilot: the planner changes roles, and the Raft membership follows.
 
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use super::rounds::rounds;
 use super::show::clock;
 use super::world::World;
 
-/// More changes of roles than any cluster of these tests needs to come to rest.
+/// More role changes than any cluster in these tests needs to converge.
 const CHANGES: usize = 60;
 
 impl World {
@@ -35,7 +35,7 @@ impl World {
         })
     }
 
-    /// Lets time pass; what became of the managers, line by line.
+    /// Advances time and returns one line for each change of the managers.
     pub(super) fn watch_managers(&mut self, length: Nanos) -> String {
         let (end, mut told) = (self.now + length, String::new());
         loop {
@@ -57,7 +57,8 @@ impl World {
         told
     }
 
-    /// The next thing that happens to the managers without any time passing, and what to say of it.
+    /// Performs the next change of the managers that needs no time to pass, and returns its log
+    /// line.
     fn change_managers(&mut self) -> Option<String> {
         if self.follow_roles() {
             return Some(String::new());
@@ -66,7 +67,7 @@ impl World {
         let (id, role) = outlook.change?;
         let votes = |node: &Node| node.member.is_some();
         let known = self.state.node(id).expect("a node of the cluster");
-        // One that has no vote yet may be given up at any time.
+        // A manager that has no vote yet may be demoted at any time.
         let is_given_up = known.is_manager() && !votes(known);
         let differs = |it: &Node| it.is_manager() != votes(it) && !it.is_down();
         let other = |it: &Arc<Node>| it.id != id && differs(it);
@@ -81,8 +82,8 @@ impl World {
         Some(format!("{at:<5} {name} {role}: {why}\n"))
     }
 
-    /// One step of the Raft group, as the leader's `members` takes it and as Raft allows it: a majority of
-    /// the new group must answer.
+    /// Performs one Raft membership change, as the leader's `members` module does. Raft allows it
+    /// only if a majority of the new group is responsive.
     fn follow_roles(&mut self) -> bool {
         let allowed = |node: &&Arc<Node>| {
             let node: &Node = node;
@@ -126,10 +127,10 @@ fn is_majority_ready<'a>(voters: impl Iterator<Item = &'a Node>) -> bool {
     ready.iter().filter(|ready| **ready).count() * 2 > ready.len()
 }
 
-/// What may happen; numbers choose among the nodes there are.
+/// A random event. Indexes select among the existing nodes.
 #[derive(Debug, Clone)]
 enum Event {
-    /// In that zone, and as a manager or not.
+    /// A node joins in this zone, optionally as a manager.
     Join(u8, bool),
     Down(usize),
     Up(usize),
@@ -140,7 +141,7 @@ enum Event {
     Want(u8),
     /// Seconds.
     Wait(u8),
-    /// So much of what is under way is done.
+    /// Performs this many of the pending changes.
     Steps(u8),
 }
 
@@ -166,7 +167,7 @@ fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
-/// What would take the majority away does not happen: then nobody could do anything.
+/// Applies an event, unless it would lose the quorum, after which nothing could be changed.
 fn happen(world: &mut World, event: Event) {
     let nth = |world: &World, n: usize| {
         let count = world.state.nodes().len();
@@ -226,7 +227,7 @@ fn happen(world: &mut World, event: Event) {
     assert!(is_majority_ready(voters(world)), "the quorum was lost");
 }
 
-/// What a cluster that has come to rest must be like.
+/// Asserts the properties of a cluster that has converged.
 fn judge(world: &World) {
     let outlook = world.outlook();
     let count = voters(world).count();
@@ -276,7 +277,7 @@ fn judge(world: &World) {
     assert!(!(crowded && could_be_better), "zones: {outlook:?}");
 }
 
-/// Managers would refuse it, again and again.
+/// The managers would reject its promotion every time.
 #[test]
 fn a_node_with_an_older_swarmr_is_not_chosen() {
     let mut world = World::at_level(1, Level::FIRST);

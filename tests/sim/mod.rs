@@ -1,7 +1,7 @@
-//! A simulated cluster: the real state and the real planner, fake agents, a fake clock.
+//! A simulated cluster: the real state and the real planner, with fake agents and a fake clock.
 //!
-//! `goldens` runs the scripts beside this file and compares what they show; `properties` runs
-//! random histories and asks after every step what must always hold.
+//! `goldens` runs the scripts in this directory and compares their output. `properties` runs random
+//! histories and checks the invariants after every step.
 
 mod agents;
 mod apart;

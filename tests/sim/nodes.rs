@@ -1,4 +1,4 @@
-//! Nodes of the cluster: what they have, what they say of themselves, what is wanted of them.
+//! Simulated nodes: their resources, their descriptions and their specs.
 
 use std::net::Ipv4Addr;
 
@@ -12,7 +12,7 @@ use swarmr::state::{Op, Reply};
 
 use super::world::World;
 
-/// What a node has.
+/// A node's resources.
 #[derive(Debug, Clone)]
 pub(super) struct Machine {
     pub(super) name: String,
@@ -110,7 +110,7 @@ impl World {
         })
     }
 
-    /// The node says that its machine is being shut down.
+    /// Reports that the node's host is shutting down.
     pub(super) fn shut_down(&mut self, node: NodeId) -> Reply {
         self.propose(Op::NodeShutsDown {
             node,
@@ -137,14 +137,14 @@ impl World {
         })
     }
 
-    /// The node says that it has that many CPUs now.
+    /// Reports a new number of CPUs for the node.
     pub(super) fn resize_node(&mut self, node: NodeId, cpus: u64) {
         self.describe_node(node, |description| {
             description.nano_cpus = i64::try_from(cpus).unwrap_or(0) * 1_000_000_000;
         });
     }
 
-    /// The node says something else of itself now.
+    /// Reports a changed description of the node.
     pub(super) fn describe_node(
         &mut self,
         node: NodeId,

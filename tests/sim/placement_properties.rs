@@ -1,4 +1,4 @@
-//! What must hold of where tasks are put, on clusters of any make.
+//! Properties of task placement on arbitrary clusters.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ use super::rounds::rounds;
 use super::specs::{Words, spec};
 use super::world::World;
 
-/// A node as it is drawn: CPUs, zone, rack, whether it takes tasks.
+/// A randomly generated node: its CPUs, zone, rack and whether it accepts tasks.
 type Drawn = (i64, Option<u8>, u8, bool);
 
 fn drawn() -> impl Strategy<Value = Drawn> {
@@ -57,7 +57,8 @@ fn running(world: &World, service: ServiceId) -> usize {
     live.filter(|task| world.agents.runs(task.id)).count()
 }
 
-/// Tasks of the service by a label of their nodes, with every node that takes tasks.
+/// Counts the service's tasks by the value of a node label, including values with no tasks if their
+/// nodes accept tasks.
 fn by_label(world: &World, service: ServiceId, label: &str) -> BTreeMap<String, usize> {
     let value = |node: NodeId| {
         let node = world.state.node(node).expect("a node");
@@ -102,7 +103,7 @@ proptest! {
         let web = world.only_service();
         let mut most = 0;
         for count in counts {
-            // Scaling down looks at nodes and not at branches, as Docker's does.
+            // Only scale up. As in Docker, scaling down balances nodes and not branches.
             most = most.max(count);
             words.insert("replicas".to_owned(), most.to_string());
             world.change_service(web, ServiceChange::Spec(spec("web", &words)));
@@ -136,7 +137,7 @@ proptest! {
         prop_assert_eq!(used.len() as u64, fitting.div_ceil(each.max(1)));
     }
 
-    /// What an explanation proposes lets one task more run.
+    /// Following a suggestion lets one more task run.
     #[test]
     fn remedies_help(
         seed in any::<u64>(),
@@ -175,7 +176,7 @@ proptest! {
         let explanation = explain(&world.state, web, world.now);
         prop_assert_eq!(explanation.waiting.is_empty(), before as u64 == replicas);
         for remedy in explanation.waiting.iter().flat_map(|waiting| &waiting.remedies) {
-            // Nobody else is there who could make room.
+            // There is no other service that could free CPUs.
             if remedy.fixes.iter().any(|fix| matches!(fix, Fix::FreeCpus { .. })) {
                 continue;
             }
@@ -184,7 +185,7 @@ proptest! {
                 follow(&mut world, &remedy.node, fix);
             }
             world.advance(Nanos::from_secs(60), |_| {});
-            // Where tasks keep apart, one that moves may stand in another's way.
+            // With anti-affinity, a task that moves may block another.
             let least = if apart { 1 } else { before + 1 };
             let runs = running(&world, web);
             prop_assert!(runs >= least, "{remedy:?} did not help: {}", world.show());
@@ -192,7 +193,7 @@ proptest! {
     }
 }
 
-/// Does what a remedy says.
+/// Applies a suggested fix.
 fn follow(world: &mut World, node: &str, fix: &Fix) {
     let web = world.only_service();
     let mut spec = (*world.state.service(web).expect("web").spec).clone();

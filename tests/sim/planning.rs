@@ -1,4 +1,4 @@
-//! What a script's `explain` and `service plan` print.
+//! The output of the script commands `explain` and `service plan`.
 
 use std::fmt::Write as _;
 
@@ -77,7 +77,8 @@ impl World {
             } else {
                 format!(" on {}", step.node)
             };
-            // Tasks of a rehearsal are in no state that could name them.
+            // The tasks of a dry run are not in the real state, so their IDs cannot be replaced by
+            // names.
             let message = match step.message.strip_prefix("waiting for task ") {
                 Some(_) => "waiting for the former task to stop",
                 None => &step.message,

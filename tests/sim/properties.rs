@@ -1,4 +1,4 @@
-//! What must hold whatever happens. `rounds` says how many histories are tried.
+//! Invariants under arbitrary histories. `rounds` sets how many histories are tried.
 
 mod always;
 mod found;
@@ -31,7 +31,7 @@ pub(super) fn live(state: &State, service: ServiceId) -> impl Iterator<Item = &T
         .filter(|task| task.is_wanted() && !task.has_ended())
 }
 
-/// Lets these things happen one after the other, and asks after each of them.
+/// Applies the events in order, and checks the invariants after each.
 fn any_history(seed: u64, nodes: usize, first: Shape, events: Vec<Event>) {
     // The planner must also be correct in a cluster that is held at the previous level.
     let level = if seed.is_multiple_of(4) {
@@ -66,7 +66,7 @@ fn any_history(seed: u64, nodes: usize, first: Shape, events: Vec<Event>) {
     }
     world.heal();
     world.advance(Nanos::from_secs(200), no_more_than_wanted);
-    // What a rollout waited for may have come at the very end: it may watch its tasks once.
+    // A rollout may have been unblocked at the very end, so allow for one monitor period.
     let watches = |service: &Service| {
         let waits = waits(&world.state, service.id, world.now);
         waits.iter().any(|wait| matches!(wait, Wait::Monitor(_)))
@@ -81,7 +81,7 @@ fn any_history(seed: u64, nodes: usize, first: Shape, events: Vec<Event>) {
     replays(&world);
 }
 
-/// The main property in four parts, which run side by side.
+/// The main property, split into four parts that run in parallel.
 mod any_history_keeps_the_rules {
     use super::*;
 
@@ -123,7 +123,7 @@ mod any_history_keeps_the_rules {
     }
 }
 
-/// A service that asks for nothing.
+/// Returns a replicated service without any requirements.
 fn plain(replicas: u64) -> Shape {
     Shape {
         global: false,
@@ -156,7 +156,7 @@ fn plain(replicas: u64) -> Shape {
     }
 }
 
-/// A global service that asks for nothing.
+/// Returns a global service without any requirements.
 fn plain_global() -> Shape {
     Shape {
         global: true,

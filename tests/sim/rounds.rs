@@ -1,17 +1,18 @@
-//! How many random histories a property tries, and which.
+//! The number and the seed of the random histories that a property test tries.
 //!
-//! `SWARMR_TEST_ROUNDS` says how many of each property; `PROPTEST_RNG_SEED` which ones, and is drawn
-//! where nothing is said. A failing history is shrunk (`PROPTEST_MAX_SHRINK_ITERS` bounds that) and
+//! `SWARMR_TEST_ROUNDS` sets the number for each property. `PROPTEST_RNG_SEED` sets the seed, which
+//! is random by default. A failing history is shrunk (bounded by `PROPTEST_MAX_SHRINK_ITERS`) and
 //! printed with its seed.
 
 use proptest::test_runner::{Config, RngAlgorithm, RngSeed};
 
-/// So many histories where nothing else is said.
+/// Returns a configuration that tries `usual` histories by default.
 pub(super) fn rounds(usual: u32) -> Config {
     part(usual, 0, 1)
 }
 
-/// One of several tests that share a property's histories, to run side by side.
+/// Returns the configuration for one of several tests that split a property's histories and run in
+/// parallel.
 pub(super) fn part(usual: u32, number: u32, of: u32) -> Config {
     let rounds: u32 = said("SWARMR_TEST_ROUNDS").unwrap_or(usual);
     let seed: u64 = said("PROPTEST_RNG_SEED").unwrap_or_else(rand::random);
@@ -20,7 +21,7 @@ pub(super) fn part(usual: u32, number: u32, of: u32) -> Config {
         cases: rounds.div_ceil(of),
         failure_persistence: None,
         max_shrink_iters: said("PROPTEST_MAX_SHRINK_ITERS").unwrap_or(2_000),
-        // Drawing a history must not take longer than running it.
+        // Generating a history must not take longer than running it.
         rng_algorithm: RngAlgorithm::XorShift,
         rng_seed: RngSeed::Fixed(seed.wrapping_add(u64::from(number) << 32)),
         ..Config::default()

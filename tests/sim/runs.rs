@@ -1,4 +1,4 @@
-//! What is shown of jobs: how far a run is, and those there were.
+//! Script output for jobs: the progress of the current run, and the run history.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -12,7 +12,7 @@ use super::show::clock;
 use super::world::World;
 
 impl World {
-    /// What a job's newest run has done: `run 0: 2/5 done`.
+    /// Formats the progress of a job's newest run: `run 0: 2/5 done`.
     pub(super) fn job_progress(&self, service: &Service) -> Option<String> {
         let job = service.job.as_ref()?;
         let Some(run) = job.run(job.iteration) else {
@@ -32,7 +32,7 @@ impl World {
         Some(format!("run {}: {}{total} done", run.number, done.len()))
     }
 
-    /// A job's runs, as they are remembered, oldest first.
+    /// Formats a job's run history, oldest first.
     pub(super) fn runs(&self, name: &str) -> String {
         let mut text = String::new();
         let service = self.state.find_service(name).expect("the service");
@@ -79,7 +79,7 @@ fn run_line(service: &Service, run: &Run) -> String {
     format!("run {:<4} {cause} · {started}{end}", run.number)
 }
 
-/// As the clocks of a schedule's zone show it.
+/// Formats a time in the schedule's time zone.
 pub(super) fn local(service: &Service, at: Timestamp) -> String {
     let schedule = service.spec.schedule();
     let times = schedule.and_then(|schedule| schedule.clock().ok());

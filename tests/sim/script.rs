@@ -1,38 +1,39 @@
-//! Running a script: lines that begin with `> ` are commands, what they print follows them.
+//! Runs simulation scripts. Lines that start with `> ` are commands, and each is followed by its
+//! output.
 //!
 //! ```text
-//! cluster N                          N nodes n1 … nN, the first a manager
+//! cluster N                          N nodes n1 … nN; the first is a manager
 //! node add NAME [cpus=N] [memory=N] [arch=A] [has=ssd:3,card:a] [device=gpu:0] [plugin=Log:x] [LABEL=VALUE …]
-//!                                    (resources by number or name, devices at /dev/KIND-ID)
-//! node up|down|active|pause|drain|rm|break NAME       (a broken one fails every container)
+//!                                    (resources by count or name, devices at /dev/KIND-ID)
+//! node up|down|active|pause|drain|rm|break NAME       (every container fails on a broken node)
 //! node promote|demote NAME           to a manager, to a worker
-//! node drain NAME now|LENGTH         what is left after so long is stopped
-//! node shutdown|boot NAME            its machine goes down in good order; it is back
+//! node drain NAME now|LENGTH         tasks that remain after that time are stopped
+//! node shutdown|boot NAME            its host shuts down gracefully, or returns
 //! node label NAME LABEL=VALUE · node cpus NAME N · node has NAME ssd:1 · node device NAME gpu:0
 //! network create NAME [SUBNET]
-//! service create|update NAME WORD=VALUE …      (specs.rs has the words)
+//! service create|update NAME WORD=VALUE …      (specs.rs defines the keys)
 //! service scale NAME=N · service rollback NAME [REVISION] · service rebalance|rm NAME
 //! service promote|finish|pause|resume|restart|stop|start NAME   (finish promotes to the end)
 //! revisions NAME
-//! service plan NAME WORD=VALUE …     what an update, or a creation, would do
+//! service plan NAME WORD=VALUE …     a dry run of an update or a creation
 //! explain NAME                       why its tasks wait
-//! service run NAME                   a job, now
-//! clock TIME · jump LENGTH           time passes without a leader and without any news
+//! service run NAME                   runs a job now
+//! clock TIME · jump LENGTH           time passes without a leader and without reports
 //! image works|missing|fails|hangs|stalls|stays NAME · image crashes|exits NAME after=3s
 //! fail NAME.SLOT · complete NAME.SLOT
-//! late NAME.SLOT                     a task that was given up turns out to have completed
-//! history limit N                    ended tasks kept
-//! load NAME cpu=80% cpu=4.8 requests=300 callers=0 QUEUE=30 …   what its tasks have to do (loads.rs); ? is unknown
-//! call NAME                          somebody connects to it
-//! scaling NAME                       how many tasks that asks for, and how it scaled so far
-//! advance LENGTH                     silently
+//! late NAME.SLOT                     an abandoned task turns out to have completed
+//! history limit N                    number of finished tasks to keep
+//! load NAME cpu=80% cpu=4.8 requests=300 callers=0 QUEUE=30 …   the load on its tasks (loads.rs); ? is unknown
+//! call NAME                          a client connects to it
+//! scaling NAME                       the recommended replica count and the scaling history
+//! advance LENGTH                     time passes without output
 //! watch NAME LENGTH                  one line whenever the service's slots change
 //! volume create|delete|bind|move NAME NODE · volume release|cancel NAME · volumes
 //! transfers fail|work
 //! node unreachable NAME              its daemon stops, and its containers keep running
 //! leader crash                       another manager takes over
-//! managers N                         the cluster chooses so many by itself
-//! managers watch LENGTH              one line whenever it changes a role, and how it stands in the end
+//! managers N                         enables the autopilot with N managers
+//! managers watch LENGTH              one line for each role change, then the final status
 //! show · history NAME · runs NAME · nodes · count
 //! ```
 
@@ -56,11 +57,11 @@ use super::world::World;
 
 pub(super) struct Script {
     world: World,
-    /// The words of each service, so that an update names only what changes.
+    /// The settings of each service, so that an update lists only what changes.
     words: BTreeMap<String, Words>,
 }
 
-/// The script with what it prints now in place of what it says it prints.
+/// Runs a script and returns it with the recorded output replaced by the actual output.
 pub(super) fn run(text: &str) -> String {
     let mut script = Script {
         world: World::new(7),
@@ -370,7 +371,7 @@ impl Script {
         spec(name, &known)
     }
 
-    /// The words are forgotten again.
+    /// Performs a dry run. The given settings are not kept.
     fn rehearse(&mut self, name: &str, words: &[&str]) -> String {
         let known = self.words.get(name).cloned();
         let spec = self.reworded(name, words);

@@ -1,14 +1,14 @@
-//! Services of every kind that random histories have.
+//! Generates the services of random histories.
 
 use proptest::prelude::*;
 
 use super::specs::Words;
 
-/// A service as it is created; what is not in an event stays for its life.
+/// The initial settings of a service. Those that no event changes stay fixed.
 #[derive(Debug, Clone)]
 pub(super) struct Shape {
     pub(super) global: bool,
-    /// Tasks are there to end.
+    /// Set if the service is a job.
     pub(super) job: Option<JobShape>,
     pub(super) replicas: u64,
     pub(super) start_first: bool,
@@ -23,33 +23,34 @@ pub(super) struct Shape {
     pub(super) cpus: u64,
     pub(super) max_per_node: u64,
     pub(super) spread: bool,
-    /// Of the two that each node has.
+    /// Number of SSDs to reserve, of the two that each node has.
     pub(super) generic: u64,
     pub(super) gpus: u64,
     pub(super) host_port: bool,
     pub(super) binpack: bool,
-    /// The tasks of these services keep apart from each other.
+    /// Services with this flag have an anti-affinity to each other.
     pub(super) apart: bool,
-    /// They have the label that others keep apart from.
+    /// Whether the service has the label that the affinity rules match.
     pub(super) labelled: bool,
-    /// They are rather, or only, near to those that have it.
+    /// The strength of its affinity to labelled services: `preferred`, `required` or empty for
+    /// none.
     pub(super) near: &'static str,
-    /// Of updates and rollbacks; 0 is none.
+    /// The progress deadline of updates and rollbacks. 0 means none.
     pub(super) deadline_s: u64,
     pub(super) steps: &'static str,
     pub(super) max_delay_s: u64,
     pub(super) rebalance: bool,
-    /// Never two of a slot; not of one that is start-first, or a job.
+    /// Enables `--strict-single`. Ignored for start-first services and jobs.
     pub(super) strict: bool,
-    /// The n-th of the services that there are by then, and how far it must be.
+    /// A dependency on the n-th existing service, and its condition.
     pub(super) depends: Option<(usize, &'static str)>,
 }
 
-/// What makes a service a job.
+/// The settings of a job.
 #[derive(Debug, Clone)]
 pub(super) struct JobShape {
     pub(super) concurrent: u64,
-    /// With a schedule: every minute.
+    /// If set, the job is scheduled every minute with this concurrency policy.
     pub(super) concurrency: Option<&'static str>,
     pub(super) history: u64,
 }
@@ -70,7 +71,7 @@ impl JobShape {
 }
 
 impl Shape {
-    /// A service that goes on for ever, whose tasks any node takes.
+    /// Turns this into a long-running replicated service that any node can run.
     pub(super) const fn serve(&mut self, replicas: u64) {
         self.replicas = replicas;
         self.global = false;
@@ -132,7 +133,7 @@ impl Shape {
             put("steps", self.steps.to_owned());
         }
         if self.max_delay_s > 0 {
-            // No less than the first delay.
+            // It must not be less than the initial delay.
             let longest = self.max_delay_s.max(self.restart_delay_s);
             put("max-delay", format!("{longest}s"));
         }
@@ -176,7 +177,7 @@ impl Shape {
     }
 }
 
-/// A progress deadline that is short enough to be seen.
+/// A progress deadline that is short enough to expire during a history.
 const DEADLINE_S: u64 = 12;
 
 pub(super) fn shape() -> impl Strategy<Value = Shape> {

@@ -1,4 +1,4 @@
-//! What a script's `show` prints: one screen, without ids.
+//! The output of a script's `show` commands: compact, and without IDs.
 
 use std::fmt::Write as _;
 
@@ -17,7 +17,7 @@ pub(super) fn clock(at: Timestamp) -> String {
     let millis = (at - START).0 / 1_000_000;
     let (seconds, millis) = (millis / 1_000, millis % 1_000);
     if seconds > 7 * 24 * 3600 {
-        // The script has set the clock: then it is the time of day that matters.
+        // The script has set the clock, so show the absolute time.
         return at.to_string()[..19].replace('T', " ");
     }
     let fraction = if millis == 0 {
@@ -29,7 +29,7 @@ pub(super) fn clock(at: Timestamp) -> String {
 }
 
 impl World {
-    /// All services with their wanted tasks.
+    /// Shows all services with their desired tasks.
     pub(super) fn show(&self) -> String {
         let mut text = String::new();
         let mut services: Vec<_> = self.state.services().collect();
@@ -40,7 +40,7 @@ impl World {
         text
     }
 
-    /// Every task of a service that is remembered, the newest of each slot first.
+    /// Shows all stored tasks of a service, the newest of each slot first.
     pub(super) fn history(&self, name: &str) -> String {
         let Ok(service) = self.state.find_service(name) else {
             return format!("no service {name}\n");
@@ -58,7 +58,7 @@ impl World {
         text
     }
 
-    /// What a service has been.
+    /// Shows a service's revisions.
     pub(super) fn revisions(&self, name: &str) -> String {
         let Ok(service) = self.state.find_service(name) else {
             return format!("no service {name}\n");
@@ -82,7 +82,7 @@ impl World {
         text
     }
 
-    /// The nodes and what is on them.
+    /// Shows the nodes with their task counts and labels.
     pub(super) fn nodes(&self) -> String {
         let mut text = String::new();
         for node in self.state.nodes() {
@@ -112,7 +112,7 @@ impl World {
         text
     }
 
-    /// How many tasks are remembered, in whatever state.
+    /// Shows the number of stored tasks in any state.
     pub(super) fn count(&self) -> String {
         format!("{} tasks\n", self.state.task_count())
     }
@@ -202,7 +202,7 @@ impl World {
                 | Wait::RunsStopping(_) => {
                     let _ = writeln!(text, "  {wait}");
                 }
-                // The rollout's message says it already.
+                // The rollout's message already includes the reason.
                 Wait::Paused(_) => {}
             }
         }
@@ -289,7 +289,7 @@ impl World {
         }
     }
 
-    /// Ids differ with every change of the planner; names do not.
+    /// Replaces IDs with names, because IDs change with every change to the planner.
     pub(super) fn without_ids(&self, text: &str) -> String {
         let mut text = text.to_owned();
         for task in self.state.tasks() {

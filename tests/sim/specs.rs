@@ -1,4 +1,4 @@
-//! Service specs from words such as `replicas=3 image=web:1 delay=5s`.
+//! Builds service specs from settings such as `replicas=3 image=web:1 delay=5s`.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ use swarmr::spec::{FailureAction, Mode, Nanos, Schedule, ServiceSpec, UpdateOrde
 
 use super::words::{length, list, number, resource};
 
-/// The words given for a service so far, the newest of each kind.
+/// A service's settings so far, with the latest value of each key.
 pub(super) type Words = BTreeMap<String, String>;
 
 pub(super) fn spec(name: &str, words: &Words) -> ServiceSpec {
@@ -137,7 +137,7 @@ fn volume(driver: &str) -> Mount {
     }
 }
 
-/// `near=app:db,topology:node.labels.zone,preferred`; several are parted by `;`.
+/// Parses rules such as `near=app:db,topology:node.labels.zone,preferred`, separated by `;`.
 fn rules(words: &Words, key: &str) -> Vec<AffinityRule> {
     let rules = words.get(key).into_iter().flat_map(|it| it.split(';'));
     rules
@@ -164,7 +164,8 @@ fn schedule(words: &Words) -> Option<Schedule> {
     })
 }
 
-/// As on the command line; `autoscale-schedule` has `_` for spaces, and `;` between several.
+/// Uses the command-line syntax. In `autoscale-schedule`, `_` stands for a space and `;` separates
+/// schedules.
 fn autoscale(words: &Words) -> Option<Autoscale> {
     let text = words.get("autoscale")?;
     let mut autoscale = parse::autoscale(text, None).expect("settings")?;
@@ -176,9 +177,9 @@ fn autoscale(words: &Words) -> Option<Autoscale> {
     Some(autoscale)
 }
 
-/// What is said beyond Docker's spec.
-/// `deadline=10m rollback-deadline=1m steps=10%,50%:5m step-delay=1m max-delay=1m backoff=2
-/// reset=10m revisions=5 device=… gpus=… autoscale=max=9,cpu=60%`.
+/// Builds swarmr's extension from settings such as `deadline=10m rollback-deadline=1m
+/// steps=10%,50%:5m step-delay=1m max-delay=1m backoff=2 reset=10m revisions=5 device=… gpus=…
+/// autoscale=max=9,cpu=60%`.
 fn extension(words: &Words) -> Option<Extension> {
     let word = |key: &str| words.get(key).map(String::as_str);
     let update = RollingExtension {

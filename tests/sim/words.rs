@@ -1,4 +1,4 @@
-//! What single words of scripts stand for.
+//! Parsers for the arguments of script commands.
 
 use swarmr::spec::Nanos;
 use swarmr::spec::device::Device;
@@ -45,7 +45,7 @@ pub(super) fn list(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').filter(|word| !word.is_empty())
 }
 
-/// `ssd:3` is a number of them, `card:a` one by its name.
+/// Parses a counted resource such as `ssd:3`, or a named one such as `card:a`.
 pub(super) fn resource(text: &str) -> GenericResource {
     let (kind, value) = text.split_once(':').expect("KIND:COUNT or KIND:NAME");
     match value.parse() {

@@ -1,4 +1,4 @@
-//! The cluster: state, leader and clock, moved on step by step.
+//! The simulated cluster: its state, leader and clock, advanced step by step.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,15 +24,16 @@ use super::nodes::Machine;
 
 /// When the simulated time begins.
 pub(super) const START: Timestamp = Timestamp(1_700_000_000_000_000_000);
-/// How often agents do something.
+/// The interval at which agents act.
 const TICK: Nanos = Nanos::from_secs(1);
-/// Ticks without any news after which time runs faster; longer than any container's patience.
+/// Number of idle ticks after which time runs faster. It exceeds the duration of any container
+/// step.
 const QUIET: u32 = 120;
-/// Passes in which a leader must come to rest, whatever has happened.
+/// Number of passes within which the leader must converge after any event.
 const PASSES: usize = 12;
 
-/// Where nothing changes, everything is looked at only so often: what a leader must wake for by
-/// itself is found out so many looks later at the latest.
+/// While the state is unchanged, the full reconciliation is skipped up to this many times in a row.
+/// A missed wake-up is therefore detected within that many passes.
 const RESTING: u32 = 8;
 
 /// Called with the state before a plan is applied, and the plan.
@@ -46,17 +47,17 @@ pub(super) struct World {
     /// The level that new nodes support.
     pub(super) node_level: Level,
     agenda: Agenda,
-    /// What the leader's last passes said of rollouts.
+    /// The plans of the leader's latest passes.
     pub(super) last: Vec<Plan>,
-    /// All commands so far, to be applied again.
+    /// All commands so far, for replay.
     pub(super) log: Vec<Command>,
     observer: Option<Observer>,
     next_id: u128,
-    /// Nodes that are down, and since when this leader knows.
+    /// Nodes that are down, and since when this leader has known that.
     silent: BTreeMap<NodeId, Timestamp>,
-    /// Where everything was last looked at, and how often that was left out since.
+    /// The log index of the last full reconciliation, and how often it has been skipped since.
     looked: (u64, u32),
-    /// What services have to do, by name.
+    /// The load on each service, by name.
     pub(super) loads: BTreeMap<String, Load>,
 }
 
@@ -121,7 +122,7 @@ impl World {
         self.next_id
     }
 
-    /// Applies a command and checks that the state is sound after it.
+    /// Applies a command and checks the state's invariants.
     pub(super) fn propose(&mut self, op: Op) -> Reply {
         let command = Command::new(self.now, op);
         self.log.push(command.clone());
@@ -153,13 +154,14 @@ impl World {
         panic!("the leader finds no rest: {:#?}", self.last.last());
     }
 
-    /// A plan that gets lost on its way is made again.
+    /// Checks that a plan that is lost before it is committed is computed again.
     fn lose(&mut self, changes: &[Change]) {
         let again = self.agenda.clone().pass(&self.state, self.now).changes;
         assert_eq!(decisions(changes), decisions(&again), "a plan is forgotten");
     }
 
-    /// Looking at what changed finds what looking at everything finds. Whether there is nothing.
+    /// Checks that the incremental pass decides the same as a full one. Returns whether the full
+    /// pass has no changes.
     fn look_at_everything(&mut self, changes: &[Change]) -> bool {
         let (index, left_out) = self.looked;
         if changes.is_empty() && index == self.state.index() && left_out < RESTING {
@@ -180,18 +182,18 @@ impl World {
         whole.is_empty()
     }
 
-    /// Lets time pass: agents act every second, the leader plans when something has happened and
-    /// when it asked to be woken. `seen` is called whenever the leader has come to rest.
+    /// Advances time. Agents act every second, and the leader plans after every change and at its
+    /// wake times. `seen` is called whenever the leader has converged.
     pub(super) fn advance(&mut self, length: Nanos, mut seen: impl FnMut(&Self)) {
         let end = self.now + length;
-        // Times of the state run ahead of the clock by the nanoseconds that order commands.
+        // The state's timestamps run ahead of the clock by the nanoseconds that order commands.
         let slack = Nanos::from_millis(1);
         self.plan();
         seen(self);
         let mut quiet = 0;
         loop {
             let passed = (self.now - START).0 / TICK.0;
-            // Where nothing has happened for long, agents are asked less often.
+            // After a long idle period, poll the agents less often.
             let is_quiet = quiet > QUIET && self.loads.is_empty();
             let ticks = if is_quiet { 60 } else { 1 };
             let tick = START + Nanos((passed + ticks) * TICK.0);
@@ -224,7 +226,8 @@ impl World {
         }
     }
 
-    /// Says of nodes that they have had their time to stop what must not run twice. Whether of any.
+    /// Marks nodes as fenced once they have been down for long enough. Returns whether there were
+    /// any.
     fn watch_silent_nodes(&mut self) -> bool {
         let down =
             |node: &&Arc<Node>| (node.is_down() || node.is_unreachable()) && !node.status.fenced;
@@ -242,10 +245,10 @@ impl World {
         any
     }
 
-    /// Time passes in which nobody leads. Containers go on; what they come to is heard of later.
+    /// Advances time without a leader. Containers keep running, and their status is reported later.
     pub(super) fn jump(&mut self, to: Timestamp) {
         let seconds = (to - self.now).0 / TICK.0;
-        // Longer than any container has a next step.
+        // No container has a step that takes longer than this.
         for _ in 0..seconds.clamp(0, 300) {
             self.agents.act(&self.state, self.now);
         }
@@ -257,7 +260,7 @@ impl World {
         self.propose(Op::RunJob { id, request })
     }
 
-    /// The leader makes a plan, but is gone before more than its first changes are in the log.
+    /// Lets the leader plan, and crashes it after only the first `count` changes are committed.
     pub(super) fn crash_halfway(&mut self, count: usize) {
         let mut plan = self.agenda.pass(&self.state, self.now);
         plan.changes.truncate(count);
@@ -270,7 +273,7 @@ impl World {
         self.crash_leader();
     }
 
-    /// Another manager becomes the leader. It has the state from a snapshot and nothing else.
+    /// Makes another manager the leader. It has only the state, restored from a snapshot.
     pub(super) fn crash_leader(&mut self) {
         let snapshot = self.state.to_snapshot().expect("a snapshot");
         self.state = State::from_snapshot(&snapshot).expect("the same state");
@@ -300,7 +303,7 @@ impl World {
         })
     }
 
-    /// The newest wanted task of a slot, as `web.2` or `web.n1`.
+    /// Returns the newest desired task of a slot, such as `web.2` or `web.n1`.
     pub(super) fn task_named(&self, name: &str) -> Option<TaskId> {
         let (service, slot) = name.rsplit_once('.')?;
         let service = self.state.find_service(service).ok()?;
@@ -311,7 +314,7 @@ impl World {
             .map(|task| task.id)
     }
 
-    /// The newest task of a slot that is not wanted any more and has not ended.
+    /// Returns the newest task of a slot that is no longer desired but has not ended.
     pub(super) fn task_given_up(&self, name: &str) -> Option<TaskId> {
         let (service, slot) = name.rsplit_once('.')?;
         let service = self.state.find_service(service).ok()?;
@@ -322,7 +325,8 @@ impl World {
             .map(|task| task.id)
     }
 
-    /// The slot's number, or for a global service the node's name; of a job with its run: `0#3`.
+    /// Returns the slot's number, or the node's name for a global service. A job's slot includes
+    /// its run: `0#3`.
     pub(super) fn slot_name(&self, task: &Task) -> String {
         let slot = match task.slot.node() {
             Some(node) => self.node_name(node),
@@ -341,13 +345,13 @@ impl World {
         )
     }
 
-    /// The changes of the leader's passes since it last rested.
+    /// Returns the changes of the leader's latest passes.
     pub(super) fn changes(&self) -> impl Iterator<Item = &Change> {
         self.last.iter().flat_map(|plan| &plan.changes)
     }
 }
 
-/// What is decided, but not what is said of tasks that wait.
+/// Returns the changes except for updates of waiting reasons.
 fn decisions(changes: &[Change]) -> Vec<&Change> {
     let reason = |change: &&Change| matches!(change, Change::SetWaiting { .. });
     changes.iter().filter(|change| !reason(change)).collect()

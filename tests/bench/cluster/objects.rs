@@ -1,4 +1,4 @@
-//! What the cluster is made of.
+//! The nodes, services and reports of the benchmark cluster.
 
 use std::net::Ipv4Addr;
 
@@ -63,7 +63,8 @@ pub(super) fn add_node(id: u128) -> AddNode {
     }
 }
 
-/// Reserves some CPU and memory, wants two thirds of the nodes, spreads over three zones.
+/// Returns a service that reserves some CPU and memory, is constrained to two thirds of the nodes,
+/// and spreads over three zones.
 pub(super) fn service(name: &str, replicas: u64) -> ServiceSpec {
     let mut spec = ServiceSpec {
         name: name.to_owned(),

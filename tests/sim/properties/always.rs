@@ -1,4 +1,4 @@
-//! What holds at every moment of a history.
+//! Invariants that hold at every moment of a history.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,8 @@ fn starts_first(service: &Service) -> bool {
     service.spec.update_policy().order == UpdateOrder::StartFirst
 }
 
-/// Never more slots than replicas, never more tasks in a slot than one, or, start-first, two.
+/// A service never has more slots than replicas, and a slot never has more than one task, or two
+/// with start-first.
 pub(super) fn no_more_than_wanted(world: &World) {
     for service in world.state.services() {
         let mut slots: BTreeMap<Slot, usize> = BTreeMap::new();
@@ -32,9 +33,9 @@ pub(super) fn no_more_than_wanted(world: &World) {
     }
 }
 
-/// Containers that really run in one slot of a stop-first service: one at most. Those of nodes that
-/// were silent, of slots given up and of tasks that had to leave their node at once do not count,
-/// unless the service is strict: then nothing excuses them.
+/// Checks that at most one container actually runs in each slot of a stop-first service. Tasks on
+/// nodes that were down, in removed slots, or that had to leave their node immediately are exempt,
+/// unless the service is strict.
 #[derive(Debug, Default)]
 pub(super) struct Twins {
     exempt: BTreeSet<TaskId>,
@@ -67,14 +68,14 @@ impl Twins {
     }
 }
 
-/// Nodes are never asked for more than they have.
+/// Nodes are never overcommitted.
 pub(super) fn no_overcommitment(world: &World) {
     for node in world.state.nodes() {
         let used = world.state.usage(node.id);
         let has = &node.description;
         assert!(used.nano_cpus <= has.nano_cpus, "node {}", node.id);
         assert!(used.memory_bytes <= has.memory_bytes, "node {}", node.id);
-        // Nodes had two at most.
+        // No node ever has more than two.
         assert!(used.taken.count("ssd") <= 2, "node {}", node.id);
         let mut devices = BTreeSet::new();
         for task in world
@@ -95,9 +96,9 @@ pub(super) fn no_overcommitment(world: &World) {
     }
 }
 
-/// Slots that rollouts have taken and whose new tasks have not come to run: never more than the
-/// policy allows. Followed from the planner's changes, not by its own reckoning. Only changes of
-/// the container count: one of the placement alone cannot be told from a move.
+/// Checks that the number of slots in flight never exceeds the policy's parallelism. It tracks them
+/// from the planner's changes, independently of the planner's own count. Only changes of the
+/// container spec count, because a change of placement alone cannot be distinguished from a move.
 #[derive(Debug, Default)]
 pub(super) struct Steps {
     taken: BTreeSet<TaskId>,
@@ -112,7 +113,7 @@ impl Steps {
             let Some(old) = state.task(*old) else {
                 continue;
             };
-            // A slot that was given up is in flight no more, whatever follows.
+            // An overdue slot is no longer in flight, whatever follows.
             let given_up = state
                 .service(old.service)
                 .and_then(|service| service.rollout.as_ref())
@@ -121,8 +122,8 @@ impl Steps {
                 self.taken.remove(&old.id);
             }
             let steps = is_step(state, old, new.spec_version) && old.node.is_some();
-            // What was in flight still is when its node is lost or another update comes; what has
-            // failed is not.
+            // A slot stays in flight when its node is lost or another update starts, but not after
+            // its task has failed.
             let in_flight = self.taken.contains(&old.id)
                 && old.came_by_a_step()
                 && old.running_since.is_none()
@@ -194,7 +195,8 @@ pub(super) fn no_longer_than_the_cap(world: &World) {
         };
         let extension = spec.extension().restart.unwrap_or_default();
         let longest = extension.max_delay.unwrap_or(Nanos::from_secs(300));
-        // A task that has moved keeps the time, so the wait is never longer than from its making.
+        // A moved task keeps the original start time, so measuring from its creation never
+        // overstates the wait.
         let waits = start - task.meta.created_at;
         assert!(
             waits <= longest,

@@ -1,4 +1,4 @@
-//! Histories that once found something.
+//! Regression tests from random histories that failed.
 
 use swarmr::spec::Nanos;
 
@@ -9,8 +9,8 @@ use crate::sim::history::{Event, equipped};
 use crate::sim::shapes::{JobShape, Shape};
 use crate::sim::world::World;
 
-/// A drained node's vacant slot of a global service was a slot of its update's steps, for as
-/// long as tasks of others were on the node.
+/// A global service's vacant slot on a drained node must not count in its update's steps while
+/// other services still have tasks on that node.
 #[test]
 fn a_vacant_slot_on_a_drained_node_is_none() {
     let first = Shape {
@@ -34,7 +34,7 @@ fn a_vacant_slot_on_a_drained_node_is_none() {
     any_history(9_021_170_723_579_250_079, 2, first, events.to_vec());
 }
 
-/// Where a slot's old and new task lost their node together, each was given a successor.
+/// If a slot's old and new task lose their node together, only one may get a successor.
 #[test]
 fn of_two_that_lose_their_node_one_goes_on() {
     let first = Shape {
@@ -46,7 +46,7 @@ fn of_two_that_lose_their_node_one_goes_on() {
     any_history(0, 3, first, events.to_vec());
 }
 
-/// The same where both had failed before anybody could look.
+/// The same applies if both have failed before the next reconciliation.
 #[test]
 fn of_two_that_have_failed_one_goes_on() {
     let first = Shape {
@@ -64,7 +64,7 @@ fn of_two_that_have_failed_one_goes_on() {
     any_history(0, 1, first, events.to_vec());
 }
 
-/// A task that the wanted spec does not ask for any more is bound to its own constraints again.
+/// A task that becomes outdated is subject to its own spec's constraints again.
 #[test]
 fn a_change_of_the_spec_can_misplace_tasks() {
     let job = JobShape {
@@ -86,7 +86,7 @@ fn a_change_of_the_spec_can_misplace_tasks() {
     any_history(0, 1, first, events.to_vec());
 }
 
-/// Lets these things happen to two nodes; all must come to rest.
+/// Applies the events to a cluster of two nodes, and checks that it converges.
 fn happen_on_two_nodes(events: &[Event]) {
     let mut world = World::new(0);
     world.agents.jitter(0);
@@ -99,8 +99,8 @@ fn happen_on_two_nodes(events: &[Event]) {
     comes_to_rest(&world);
 }
 
-/// Found by the histories: a service that waits for a neighbour is looked at as soon as there is
-/// one, and not only once the leader rests.
+/// A service that waits for an affinity is reconciled as soon as a matching task is placed, and not
+/// only when the leader is idle.
 #[test]
 fn a_neighbour_is_seen_at_once() {
     let first = Shape {
@@ -127,7 +127,7 @@ fn a_neighbour_is_seen_at_once() {
     ]);
 }
 
-/// Found by the histories: what a task waits for is another thing once its neighbour is told to go.
+/// A task's reason for waiting changes as soon as the task that it has an affinity to is stopped.
 #[test]
 fn a_neighbour_that_goes_is_missed_at_once() {
     let labelled = Shape {
@@ -152,8 +152,8 @@ fn a_neighbour_that_goes_is_missed_at_once() {
     ]);
 }
 
-/// Found by the histories: what an update waits for may come minutes late, since its own image was
-/// missing for long. The update ends then too.
+/// An update's dependency may be met minutes late because its image was missing for a long time.
+/// The update must still finish.
 #[test]
 fn an_update_that_waited_long_ends() {
     let job = Shape {

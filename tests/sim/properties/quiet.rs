@@ -1,4 +1,4 @@
-//! What holds while nothing but one thing happens to a cluster.
+//! Properties that hold while a single change happens to an otherwise undisturbed cluster.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -33,7 +33,7 @@ proptest! {
         crashes in prop::collection::vec(prop::bool::weighted(0.1), 240),
     ) {
         shape.serve(replicas);
-        // Slower than jitter makes it, so that only what hangs is late.
+        // Longer than any jitter, so that only tasks that hang miss the deadline.
         shape.deadline_s = 60;
         let mut world = World::new(seed);
         world.agents.jitter(seed);
@@ -84,7 +84,7 @@ proptest! {
         }
     }
 
-    /// A leader that is lost at any moment changes nothing of what becomes of an update.
+    /// Losing the leader at any moment does not change the outcome of an update.
     #[test]
     fn an_update_is_the_same_whoever_leads(
         seed in any::<u64>(),
@@ -217,7 +217,7 @@ proptest! {
             assert!(up + allowed >= replicas, "{up} of {replicas} up, {allowed} may be down");
         });
         let done = *moves.borrow();
-        // Each task moves once at most: what is uneven at the start is all there is to do.
+        // Each task moves at most once, because only the initial imbalance has to be corrected.
         prop_assert!(done <= replicas, "{done} moves of {replicas} tasks");
         if !shape.spread {
             even(&world, id);
@@ -264,7 +264,7 @@ proptest! {
     }
 }
 
-/// What an update has come to, without ids and words.
+/// Summarizes the state of an update, without IDs and messages.
 fn outcome(world: &World, service: ServiceId) -> String {
     let found = world.state.service(service).expect("the service");
     let rollout = found.rollout.as_ref().map(|rollout| {

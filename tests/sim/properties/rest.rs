@@ -1,4 +1,4 @@
-//! What holds once everything has been well for a while.
+//! Properties that hold once the cluster has been healthy for a while.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,8 @@ use swarmr::state::{Service, State};
 use super::live;
 use crate::sim::world::World;
 
-/// With a deadline, no rollout goes on for ever: it is done, or waits for somebody.
+/// With a progress deadline, no rollout runs forever: it finishes, or waits for a user or a
+/// dependency.
 pub(super) fn rollouts_end(world: &World) {
     for service in world.state.services() {
         let Some(rollout) = &service.rollout else {
@@ -30,15 +31,15 @@ pub(super) fn rollouts_end(world: &World) {
     }
 }
 
-/// Whether a rollout waits for another service, and says so.
+/// Returns whether a rollout reports that it is waiting for another service.
 fn follows(world: &World, service: &Service) -> bool {
     waits(&world.state, service.id, world.now)
         .iter()
         .any(|wait| matches!(wait, Wait::Dependency(_)))
 }
 
-/// With everything well again, each task runs or says why it does not, and no rollout goes on but
-/// one that waits for such a task.
+/// Once the cluster has healed, each task runs or reports why it does not, and a rollout stays
+/// active only if it has something to wait for.
 pub(super) fn comes_to_rest(world: &World) {
     for service in world.state.services() {
         crate::sim::jobs::rest(world, service);
@@ -85,7 +86,7 @@ pub(super) fn comes_to_rest(world: &World) {
     }
 }
 
-/// A replicated service has all its slots, but for those whose tasks ended for good.
+/// A replicated service has all of its slots, including those whose tasks have ended for good.
 fn complete(service: &Service, world: &World) {
     let Some(replicas) = service.spec.replicas() else {
         return;
@@ -99,7 +100,8 @@ fn complete(service: &Service, world: &World) {
     assert_eq!(slots.len() as u64, replicas, "slots are missing: {slots:?}");
 }
 
-/// What a task that no node takes waits for is what the nodes say when they are asked one by one.
+/// The reasons recorded for an unschedulable task match the results of filtering each node
+/// individually.
 pub(super) fn reasons_are_the_nodes_own(world: &World) {
     for service in world.state.services() {
         let explanation = explain(&world.state, service.id, world.now);
@@ -118,7 +120,7 @@ pub(super) fn reasons_are_the_nodes_own(world: &World) {
     }
 }
 
-/// The same commands make the same state, byte for byte.
+/// Replaying the same commands produces the same state, byte for byte.
 pub(super) fn replays(world: &World) {
     let mut state = State::default();
     for (place, command) in world.log.iter().enumerate() {
