@@ -99,7 +99,7 @@ fn restart_delay(desk: &Desk<'_>, task: &Task, until: Timestamp) -> Waiting {
         .rev()
         .find(|other| other.has_ended() && other.id != task.id)
         .map(|ended| &ended.status);
-    // A registry may ask for an hour, and so long a wait must show its cause.
+    // A registry may request a delay of an hour, and such a long wait must show its cause.
     let is_requested = last.is_some_and(|status| retry_after::find(&status.err).is_some());
     if task.restarts.streak < 2 && !is_requested {
         return Waiting::RestartDelay(until);

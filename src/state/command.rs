@@ -291,7 +291,7 @@ pub enum Op {
         node: NodeId,
         report: Box<TransferReport>,
     },
-    /// How long nodes had been silent when they were declared down.
+    /// How long nodes had been unresponsive when they were declared down.
     NoteSilences(Vec<(NodeId, Nanos)>),
 }
 

@@ -294,7 +294,7 @@ pub struct NodeStatus {
     /// Whether it has been down long enough to have stopped its strict tasks itself.
     #[serde(default)]
     pub fenced: bool,
-    /// When a node that is down was last heard from, if the leader recorded that.
+    /// When a node that is down last responded, if the leader recorded that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub silent_since: Option<Timestamp>,
 }

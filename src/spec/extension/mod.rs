@@ -110,8 +110,8 @@ pub struct Extension {
 pub enum Rebalance {
     /// Only on request.
     Off,
-    /// Whenever two nodes differ by two tasks, once the most recently added node has been available
-    /// for a minute.
+    /// Whenever two nodes differ by at least two tasks. A node receives tasks only after it has
+    /// been available for a minute.
     Auto,
 }
 
