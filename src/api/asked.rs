@@ -1,4 +1,4 @@
-//! A request as handlers get it: read whole, within limits.
+//! Buffered requests for handlers, with limits on body size and read time.
 
 use std::time::Duration;
 
@@ -13,24 +13,25 @@ use super::error::ApiError;
 use super::query::{ApiVersion, Query};
 use super::upload::Upload;
 
-/// To read a request's body.
+/// Deadline for reading a request's body.
 pub(super) const DEADLINE: Duration = Duration::from_secs(30);
-/// A config of the greatest size, in base 64, with room to spare.
+/// Maximum body size. Fits the largest config in base64, with a margin.
 pub(super) const MAX_BYTES: usize = 4 << 20;
-/// Requests that carry a backup. Whole clusters may come back, from far away.
+/// Routes that receive a backup, which can hold a whole cluster and arrive over a slow link.
 const BACKUPS: [&str; 2] = ["/swarmr/v1/backup/check", "/swarmr/v1/restore"];
 const BACKUP_DEADLINE: Duration = Duration::from_secs(300);
 const MAX_BACKUP_BYTES: usize = 1 << 30;
-/// What is read of a body that is too large, so that its sender hears why it is refused.
+/// Maximum excess of an oversized body that is read and discarded, so that the client receives the
+/// error.
 const MAX_DISCARDED_BYTES: usize = 256 << 20;
 
-/// One request on its way to a handler, read whole: a client that is still writing when the answer
-/// comes would take it for a broken connection.
+/// A request whose body has been read completely. A client that is still writing when the response
+/// arrives would treat that as a broken connection.
 #[derive(Debug, Clone)]
 pub(super) struct Asked {
     pub(super) version: ApiVersion,
     pub(super) method: Method,
-    /// Without the version, as the client encoded it, with its query.
+    /// Path and query as the client encoded them, without the version prefix.
     pub(super) target: String,
     pub(super) query: Query,
     pub(super) headers: HeaderMap,
@@ -52,7 +53,7 @@ impl Asked {
         Ok(Self::new(version, path, parts, body))
     }
 
-    /// One that is there whole.
+    /// Creates a request from a body that is already buffered.
     fn new(version: ApiVersion, path: &str, parts: Parts, body: Bytes) -> Self {
         let query = parts.uri.query();
         let target = match query {
@@ -70,7 +71,7 @@ impl Asked {
     }
 }
 
-/// Reads a body that has at most so many bytes.
+/// Reads a body of at most `most` bytes. Fails with 408 after the deadline and 413 if it is larger.
 pub(super) async fn read_within(
     deadline: Duration,
     body: Upload,
@@ -86,8 +87,7 @@ pub(super) async fn read_within(
     })
 }
 
-/// Reads a body of moderate size; one that is too large is read to its end, within reason, and
-/// refused.
+/// Reads a body into memory. An oversized body is drained, up to a limit, and then rejected.
 async fn read_body(mut body: Upload, most: usize) -> Result<Bytes, ApiError> {
     let mut kept = BytesMut::new();
     let mut length = 0;

@@ -1,4 +1,4 @@
-//! Who changed what, whether the record of it is whole, and what became of a single write.
+//! Endpoints that list the audit log, verify its integrity and look up the outcome of a write.
 
 use hyper::StatusCode;
 use tokio::task::spawn_blocking;
@@ -11,17 +11,17 @@ use super::{Answer, reply};
 use crate::spec::OperationId;
 use crate::state::{Record, audit};
 
-/// Where a client does not say how many it wants.
+/// Number of records returned by default.
 const USUAL_LIMIT: usize = 100;
 
-/// What became of the write of that key or id.
+/// Returns the outcome of the write with this idempotency key or operation ID.
 pub(super) async fn operation(api: &Api, key: &str) -> Answer {
     let state = api.read().await?;
     let id = OperationId::of_key(key);
     reply::ok(&outcome(state.trail(), id, api.control.now()))
 }
 
-/// The newest records that fit, oldest first.
+/// Lists the newest matching records, oldest first.
 pub(super) async fn list(api: &Api, asked: &Asked) -> Answer {
     let (query, now) = (&asked.query, api.control.now());
     let time = |name: &str| match query.get(name).unwrap_or_default() {
@@ -52,7 +52,7 @@ pub(super) async fn list(api: &Api, asked: &Asked) -> Answer {
     let forgotten = state.trail().forgotten();
     let older = forgotten.is_some_and(|at| since.is_none_or(|since| since <= at));
     if found.len() < limit && older {
-        // They are on the disk only, and reading those of years takes a while.
+        // Older records are only on disk, and reading several years of them is slow.
         let written = written(api).await?;
         let reading = spawn_blocking(move || audit::records(&written, state.trail()));
         let mut all = reading.await.map_err(|error| failed(&error.to_string()))?;

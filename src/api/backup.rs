@@ -1,5 +1,4 @@
-//! The cluster written down, and begun anew from that. Bodies are whole files, the key stands in a
-//! header.
+//! Cluster backup and restore. Bodies are whole backup files, and the key is sent in a header.
 
 use std::time::Duration;
 
@@ -15,11 +14,11 @@ use super::{Answer, reply};
 use crate::backup::{Backup, BackupError, BackupKey, InvalidKey};
 use crate::state::{Op, State};
 
-/// Whoever needs a backup does not wait long for anything else.
+/// Deadline for recording a backup in the state. It is short, so that it does not delay the backup.
 const NOTE_DEADLINE: Duration = Duration::from_secs(1);
 
-/// Answers the sealed file. Without a quorum it holds what this manager knows: that is when it may be
-/// needed most.
+/// Responds with the encrypted backup. Without a quorum, `stale` backs up this manager's local
+/// state, because that is when a backup may be needed most.
 pub(super) async fn create(api: &Api, asked: &Asked) -> Answer {
     let key = key(asked)?;
     let state = match api.read().await {
@@ -42,7 +41,7 @@ pub(super) async fn create(api: &Api, asked: &Asked) -> Answer {
     Ok(response)
 }
 
-/// Lets the managers know that there is a backup, so that nobody is reminded of it. Without a quorum they do not.
+/// Records the backup in the state, which suppresses the reminder. This fails without a quorum.
 async fn note(api: &Api) {
     let noted = api.control.propose(Op::NoteBackup, None);
     if !matches!(timeout(NOTE_DEADLINE, noted).await, Ok(Ok(_))) {
@@ -50,7 +49,7 @@ async fn note(api: &Api) {
     }
 }
 
-/// Says what is in a file, when all of it can be restored.
+/// Verifies that a backup can be restored completely, and reports its contents.
 pub(super) fn check(asked: &Asked) -> Answer {
     let (backup, state) = read(asked)?;
     reply::ok(&backup.contents(&state))

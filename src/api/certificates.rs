@@ -1,4 +1,4 @@
-//! What `status` says of certificates: those that cannot be renewed, and how far a new root is.
+//! Certificate findings of `status`: failed renewals and the progress of a root rotation.
 
 use super::alerts::{CERTIFICATE, NODE_CUT_OFF, ROOT_HELD_UP};
 use super::control::{StatusProblem, StatusReport};
@@ -6,7 +6,7 @@ use super::status::name;
 use crate::spec::Timestamp;
 use crate::state::{Level, State};
 
-/// Nodes that are named one by one.
+/// Maximum number of nodes that are listed individually.
 const MOST_NAMED: usize = 20;
 
 pub(super) fn describe(state: &State, now: Timestamp, report: &mut StatusReport) {
@@ -38,7 +38,7 @@ pub(super) fn describe(state: &State, now: Timestamp, report: &mut StatusReport)
     }
 }
 
-/// What a worker can say of itself.
+/// Returns the renewal problem that a worker reports about itself.
 pub(super) fn of_this_node(why: &str) -> StatusProblem {
     StatusProblem {
         what: format!("this node cannot renew its certificate: {why}"),
@@ -46,7 +46,7 @@ pub(super) fn of_this_node(why: &str) -> StatusProblem {
     }
 }
 
-/// Why a node keeps a certificate that it should have replaced.
+/// Describes why a node has not renewed a certificate that is due.
 fn trouble(node: &str, expires_at: Timestamp, now: Timestamp, why: &str) -> StatusProblem {
     let end = if expires_at <= now {
         format!("expired at {}", expires_at.whole_seconds())
@@ -86,7 +86,7 @@ fn describe_rotation(state: &State, report: &mut StatusReport) {
             format!("start {name}; if it is gone for good: swarmr node rm {name}; {stay}"),
         );
     }
-    // They never say which certificate they have.
+    // Nodes of older releases never report which certificate they have.
     let older = waiting
         .iter()
         .filter(|node| !node.is_down() && node.description.level() < Level::SECOND);

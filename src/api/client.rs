@@ -1,6 +1,6 @@
-//! A small HTTP/1.1 client over a unix socket, or over TLS to a manager elsewhere: what the CLI talks to
-//! the daemon with, and to the local engine where it has to, and what the page asks with. One connection per
-//! request, every request with a deadline.
+//! A small HTTP/1.1 client, over a Unix socket or over TLS to a remote manager. The CLI uses it for
+//! the daemon and, where necessary, the local engine. The web UI uses it too. Each request has its
+//! own connection and a deadline.
 
 mod connection;
 mod error;
@@ -34,33 +34,33 @@ pub use self::streamed::Streamed;
 pub use self::target::{filters, target};
 use super::wire::backup::{BACKUP_KEY_HEADER, BackupKey};
 
-/// The header that carries the id of a request from the CLI to the container.
+/// Header that carries a request's ID from the CLI to the container.
 pub const REQUEST_ID_HEADER: &str = "x-swarmr-request";
-/// The header that carries a login at a registry.
+/// Header that carries registry credentials.
 const REGISTRY_AUTH_HEADER: &str = "x-registry-auth";
-/// How long an answer may take unless told otherwise.
+/// Default deadline for a response.
 const DEADLINE: Duration = Duration::from_secs(30);
 
-/// A request that has become a connection: bytes go both ways, each side may end its half first.
+/// An upgraded, bidirectional connection. Either side may half-close it first.
 pub type Upgraded = TokioIo<hyper::upgrade::Upgraded>;
 
 /// Sends requests to one daemon.
 #[derive(Debug, Clone)]
 pub struct Client {
-    /// For people: of a manager elsewhere it is `tcp://HOST:PORT`.
+    /// Address for messages. For a remote manager it is `tcp://HOST:PORT`.
     socket: PathBuf,
     way: Way,
     request_id: String,
     deadline: Duration,
-    /// A login at an image's registry, or a backup's key, and the header that it goes in.
+    /// Header name and value for registry credentials or a backup key.
     secret: Option<(&'static str, HeaderValue)>,
-    /// Where what one manager knows by itself will do.
+    /// Set if stale reads from one manager's local state are acceptable.
     stale: Option<Stale>,
 }
 
 impl Client {
-    /// A client of `socket`. `request_id` goes with every request, so that a line in the daemon's
-    /// log can be found from the command that caused it.
+    /// Creates a client of `socket`. `request_id` is sent with every request, so that the daemon's
+    /// log lines can be matched to the command that caused them.
     pub fn new(socket: &Path, request_id: &str) -> Self {
         Self {
             socket: socket.to_owned(),
@@ -72,7 +72,7 @@ impl Client {
         }
     }
 
-    /// The same client with another deadline.
+    /// Returns a copy of the client with another deadline.
     #[must_use]
     pub fn with_deadline(&self, deadline: Duration) -> Self {
         Self {
@@ -81,13 +81,14 @@ impl Client {
         }
     }
 
-    /// The same client, whose requests carry a login at a registry: base 64 of Docker's `AuthConfig`.
+    /// Returns a copy of the client that sends registry credentials: Docker's `AuthConfig` in
+    /// base64.
     #[must_use]
     pub fn with_login(&self, login: &str) -> Self {
         self.with_secret(REGISTRY_AUTH_HEADER, login)
     }
 
-    /// The same client, whose requests carry the key of a backup.
+    /// Returns a copy of the client that sends a backup key.
     #[must_use]
     pub fn with_backup_key(&self, key: &BackupKey) -> Self {
         self.with_secret(BACKUP_KEY_HEADER, &key.reveal())
@@ -95,7 +96,7 @@ impl Client {
 
     fn with_secret(&self, header: &'static str, secret: &str) -> Self {
         let mut secret = HeaderValue::from_str(secret).ok();
-        // It is in no log that way.
+        // Keeps the value out of logs.
         secret.iter_mut().for_each(|it| it.set_sensitive(true));
         Self {
             secret: secret.map(|secret| (header, secret)),
@@ -107,7 +108,7 @@ impl Client {
         &self.socket
     }
 
-    /// Whether it calls a manager elsewhere, and not the daemon of this machine.
+    /// Returns whether the client calls a remote manager rather than the local daemon.
     pub const fn is_remote(&self) -> bool {
         matches!(self.way, Way::Manager(_))
     }
@@ -116,7 +117,7 @@ impl Client {
         &self.request_id
     }
 
-    /// Whether somebody answers.
+    /// Checks that the server responds.
     pub async fn ping(&self) -> Result<(), ClientError> {
         self.exchange(Method::GET, "/_ping", None).await.map(drop)
     }
@@ -139,7 +140,7 @@ impl Client {
         decode(target, &body)
     }
 
-    /// For requests whose answer says nothing.
+    /// Sends a `POST` and returns the raw body, for requests whose response has no content.
     pub async fn post_bytes<B: Serialize + Sync>(
         &self,
         target: &str,
@@ -152,7 +153,7 @@ impl Client {
         self.exchange(Method::POST, target, Some(body)).await
     }
 
-    /// Sends a file, and reads what is said of it.
+    /// Uploads a file and decodes the response.
     pub async fn post_file<T: DeserializeOwned>(
         &self,
         target: &str,
@@ -177,7 +178,7 @@ impl Client {
         self.exchange(Method::DELETE, target, None).await.map(drop)
     }
 
-    /// Removes something and reads what became of it.
+    /// Sends a `DELETE` and decodes the response.
     pub async fn delete_with_answer<T: DeserializeOwned>(
         &self,
         target: &str,
@@ -186,15 +187,15 @@ impl Client {
         decode(target, &body)
     }
 
-    /// Starts reading an answer that goes on. The deadline covers its beginning only.
+    /// Starts a streaming `GET`. The deadline covers only the response's headers.
     pub async fn stream(&self, target: &str) -> Result<Streamed, ClientError> {
         let sent = self.send(Method::GET, target, None);
         self.streamed(self.within_deadline(false, sent).await?)
             .await
     }
 
-    /// Sends a tar file as it comes and starts reading the answer. There is no deadline until that
-    /// begins: it takes as long as the other side takes to read all.
+    /// Streams a tar archive and starts reading the response. No deadline applies before the
+    /// response begins, because the server first reads the whole archive.
     pub async fn send_tar(
         &self,
         method: Method,
@@ -209,7 +210,7 @@ impl Client {
         self.streamed(response).await
     }
 
-    /// What an answer says before its body.
+    /// Sends a `HEAD` and returns the response's headers.
     pub async fn head(&self, target: &str) -> Result<HeaderMap, ClientError> {
         let sent = self.send(Method::HEAD, target, None);
         let response = self.within_deadline(false, sent).await?;
@@ -219,7 +220,7 @@ impl Client {
         }
     }
 
-    /// A `POST` that becomes a connection. The deadline covers its beginning only.
+    /// Sends a `POST` that upgrades the connection. The deadline covers only the upgrade.
     pub async fn upgrade<B: Serialize + Sync>(
         &self,
         target: &str,

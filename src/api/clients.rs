@@ -1,4 +1,4 @@
-//! Who may come from elsewhere: certificates given out and taken back.
+//! Remote clients: issues and revokes their certificates.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -17,7 +17,7 @@ use crate::spec::{ClientId, Nanos, Timestamp};
 use crate::state::{Cluster, Op};
 
 pub(super) const FILTERS: [&str; 2] = ["name", "role"];
-/// As long as the cluster's own root.
+/// Maximum lifetime of a client certificate, the same as that of the cluster's root.
 const LONGEST_LIFETIME: Nanos = Nanos::from_secs(20 * 365 * 24 * 3600);
 
 pub(super) async fn list(api: &Api, asked: &Asked) -> Answer {
@@ -93,7 +93,8 @@ pub(super) async fn remove(api: &Api, name: &str) -> Answer {
     reply::empty(StatusCode::NO_CONTENT)
 }
 
-/// Where a client best calls: by a name that was given for that, or else at this manager.
+/// Returns the address that a client should dial: the first configured name, or else this manager's
+/// address.
 pub(super) fn address(api: &Api, cluster: &Cluster) -> Option<String> {
     let remote = cluster.spec.remote_api()?;
     let own = match api.control.standing() {

@@ -1,4 +1,4 @@
-//! What nodes find wrong with their machines, for the status report and for whoever looks at one of them.
+//! Host problems that nodes report, for the status report and for inspecting a node.
 
 use super::alerts::{
     CLOCK_OFF, DISK_FILLING, DISK_FULL, KEY_EXPOSED, Kind, NETWORK_CONFLICT, NETWORK_FAULT,
@@ -39,14 +39,15 @@ pub(super) fn describe(state: &State, consensus: &Consensus, report: &mut Status
     }
 }
 
-/// One thing that is wrong with a machine, and what to do.
+/// One problem of a host, and its remedy.
 struct Remark {
     kind: &'static Kind,
     what: String,
     next: &'static str,
 }
 
-/// All of it, each in a sentence. Nothing of a node that is down: that is old.
+/// Returns one sentence for each of a node's problems. Returns none for a node that is down,
+/// because its report is out of date.
 pub(in crate::api) fn remarks(node: &Node) -> Vec<String> {
     if node.is_down() {
         return Vec::new();
@@ -75,7 +76,8 @@ fn others(node: &Node) -> Vec<Remark> {
     shortage.into_iter().chain(keys).collect()
 }
 
-/// At most one of each kind, because an alert is identified by its kind and its node.
+/// Returns at most one remark of each kind, because an alert is identified by its kind and its
+/// node.
 fn network_remarks(node: &Node) -> Vec<Remark> {
     let blocked: Vec<_> = node
         .blocked_networks
@@ -97,7 +99,7 @@ fn network_remarks(node: &Node) -> Vec<Remark> {
     all.filter(|remark| !remark.what.is_empty()).collect()
 }
 
-/// Replaces node ids by host names, which agents do not know.
+/// Replaces node IDs with host names, which agents do not know.
 pub(super) fn with_host_names(text: &str, state: &State) -> String {
     let words = text.split_inclusive(|c: char| !c.is_ascii_alphanumeric());
     let words = words.map(|word| {
@@ -113,7 +115,7 @@ pub(super) fn with_host_names(text: &str, state: &State) -> String {
 
 fn off(ahead: Nanos) -> Remark {
     const TENTH: i64 = 100_000_000;
-    // Nobody reads more digits.
+    // Truncate to tenths of a second for readability.
     let length = Nanos(ahead.0.saturating_abs() / TENTH * TENTH);
     let way = if ahead < Nanos::ZERO {
         "behind"
@@ -127,7 +129,8 @@ fn off(ahead: Nanos) -> Remark {
     }
 }
 
-/// Nodes compare themselves with the leader: where most differ, it is the one.
+/// Returns whether the leader's clock is the wrong one. Nodes compare their clocks with the
+/// leader's, so that is assumed if most of them differ.
 fn is_leader_off(state: &State) -> bool {
     let differ = state.nodes().filter(|node| {
         let clock = node.description.condition.clock_ahead;
@@ -146,7 +149,7 @@ mod tests {
     use crate::state::tests::{add_node, begun_by};
     use crate::state::{Command, Op};
 
-    /// A cluster led by node 1, whose nodes are so many seconds ahead of it.
+    /// Builds the report of a cluster led by node 1, with each node's clock offset in seconds.
     fn report(ahead: [Option<i64>; 4]) -> StatusReport {
         let mut state = State::default();
         let mut apply = |op| {

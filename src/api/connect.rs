@@ -1,5 +1,5 @@
-//! A request that becomes a connection to a port of a container on this node, made from within the
-//! container's own network.
+//! Port forwarding: upgrades a request to a connection to a port of a local container. The
+//! connection is opened from inside the container's network namespace.
 
 use std::time::Duration;
 
@@ -20,17 +20,18 @@ use super::error::ApiError;
 use super::query::{Query, encode};
 use super::upload::Upload;
 
-/// Such connections at once on this node. More would leave a manager's other requests no streams.
+/// Limits concurrent forwarded connections on this node. More would leave no streams for a
+/// manager's other requests.
 static PLACES: Semaphore = Semaphore::const_new(128);
-/// For the engine to say what it knows of a container.
+/// Deadline for inspecting the container.
 const LOOK_DEADLINE: Duration = Duration::from_secs(10);
-/// For the container to accept a connection.
+/// Deadline for the container to accept the connection.
 const CONNECT_DEADLINE: Duration = Duration::from_secs(5);
-/// Once the client has ended its half, it may have gone altogether. So nothing may come for so long.
+/// Idle timeout after the client has half-closed, because it may have disconnected entirely.
 const SILENCE: Duration = Duration::from_secs(60);
 const PIECE_BYTES: usize = 64 << 10;
 
-/// Connects to the port that the query names, and answers with the connection.
+/// Connects to the port in the query and upgrades the request to that connection.
 pub(super) async fn connect(
     engine: &Engine,
     container: &str,
@@ -81,7 +82,7 @@ pub(super) async fn connect(
     Ok(response)
 }
 
-/// The network of a container that runs.
+/// Opens the network namespace of a running container.
 async fn network_of(engine: &Engine, container: &str) -> Result<Inside, ApiError> {
     let stopped = || {
         ApiError::new(
@@ -91,7 +92,7 @@ async fn network_of(engine: &Engine, container: &str) -> Result<Inside, ApiError
     };
     let pid = process_of(engine, container).await?.ok_or_else(stopped)?;
     let network = Inside::of_process(pid).map_err(|_| stopped())?;
-    // If it has ended since, its process's id may be another's by now.
+    // If the container has exited in the meantime, its PID may have been reused.
     match process_of(engine, container).await? == Some(pid) {
         true => Ok(network),
         false => Err(stopped()),
@@ -108,7 +109,7 @@ async fn process_of(engine: &Engine, container: &str) -> Result<Option<i64>, Api
     Ok(found["State"]["Pid"].as_i64().filter(|pid| *pid > 0))
 }
 
-/// Copies both ways until both sides have ended.
+/// Copies in both directions until both sides have closed.
 async fn carry(client: impl AsyncRead + AsyncWrite, container: TcpStream) -> std::io::Result<()> {
     let (mut from_client, mut to_client) = split(client);
     let (mut from_container, mut to_container) = container.into_split();

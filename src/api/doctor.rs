@@ -1,4 +1,4 @@
-//! `/swarmr/v1/network/doctor`: every node compares its networks with what is wanted of it.
+//! `/swarmr/v1/network/doctor`: every node compares its networks with the desired state.
 
 use futures::StreamExt;
 
@@ -12,10 +12,10 @@ use crate::spec::{NodeId, Role};
 use crate::state::Node;
 use crate::state::node::NodeState;
 
-/// Nodes that are asked at once.
+/// Number of nodes that are queried concurrently.
 const AT_ONCE: usize = 32;
 
-/// Who is to be asked.
+/// A node to examine.
 struct Patient {
     node: NodeId,
     hostname: String,
@@ -23,7 +23,7 @@ struct Patient {
     is_down: bool,
 }
 
-/// A manager asks every node, a worker itself.
+/// Examines every node when called on a manager, and only the local node on a worker.
 pub(super) async fn examine(api: &Api, asked: &Asked) -> Answer {
     let mend = asked.query.strict_flag("mend")?;
     let patients = match api.control.standing() {

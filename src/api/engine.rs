@@ -1,5 +1,6 @@
-//! A client of a Docker engine, streams and upgrades included. The local one is where every request
-//! goes that is not swarmr's own; those of other nodes are asked about the containers of tasks.
+//! A Docker engine client that supports streams and upgrades. The local engine receives every
+//! request that swarmr does not handle itself. The engines of other nodes receive requests about
+//! the containers of tasks.
 
 mod address;
 mod hop;
@@ -39,22 +40,22 @@ use super::upload::Upload;
 use super::{Body, reply};
 use crate::state::Node;
 
-/// Most bytes of an answer that is read whole; `/info` of a large engine is below a megabyte.
+/// Maximum size of a buffered response. `/info` of a large engine is below one megabyte.
 const MAX_ANSWER_BYTES: usize = 64 << 20;
 
-/// What an engine speaks.
+/// The range of API versions that an engine supports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct EngineVersions {
     newest: ApiVersion,
     oldest: ApiVersion,
 }
 
-/// Why the engine gave no answer.
+/// The reason why the engine did not respond.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum EngineError {
     #[error("there is no Docker engine behind this daemon: it runs with --engine fake")]
     Fake,
-    /// `engine` tells where it is: `at unix:///run/docker.sock`, `of node web1`.
+    /// `engine` is the engine's location: `at unix:///run/docker.sock`, `of node web1`.
     #[error("cannot reach the Docker engine {engine}: {reason}")]
     Unreachable { engine: String, reason: String },
     #[error("the Docker engine {engine} did not answer within {} s", limit.as_secs())]
@@ -69,17 +70,17 @@ impl From<EngineError> for ApiError {
     }
 }
 
-/// A client's request on its way to an engine.
+/// A client's request that is being forwarded to an engine.
 struct Outgoing {
     method: Method,
-    /// As the client used it.
+    /// The client's API version.
     version: ApiVersion,
-    /// Without the version.
+    /// The path without the version prefix.
     path: String,
     query: Option<String>,
     headers: HeaderMap,
     body: Body,
-    /// The client's connection, if it asks for an upgrade.
+    /// The client's connection, if it requested an upgrade.
     upgrade: Option<OnUpgrade>,
 }
 
@@ -87,7 +88,7 @@ struct Outgoing {
 #[derive(Debug)]
 pub(super) struct Engine {
     way: Way,
-    /// Asked once, forgotten when a request fails: the engine may have been upgraded.
+    /// Cached until a request fails, because the engine may then have been upgraded.
     versions: ArcSwapOption<EngineVersions>,
     tasks: TaskTracker,
     shutdown: CancellationToken,
@@ -102,7 +103,7 @@ impl Engine {
         Self::with_way(Way::Here(address), tasks, shutdown)
     }
 
-    /// The engine of another node.
+    /// Returns a client of another node's engine.
     pub(super) fn of_node(&self, node: &Node, control: Arc<dyn Control>) -> Self {
         let way = Way::There {
             node: node.id,
@@ -122,12 +123,12 @@ impl Engine {
         }
     }
 
-    /// Whether containers are only pretended.
+    /// Returns whether this is the fake engine, which only simulates containers.
     pub(super) fn is_fake(&self) -> bool {
         matches!(self.way, Way::Here(EngineAddress::Fake))
     }
 
-    /// Starts work that ends with the server at the latest.
+    /// Spawns a task that is cancelled when the server shuts down.
     pub(super) fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
         let shutdown = self.shutdown.clone();
         self.tasks.spawn(async move {
@@ -138,13 +139,13 @@ impl Engine {
         });
     }
 
-    /// Cancelled when the server stops: streams end then.
+    /// Returns the token that is cancelled when the server shuts down, which closes streams.
     pub(super) fn shutdown(&self) -> CancellationToken {
         self.shutdown.clone()
     }
 
-    /// Hands a request over and its answer back. `path` is without a version. There is no deadline
-    /// here: `wait`, `logs -f` and pulls last as long as their client stays.
+    /// Forwards a request and returns the engine's response. `path` has no version prefix. There is
+    /// no deadline, because `wait`, `logs -f` and pulls last as long as the client stays connected.
     pub(super) async fn forward(
         &self,
         mut request: Request<Upload>,
@@ -175,7 +176,7 @@ impl Engine {
         self.relay(difference, request, json).await
     }
 
-    /// Hands over a request that was read already.
+    /// Forwards a request that is already buffered.
     pub(super) async fn pass(&self, asked: &Asked) -> Result<Response<Body>, EngineError> {
         let (path, query) = match asked.target.split_once('?') {
             Some((path, query)) => (path, Some(query.to_owned())),
@@ -195,7 +196,8 @@ impl Engine {
             .await
     }
 
-    /// `None` if the request means the same to the client and the engine.
+    /// Returns what must be translated, or `None` if the request means the same to the client and
+    /// the engine.
     async fn difference(
         &self,
         version: ApiVersion,
@@ -207,7 +209,8 @@ impl Engine {
         Ok(endpoint.map(|endpoint| (Gap::new(version, spoken), endpoint)))
     }
 
-    /// A request that cannot be translated gets a response, as if the engine had refused it.
+    /// Sends a request, translated if necessary. One that cannot be translated gets an error
+    /// response, as if the engine had rejected it.
     async fn relay(
         &self,
         difference: Option<(Gap, Endpoint)>,
@@ -233,7 +236,7 @@ impl Engine {
         let outgoing = self.request(request.method, &uri, headers, request.body)?;
         let mut response = self.send(outgoing).await?;
         if response.status() == StatusCode::BAD_REQUEST {
-            // Perhaps it speaks other versions than it did.
+            // The engine's supported versions may have changed.
             self.versions.store(None);
         }
         let switched = response.status() == StatusCode::SWITCHING_PROTOCOLS;
@@ -249,8 +252,8 @@ impl Engine {
         Ok(answer)
     }
 
-    /// A `GET` whose answer is read as a stream; `path` may have a query. It must begin within
-    /// `limit` and may last for ever.
+    /// Sends a streaming `GET`; `path` may have a query. The response must begin within `limit` and
+    /// may then last indefinitely.
     pub(super) async fn stream(
         &self,
         path: &str,
@@ -268,7 +271,7 @@ impl Engine {
             .unwrap_or_else(|_| Err(self.slow(limit)))
     }
 
-    /// A request without a body whose whole answer is read, within `limit`.
+    /// Sends a request without a body and reads the whole response within `limit`.
     pub(super) async fn ask(
         &self,
         method: Method,
@@ -280,7 +283,7 @@ impl Engine {
             .await
     }
 
-    /// The same, answered as clients of that version know it.
+    /// Like `ask`, but requests the response format of the given API version.
     pub(super) async fn ask_in(
         &self,
         version: ApiVersion,
@@ -301,7 +304,7 @@ impl Engine {
             .unwrap_or_else(|_| Err(self.slow(limit)))
     }
 
-    /// The newest API version that the local engine speaks.
+    /// Returns the newest API version that the local engine supports.
     pub(super) async fn newest_version(&self) -> Result<ApiVersion, EngineError> {
         Ok(self.versions().await?.newest)
     }
@@ -339,7 +342,7 @@ impl Engine {
         serde_json::from_slice(bytes).map_err(|error| self.broken(error))
     }
 
-    /// The path in the lower of the version that was asked and the one that the engine speaks.
+    /// Prefixes the path with the supported API version that is closest to the requested one.
     async fn versioned(
         &self,
         asked: ApiVersion,
@@ -351,7 +354,7 @@ impl Engine {
         Ok(format!("/v{version}{path}{query}"))
     }
 
-    /// The engine's version that is closest to the client's.
+    /// Returns the engine's version that is closest to the client's.
     async fn spoken(&self, asked: ApiVersion) -> Result<ApiVersion, EngineError> {
         // Another node translates for its own engine.
         if matches!(self.way, Way::There { .. }) {
@@ -409,7 +412,7 @@ impl Engine {
                 .await
                 .map_err(|error| self.unreachable(error))?;
         let shutdown = self.shutdown.clone();
-        // Ends with the answer's body, whose receiver the caller holds.
+        // The task exits with the response body, whose receiver the caller holds.
         self.tasks.spawn(async move {
             tokio::select! {
                 ended = connection.with_upgrades() => {

@@ -1,4 +1,4 @@
-//! The one place where a refusal becomes a status and a body.
+//! Maps all errors to HTTP statuses and bodies.
 
 use http_body_util::{BodyExt, Full};
 use hyper::{Method, Response, StatusCode};
@@ -10,7 +10,7 @@ use crate::spec::validate::Problem;
 use crate::state::rejected::Kind;
 use crate::state::{FindError, Rejected};
 
-/// An answer with a status of 400 and up.
+/// A response with a status of 400 or above.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ApiError {
     pub(super) status: StatusCode,
@@ -38,12 +38,12 @@ impl ApiError {
         Self::new(StatusCode::BAD_REQUEST, message)
     }
 
-    /// Docker's answer to a path it does not know.
+    /// Returns Docker's response to an unknown path.
     pub(super) fn page_not_found() -> Self {
         Self::new(StatusCode::NOT_FOUND, "page not found")
     }
 
-    /// The same, with what the path is there for.
+    /// Like `page_not_found`, but lists the methods that the path supports.
     pub(super) fn no_such_request(method: &Method, others: &[Method]) -> Self {
         let mut error = Self::page_not_found();
         if !others.is_empty() {
@@ -55,7 +55,7 @@ impl ApiError {
         error
     }
 
-    /// Docker knows it, swarmr does not do it yet.
+    /// Returns the error for a Docker feature that swarmr does not implement yet.
     pub(super) fn not_built(what: &str) -> Self {
         Self::coded(
             StatusCode::NOT_IMPLEMENTED,
@@ -72,7 +72,7 @@ impl ApiError {
         )
     }
 
-    /// Every problem of a spec at once.
+    /// Returns one error that lists all validation problems of a spec.
     pub(super) fn invalid(what: &str, problems: Vec<Problem>) -> Self {
         let lines: Vec<String> = problems.iter().map(ToString::to_string).collect();
         let mut error = Self::bad_request(match lines.as_slice() {

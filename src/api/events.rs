@@ -1,5 +1,5 @@
-//! `/events`: what happens to the cluster's objects and to the containers of its tasks, on whichever node they
-//! are, beside what this node's engine tells of itself.
+//! `/events`: merges the events of cluster objects, of task containers on all nodes, and of the
+//! local engine.
 
 mod changes;
 mod engines;
@@ -27,10 +27,10 @@ use super::server::{Api, Asked};
 use super::wire::Event;
 use super::{Answer, Body};
 
-/// For all engines to begin with what they know of the past.
+/// Deadline for all engines to start sending their past events.
 const BEGIN_DEADLINE: Duration = Duration::from_secs(5);
 
-/// Answers with a line of JSON for each event, past and to come, in the order of their times.
+/// Streams past and future events in time order, as one line of JSON each.
 pub(super) async fn stream(api: &Api, asked: &Asked) -> Answer {
     let now = api.control.now();
     let bound = |name: &str| {
@@ -55,9 +55,9 @@ pub(super) async fn stream(api: &Api, asked: &Asked) -> Answer {
     Ok(response)
 }
 
-/// Events of the cluster itself.
+/// Returns the stream of cluster events.
 fn ours(api: &Api, pick: Pick, extent: Extent) -> impl Stream<Item = Told> + Send + use<> {
-    // Without a bound in the past a client wants news only.
+    // Without `since` or `until`, the client gets only new events.
     let with_past = extent.since.is_some() || extent.until.is_some();
     let mut reader = Reader::new(api.events.clone(), with_past);
     let rest = extent

@@ -1,4 +1,4 @@
-//! One `GET` over a connection that is there already.
+//! A single `GET` over an existing connection.
 
 use std::pin::pin;
 
@@ -11,8 +11,9 @@ use hyper_util::rt::TokioIo;
 use super::control::Pipe;
 use super::wire::ErrorBody;
 
-/// What stands there, if it is no longer than that; else why it cannot be had. There is no deadline: whoever asks
-/// knows how long the answer is of use.
+/// Fetches `target` and returns its body. Fails on an error status or a body larger than
+/// `bytes_max`. There is no deadline, because only the caller knows how long the response is
+/// useful.
 pub async fn fetch(from: Pipe, target: &str, bytes_max: usize) -> Result<Bytes, String> {
     let broken = |error: hyper::Error| error.to_string();
     let (mut sender, connection) = http1::handshake::<_, Empty<Bytes>>(TokioIo::new(from))
@@ -33,7 +34,7 @@ pub async fn fetch(from: Pipe, target: &str, bytes_max: usize) -> Result<Bytes, 
     let connection = pin!(connection);
     let (status, body) = tokio::select! {
         answered = exchange.as_mut() => answered,
-        // All that comes is there, though perhaps not read yet.
+        // The connection has delivered everything, but the body may not have been read yet.
         _ = connection => exchange.await,
     }?;
     if status.is_success() {

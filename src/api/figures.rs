@@ -1,4 +1,4 @@
-//! What a node counts, as its daemon gathers it for `/metrics`.
+//! A node's metrics, as its daemon collects them for `/metrics`.
 
 use std::collections::BTreeMap;
 
@@ -7,36 +7,36 @@ use swarmr_net::datapath;
 use crate::message::load::{NodeLoad, Usage};
 use crate::metrics::Distribution;
 
-/// What is `None` is not there, or did not answer in time.
+/// A node's metrics. A field is `None` if its component is absent or did not respond in time.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Figures {
     pub manager: Option<ManagerFigures>,
     pub network: Option<datapath::Figures>,
     pub gossip: Option<GossipFigures>,
     pub load: Option<NodeLoad>,
-    /// Those of `load`, with their names.
+    /// The tasks in `load`, with their names.
     pub tasks: Vec<TaskFigures>,
 }
 
-/// Of a manager, since it started.
+/// A manager's metrics since it started.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ManagerFigures {
-    /// Indexes in the log.
+    /// Raft log indexes: of the last committed entry here, and of the last snapshot below.
     pub committed: u64,
     pub snapshot: u64,
-    /// From a proposal to its reply.
+    /// Latency from a proposal to its reply.
     pub proposals: Distribution,
     pub proposals_failed: u64,
     pub flushes: Distribution,
     pub log_bytes: u64,
-    /// Times of the leader's loop, by stage.
+    /// Durations of the leader's loop, by stage.
     pub stages: BTreeMap<&'static str, Distribution>,
-    /// Changes that the planner decided on, by whether they were taken.
+    /// Planner changes that were applied; `changes_skipped` counts the rest.
     pub changes_taken: u64,
     pub changes_skipped: u64,
 }
 
-/// Who is there, as this node believes.
+/// Cluster membership as this node's gossip sees it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct GossipFigures {
     pub present: u64,
@@ -47,9 +47,9 @@ pub struct GossipFigures {
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct TaskFigures {
-    /// By name.
+    /// The service's name.
     pub service: String,
-    /// `web.1`.
+    /// The task's name, such as `web.1`.
     pub task: String,
     pub usage: Usage,
 }

@@ -1,5 +1,5 @@
-//! What clients from elsewhere send to an engine, looked at on its way there. Admins' requests pass as
-//! they are.
+//! Authorizes remote clients' requests before they are forwarded to an engine. Requests of admins
+//! pass unchanged.
 
 use std::time::Duration;
 
@@ -18,20 +18,20 @@ use crate::access::{self, Denied, Look};
 use crate::spec::TaskId;
 use crate::spec::remote::ClientRole;
 
-/// For an engine to say what a container is.
+/// Deadline for inspecting a container.
 const LOOK_DEADLINE: Duration = Duration::from_secs(10);
 const LABEL_TASK: &str = "com.docker.swarm.task.id";
 
-/// A request that may go to an engine.
+/// An authorized request for an engine.
 pub(super) enum Cleared {
-    /// With the body as it comes.
+    /// The body is streamed unchanged.
     Streamed(Request<Upload>, String),
-    /// Read, judged, and written anew.
+    /// The body was buffered, authorized and serialized again.
     Read(Asked),
 }
 
 impl Cleared {
-    /// The request with its whole body in memory.
+    /// Returns the request with its whole body in memory.
     pub(super) async fn into_buffered(self, version: ApiVersion) -> Result<Asked, ApiError> {
         match self {
             Self::Streamed(request, path) => Asked::read(version, &path, request).await,
@@ -51,8 +51,8 @@ impl Cleared {
     }
 }
 
-/// Looks at a request that `engine` is to get at `path`. Where it is about a container, the path names
-/// it by its whole id from then on, so that what was looked at is what is used.
+/// Authorizes a request that `engine` is to receive at `path`. A container in the path is replaced
+/// by its full ID, so that the container that was checked is the one that is used.
 pub(super) async fn clear(
     api: &Api,
     engine: &Engine,
@@ -105,7 +105,7 @@ pub(super) async fn clear(
     }
 }
 
-/// Looks at a request to connect to a container of `engine`, and says what to call that from then on.
+/// Authorizes a connection to a container of `engine`, and returns the reference to use for it.
 pub(super) async fn container(
     api: &Api,
     engine: &Engine,
@@ -119,7 +119,7 @@ pub(super) async fn container(
     let_touch(api, engine, container).await
 }
 
-/// An engine takes the fields of a form for parameters, which are looked at in the query only.
+/// Rejects forms. An engine treats form fields as parameters, but only the query is authorized.
 fn refuse_form(headers: &HeaderMap) -> Result<(), ApiError> {
     let kind = headers.get(CONTENT_TYPE);
     let kind = kind.map(|kind| String::from_utf8_lossy(kind.as_bytes()).to_lowercase());
@@ -131,8 +131,8 @@ fn refuse_form(headers: &HeaderMap) -> Result<(), ApiError> {
     }
 }
 
-/// Only the streams of containers take a connection over. By another protocol, such as HTTP/2, a client
-/// could go on with requests that nobody looks at.
+/// Allows upgrades only for container streams. After an upgrade to another protocol, such as
+/// HTTP/2, a client could send further requests without authorization.
 fn refuse_upgrade(headers: &HeaderMap, look: Look) -> Result<(), ApiError> {
     let mut asked = headers.get_all(UPGRADE).iter();
     let is_stream = matches!(look, Look::Container | Look::Exec);
@@ -157,19 +157,19 @@ async fn read(
     asked.body = serde_json::to_vec(&body)
         .map_err(|error| ApiError::bad_request(format!("invalid JSON: {error}")))?
         .into();
-    // It has another length now.
+    // The body's length has changed.
     asked.headers.remove(hyper::header::CONTENT_LENGTH);
     Ok(Cleared::Read(asked))
 }
 
-/// The whole id of a container, if the caller could have made it.
+/// Returns a container's full ID if the caller would be allowed to create that container.
 async fn let_touch(api: &Api, engine: &Engine, container: &str) -> Result<String, ApiError> {
     let found = ask(engine, &format!("/containers/{}/json", encode(container))).await?;
     let id = found["Id"].as_str().unwrap_or_default();
     let state = api.control.local_state();
     let task = found["Config"]["Labels"][LABEL_TASK].as_str();
     let task = task.and_then(|task| task.parse::<TaskId>().ok());
-    // Labels may come from an image: the managers know whose the container is.
+    // Labels can come from an image, so confirm the container's task against the state.
     let task = task.and_then(|task| state.task(task)).filter(|task| {
         let container = task.status.container.as_ref();
         container.is_some_and(|container| container.id.to_string() == id)

@@ -1,4 +1,4 @@
-//! What every answer says beside its body.
+//! Headers that every response carries.
 
 use hyper::Request;
 use hyper::header::{self, HeaderMap, HeaderName, HeaderValue};
@@ -7,11 +7,11 @@ use super::control::{Control, Standing};
 use super::query::ApiVersion;
 use crate::spec::Role;
 
-/// Names one request in every log line that it leads to, on every node.
+/// Identifies a request in all log lines that it causes, on every node.
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-swarmr-request");
 const MAX_REQUEST_ID_BYTES: usize = 128;
 
-/// The id that the client gave, or a fresh one.
+/// Returns the client's request ID if it is valid, or else a new one.
 pub(super) fn request_id<B>(request: &Request<B>, control: &dyn Control) -> HeaderValue {
     let given = request.headers().get(&REQUEST_ID).filter(|id| {
         !id.is_empty()
@@ -24,7 +24,7 @@ pub(super) fn request_id<B>(request: &Request<B>, control: &dyn Control) -> Head
     })
 }
 
-/// What every answer says, the engine's too.
+/// Adds the common headers. Responses from the engine get them too.
 pub(super) fn add_headers(headers: &mut HeaderMap, standing: &Standing, id: HeaderValue) {
     let part = match standing {
         Standing::Inactive => "inactive",

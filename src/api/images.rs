@@ -1,4 +1,4 @@
-//! The images of all nodes as one list, `/swarmr/v1/images`, and the resolution of tags.
+//! `/swarmr/v1/images`, which lists the images of all nodes, and tag resolution.
 
 mod force;
 mod registry;
@@ -22,11 +22,11 @@ use super::{Answer, reply};
 use crate::message::image::HeldImage;
 use crate::spec::{NodeId, image};
 
-/// Nodes that are asked at once.
+/// Number of nodes that are queried concurrently.
 const AT_ONCE: usize = 32;
 pub(super) const REGISTRY_AUTH: HeaderName = HeaderName::from_static("x-registry-auth");
 
-/// What one node has.
+/// The images of one node.
 struct Stock {
     node: NodeId,
     addr: String,
@@ -68,7 +68,7 @@ pub(super) async fn list(api: &Api) -> Answer {
     reply::ok(&list)
 }
 
-/// Takes an image, or one of its names, away from every node that has it.
+/// Removes an image, or one of its tags, from every node that has it.
 pub(super) async fn remove(api: &Api, name: &str) -> Answer {
     let mut removed = ImageRemoved::default();
     for stock in stocks(api).await? {

@@ -1,5 +1,5 @@
-//! `/_ping`, `/version` and `/info`: the engine's own answers with the cluster's part put in, or,
-//! when the engine is silent, as much as this machine can say of itself.
+//! `/_ping`, `/version` and `/info`: the engine's responses with the cluster's data added. If the
+//! engine does not respond, they report what the host itself can provide.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use super::wire::version::{Component, Platform};
 use super::wire::{self, EngineVersion};
 use super::{Answer, reply};
 
-/// `docker info` waits for this; an engine that is busy answers late.
+/// Deadline for the engine's response, which `docker info` waits for. A busy engine is slow.
 const ENGINE_DEADLINE: Duration = Duration::from_secs(5);
 const OUR_VERSION: &str = env!("CARGO_PKG_VERSION");
 
@@ -70,7 +70,7 @@ async fn ask_engine(api: &Api, path: &str) -> Result<Value, String> {
     }
 }
 
-/// The engine's versions under ours. Without an engine, our own alone.
+/// Lists swarmr's version above the engine's components, or alone if there is no engine.
 fn merged_version(engine: Option<EngineVersion>) -> EngineVersion {
     let mut version = engine.unwrap_or_else(|| EngineVersion {
         version: OUR_VERSION.to_owned(),
@@ -104,7 +104,7 @@ fn merged_version(engine: Option<EngineVersion>) -> EngineVersion {
     version
 }
 
-/// What `/info` says when no engine does.
+/// Builds the `/info` response when the engine is unavailable.
 fn own_info(reason: &str) -> Map<String, Value> {
     let hostname = nix::unistd::gethostname()
         .map(|name| name.to_string_lossy().into_owned())
@@ -197,7 +197,7 @@ fn memory_bytes() -> u64 {
         .map_or(0, |kib| kib * 1024)
 }
 
-/// As Docker's version output names machines.
+/// Returns the CPU architecture as `docker version` names it.
 pub(super) const fn docker_arch() -> &'static str {
     if cfg!(target_arch = "x86_64") {
         "amd64"

@@ -1,10 +1,10 @@
-//! Instants as clients write them in a query.
+//! Timestamps in query parameters.
 
 use super::error::ApiError;
 use crate::spec::Timestamp;
 
-/// What a `since` or `until` means: seconds since 1970 with or without a fraction, RFC 3339, or a
-/// length such as `10m` before now.
+/// Parses a `since` or `until` value: Unix time in seconds with an optional fraction, RFC 3339, or
+/// a duration before now, such as `10m`.
 pub(super) fn instant(text: &str, now: Timestamp) -> Result<Timestamp, ApiError> {
     unix_time(text)
         .or_else(|| text.parse().ok())
@@ -28,7 +28,7 @@ fn unix_time(text: &str) -> Option<Timestamp> {
     ))
 }
 
-/// `1h30m` in nanoseconds.
+/// Parses a duration such as `1h30m` into nanoseconds.
 fn ago(text: &str) -> Option<i64> {
     let mut rest = text;
     let mut total: i64 = 0;
@@ -50,7 +50,7 @@ fn ago(text: &str) -> Option<i64> {
     (!text.is_empty()).then_some(total)
 }
 
-/// Seconds since 1970 with nine decimal places, as engines read instants.
+/// Formats a timestamp for an engine: Unix time in seconds, with nine decimal places.
 pub(super) fn seconds(at: Timestamp) -> String {
     let (seconds, nanos) = (
         at.0.div_euclid(1_000_000_000),

@@ -1,4 +1,5 @@
-//! What a request is to change: how that is called, by its client or else by us, and that it is done once.
+//! Idempotent writes. Each write has an operation ID, which is derived from the client's key or
+//! generated, and is applied at most once.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -20,21 +21,21 @@ use crate::spec::operation::MAX_KEY_BYTES;
 use crate::spec::{NodeId, OperationId, Timestamp};
 use crate::state::{Origin, Rejected, State};
 
-/// Says in every answer to a write what that is called.
+/// Response header with the write's idempotency key or operation ID.
 const OPERATION: HeaderName = HeaderName::from_static(wire::OPERATION_HEADER);
 
 #[derive(Debug)]
 pub(super) struct Intent {
     id: OperationId,
-    /// What its client calls it.
+    /// The client's idempotency key.
     key: Option<String>,
-    /// Of the request that came with the key.
+    /// Digest of the request, if it has a key.
     digest: OnceLock<u64>,
-    /// Changes that were proposed for it so far. Few requests need several.
+    /// Number of operations proposed so far. Few requests need more than one.
     steps: AtomicU64,
-    /// Another request with the same key was carried out while this one was looked at.
+    /// Set if a concurrent request with the same key was applied first.
     came_late: AtomicBool,
-    /// When its first change was proposed, and when there was an answer.
+    /// When the first operation was proposed, and when its reply arrived.
     proposed: OnceLock<(Timestamp, Timestamp)>,
 }
 
@@ -50,7 +51,7 @@ impl Intent {
         }
     }
 
-    /// Of a request that asks for a change; `None` for all others.
+    /// Returns the intent of a request that changes the cluster, and `None` for any other request.
     pub(super) fn of<B>(
         request: &Request<B>,
         control: &dyn Control,
@@ -69,13 +70,13 @@ impl Intent {
         Ok(Some(Self::new(id, key)))
     }
 
-    /// For requests to run a job, which have ids of their own.
+    /// Returns the operation ID, which also identifies a request to run a job.
     pub(super) const fn id(&self) -> OperationId {
         self.id
     }
 
     pub(super) fn note_proposal(&self, begin: Timestamp, end: Timestamp) {
-        // Later ones are a part of the request, too.
+        // Only the first is recorded. Later proposals count as part of the request.
         let _ = self.proposed.set((begin, end));
     }
 
@@ -83,7 +84,7 @@ impl Intent {
         self.proposed.get().copied()
     }
 
-    /// What `swarmr op` finds it by.
+    /// Returns the name under which `swarmr op` finds the write.
     fn name(&self) -> String {
         self.key.clone().unwrap_or_else(|| self.id.to_string())
     }
@@ -94,7 +95,7 @@ impl Intent {
         }
     }
 
-    /// Where the next change comes from.
+    /// Returns the origin to record for the next operation.
     pub(super) fn origin(&self, caller: &Caller, manager: NodeId) -> Origin {
         let step = self.steps.fetch_add(1, Ordering::Relaxed);
         Origin {
@@ -124,21 +125,23 @@ impl Intent {
         error
     }
 
-    /// Answers a request, once: whoever sends it again under the same key hears what came of the first one.
+    /// Handles a write at most once. A retry with the same key gets the result of the first
+    /// attempt.
     pub(super) async fn answer(&self, api: &Api, asked: &Asked, route: Route) -> Answer {
         if self.key.is_none() {
             return server::handle(api, asked, route).await;
         }
         let digest = digest(asked, &api.caller);
         let digest = *self.digest.get_or_init(|| digest);
-        // What the first one removed must not be missed before it is known that this is the second.
+        // Detect a retry before the handler runs, because the first attempt may have removed the
+        // object.
         match api.read().await {
             Ok(state) => {
                 if let Some(answer) = self.again(api, &state, &route, digest) {
                     return answer;
                 }
             }
-            // It may be about a network of the engine, which nobody has to agree on.
+            // The request may concern a network of the engine, which needs no quorum.
             Err(_) if is_about_networks(&route) => {}
             Err(error) => return Err(error.into()),
         }
@@ -150,7 +153,7 @@ impl Intent {
         answer
     }
 
-    /// What the first request with this key came to, if there was one.
+    /// Returns the result of the first request with this key, if there was one.
     fn again(&self, api: &Api, state: &State, route: &Route, digest: u64) -> Option<Answer> {
         let entry = state.trail().find(self.id)?;
         let operation = self.id;
@@ -168,7 +171,7 @@ const fn is_about_networks(route: &Route) -> bool {
     )
 }
 
-/// A client's own key. Quotes around it are the header's, as its standard has them.
+/// Reads the idempotency key. Surrounding quotes are part of the header's standard syntax.
 fn key(headers: &HeaderMap) -> Result<Option<String>, ApiError> {
     let Some(said) = headers.get(IDEMPOTENCY_KEY) else {
         return Ok(None);
@@ -186,12 +189,12 @@ fn key(headers: &HeaderMap) -> Result<Option<String>, ApiError> {
     }
 }
 
-/// Of all that makes a request another one.
+/// Hashes everything that distinguishes one request from another.
 fn digest(asked: &Asked, caller: &Caller) -> u64 {
     let (method, name) = (asked.method.as_str(), caller.name());
     let mut all = Sha256::new();
     for part in [method, &asked.target, &name] {
-        // None of them has a line's end.
+        // No part contains a newline.
         all.update(part);
         all.update("\n");
     }

@@ -1,4 +1,5 @@
-//! `/swarmr/v1/load`: what nodes, services and tasks use, and what one of them has used.
+//! `/swarmr/v1/load`: the current resource usage of nodes, services and tasks, and the history of
+//! any one of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,14 +20,14 @@ use crate::message::load::{
 use crate::spec::{NodeId, ServiceId, TaskId, Timestamp, parse};
 use crate::state::{Node, State, Task};
 
-/// Nodes that are asked for a history at once.
+/// Number of nodes whose history is queried concurrently.
 const AT_ONCE: usize = 32;
 const NS_PER_S: i64 = 1_000_000_000;
 const MINUTE_S: u64 = 60;
-/// Steps of a history where nothing is said.
+/// Default number of steps in a history.
 const STEPS: u64 = 120;
 
-/// What somebody wants to know about.
+/// The subject of a query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Scope {
     All,
@@ -50,7 +51,7 @@ pub(super) async fn show(api: &Api, asked: &Asked) -> Answer {
     })
 }
 
-/// What all nodes together remember of it; those that do not answer are noted.
+/// Sums the history from all nodes in scope. Nodes whose query fails are added to `missing`.
 async fn history(
     api: &Api,
     state: &State,
@@ -117,7 +118,7 @@ impl Scope {
         }
     }
 
-    /// Those that know something of it.
+    /// Returns the nodes that have data for this scope.
     fn nodes(self, state: &State) -> Vec<NodeId> {
         let nodes: BTreeSet<NodeId> = match self {
             Self::All => state.nodes().map(|node| node.id).collect(),
@@ -133,7 +134,7 @@ impl Scope {
     }
 }
 
-/// The time that a history is about, in steps that nodes can tell apart.
+/// The time range of a history, with a step that matches the resolution that nodes keep.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Span {
     since: Timestamp,
@@ -167,7 +168,7 @@ impl Span {
             .clamp(1, REMEMBERED_S);
         let step_s = step_s.next_multiple_of(unit_s);
         let now_s = now.0.div_euclid(NS_PER_S);
-        // Nodes are asked one after the other, and all mean the same steps.
+        // Align the start to the step, so that nodes queried at different times use the same steps.
         let since_s = now_s.saturating_sub_unsigned(length_s);
         let since_s = since_s - since_s.rem_euclid(i64::try_from(step_s).unwrap_or(1));
         Self {
@@ -177,7 +178,7 @@ impl Span {
     }
 }
 
-/// What nodes have said, in the cluster's words.
+/// Builds the report from the nodes' replies, with the names from the cluster's state.
 fn report(state: &State, loads: &Loads, scope: Scope) -> LoadReport {
     let hostname = |id: NodeId| {
         let node = state.node(id);
@@ -260,7 +261,7 @@ mod tests {
             let ago_s = (now - span.since).0 / NS_PER_S;
             (ago_s, span.step_s)
         };
-        // Since when, as a multiple of the step, and the step.
+        // Each pair is the start in seconds before now, aligned to the step, and the step.
         assert_eq!(span(600, None), (603, 5));
         assert_eq!(span(3600, None), (3613, 30));
         assert_eq!(span(3600, Some(7)), (3603, 10));

@@ -1,5 +1,5 @@
-//! Logs of services and tasks on whatever nodes they run: read from the engines, put in the order of
-//! their times, with the details that tell a client which task said what.
+//! Logs of services and tasks on any node. They are read from the engines and merged in time order,
+//! with details that identify each line's task.
 
 mod entry;
 mod follow;
@@ -26,9 +26,9 @@ use super::query::{ApiVersion, Query};
 use super::server::{Api, Asked};
 use super::{Answer, Body};
 
-/// Logs that are opened at once.
+/// Number of logs that are opened concurrently.
 const AT_ONCE: usize = 64;
-/// The first version in which the content type tells the two kinds of streams apart.
+/// The first API version in which the content type distinguishes multiplexed from raw streams.
 const MULTIPLEXED_SINCE: ApiVersion = ApiVersion::new(1, 42);
 
 pub(super) async fn of_service(api: &Api, asked: &Asked, name: &str) -> Answer {
@@ -46,7 +46,7 @@ pub(super) async fn of_service(api: &Api, asked: &Asked, name: &str) -> Answer {
     }
     let (logs, missing) = request.open().await;
     let missing = missing.into_iter().filter_map(|(name, why)| match why {
-        // Of many containers some were removed, and their logs with them.
+        // It is normal that some of a service's containers have been removed, with their logs.
         Missing::Gone => None,
         Missing::Unreadable(why) => Some(format!("{name}: {why}")),
     });
@@ -94,7 +94,7 @@ fn check_streams(query: &Query) -> Result<(), ApiError> {
     }
 }
 
-/// What a client wants to read, and how.
+/// A client's selection of logs and output format.
 struct LogRequest {
     sources: Vec<Source>,
     reader: Reader,
@@ -118,7 +118,7 @@ impl LogRequest {
             },
             style: Style {
                 timestamps: query.loose_flag("timestamps"),
-                // A terminal's lines go on where others end.
+                // A TTY's output has no line framing to attach details to.
                 details: query.loose_flag("details") && !is_raw,
                 is_raw,
             },
@@ -127,7 +127,7 @@ impl LogRequest {
         }
     }
 
-    /// Begins to read all logs; with those that cannot be read, why not.
+    /// Opens all logs. Also returns those that cannot be read, with the reason.
     async fn open(&self) -> (Vec<Log>, Vec<(String, Missing)>) {
         let opened = stream::iter(self.sources.clone())
             .map(|source| self.open_one(source))
@@ -157,7 +157,7 @@ impl LogRequest {
         self.answer(api, pieces)
     }
 
-    /// An answer that lasts as long as `pieces` or the server.
+    /// Builds a response that streams `pieces` until they end or the server shuts down.
     fn answer(
         &self,
         api: &Api,

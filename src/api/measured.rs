@@ -1,5 +1,5 @@
-//! Both ends of a manager's question what a node and its tasks use: `GET /load` and `GET /load/history` of
-//! `swarmr/engine/1`.
+//! Client and server for a manager's resource usage queries to a node: `GET /load` and `GET
+//! /load/history` of `swarmr/engine/1`.
 
 use std::fmt;
 
@@ -12,32 +12,32 @@ use super::query::{Query, encode};
 use super::{Answer, reply};
 use crate::message::load::{HistoryWant, LoadHistory, NodeLoad};
 
-/// Names what is asked for in the query, as JSON.
+/// Query parameter that holds the history request as JSON.
 const WANT: &str = "want";
-/// Some hundred bytes for each task of a node.
+/// Maximum response size. Each task of a node takes a few hundred bytes.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 
-/// What this node measures of itself and of its tasks.
+/// The source of resource usage for this node and its tasks.
 pub trait Measured: Send + Sync + fmt::Debug {
-    /// What is used now.
+    /// Returns the current usage.
     fn load(&self) -> NodeLoad;
 
-    /// What was used before.
+    /// Returns past usage.
     fn load_history(&self, want: HistoryWant) -> LoadHistory;
 }
 
-/// What another node uses, asked on a stream to its door.
+/// Fetches another node's current usage over a stream to its QUIC endpoint.
 pub async fn load_of(door: Pipe) -> Result<NodeLoad, String> {
     get(door, "/load").await
 }
 
-/// What another node has used.
+/// Fetches another node's usage history.
 pub async fn load_history_of(door: Pipe, want: HistoryWant) -> Result<LoadHistory, String> {
     let want = serde_json::to_string(&want).map_err(|error| error.to_string())?;
     get(door, &format!("/load/history?{WANT}={}", encode(&want))).await
 }
 
-/// Answers the second of the two.
+/// Handles `GET /load/history`.
 pub(super) fn history(measured: &dyn Measured, query: Option<&str>) -> Answer {
     let query = Query::parse(query);
     let want = serde_json::from_str(query.get(WANT).unwrap_or_default());
@@ -87,7 +87,7 @@ mod tests {
         }
     }
 
-    /// A stream to the door of a node that measures, or of an older one.
+    /// Opens a stream to a node that measures usage, or to an older one that does not.
     fn door(measures: bool) -> Pipe {
         let (ours, theirs) = tokio::io::duplex(256);
         let cluster = ClusterId::from_bits(1);

@@ -1,7 +1,8 @@
-//! `/metrics`: what this node counts and, on managers, how the cluster does, in Prometheus' text format.
+//! `/metrics`: this node's metrics and, on managers, the cluster's, in Prometheus' text format.
 //!
-//! Whoever may look at the cluster may ask for it over the API. Beside that a daemon answers it alone, to anybody, at
-//! an address that its operator gives it (`--metrics`), for Prometheus has no certificate of the cluster.
+//! Any client that may read the cluster can fetch them through the API. With `--metrics`, the
+//! daemon also serves only this path, unauthenticated, at a separate address, because Prometheus
+//! has no certificate of the cluster.
 
 mod cluster;
 mod listen;

@@ -1,4 +1,4 @@
-//! Names for services that were given none.
+//! Generated names for unnamed services.
 
 const MANNERS: [&str; 32] = [
     "amber", "ample", "bold", "brisk", "calm", "clear", "crisp", "deft", "eager", "early", "fair",
@@ -13,7 +13,7 @@ const THINGS: [&str; 32] = [
     "thistle", "willow", "wren",
 ];
 
-/// A name of two words and, from the third part of the bits, two digits: 102,400 of them.
+/// Derives one of 102,400 names from the bits: two words and two digits.
 pub(super) fn generated(bits: u128) -> String {
     let place = |shift: u32, len: usize| ((bits >> shift) % len as u128) as usize;
     format!(

@@ -1,5 +1,5 @@
-//! Clients that close their half of a connection once they have asked, as `nc -N` and `socat` do. HTTP's server takes
-//! that for a client that is gone, and drops its request.
+//! Support for clients that half-close the connection after sending a request, as `nc -N` and
+//! `socat` do. The HTTP server would treat that as a disconnect and drop the request.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -11,15 +11,16 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
 
-/// For an answer to whoever has ended its half. It may be gone, and then nobody is to work for it for long.
+/// Time allowed for responding after a half-close. It is short, because the client may have
+/// disconnected entirely.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Whether a connection's request is being answered.
+/// Tracks whether a connection's request is being handled.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Answering(Arc<AtomicBool>);
 
 impl Answering {
-    /// From now on until the answer is there.
+    /// Marks the request as being handled until `answer` completes.
     pub(super) fn during<T>(self, answer: impl Future<Output = T>) -> impl Future<Output = T> {
         self.0.store(true, Ordering::Relaxed);
         async move {
@@ -30,14 +31,14 @@ impl Answering {
     }
 }
 
-/// A stream that tells of its end once the client has its answer.
+/// A stream that delays EOF until the client has its response.
 #[derive(Debug)]
 pub(super) struct Patient<S> {
     stream: S,
     answering: Answering,
-    /// Something is written that the client has not taken yet.
+    /// Set while a write is blocked because the client has not read yet.
     is_behind: bool,
-    /// Since the client's end.
+    /// Timer that starts at the client's EOF.
     patience: Option<Pin<Box<Sleep>>>,
 }
 
@@ -76,7 +77,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Patient<S> {
         let patience = this
             .patience
             .get_or_insert_with(|| Box::pin(sleep(PATIENCE)));
-        // What ends the wait wakes this task as well, for it is the one that answers.
+        // No other waker is needed, because this same task produces the response.
         patience.as_mut().poll(context).map(Ok)
     }
 }

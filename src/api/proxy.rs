@@ -1,5 +1,5 @@
-//! This node's end of `swarmr/engine/1`: managers ask its engine about the containers of tasks, and
-//! about nothing else.
+//! The server of `swarmr/engine/1`: gives managers access to this node's engine, restricted to the
+//! containers of tasks.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -26,15 +26,15 @@ use super::{Answer, Body, connect, reply};
 use crate::message::engine::Errand;
 use crate::spec::ClusterId;
 
-/// For the manager to send a request; it opens a stream only when it has one.
+/// Deadline for the request's headers. A manager opens a stream only when it has a request to send.
 const REQUEST_DEADLINE: Duration = Duration::from_secs(10);
-/// For the engine to say whose a container is.
+/// Deadline for inspecting a container to check its owner.
 const CHECK_DEADLINE: Duration = Duration::from_secs(10);
-/// What tells a cluster's containers from others, of another cluster too.
+/// Label that distinguishes this cluster's containers from all others, including other clusters'.
 const LABEL_CLUSTER: &str = "io.swarmr.cluster";
 const LABEL_TASK: &str = "com.docker.swarm.task.id";
 
-/// Answers managers in the engine's place. Cheap to clone.
+/// Proxies managers' requests to the local engine. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct EngineProxy {
     engine: Arc<Engine>,
@@ -43,7 +43,7 @@ pub struct EngineProxy {
 }
 
 impl EngineProxy {
-    /// What it starts is counted by `tasks` and ends with `shutdown`.
+    /// Creates a proxy. Its background tasks are tracked by `tasks` and cancelled by `shutdown`.
     pub fn new(
         address: EngineAddress,
         cluster: ClusterId,
@@ -57,7 +57,7 @@ impl EngineProxy {
         }
     }
 
-    /// The same, which also says what this node and its tasks use.
+    /// Makes the proxy also serve the resource usage of this node and its tasks.
     #[must_use]
     pub fn with_loads(self, measured: Arc<dyn Measured>) -> Self {
         Self {
@@ -66,7 +66,7 @@ impl EngineProxy {
         }
     }
 
-    /// Answers what comes on one connection until it ends. Who is at its other end was checked.
+    /// Serves one connection until it closes. The caller must have authorized the peer.
     pub async fn serve(
         &self,
         connection: impl tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin + Send + 'static,
@@ -108,7 +108,7 @@ impl EngineProxy {
                 ),
             )
         })?;
-        // By its whole id, so that what was checked is what is used.
+        // Use the full ID, so that the container that was checked is the one that is used.
         let path = match errand {
             Errand::Load => return reply::ok(&self.measured()?.load()),
             Errand::LoadHistory => return measured::history(self.measured()?, uri.query()),
@@ -141,7 +141,7 @@ impl EngineProxy {
         measured.ok_or_else(|| ApiError::not_built("this node measures nothing"))
     }
 
-    /// The id of a container that is a task's of this cluster.
+    /// Returns a container's ID if it belongs to a task of this cluster.
     async fn ours(&self, container: &str) -> Result<String, ApiError> {
         let found = self.look(&format!("/containers/{container}/json")).await?;
         let labels = &found["Config"]["Labels"];
@@ -149,7 +149,7 @@ impl EngineProxy {
             && labels[LABEL_TASK].is_string();
         match found["Id"].as_str() {
             Some(id) if is_ours => Ok(id.to_owned()),
-            // What else runs here is nobody's business, nor whether it does.
+            // Do not reveal other containers, or even that they exist.
             _ => Err(no_such_container(container)),
         }
     }
@@ -165,7 +165,7 @@ impl EngineProxy {
         Err(engine_message(status, &value))
     }
 
-    /// The query of a list or of events, with filters that leave only containers of tasks.
+    /// Adds filters to a list or event query that restrict it to the containers of tasks.
     fn only_ours(&self, errand: Errand<'_>, query: Option<&str>) -> Result<String, ApiError> {
         let query = Query::parse(query);
         let mut filters = Filters::read(query.get("filters"))?;

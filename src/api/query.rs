@@ -1,4 +1,4 @@
-//! What stands in a request's path and query: versions, flags, percent-encoding.
+//! Parsing of request paths and queries: API versions, flags and percent-encoding.
 
 use std::fmt;
 
@@ -12,20 +12,20 @@ pub(super) struct ApiVersion {
 }
 
 impl ApiVersion {
-    /// What this server speaks.
+    /// The version that this server implements.
     pub(super) const OURS: Self = Self::new(1, 53);
-    /// The same as text, for a header.
+    /// `OURS` as text, for a header.
     pub(super) const OURS_TEXT: &str = "1.53";
-    /// The oldest that it accepts.
+    /// The oldest version that this server accepts.
     pub(super) const OLDEST: Self = Self::new(1, 24);
-    /// The oldest that an engine is asked in: newer engines refuse older ones.
+    /// The oldest version used in requests to an engine. Newer engines reject older ones.
     pub(super) const ENGINE_FLOOR: Self = Self::new(1, 41);
 
     pub(super) const fn new(major: u32, minor: u32) -> Self {
         Self { major, minor }
     }
 
-    /// Reads `1.41`.
+    /// Parses a version such as `1.41`.
     pub(super) fn parse(text: &str) -> Option<Self> {
         let (major, minor) = text.split_once('.')?;
         Some(Self::new(major.parse().ok()?, minor.parse().ok()?))
@@ -38,8 +38,8 @@ impl fmt::Display for ApiVersion {
     }
 }
 
-/// Splits `/v1.41/services` into the version, at most our own, and `/services`. A path without a
-/// version is of ours.
+/// Splits `/v1.41/services` into the version, capped at `OURS`, and `/services`. A path without a
+/// version gets `OURS`.
 pub(super) fn split_version(path: &str) -> Result<(ApiVersion, &str), ApiError> {
     let Some((version, rest)) = path
         .strip_prefix("/v")
@@ -79,12 +79,12 @@ impl Query {
         Self(pairs)
     }
 
-    /// The names of all values.
+    /// Returns the names of all parameters.
     pub(super) fn names(&self) -> impl Iterator<Item = &str> {
         self.0.iter().map(|(name, _)| name.as_str())
     }
 
-    /// The first value of that name.
+    /// Returns the first value of a parameter.
     pub(crate) fn get(&self, name: &str) -> Option<&str> {
         self.0
             .iter()
@@ -92,13 +92,13 @@ impl Query {
             .map(|(_, value)| value.as_str())
     }
 
-    /// Every value of that name.
+    /// Returns all values of a parameter.
     pub(super) fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
         let pairs = self.0.iter().filter(move |(other, _)| other == name);
         pairs.map(|(_, value)| value.as_str())
     }
 
-    /// The query as text, with that one value for `name`.
+    /// Serializes the query, with `value` as the only value of `name`.
     pub(crate) fn with(&self, name: &str, value: &str) -> String {
         let others = self.0.iter().filter(|(other, _)| other != name);
         let pairs = others.map(|(name, value)| (name.as_str(), value.as_str()));
@@ -109,13 +109,14 @@ impl Query {
         texts.join("&")
     }
 
-    /// A flag of the kind that is on unless it says no (`force`, `follow`, …).
+    /// Reads a flag for which any value but an empty or negative one is true (`force`, `follow`,
+    /// …).
     pub(super) fn loose_flag(&self, name: &str) -> bool {
         let value = self.get(name).unwrap_or_default().trim().to_lowercase();
         !matches!(value.as_str(), "" | "0" | "no" | "false" | "none")
     }
 
-    /// A flag of the kind that must be a boolean (`status`, `insertDefaults`, `rotate…`).
+    /// Reads a flag that must be a valid boolean (`status`, `insertDefaults`, `rotate…`).
     pub(super) fn strict_flag(&self, name: &str) -> Result<bool, ApiError> {
         match self.get(name) {
             None | Some("" | "0" | "f" | "F" | "false" | "False" | "FALSE") => Ok(false),
@@ -126,7 +127,7 @@ impl Query {
         }
     }
 
-    /// The `version` that an update must name.
+    /// Reads the `version` parameter that updates require.
     pub(super) fn version(&self, kind: &str) -> Result<u64, ApiError> {
         let text = self.get("version").unwrap_or_default();
         text.parse().map_err(|_| {
@@ -137,7 +138,7 @@ impl Query {
     }
 }
 
-/// The parts of a path, decoded; empty parts are left out.
+/// Returns the decoded segments of a path, without empty ones.
 pub(crate) fn segments(path: &str) -> Vec<String> {
     path.split('/')
         .filter(|part| !part.is_empty())
@@ -145,7 +146,7 @@ pub(crate) fn segments(path: &str) -> Vec<String> {
         .collect()
 }
 
-/// Undoes percent-encoding; in a query, `+` is a space. What is encoded wrongly stays as it is.
+/// Decodes percent-encoding. In a query, `+` is a space. Invalid escapes are left unchanged.
 fn decode(text: &str, in_query: bool) -> String {
     let bytes = text.as_bytes();
     let mut decoded = Vec::with_capacity(bytes.len());
@@ -154,7 +155,7 @@ fn decode(text: &str, in_query: bool) -> String {
         let escaped = (byte == b'%')
             .then(|| bytes.get(place + 1..place + 3))
             .flatten()
-            // A sign would pass for a digit below.
+            // `from_str_radix` would accept a sign.
             .filter(|digits| digits.iter().all(u8::is_ascii_hexdigit))
             .and_then(|digits| std::str::from_utf8(digits).ok())
             .and_then(|digits| u8::from_str_radix(digits, 16).ok());
@@ -172,7 +173,7 @@ fn decode(text: &str, in_query: bool) -> String {
     String::from_utf8_lossy(&decoded).into_owned()
 }
 
-/// Encodes one part of a query or path, so that [`decode`] gives it back.
+/// Percent-encodes one component of a query or path. The inverse of [`decode`].
 pub(crate) fn encode(text: &str) -> String {
     let mut encoded = String::with_capacity(text.len());
     for byte in text.bytes() {

@@ -1,8 +1,8 @@
-//! Requests that were refused for their clients' roles, on their way to the audit trail.
+//! Records denied requests in the audit log.
 //!
-//! Managers agree on a few of them each second at most, so that nobody can keep them busy or push everything
-//! else out of the trail by asking for what he may not do. What is left out is in this manager's log all the
-//! same.
+//! Only a few are committed per second, so that a client cannot overload the managers or evict
+//! other records by sending forbidden requests. Those that are dropped still appear in this
+//! manager's log.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -18,17 +18,17 @@ use crate::spec::OperationId;
 use crate::state::Op;
 use crate::state::origin::{Origin, Refusal};
 
-/// Those that may wait; more are not taken.
+/// Capacity of the queue. Further denials are dropped.
 pub(super) const QUEUE: usize = 64;
-/// Of a path, or of a reason.
+/// Maximum length of a recorded request or reason.
 const MOST_CHARACTERS: usize = 300;
-/// Told at once.
+/// Maximum number of denials in one proposal.
 const BATCH: usize = 16;
 const PAUSE: Duration = Duration::from_secs(1);
-/// While too few managers are there.
+/// Retry delay while there is no quorum.
 const RETRY: Duration = Duration::from_secs(5);
 
-/// Notes that somebody at that address may not do what he asked for.
+/// Queues a record that the client at this address was denied a request.
 pub(super) fn note(api: &Api, (by, from): (String, IpAddr), request: &str, why: &str) {
     let Some(manager) = api.here() else { return };
     let short = |text: &str| text.chars().take(MOST_CHARACTERS).collect();
@@ -43,11 +43,12 @@ pub(super) fn note(api: &Api, (by, from): (String, IpAddr), request: &str, why: 
         request: short(request),
         why: short(why),
     };
-    // One that finds no room is in the log.
+    // If the queue is full, the denial is still in the log.
     let _ = api.refusals.try_send(refusal);
 }
 
-/// A node that is no manager any more has nobody to tell, and must not tell another cluster later.
+/// Returns whether an error is transient. A node that is no longer a manager must give up, or it
+/// could commit the records to another cluster later.
 const fn may_pass(error: &ProposeError) -> bool {
     matches!(
         error,
@@ -55,7 +56,7 @@ const fn may_pass(error: &ProposeError) -> bool {
     )
 }
 
-/// Tells the managers, until the server stops.
+/// Commits queued denials until the server shuts down.
 pub(super) async fn tell(
     mut refusals: mpsc::Receiver<Refusal>,
     control: Arc<dyn Control>,
@@ -64,7 +65,7 @@ pub(super) async fn tell(
     let telling = async {
         let mut batch = Vec::new();
         while refusals.recv_many(&mut batch, BATCH).await > 0 {
-            // Each has an id, so that it is noted once.
+            // Each has an ID, so a retry does not record it twice.
             while let Err(error) = control.propose(Op::NoteRefusals(batch.clone()), None).await {
                 tracing::debug!(%error, "refused requests are not in the audit trail");
                 if !may_pass(&error) {

@@ -1,4 +1,4 @@
-//! Logins of the cluster at registries.
+//! Endpoints for the cluster's registry credentials.
 
 use hyper::StatusCode;
 

@@ -1,5 +1,5 @@
-//! What is answered to a request that was carried out before: as the first time, as far as the audit trail
-//! tells. Warnings are gone, and what was secret.
+//! Responses to retried writes. The original response is reconstructed as far as the audit log
+//! allows, without warnings and secrets.
 
 use hyper::StatusCode;
 use serde::Serialize;
@@ -13,7 +13,7 @@ use crate::spec::{ConfigSpec, RequestId, SecretSpec};
 use crate::state::{Record, State};
 
 pub(super) fn repeat(api: &Api, state: &State, route: &Route, record: &Record) -> Answer {
-    // Of the networks that are pruned some may be in use again.
+    // A prune succeeds even if some of its networks were in use again.
     if let Some(refused) = &record.refused
         && *route != Route::NetworkPrune
     {

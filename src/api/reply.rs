@@ -1,4 +1,4 @@
-//! Making answers.
+//! Helpers for building responses.
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
@@ -9,14 +9,14 @@ use serde::Serialize;
 use super::error::ApiError;
 use super::{Answer, Body};
 
-/// A body of bytes that are there already.
+/// Returns a body from bytes in memory.
 pub(crate) fn whole(bytes: impl Into<Bytes>) -> Body {
     Full::new(bytes.into())
         .map_err(|never| match never {})
         .boxed_unsync()
 }
 
-/// JSON.
+/// Returns a JSON response.
 pub(super) fn json(status: StatusCode, value: &impl Serialize) -> Answer {
     let bytes = serde_json::to_vec(value).map_err(|error| {
         ApiError::new(
@@ -32,12 +32,12 @@ pub(super) fn json(status: StatusCode, value: &impl Serialize) -> Answer {
     Ok(response)
 }
 
-/// JSON with status 200.
+/// Returns a JSON response with status 200.
 pub(super) fn ok(value: &impl Serialize) -> Answer {
     json(StatusCode::OK, value)
 }
 
-/// No body.
+/// Returns a response without a body.
 pub(super) fn empty(status: StatusCode) -> Answer {
     let mut response = Response::new(whole(Bytes::new()));
     *response.status_mut() = status;

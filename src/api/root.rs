@@ -1,5 +1,5 @@
-//! The root of the cluster's certificates: what an update of the settings asks of it, as Docker's
-//! clients say it.
+//! Derives root certificate rotations from updates of the cluster's settings, in the form that
+//! Docker's clients send.
 
 use std::time::SystemTime;
 
@@ -14,20 +14,21 @@ use crate::state::Cluster;
 use crate::state::cluster::Authority;
 use crate::state::rotation::{NextRoot, RootChange};
 
-/// What came in `CAConfig` beside what is kept of it.
+/// A requested root change: the fields of `CAConfig` that are not stored, and the request's flags.
 #[derive(Default)]
 pub(super) struct Wish {
-    /// PEM; empty for a root that swarmr makes.
+    /// PEM. Empty if swarmr is to generate the root.
     certificate: String,
     key: String,
-    /// To go back from a rotation that is under way.
+    /// Abort the rotation that is in progress.
     pub(super) keep: bool,
-    /// To go on without nodes that do not answer, as the root's key may be stolen: there is always another root.
+    /// Do not wait for unresponsive nodes, because the root key may be compromised. Always replaces
+    /// the root.
     pub(super) is_emergency: bool,
 }
 
 impl Wish {
-    /// Takes the root out of the settings: they are shown to everybody.
+    /// Removes the root and its key from the settings, which every client can read.
     pub(super) fn take_from(spec: &mut ClusterSpec) -> Self {
         let mut take = |name: &str| match spec.ca_config.other.remove(name) {
             Some(Value::String(text)) => text,
@@ -41,7 +42,7 @@ impl Wish {
         }
     }
 
-    /// What is to happen to the root, if anything. `forced` is the new `ForceRotate`.
+    /// Returns the requested change of the root, if any. `forced` is the new `ForceRotate`.
     pub(super) fn change(
         self,
         cluster: &Cluster,
@@ -63,7 +64,7 @@ impl Wish {
             false => self.given()?,
         };
         if next.digest() == present.digest() {
-            // Docker's way to call a rotation off.
+            // Docker's clients abort a rotation by sending the current root.
             return Ok(cluster.rotation.is_some().then_some(RootChange::Keep));
         }
         let cross_signed_pem = present

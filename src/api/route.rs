@@ -1,4 +1,4 @@
-//! Which request is whose: a pure function from method and path to a route.
+//! Routing: a pure function from method and path to a route.
 
 use hyper::Method;
 
@@ -6,7 +6,7 @@ use super::query::segments;
 use super::steer::Verb;
 use super::volumes;
 
-/// What a request asks for. Names and ids are as the client wrote them.
+/// The endpoint of a request. Names and IDs are as the client sent them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Route {
     Ping,
@@ -86,7 +86,7 @@ pub(super) enum Route {
     RegistryLogin,
     RegistryRemove(String),
 
-    /// What became of a write, by its key or id.
+    /// The outcome of a write, by its idempotency key or operation ID.
     Operation(String),
     Audit,
     AuditCheck,
@@ -109,17 +109,17 @@ pub(super) enum Route {
     VolumeRemove(String),
     VolumeChange(String, volumes::Verb),
     ServiceExplain(String),
-    /// `None` for a service that there is not yet.
+    /// `None` for a service that does not exist yet.
     ServicePlan(Option<String>),
 
-    /// The local engine's.
+    /// Forwarded to the local engine.
     Engine,
-    /// Nobody's.
+    /// No such endpoint.
     Unknown,
 }
 
 impl Route {
-    /// Whether it asks the managers to agree on a change.
+    /// Returns whether the route proposes a change of the replicated state.
     pub(super) const fn proposes(&self) -> bool {
         matches!(
             self,
@@ -156,7 +156,7 @@ impl Route {
         )
     }
 
-    /// Whether it shows what the managers have agreed on, and so can show what one of them knows.
+    /// Returns whether the route reads the replicated state, and so supports stale reads.
     pub(super) const fn shows_state(&self) -> bool {
         matches!(
             self,
@@ -190,14 +190,14 @@ impl Route {
     }
 }
 
-/// What can be asked of a path that is the cluster's.
+/// Returns the methods that swarmr itself handles for a path.
 pub(super) fn methods_of(path: &str) -> Vec<Method> {
     let mut methods = vec![Method::GET, Method::POST, Method::DELETE];
     methods.retain(|method| !matches!(route(method, path), Route::Engine | Route::Unknown));
     methods
 }
 
-/// The route of `path`, which has lost its version already.
+/// Returns the route of `path`, which has no version prefix.
 pub(super) fn route(method: &Method, path: &str) -> Route {
     let segments = segments(path);
     let segments: Vec<&str> = segments.iter().map(String::as_str).collect();
@@ -315,7 +315,7 @@ fn services(method: &str, rest: &[&str]) -> Route {
     }
 }
 
-/// What services can do beside Docker's verbs.
+/// Routes the service endpoints that Docker does not have.
 fn own_services(method: &str, rest: &[&str]) -> Route {
     match (method, rest) {
         ("GET", [service, "revisions"]) => Route::ServiceRevisions((*service).to_owned()),

@@ -1,4 +1,5 @@
-//! Reads that wait for nobody: this manager's own state, at once, and how old that may be.
+//! Stale reads: served immediately from this manager's local state, with headers that report its
+//! age.
 
 use hyper::Response;
 use hyper::header::{HeaderMap, HeaderName, HeaderValue};
@@ -10,12 +11,13 @@ use super::route::Route;
 use super::server::Asked;
 use super::wire::{AGE_HEADER, STALE_HEADER};
 
-/// Seconds since this manager last was in touch with the others.
+/// Seconds since this manager was last in contact with the others.
 const AGE: HeaderName = HeaderName::from_static(AGE_HEADER);
-/// Changes that it has heard of and not made yet.
+/// Number of changes that this manager knows of but has not applied yet.
 const BEHIND: HeaderName = HeaderName::from_static("x-swarmr-behind");
 
-/// Whether a request will have it so: by `?stale=true`, or by a header, which other requests ignore.
+/// Returns whether the request selects a stale read, by `?stale=true` or by a header. Routes
+/// without stale reads ignore the header.
 pub(super) fn is_wanted(asked: &Asked, route: &Route) -> Result<bool, ApiError> {
     if !route.shows_state() {
         return Ok(false);

@@ -1,5 +1,5 @@
-//! `/swarmr/v1/status`: one screen about the cluster, from this node's memory, so that it answers
-//! when nothing else does.
+//! `/swarmr/v1/status`: a one-screen summary of the cluster. It is built from this node's local
+//! state, so it works when nothing else does.
 
 pub(super) mod engines;
 mod nodes;
@@ -18,24 +18,24 @@ use crate::state::{Node, State};
 use nodes::{blocked_drains, describe_nodes, missing_managers, missing_workers};
 use services::describe_service;
 
-/// Problems of one kind that are told one by one; the rest are counted.
+/// Maximum number of problems of one kind that are listed. The rest are only counted.
 const MOST_PROBLEMS: usize = 20;
 
-/// How long the managers may take to agree on what they know before it is said that they do not.
+/// Deadline for a quorum read, after which the report shows that there is no quorum.
 const AGREE_WITHIN: Duration = Duration::from_secs(2);
 
-/// The report as of now.
+/// Returns the current report, with the firing alerts.
 pub(super) async fn now(api: &Api) -> StatusReport {
     let report = findings(api).await;
     let alerts = alerts::standing(&api.control.local_state(), &report.alerts);
     StatusReport { alerts, ..report }
 }
 
-/// The same with all alerts that there would be if nothing changed any more.
+/// Returns the current report, with every alert that would fire if nothing changed.
 pub(super) async fn findings(api: &Api) -> StatusReport {
     let mut consensus = api.control.consensus();
     if consensus.leader.is_some() {
-        // A manager that does not lead cannot know by itself whether the leader it knows still is.
+        // A follower cannot know locally whether the leader it knows is still the leader.
         let agreed = timeout(AGREE_WITHIN, api.control.read()).await;
         if !matches!(agreed, Ok(Ok(_))) {
             consensus.leader = None;
@@ -50,7 +50,7 @@ pub(super) async fn findings(api: &Api) -> StatusReport {
     if report.has_quorum {
         report.autopilot = api.control.autopilot(&state);
     }
-    // Managers know it of all nodes.
+    // Only workers add this, because managers already report it for all nodes.
     let trouble = api.control.certificate_trouble();
     if let Some(why) = trouble.filter(|_| report.role == Role::Worker.to_string()) {
         report.problems.push(certificates::of_this_node(&why));
@@ -58,7 +58,7 @@ pub(super) async fn findings(api: &Api) -> StatusReport {
     report
 }
 
-/// What there is to say of the cluster, seen from one node.
+/// Builds the cluster's status report as one node sees it.
 pub fn status_report(
     state: &State,
     consensus: &Consensus,
@@ -73,7 +73,7 @@ pub fn status_report(
     }
 }
 
-/// The same with all alerts that there would be if nothing changed any more.
+/// Like `status_report`, but with every alert that would fire if nothing changed.
 pub(super) fn examine(
     state: &State,
     consensus: &Consensus,
@@ -146,7 +146,7 @@ fn outside(standing: &Standing) -> StatusReport {
     alone(role, what.to_owned(), next)
 }
 
-/// The report of a node that knows of no others.
+/// Returns the report of a node that is not an active member of a cluster.
 fn alone(role: &str, what: String, next: &str) -> StatusReport {
     StatusReport {
         role: role.to_owned(),
@@ -174,7 +174,7 @@ fn describe_worker(managers: &[(NodeId, String)], report: &mut StatusReport) {
     );
 }
 
-/// Whether enough voters answer for anything to be written.
+/// Returns whether enough voters respond to commit a write.
 fn has_quorum(consensus: &Consensus) -> bool {
     consensus.leader.is_some() && answering(consensus) >= consensus.quorum()
 }

@@ -1,4 +1,4 @@
-//! swarmr's own verbs for services: steering rollouts, stopping and starting, revisions.
+//! swarmr's own service endpoints: rollout control, stop and start, and revisions.
 
 use hyper::StatusCode;
 
@@ -9,7 +9,7 @@ use super::{Answer, reply, wire};
 use crate::state::command::Steer;
 use crate::state::{Op, Service, State};
 
-/// What `POST /swarmr/v1/services/NAME/VERB` asks for.
+/// The action of `POST /swarmr/v1/services/NAME/VERB`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verb {
     Promote,
@@ -45,7 +45,7 @@ pub(super) async fn steer(api: &Api, asked: &Asked, name: &str, verb: Verb) -> A
     reply::empty(StatusCode::OK)
 }
 
-/// What a verb comes to for a service.
+/// Returns the operation that applies a verb to a service.
 pub(super) fn change(
     state: &State,
     service: &Service,
@@ -72,13 +72,13 @@ pub(super) fn change(
     Ok(Op::SteerService { id, steer })
 }
 
-/// All revisions, newest first.
+/// Lists all revisions, newest first.
 pub(super) async fn revisions(api: &Api, name: &str) -> Answer {
     let state = api.read().await?;
     reply::ok(&wire::revision::list(state.find_service(name)?))
 }
 
-/// One revision with its spec.
+/// Returns one revision with its spec.
 pub(super) async fn revision(api: &Api, name: &str, revision: &str) -> Answer {
     let number = number(revision)?;
     let state = api.read().await?;

@@ -1,4 +1,4 @@
-//! The cluster itself: init, join, leave, its settings and tokens.
+//! Endpoints for the cluster itself: init, join, leave, settings and tokens.
 
 use hyper::StatusCode;
 
@@ -23,7 +23,7 @@ pub(super) async fn inspect(api: &Api) -> Answer {
     })
 }
 
-/// Answers the new node's id as a bare JSON string.
+/// Responds with the new node's ID as a bare JSON string.
 pub(super) async fn init(api: &Api, asked: &Asked) -> Answer {
     let request = admit::init(&asked.body)?;
     if request.force_new_cluster {
@@ -57,7 +57,7 @@ pub(super) async fn update(api: &Api, asked: &Asked) -> Answer {
     if let Some(cluster) = api.read().await?.cluster() {
         root = wish.change(cluster, spec.ca_config.force_rotate)?;
         is_locked = cluster.unlock_key.is_some();
-        // A client that knows Docker's fields only has lost ours on the way.
+        // A client that knows only Docker's fields has dropped swarmr's, so keep the stored ones.
         if spec.swarmr.is_none() {
             spec.swarmr.clone_from(&cluster.spec.swarmr);
         }
@@ -101,7 +101,7 @@ pub(super) async fn update(api: &Api, asked: &Asked) -> Answer {
     reply::empty(StatusCode::OK)
 }
 
-/// An empty key where managers are not locked.
+/// Returns the unlock key, which is empty if autolock is off.
 pub(super) async fn unlock_key(api: &Api) -> Answer {
     let state = api.read().await?;
     let key = state.cluster().and_then(|it| it.unlock_key.as_ref());

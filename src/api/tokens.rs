@@ -1,4 +1,4 @@
-//! Join tokens beside Docker's two: made, listed, taken back.
+//! Creates, lists and revokes join tokens in addition to Docker's two.
 
 use hyper::StatusCode;
 

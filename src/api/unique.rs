@@ -1,12 +1,12 @@
-//! JSON in which no object has a key twice. Of two, some take the first and others the last, and what was judged would
-//! not be what is done.
+//! JSON parsing that rejects duplicate keys. Some parsers take the first value and others the last,
+//! so the request that is authorized could differ from the one that is executed.
 
 use std::fmt;
 
 use serde::de::{self, Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Number, Value};
 
-/// Any value; an error names the key that stands there again.
+/// Any JSON value without duplicate keys. The error names the duplicate.
 #[derive(Debug)]
 pub(super) struct Unique(pub(super) Value);
 

@@ -1,7 +1,7 @@
-//! The body of a request, and what becomes of it where the answer follows from the head alone.
+//! Request bodies, and draining them when the response depends only on the headers.
 //!
-//! HTTP's server closes a connection on which a body is left unread, and does not say so. A client that is still
-//! writing then sees a broken pipe instead of its refusal; one that has finished loses its next request.
+//! The HTTP server silently closes a connection with an unread body. A client that is still writing
+//! then sees a broken pipe instead of the error, and one that has finished loses its next request.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -17,20 +17,20 @@ use tokio::time::timeout;
 
 use super::asked::MAX_BYTES;
 
-/// For a body that nobody wants. Its answer waits that long at most.
+/// Deadline for draining an unread body, and so the longest delay of the response.
 const DEADLINE: Duration = Duration::from_secs(5);
 
-/// A request's body, which goes back to the server if it is dropped before anybody began to read it.
+/// A request body that returns to the server if it is dropped before any of it was read.
 #[derive(Debug)]
 pub(super) struct Upload {
-    /// There until this is dropped.
+    /// `Some` until this is dropped.
     body: Option<Incoming>,
-    /// There until somebody reads, whose own limits hold from then on.
+    /// `Some` until the first read. From then on, the reader's own limits apply.
     back: Option<oneshot::Sender<Incoming>>,
 }
 
 impl Upload {
-    /// The request for its handler, and what the server keeps of it.
+    /// Returns the request for its handler, and the server's handle for an unread body.
     pub(super) fn lend(request: Request<Incoming>) -> (Request<Self>, Unread) {
         let (back, body) = oneshot::channel();
         let is_withheld = request.headers().contains_key(EXPECT);
@@ -69,23 +69,23 @@ impl Body for Upload {
 impl Drop for Upload {
     fn drop(&mut self) {
         if let (Some(back), Some(body)) = (self.back.take(), self.body.take()) {
-            // Nobody takes it where the answer has left already.
+            // The receiver is gone if the response has already been sent.
             let _ = back.send(body);
         }
     }
 }
 
-/// Where an [`Upload`] comes back to.
+/// Receives an [`Upload`] that was dropped unread.
 #[derive(Debug)]
 pub(super) struct Unread {
     body: oneshot::Receiver<Incoming>,
-    /// The client waits to be asked for it (RFC 9110, 10.1.1), and reading would ask.
+    /// The client is waiting for `100 Continue` (RFC 9110, 10.1.1), which reading would send.
     is_withheld: bool,
 }
 
 impl Unread {
-    /// Reads what the handler left alone, within limits, or else says in the answer's headers that the connection
-    /// ends (RFC 9112, 9.3).
+    /// Drains a body that the handler did not read, within limits. If that fails, adds `Connection:
+    /// close` to the response's headers (RFC 9112, 9.3).
     pub(super) async fn settle(mut self, answer: &mut HeaderMap) {
         let Ok(body) = self.body.try_recv() else {
             return;
@@ -98,7 +98,7 @@ impl Unread {
     }
 }
 
-/// Whether the body's end was reached.
+/// Discards a body and returns whether its end was reached.
 async fn discard(body: Incoming) -> bool {
     let mut body = Limited::new(body, MAX_BYTES);
     while let Some(frame) = body.frame().await {

@@ -1,20 +1,20 @@
-//! On which node the container is that a client names. Pure: the replicated state knows the containers
-//! of all tasks.
+//! Finds the node of a container that a client refers to. Performs no I/O, because the replicated
+//! state lists the containers of all tasks.
 
 use crate::spec::{NodeId, TaskId};
 use crate::state::{State, Task};
 
-/// What names an init container, after the name of its task.
+/// Follows the task's name in the name of an init container.
 const INIT: &str = ".init-";
-/// Digits of an engine's id.
+/// Number of hexadecimal digits in a full container ID.
 const ID_LENGTH: usize = 64;
 
-/// What a reference means on the other nodes.
+/// The result of looking up a reference on the other nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Whereabouts {
     Nowhere,
     Node(Found),
-    /// It begins the ids of so many.
+    /// The reference is a prefix of this many IDs.
     Ambiguous(usize),
 }
 
@@ -22,13 +22,13 @@ pub(super) enum Whereabouts {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Found {
     pub(super) node: NodeId,
-    /// Its whole id or name.
+    /// The container's full ID or name.
     pub(super) container: String,
-    /// A container here can be meant as well.
+    /// The reference is an ID prefix, so it may also match a local container.
     pub(super) is_short: bool,
 }
 
-/// Looks for a container by its name, its id or the start of its id, on all nodes but this one.
+/// Looks up a container by name, ID or ID prefix on all nodes but this one.
 pub(super) fn find(state: &State, here: NodeId, reference: &str) -> Whereabouts {
     let reference = reference.trim_start_matches('/');
     let elsewhere = |task: &Task| task.node.filter(|node| *node != here);
@@ -63,7 +63,7 @@ pub(super) fn find(state: &State, here: NodeId, reference: &str) -> Whereabouts 
     }
 }
 
-/// The task whose container is called so: its id ends the name.
+/// Returns the task ID at the end of a container's name.
 fn task_named(name: &str) -> Option<TaskId> {
     let name = name.rsplit_once(INIT).map_or(name, |(task, _)| task);
     name.rsplit_once('.')?.1.parse().ok()

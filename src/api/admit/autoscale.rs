@@ -1,18 +1,22 @@
-//! Services that scale by themselves: what their labels say of it, and what a number of tasks means that a client
-//! sends. A client that does not know of it must neither lose it nor fight with it.
+//! Admission of autoscaled services: applies the autoscaling labels and interprets the replica
+//! count that a client sends. A client that is unaware of autoscaling must neither remove it nor
+//! override it.
 
 use crate::api::error::ApiError;
 use crate::spec::validate::{allow_stored, validate};
 use crate::spec::{Mode, ServiceSpec};
 use crate::state::Service;
 
-/// Lets a new service scale as its labels say.
+/// Sets up autoscaling for a new service from its labels.
 pub(in crate::api) fn scale_new(spec: &mut ServiceSpec) -> Result<(), ApiError> {
     heed_labels(spec, &ServiceSpec::default())
 }
 
-/// The same for a change of one. Whoever `knows_ours` means the number of tasks that he sends, unless it is the one
-/// that he was shown. Others send what stands in their files: that counts when it is another than before.
+/// Sets up autoscaling for an updated service from its labels.
+///
+/// A client that knows swarmr's extensions (`knows_ours`) means the replica count that it sends,
+/// unless that is the count it read. Other clients send the count from their files, which takes
+/// effect only if it differs from the one sent before.
 pub(in crate::api) fn scale_changed(
     spec: &mut ServiceSpec,
     service: &Service,
@@ -36,7 +40,7 @@ fn heed_labels(spec: &mut ServiceSpec, stored: &ServiceSpec) -> Result<(), ApiEr
     if spec.autoscale().is_none() {
         return Ok(());
     }
-    // It came from another place than the rest, which may not fit it.
+    // The settings came from labels, so they may conflict with the rest of the spec.
     let mut problems = validate(spec);
     allow_stored(&mut problems, stored);
     match problems.is_empty() {
@@ -45,7 +49,8 @@ fn heed_labels(spec: &mut ServiceSpec, stored: &ServiceSpec) -> Result<(), ApiEr
     }
 }
 
-/// What becomes of a number of tasks that somebody asks for who has read that version of the service.
+/// Returns a notice about the effect of a replica count on an autoscaled service. `read` is the
+/// version of the service that the client read.
 pub(in crate::api) fn asked_for(
     service: &Service,
     spec: &ServiceSpec,

@@ -1,4 +1,4 @@
-//! Ports that the nodes need themselves.
+//! Ports that are reserved for the nodes.
 
 use crate::api::error::ApiError;
 use crate::spec::ServiceSpec;
@@ -7,7 +7,8 @@ use crate::spec::service::{PortConfig, Protocol};
 use crate::spec::validate::Problem;
 use crate::state::State;
 
-/// Refuses a service that would publish one of them: what nodes say to each other would end in its tasks.
+/// Rejects a service that publishes a reserved port, because its tasks would receive the traffic
+/// between nodes.
 pub(in crate::api) fn leave_nodes_theirs(
     spec: &ServiceSpec,
     state: &State,
@@ -29,7 +30,7 @@ pub(in crate::api) fn leave_nodes_theirs(
     }
 }
 
-/// What nodes need a port for, if they do.
+/// Returns what the nodes use a port for, or `None` if it is not reserved.
 fn purpose(port: &PortConfig, state: &State) -> Option<&'static str> {
     let cluster = state.cluster()?;
     let number = Some(port.published_port).filter(|number| *number != 0)?;
@@ -50,7 +51,7 @@ fn purpose(port: &PortConfig, state: &State) -> Option<&'static str> {
     }
 }
 
-/// Of `HOST:PORT`.
+/// Returns the port of `HOST:PORT`.
 fn port_of(addr: &str) -> Option<u16> {
     addr.rsplit_once(':')?.1.parse().ok()
 }

@@ -1,4 +1,4 @@
-//! Logins of the cluster at registries.
+//! Admission of the cluster's registry credentials.
 
 use serde_json::Value;
 
@@ -12,7 +12,7 @@ use crate::spec::secret::SecretPayload;
 use crate::spec::validate::Problem;
 use crate::state::registry::Credential;
 
-/// Other names of `docker.io`.
+/// Aliases of `docker.io`.
 const DOCKER_HUB: [&str; 4] = [
     "docker.io",
     "index.docker.io",
@@ -20,10 +20,10 @@ const DOCKER_HUB: [&str; 4] = [
     "hub.docker.com",
 ];
 
-/// A registry, and who the cluster is there.
+/// Parses and validates a login request, and returns the registry's name and the credential.
 pub(in crate::api) fn registry(body: &[u8]) -> Result<(String, Credential), ApiError> {
     let mut value = parse(body)?;
-    // Taken out before anything else is read: errors of the reader quote what they read.
+    // Remove the password before decoding, because decoding errors quote their input.
     let password = value.as_object_mut().and_then(|it| it.remove("Password"));
     let password = match password {
         None => String::new(),
@@ -74,7 +74,7 @@ pub(in crate::api) fn registry(body: &[u8]) -> Result<(String, Credential), ApiE
     Ok((name, credential))
 }
 
-/// A registry as images name it, from what people call it.
+/// Normalizes a registry's name or URL to the form used in image references.
 pub(in crate::api) fn registry_name(text: &str) -> Result<String, Problem> {
     let name = text.strip_prefix("https://").unwrap_or(text);
     let name = name.split('/').next().unwrap_or(name);

@@ -1,4 +1,4 @@
-//! Who is to be told of what happens.
+//! Admission of new webhooks.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -15,15 +15,15 @@ use crate::spec::secret::SecretPayload;
 use crate::spec::validate::Problem;
 use crate::state::webhook::WebhookWant;
 
-/// What secrets begin with.
+/// Prefix of signing secrets.
 const SECRET_PREFIX: &str = "whsec_";
-/// Where nothing is said.
+/// Event type that a webhook receives by default.
 const USUAL_EVENTS: &str = "alert";
 
-/// The name of a new webhook, and what is wanted of it.
+/// Parses and validates a new webhook, and returns its name and settings.
 pub(in crate::api) fn webhook(body: &[u8]) -> Result<(String, WebhookWant), ApiError> {
     let mut value = parse(body)?;
-    // Taken out before anything else is read: errors of the reader quote what they read.
+    // Remove the secret and the URL before decoding, because decoding errors quote their input.
     let mut take = |key: &str| value.as_object_mut().and_then(|it| it.remove(key));
     let (secret, url) = (take("Secret"), take("URL"));
     let asked: WebhookCreate = decode(value)?;

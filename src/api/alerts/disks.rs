@@ -1,4 +1,5 @@
-//! Disks of nodes that fill: no state tells of them, so the nodes are asked.
+//! Alerts for nearly full disks. Disk usage is not in the replicated state, so the nodes are
+//! queried.
 
 use super::DISK_FILLING;
 use crate::api::control::Control;
@@ -8,10 +9,10 @@ use crate::spec::{NodeId, Timestamp};
 use crate::state::State;
 use crate::state::alert::Alert;
 
-/// Of a disk, in percent. Engines fail in many ways on one that is full.
+/// Disk usage that raises the alert, in percent. Engines fail in many ways on a full disk.
 const NEARLY_FULL: u64 = 90;
 
-/// Asks every node. Who does not answer has nothing to say.
+/// Queries every responsive node. A node that does not reply raises no alert.
 pub(super) async fn nearly_full(control: &dyn Control) -> Vec<Alert> {
     let state = control.local_state();
     let nodes = state.nodes().filter(|node| node.responds());

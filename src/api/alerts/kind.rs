@@ -1,5 +1,5 @@
-//! Every kind of alert that there is: how urgent it is, and what it takes to raise and to end it. Its id is a
-//! promise to people's rules: it stays.
+//! The kinds of alert, with their severities and the delays for raising and resolving them. IDs are
+//! stable, because users' alerting rules depend on them.
 
 use crate::spec::Nanos;
 use crate::state::alert::Severity::{self, Critical, Info, Warning};
@@ -8,11 +8,12 @@ use crate::state::alert::Severity::{self, Critical, Info, Warning};
 pub struct Kind {
     pub id: &'static str,
     pub severity: Severity,
-    /// How long it must be so before it is told.
+    /// How long the condition must hold before the alert is raised.
     pub begins_after: Nanos,
-    /// How long it must be well before it is over. What comes back sooner has never been away.
+    /// How long the condition must be absent before the alert is resolved. A shorter gap is
+    /// ignored.
     pub ends_after: Nanos,
-    /// What it is, for who reads the list.
+    /// Description for the list of alert kinds.
     pub means: &'static str,
 }
 
@@ -26,13 +27,13 @@ macro_rules! kinds {
             means: $means,
         };)+
 
-        /// All of them.
+        /// Every kind of alert.
         pub const KINDS: &[&Kind] = &[$($name),+];
     };
 }
 
 kinds! {
-    // Nothing can be written down then: each manager tells it by itself, at once.
+    // Nothing can be committed without a quorum, so each manager reports this itself, immediately.
     QUORUM_LOST      "quorum-lost"      Critical 0      0
         "Too few managers answer: nothing can be changed. What runs goes on running."
     QUORUM_AT_RISK   "quorum-at-risk"   Critical 30     30
@@ -88,7 +89,7 @@ kinds! {
 }
 
 impl Kind {
-    /// The kind of an alert that stands. `None` for one of a newer release.
+    /// Looks up a kind by its ID. Returns `None` for a kind from a newer release.
     pub fn of(id: &str) -> Option<&'static Self> {
         KINDS.iter().copied().find(|kind| kind.id == id)
     }

@@ -1,4 +1,4 @@
-//! From what is wrong at one moment to what has been wrong for long enough. Pure.
+//! Debounces current findings into alerts. Performs no I/O.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -9,10 +9,11 @@ use crate::spec::{Nanos, Timestamp};
 use crate::state::alert::{Alert, AlertKey, Severity};
 use crate::state::{Op, State};
 
-/// Alerts that stand at once: more would tell nobody more.
+/// Maximum number of firing alerts. More would add no useful information.
 const MOST: usize = 500;
 
-/// What the leader has seen lately. A later one begins anew: what the state says since when, it knows too.
+/// The leader's recent findings. A new leader starts empty, but knows the start times that the
+/// state records.
 #[derive(Debug, Default)]
 pub(super) struct Memory(BTreeMap<AlertKey, Seen>);
 
@@ -23,7 +24,8 @@ struct Seen {
 }
 
 impl Memory {
-    /// Takes in what is wrong now, and says what is to change of the alerts that stand, if anything.
+    /// Records the current findings and returns the operation that raises and resolves alerts, if
+    /// one is needed.
     pub(super) fn look(&mut self, state: &State, found: Vec<Alert>, now: Timestamp) -> Option<Op> {
         let mut current: BTreeMap<AlertKey, Alert> = BTreeMap::new();
         for alert in found {
@@ -35,11 +37,11 @@ impl Memory {
                 since: seen.since.min(alert.since),
                 last: now,
             };
-            // Of two reasons for one alert the first is told.
+            // If one alert has two causes, report the first.
             current.entry(alert.key()).or_insert(alert);
         }
         for alert in state.alerts() {
-            // One that a former leader raised has its time from here on.
+            // For an alert that a previous leader raised, the delay for resolving it starts here.
             self.0.entry(alert.key()).or_insert(Seen {
                 since: alert.since,
                 last: now,
@@ -70,7 +72,8 @@ impl Memory {
             is_due(&alert, since).then_some(Alert { since, ..alert })
         });
         let mut raised: Vec<Alert> = raised.collect();
-        // Of what is urgent there are few kinds, and none that many things can have.
+        // Critical alerts may exceed the limit: there are few kinds, and none applies to many
+        // objects.
         raised.sort_by_key(|alert| Reverse(alert.severity));
         let urgent = raised.partition_point(|alert| alert.severity == Severity::Critical);
         raised.truncate(room.max(urgent));
@@ -92,7 +95,7 @@ mod tests {
     }
 
     impl Story {
-        /// One look, some seconds after the beginning. Gives which alerts stand then.
+        /// Runs one check at `second` and returns the alerts that are firing afterwards.
         fn at(&mut self, second: i64, found: &[(&Kind, &str, i64)]) -> Vec<(String, i64)> {
             let now = Timestamp(second * 1_000_000_000);
             let found = found.iter().map(|(kind, about, since)| Alert {
@@ -114,7 +117,7 @@ mod tests {
         }
     }
 
-    /// With the workers h2 and h3.
+    /// Creates a cluster with the workers h2 and h3.
     fn story() -> Story {
         let mut state = State::default();
         let first = Op::InitCluster(Box::new(begun_by(add_node(1, Role::Manager))));
@@ -184,7 +187,7 @@ mod tests {
         story.memory = Memory::default();
         let raised = [("h3".to_owned(), 0)];
         assert_eq!(story.at(60, &down), raised);
-        // The next leader ends what the former one raised, and not at once.
+        // A new leader resolves the previous leader's alert, but only after the usual delay.
         story.memory = Memory::default();
         assert_eq!(story.at(70, &[]), raised);
         assert_eq!(story.at(100, &[]), []);

@@ -1,8 +1,9 @@
-//! Alerts: what has been wrong for long enough that somebody should know.
+//! Alerts: problems that have lasted long enough to need attention.
 //!
-//! The status report finds what is wrong at this moment, and says it in one place each. `kind` is the list of what
-//! there is, `memory` waits until it has lasted, and the manager that leads writes that down: so it shows in the
-//! status of all managers, in `/metrics`, among the events, and reaches webhooks.
+//! The status report detects current problems, each in one place. `kind` lists the kinds of alert,
+//! `memory` waits until a problem has lasted, and the leader commits the alert to the state. It
+//! then appears in the status of every manager, in `/metrics` and in events, and is sent to
+//! webhooks.
 
 mod disks;
 mod kind;
@@ -24,14 +25,14 @@ use crate::spec::Timestamp;
 use crate::state::State;
 use crate::state::alert::Alert;
 
-/// Between two looks of the manager that leads.
+/// Interval between the leader's checks.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
-/// Looks at the state for one at the disks of all nodes, which takes a question to each.
+/// Disks are checked only once in this many checks, because that takes a request to every node.
 const DISKS_EVERY: u32 = 12;
 
 impl StatusReport {
-    /// Something that is wrong, and an alert if it lasts. `about` names what it is about, `since` when it began, if
-    /// that is known.
+    /// Adds a problem, which becomes an alert if it lasts. `about` names the affected object, and
+    /// `since` is the start time, if known.
     pub(super) fn problem(
         &mut self,
         kind: &Kind,
@@ -43,13 +44,13 @@ impl StatusReport {
         self.problems.push(StatusProblem { what, next });
     }
 
-    /// The same for what is not wrong yet.
+    /// Adds a warning, which becomes an alert if it lasts.
     pub(super) fn warning(&mut self, kind: &Kind, about: &str, what: &str, next: &str) {
         self.alert(kind, (about, None), what, next);
         self.warnings.push(format!("{what}: {next}"));
     }
 
-    /// An alert of what the report tells in other words.
+    /// Adds only the alert, for a finding that the report words differently.
     pub(super) fn alert(
         &mut self,
         kind: &Kind,
@@ -69,15 +70,15 @@ impl StatusReport {
     }
 }
 
-/// The alerts that stand, of all that was found now. Most urgent first.
+/// Returns the firing alerts, updated from the current findings, most severe first.
 pub(super) fn standing(state: &State, found: &[Alert]) -> Vec<Alert> {
     let lost = found.iter().filter(|alert| alert.id == QUORUM_LOST.id);
     let mut standing: Vec<Alert> = lost.cloned().collect();
     standing.extend(state.alerts().filter_map(|alert| {
-        // Lengths of time in it have changed since it was written down.
+        // Prefer the current text, because the durations in the stored one are out of date.
         let is_same = |it: &&Alert| it.id == alert.id && it.about == alert.about;
         let now = found.iter().find(is_same);
-        // The leader ends it at its next check.
+        // The leader resolves it at its next check.
         if now.is_none() && subject::is_obsolete(state, alert) {
             return None;
         }
@@ -91,7 +92,7 @@ pub(super) fn standing(state: &State, found: &[Alert]) -> Vec<Alert> {
     standing
 }
 
-/// Has the managers agree on what stands, whenever this one leads. Ends with the server.
+/// Raises and resolves alerts while this manager is the leader. Runs until the server shuts down.
 pub(super) async fn follow(control: Arc<dyn Control>, shutdown: CancellationToken) {
     let (mut memory, mut full_disks, mut count) = (Memory::default(), Vec::new(), 0_u32);
     let mut looks = interval_at(Instant::now() + LOOK_EVERY, LOOK_EVERY);
@@ -116,7 +117,7 @@ pub(super) async fn follow(control: Arc<dyn Control>, shutdown: CancellationToke
         let (state, now) = (control.local_state(), control.now());
         let report = status::examine(&state, &consensus, &standing, now);
         if !report.has_quorum {
-            // What is proposed now would be written down when it is over.
+            // A proposal would only be committed after the outage has ended.
             continue;
         }
         let mut found = report.alerts;
@@ -135,7 +136,7 @@ pub(super) async fn follow(control: Arc<dyn Control>, shutdown: CancellationToke
     }
 }
 
-/// Whether this node is the manager that leads.
+/// Returns whether this node is the leader.
 pub(super) fn leads(consensus: &Consensus, standing: &Standing) -> bool {
     matches!(standing, Standing::Member { node, .. } if consensus.leader == Some(*node))
 }

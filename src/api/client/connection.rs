@@ -1,5 +1,4 @@
-//! How the other side is reached: by its socket, over TLS where it is a manager elsewhere, or not at all where it
-//! is this very process.
+//! The client's transports: a Unix socket, TLS to a remote manager, or an in-process pipe.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -10,7 +9,7 @@ use tokio::net::UnixStream;
 use super::{Client, ClientError};
 use crate::api::control::Pipe;
 
-/// What proves to managers elsewhere who calls, and to the caller that they are managers. PEM each.
+/// Credentials for mutual TLS with remote managers. All fields are PEM.
 pub struct Identity {
     pub ca: Vec<u8>,
     pub certificate: Vec<u8>,
@@ -23,12 +22,12 @@ impl std::fmt::Debug for Identity {
     }
 }
 
-/// Connects a client that runs within the daemon that it asks.
+/// Opens connections for a client that runs inside the daemon that it calls.
 pub(in crate::api) trait Door: std::fmt::Debug + Send + Sync {
     fn open(&self) -> Pipe;
 }
 
-/// The way to the other side.
+/// The transport to the server.
 #[derive(Debug, Clone)]
 pub(super) enum Way {
     Socket,
@@ -36,7 +35,7 @@ pub(super) enum Way {
     Within(Arc<dyn Door>),
 }
 
-/// A manager elsewhere.
+/// A remote manager.
 #[derive(Debug, Clone)]
 pub(super) struct Manager {
     host: String,
@@ -45,7 +44,8 @@ pub(super) struct Manager {
 }
 
 impl Client {
-    /// A client of a manager elsewhere; or which part of `identity` cannot be used.
+    /// Creates a client of a remote manager. The error names the part of `identity` that is
+    /// unusable.
     pub fn remote(
         host: &str,
         port: u16,
@@ -65,7 +65,7 @@ impl Client {
         })
     }
 
-    /// A client of the daemon that it is a part of.
+    /// Creates an in-process client of this daemon.
     pub(in crate::api) fn within(door: Arc<dyn Door>, request_id: &str) -> Self {
         Self {
             way: Way::Within(door),
@@ -73,7 +73,7 @@ impl Client {
         }
     }
 
-    /// The process that listens on the socket.
+    /// Returns the ID of the process that listens on the socket.
     pub async fn server_pid(&self) -> Option<i32> {
         let stream = self.connect_to_socket().await.ok()?;
         stream.peer_cred().ok()?.pid()

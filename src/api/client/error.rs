@@ -1,4 +1,4 @@
-//! Why a request got no good answer.
+//! Errors of the API client.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -8,20 +8,20 @@ use serde::de::DeserializeOwned;
 
 use crate::api::wire::{ErrorBody, ErrorCode};
 
-/// Why a request got no good answer.
+/// The reason why a request failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    /// There is no socket, or nobody listens on it.
+    /// The socket does not exist, or no process listens on it.
     #[error("nothing listens on {}", socket.display())]
     NotRunning { socket: PathBuf },
-    /// The socket is there, but not for this user.
+    /// This user may not use the socket.
     #[error("no permission to use {}", socket.display())]
     NoPermission { socket: PathBuf },
-    /// The connection broke before the whole answer had come.
+    /// The connection broke before the response was complete.
     #[error("the connection to {} broke", socket.display())]
     Broken {
         socket: PathBuf,
-        /// Whether the request may have changed something.
+        /// Whether the request may have taken effect.
         may_have_happened: bool,
         #[source]
         source: std::io::Error,
@@ -31,21 +31,21 @@ pub enum ClientError {
         after: Duration,
         may_have_happened: bool,
     },
-    /// The managers know the write by that name.
+    /// The outcome of a write is unknown. Managers can look it up by `operation`.
     #[error("whether the change was made is not known")]
     Unknown {
         operation: String,
         #[source]
         source: Box<Self>,
     },
-    /// The other side refused.
+    /// The server responded with an error status.
     #[error("{message}")]
     Refused {
         status: StatusCode,
         code: Option<ErrorCode>,
         message: String,
     },
-    /// The answer is not what this version understands.
+    /// The response cannot be decoded by this version.
     #[error("the answer to {request} was not understood")]
     Undecodable {
         request: String,
@@ -55,13 +55,13 @@ pub enum ClientError {
 }
 
 impl ClientError {
-    /// Whether somebody else's write came between reading and writing.
+    /// Returns whether a concurrent write changed the object after it was read.
     pub fn is_stale(&self) -> bool {
         let stale = Some(ErrorCode::Stale);
         matches!(self, Self::Refused { code, .. } if *code == stale)
     }
 
-    /// Whether a write may have been made all the same.
+    /// Returns whether the write may have taken effect despite the error.
     pub(super) fn leaves_open(&self) -> bool {
         match self {
             Self::Broken {
@@ -76,7 +76,7 @@ impl ClientError {
         }
     }
 
-    /// Whether it is the managers' word on a write.
+    /// Returns whether the error is the managers' definitive rejection of a write.
     pub(super) fn decides(&self) -> bool {
         let unavailable = StatusCode::SERVICE_UNAVAILABLE;
         matches!(self, Self::Refused { status, .. } if *status != unavailable)
@@ -91,7 +91,7 @@ pub(super) fn decode<T: DeserializeOwned>(request: &str, body: &[u8]) -> Result<
     })
 }
 
-/// What a refusal says: Docker's `{"message": …}`, or whatever the body is.
+/// Builds the error for a failure status, from Docker's `{"message": …}` or else the raw body.
 pub(super) fn refusal(status: StatusCode, body: &[u8]) -> ClientError {
     let error = serde_json::from_slice(body).unwrap_or_else(|_| ErrorBody {
         message: String::from_utf8_lossy(body).trim().to_owned(),

@@ -1,4 +1,4 @@
-//! One request on its way, and its answer.
+//! Sends one request and reads its response.
 
 use bytes::Bytes;
 use http_body_util::combinators::UnsyncBoxBody;
@@ -12,12 +12,13 @@ use super::error::refusal;
 use super::{Client, ClientError, REQUEST_ID_HEADER, Streamed, write};
 use crate::api::wire::{IDEMPOTENCY_KEY, STALE_HEADER};
 
-/// Answers are lists of objects; anything longer than this is a mistake.
+/// Maximum size of a buffered response. Responses are lists of objects, so a larger one is an
+/// error.
 const BODY_LIMIT: usize = 1 << 30;
 
 type RequestBody = UnsyncBoxBody<Bytes, std::io::Error>;
 
-/// What a request carries.
+/// A request body and its content type.
 pub(super) struct Content {
     pub(super) kind: &'static str,
     pub(super) body: RequestBody,
@@ -143,7 +144,7 @@ impl Client {
             .map_err(|error| self.broken(false, std::io::Error::other(error)))
     }
 
-    /// Sends a request on a connection of its own.
+    /// Sends a request on a new connection.
     pub(super) async fn pass(
         &self,
         request: Request<RequestBody>,
@@ -154,7 +155,7 @@ impl Client {
         let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
             .await
             .map_err(broken)?;
-        // Ends when the sender and the body are dropped, that is, with this request.
+        // The task exits when the sender and the body are dropped, that is, with this request.
         tokio::spawn(connection.with_upgrades());
         let response = sender.send_request(request).await.map_err(broken)?;
         if let Some(stale) = &self.stale {

@@ -1,4 +1,4 @@
-//! Answers that a manager gave without asking the others.
+//! Stale reads, which a manager serves without consulting the others.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -7,7 +7,7 @@ use hyper::header::HeaderMap;
 use super::Client;
 use crate::api::wire::AGE_HEADER;
 
-/// How old they may be in seconds, as the last one said.
+/// Maximum age of the data in seconds, as the latest response reported it.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Stale(Arc<Mutex<Option<String>>>);
 
@@ -21,7 +21,7 @@ impl Stale {
 }
 
 impl Client {
-    /// The same client, which reads what the manager knows by itself.
+    /// Returns a copy of the client that reads the manager's local state.
     #[must_use]
     pub fn that_waits_for_nobody(&self) -> Self {
         Self {
@@ -30,7 +30,8 @@ impl Client {
         }
     }
 
-    /// How many seconds old such an answer may be; `None` if there was none.
+    /// Returns the maximum age of the latest stale response in seconds, or `None` if there was
+    /// none.
     pub fn age(&self) -> Option<String> {
         let age = self.stale.as_ref()?.0.lock();
         age.unwrap_or_else(PoisonError::into_inner).clone()

@@ -1,4 +1,4 @@
-//! Answers that are read piece by piece.
+//! Streaming responses.
 
 use std::path::PathBuf;
 
@@ -9,7 +9,7 @@ use hyper::body::Incoming;
 
 use super::ClientError;
 
-/// An answer that goes on: its body is read piece by piece.
+/// A response whose body is read in chunks.
 #[derive(Debug)]
 pub struct Streamed {
     pub(super) socket: PathBuf,
@@ -18,7 +18,7 @@ pub struct Streamed {
 }
 
 impl Streamed {
-    /// What the other side says the body is.
+    /// Returns the `Content-Type` header, or an empty string.
     pub fn content_type(&self) -> &str {
         self.header("content-type").unwrap_or_default()
     }
@@ -27,7 +27,8 @@ impl Streamed {
         self.headers.get(name)?.to_str().ok()
     }
 
-    /// The next piece; `None` at the end. Waits as long as it takes, for a stream may be quiet.
+    /// Returns the next chunk, or `None` at the end. There is no timeout, because a stream may be
+    /// idle.
     pub async fn next(&mut self) -> Result<Option<Bytes>, ClientError> {
         loop {
             let Some(frame) = self.body.frame().await else {

@@ -1,6 +1,6 @@
-//! What requests ask for, as it stands in their first line.
+//! Builds request targets: paths and queries.
 
-/// A request target: the parts of the path and the query, percent-encoded.
+/// Builds a percent-encoded request target from path segments and query parameters.
 pub fn target(path: &[&str], query: &[(&str, &str)]) -> String {
     let mut target = String::new();
     for part in path {
@@ -27,7 +27,7 @@ fn percent_encode(text: &str, into: &mut String) {
     }
 }
 
-/// Keys and values as the API's `filters`; `None` for none.
+/// Encodes keys and values as the API's `filters` parameter. Returns `None` if there are none.
 pub fn filters(written: &[(String, String)]) -> Option<String> {
     if written.is_empty() {
         return None;

@@ -1,4 +1,4 @@
-//! Writes with names of their own, so that one whose answer was lost can be sent again, and asked for.
+//! Writes with idempotency keys, which can be retried or looked up if their response is lost.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -10,15 +10,16 @@ use crate::api::route::route;
 use crate::api::wire::ErrorCode;
 use crate::spec::{OperationId, Timestamp};
 
-/// Whether managers agree on it, and so know it by its name.
+/// Returns whether the request is committed through Raft, and therefore supports an idempotency
+/// key.
 pub(super) fn is_named(method: &Method, target: &str) -> bool {
     let path = target.split('?').next().unwrap_or_default();
     method != Method::GET && route(method, path).proposes()
 }
 
 impl Client {
-    /// Sends a write, and once more where it is open what became of it. The second one does nothing if the
-    /// first one did, and then answers what that came to.
+    /// Sends a write, and retries once if its outcome is unknown. If the first attempt took effect,
+    /// the retry changes nothing and returns that attempt's result.
     pub(super) async fn write(
         &self,
         method: Method,
@@ -41,7 +42,7 @@ impl Client {
             }
         }
         Err(match error {
-            // It says so itself.
+            // The server's error already reports the unknown outcome.
             ClientError::Refused { .. } => error,
             _ => ClientError::Unknown {
                 operation: key,
@@ -50,7 +51,7 @@ impl Client {
         })
     }
 
-    /// Sends a write once, under the name that its author has given it.
+    /// Sends a write once, with the caller's idempotency key.
     pub(in crate::api) async fn write_as(
         &self,
         key: Option<&str>,
@@ -62,8 +63,8 @@ impl Client {
         self.exchange_once(method, target, body, key).await
     }
 
-    /// Whether that came from a manager, or from its side. An engine would do a write twice. Who was silent
-    /// for long is not asked again.
+    /// Returns whether the error came from a manager or its connection, so that a retry is safe. An
+    /// engine would apply the write twice. Timeouts are not retried.
     fn knows_names(&self, error: &ClientError) -> bool {
         match error {
             ClientError::Refused { code, .. } => *code == Some(ErrorCode::OutcomeUnknown),

@@ -1,19 +1,19 @@
-//! Where the local engine is, as its operator writes it.
+//! The address of the local engine, as it is configured.
 
 use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
 
-/// Where the local engine is.
+/// The address of the local engine.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum EngineAddress {
-    /// Its unix socket.
+    /// The path of the engine's Unix socket.
     Unix(PathBuf),
-    /// There is none: containers are pretended.
+    /// No engine: containers are simulated.
     Fake,
 }
 
-/// Why a text is no engine's address.
+/// The error for a string that is not an engine address.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{got:?} is no engine address: want unix:///PATH or fake")]
 pub struct ParseEngineAddressError {

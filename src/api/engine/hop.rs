@@ -1,4 +1,4 @@
-//! What a message needs on its way from one connection to the next.
+//! Proxy helpers for hop-by-hop headers and upgraded connections.
 
 use http_body_util::{BodyExt, Empty};
 use hyper::header::{self, HeaderMap, HeaderName, HeaderValue};
@@ -11,7 +11,7 @@ pub(in crate::api) fn empty() -> Body {
     Empty::new().map_err(|never| match never {}).boxed_unsync()
 }
 
-/// Copies both ways until both sides have closed; each side may close its half first.
+/// Copies in both directions until both sides have closed. Either side may half-close first.
 pub(super) async fn couple(
     client: hyper::upgrade::OnUpgrade,
     engine: hyper::upgrade::OnUpgrade,
@@ -35,7 +35,7 @@ pub(in crate::api) fn wants_upgrade(headers: &HeaderMap) -> bool {
     headers.contains_key(header::UPGRADE)
 }
 
-/// Headers without those that concern one connection only. An upgrade keeps what asks for it.
+/// Removes hop-by-hop headers. If `upgrades` is set, the headers that request the upgrade are kept.
 pub(super) fn end_to_end(mut headers: HeaderMap, upgrades: bool) -> HeaderMap {
     const CONNECTION_ONLY: [HeaderName; 6] = [
         header::TE,

@@ -1,4 +1,4 @@
-//! The way to an engine: this machine's socket, or another node's door.
+//! Transports to an engine: the local socket, or another node's QUIC endpoint.
 
 use std::fmt;
 use std::sync::Arc;
@@ -11,18 +11,18 @@ use super::{EngineAddress, EngineError};
 use crate::api::control::{Control, Pipe};
 use crate::spec::NodeId;
 
-/// To reach the engine's socket; it is on this machine.
+/// Deadline for connecting to the local engine's socket.
 pub(super) const CONNECT_DEADLINE: Duration = Duration::from_secs(2);
 
-/// Where an engine is and how it is reached.
+/// The location of an engine and the transport to it.
 #[derive(Debug, Clone)]
 pub(super) enum Way {
     Here(EngineAddress),
-    /// Through the door of its node, which speaks HTTP in the engine's place.
+    /// Through another node's QUIC endpoint, which proxies HTTP to its engine.
     There {
         node: NodeId,
         hostname: String,
-        /// `HOST:PORT` of the door.
+        /// `HOST:PORT` of the QUIC endpoint.
         addr: String,
         control: Arc<dyn Control>,
     },

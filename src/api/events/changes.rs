@@ -1,5 +1,5 @@
-//! What happened between two states, as Docker's events tell it. Pure; called by `hub` for every
-//! state that is published.
+//! Converts the difference between two states into Docker events. Performs no I/O. `hub` calls it
+//! for published states.
 
 use std::sync::Arc;
 
@@ -11,18 +11,19 @@ use crate::state::{
 };
 use crate::words::word;
 
-/// Kinds of events that Docker does not have.
+/// Event types that Docker does not have.
 pub(super) const TASK: &str = "task";
 pub(super) const ALERT: &str = "alert";
 
-/// What changed between two states, in the order of its times; of tasks only the latest so many.
+/// Returns the events between two states in time order, with only the latest `tasks_max` task
+/// events.
 pub(super) fn differences(former: &State, state: &State, tasks_max: usize) -> Vec<Event> {
     let cluster = |state: &State| state.cluster().map(|cluster| cluster.id);
-    // Entering or leaving a cluster is no change of it.
+    // Joining or leaving a cluster does not change that cluster's objects.
     if cluster(former) != cluster(state) {
         return Vec::new();
     }
-    // The state's own clock, so that all managers say the same.
+    // Use the state's clock, so that all managers report the same times.
     let now = state.clock();
     let mut events = Vec::new();
     events.extend(state.changed_nodes(former).filter_map(|it| of(it, now)));
@@ -41,7 +42,7 @@ pub(super) fn differences(former: &State, state: &State, tasks_max: usize) -> Ve
     events
 }
 
-/// What began to be wrong, and what is well again.
+/// Returns events for alerts that were raised or resolved.
 fn alerts(former: &State, state: &State) -> Vec<Event> {
     let event = |action, at, alert: &Alert| {
         let said = [
@@ -67,7 +68,7 @@ fn alerts(former: &State, state: &State) -> Vec<Event> {
     begun.chain(ended).collect()
 }
 
-/// Tasks that came, went, or have got further.
+/// Returns events for tasks that were created, were removed or changed state.
 fn tasks(former: &State, state: &State, most: usize) -> Vec<Event> {
     let mut changed: Vec<_> = state
         .changed_tasks(former)
@@ -85,7 +86,7 @@ fn tasks(former: &State, state: &State, most: usize) -> Vec<Event> {
     let too_many = changed.len().saturating_sub(most);
     let latest = changed.into_iter().skip(too_many);
     let event = |(at, action, old, task): (_, _, Option<&Arc<Task>>, &Arc<Task>)| {
-        // What a service was called is known for as long as it has tasks.
+        // A service's name is in the state as long as the service has tasks.
         let names = if action == "remove" { former } else { state };
         let attributes = of_task(old.map(|old| &**old), task, names);
         told(TASK, action, task.id.to_string(), at, attributes)
@@ -93,7 +94,7 @@ fn tasks(former: &State, state: &State, most: usize) -> Vec<Event> {
     latest.map(event).collect()
 }
 
-/// What an event says of a task: in the words of its container's labels, and what changed.
+/// Returns the attributes of a task event: what changed, and the keys of its container's labels.
 fn of_task(former: Option<&Task>, task: &Task, state: &State) -> Labels {
     let mut attributes = Labels::new();
     let mut say = |key: &str, value: String| {
@@ -125,15 +126,16 @@ fn of_task(former: Option<&Task>, task: &Task, state: &State) -> Labels {
     attributes
 }
 
-/// What events need of an object.
+/// An object that events are generated for.
 trait Observed: Named {
     fn kind(&self) -> &'static str;
     fn written(&self) -> (u64, Timestamp);
-    /// What an update changed, beside the name.
+    /// Returns the attributes that an update changed, apart from the name.
     fn changes(&self, former: &Self) -> Labels;
 }
 
-/// What is told of an object. Much changes without being written anew, and nobody is told of that.
+/// Returns the event for a changed object. Many changes do not increase its version, and those
+/// produce no event.
 fn of<T: Observed>((old, new): Difference<'_, T>, now: Timestamp) -> Option<Event> {
     match (old, new) {
         (Some(old), None) => Some(event(&**old, "remove", now, Labels::new())),
@@ -161,7 +163,7 @@ fn told(kind: &str, action: &str, id: String, at: Timestamp, attributes: Labels)
     }
 }
 
-/// Notes `key.old` and `key.new` where they differ; an empty side is left out.
+/// Adds `key.old` and `key.new` if they differ. An empty value is omitted.
 fn note(changes: &mut Labels, key: &str, old: &str, new: &str) {
     if old == new {
         return;
@@ -200,7 +202,7 @@ impl Observed for Node {
             &word(&former.status.state),
             &word(&self.status.state),
         );
-        // Who hears that it is down should know that somebody wanted it.
+        // Lets subscribers see that the node went down on purpose.
         if (self.goes_down() || self.was_shut_down()) && self.reason() != former.reason() {
             changes.insert("reason".to_owned(), self.reason().to_owned());
         }

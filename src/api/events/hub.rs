@@ -1,5 +1,4 @@
-//! The events of the cluster itself: found in the states that are published, kept for a while, and given to
-//! whoever asks for them.
+//! Derives cluster events from published states, buffers them and serves them to subscribers.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -12,19 +11,20 @@ use super::changes::{TASK, differences};
 use crate::api::control::Control;
 use crate::api::wire::Event;
 
-/// Events kept for clients that ask for the past or are slow.
+/// Number of events buffered for clients that request past events or read slowly.
 const OBJECTS_KEPT: usize = 1024;
-/// The same of tasks, which are many, so that they do not push out the others.
+/// Number of task events buffered. They have their own buffer, so that they do not evict the
+/// others.
 const TASKS_KEPT: usize = 2048;
-/// Comparing states takes at most this share of one processor.
+/// Comparing states uses at most 1/`SHARE` of one CPU.
 const SHARE: u32 = 20;
 const SHORTEST_PAUSE: Duration = Duration::from_millis(10);
 
-/// The latest events.
+/// A buffer of the latest events.
 #[derive(Debug, Default)]
 pub(in crate::api) struct EventHub {
     kept: Mutex<Kept>,
-    /// The number that the next event gets.
+    /// The sequence number of the next event.
     next: watch::Sender<u64>,
 }
 
@@ -34,7 +34,7 @@ struct Kept {
     tasks: VecDeque<Numbered>,
 }
 
-/// An event and its place among all of them.
+/// An event with its sequence number.
 type Numbered = (u64, Arc<Event>);
 
 impl EventHub {
@@ -60,7 +60,7 @@ impl EventHub {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What is kept from that number on, in its order.
+    /// Returns the buffered events from sequence number `number` on, in order.
     fn since(&self, number: u64) -> VecDeque<Numbered> {
         let kept = self.kept();
         let wanted = |events: &VecDeque<Numbered>| {
@@ -73,7 +73,7 @@ impl EventHub {
     }
 }
 
-/// Somebody who reads events at his own pace, and misses none that is still kept.
+/// A subscriber that reads at its own pace and misses no event that is still buffered.
 #[derive(Debug)]
 pub(in crate::api) struct Reader {
     hub: Arc<EventHub>,
@@ -83,7 +83,8 @@ pub(in crate::api) struct Reader {
 }
 
 impl Reader {
-    /// Begins with all that is kept, or with what comes from now on.
+    /// Creates a reader that starts at the oldest buffered event if `with_past` is set, and
+    /// otherwise at the next new one.
     pub(in crate::api) fn new(hub: Arc<EventHub>, with_past: bool) -> Self {
         let news = hub.next.subscribe();
         let next = if with_past { 0 } else { *news.borrow() };
@@ -95,7 +96,7 @@ impl Reader {
         }
     }
 
-    /// The next event that there is already.
+    /// Returns the next event without waiting.
     pub(super) fn take(&mut self) -> Option<Arc<Event>> {
         if self.read.is_empty() {
             self.read = self.hub.since(self.next);
@@ -105,7 +106,7 @@ impl Reader {
         Some(event)
     }
 
-    /// The next event, as soon as there is one; `None` when there will be no more.
+    /// Waits for the next event. Returns `None` if there will be no more.
     pub(in crate::api) async fn next(&mut self) -> Option<Arc<Event>> {
         loop {
             self.news.borrow_and_update();
@@ -116,12 +117,13 @@ impl Reader {
         }
     }
 
-    /// All events of the next moment that has any: what one change did.
+    /// Waits for the next event and returns all events with its timestamp, that is, those of one
+    /// change.
     pub(in crate::api) async fn next_moment(&mut self) -> Option<Vec<Arc<Event>>> {
         let first = self.next().await?;
         let at = first.time_nano;
         let mut moment = vec![first];
-        // They were published together, and so read together.
+        // They were published together, so they were read together.
         while self
             .read
             .front()
@@ -133,7 +135,7 @@ impl Reader {
     }
 }
 
-/// Turns every state that is published from the moment of this call into events, until `shutdown`.
+/// Converts every state that is published after this call into events, until `shutdown`.
 pub(in crate::api) fn follow(
     hub: Arc<EventHub>,
     control: Arc<dyn Control>,
@@ -141,7 +143,7 @@ pub(in crate::api) fn follow(
 ) -> impl Future<Output = ()> + Send {
     let mut states = control.watch_state();
     let mut former = states.borrow_and_update().clone();
-    // A manager that starts goes through its log again: what was written before is no news.
+    // A starting manager replays its log, and those old changes must not become events.
     let started = control.now();
     let followed = async move {
         while states.changed().await.is_ok() {
@@ -189,7 +191,7 @@ mod tests {
         let mut reader = Reader::new(hub.clone(), false);
         hub.publish(vec![event("service", 0)]);
         let mut late = Reader::new(hub.clone(), false);
-        // More tasks than are kept push out older tasks and nothing else.
+        // Excess task events evict older task events and nothing else.
         let tasks = TASKS_KEPT as i64 + 10;
         hub.publish((1..=tasks).map(|time| event(TASK, time)).collect());
         hub.publish(vec![event("service", tasks + 1)]);

@@ -1,5 +1,5 @@
-//! Events of several sources in the order of their times, so that whoever asks again from the last one on
-//! misses none of another source.
+//! Merges events from several sources in time order, so that a client that resumes from its last
+//! event misses none from another source.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
@@ -10,36 +10,36 @@ use bytes::Bytes;
 use futures::stream::{self, Stream, StreamExt as _};
 use tokio::time::{Instant, sleep_until};
 
-/// An event waits so long for older ones of other nodes.
+/// How long an event is held back to wait for older ones from other nodes.
 const HOLD: Duration = Duration::from_millis(200);
-/// Events that may wait.
+/// Maximum number of events that are held back.
 const HELD: usize = 1 << 16;
 
-/// What a source tells.
+/// A message from an event source.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Told {
-    /// It answers, or will not for now: nobody needs to wait for it any more.
+    /// The source has responded or is unavailable, so the merge need not wait for it any longer.
     Begun,
-    /// A line of the answer, and its time in nanoseconds since 1970.
+    /// A line of the response, with its time in nanoseconds since the Unix epoch.
     Event { at: i64, line: Bytes },
 }
 
 struct Ordered<S> {
     told: Pin<Box<S>>,
     has_ended: bool,
-    /// Sources that have not begun yet, and until when they are waited for.
+    /// Number of sources that have not started yet. They are awaited until `patience`.
     beginning: usize,
     patience: Instant,
-    /// By time, then as they came.
+    /// Ordered by time, then by arrival.
     held: BinaryHeap<Reverse<(i64, u64, Bytes)>>,
     came: u64,
-    /// Until when each is held, and how old it is.
+    /// The release deadline and timestamp of each held event.
     holds: VecDeque<(Instant, i64)>,
-    /// What is as old as this may go.
+    /// Events up to this timestamp may be released.
     ripe: i64,
 }
 
-/// Lines in the order of their times, once so many sources have begun or `patience` is over.
+/// Yields lines in time order, once `beginning` sources have started or `patience` has elapsed.
 pub(super) fn ordered(
     told: impl Stream<Item = Told> + Send,
     beginning: usize,
@@ -97,7 +97,8 @@ impl<S: Stream<Item = Told>> Ordered<S> {
             Told::Begun => {
                 self.beginning = self.beginning.saturating_sub(1);
                 if self.beginning == 0 {
-                    // The others have waited for what this one knows.
+                    // Restart the hold period, so that this source's past events can still be
+                    // merged in.
                     let until = Instant::now() + HOLD;
                     self.holds.iter_mut().for_each(|hold| hold.0 = until);
                 }

@@ -1,4 +1,4 @@
-//! Which events somebody wants to hear of. Pure.
+//! Event filters. Performs no I/O.
 
 use super::changes::{ALERT, TASK};
 use crate::api::error::ApiError;
@@ -6,7 +6,7 @@ use crate::api::filters::{Filters, has_label};
 use crate::api::query::Query;
 use crate::api::wire::Event;
 
-/// Kinds of objects, each also the filter for its ids and names.
+/// Object types. Each is also a filter key that matches IDs and names.
 const KINDS: [&str; 12] = [
     ALERT,
     "config",
@@ -21,24 +21,25 @@ const KINDS: [&str; 12] = [
     TASK,
     "volume",
 ];
-/// Those of the cluster itself.
+/// The types of cluster events.
 pub(in crate::api) const OURS: [&str; 7] = [
     ALERT, "config", "network", "node", "secret", "service", TASK,
 ];
-/// Docker has none of them, and its clients may not understand them: they must be asked for.
+/// Types that Docker lacks. Its clients may not understand them, so they must be requested
+/// explicitly.
 const UNKNOWN_TO_DOCKER: [&str; 2] = [ALERT, TASK];
 const OTHERS: [&str; 4] = ["event", "label", "scope", "type"];
 
-/// What events can be picked by.
+/// Returns the supported filter keys.
 pub(in crate::api) fn filter_keys() -> Vec<&'static str> {
     [&KINDS[..], &OTHERS[..]].concat()
 }
 
-/// What is wanted.
+/// A client's selection of events.
 #[derive(Debug, Clone)]
 pub(super) struct Pick {
     filters: Filters,
-    /// Whether events that Docker does not know were asked for, by their kinds.
+    /// For each type in `UNKNOWN_TO_DOCKER`, whether the client requested it.
     unknown_to_docker: [bool; 2],
 }
 
@@ -56,19 +57,19 @@ impl Pick {
         })
     }
 
-    /// Whether events of the cluster itself are wanted.
+    /// Returns whether cluster events are selected.
     pub(super) fn has_ours(&self) -> bool {
         self.filters.fits("scope", |scope| scope == "swarm")
     }
 
-    /// The filters for this node's engine, if its events are wanted.
+    /// Returns the filters for the local engine, if its events are selected.
     pub(super) fn of_engine(&self) -> Option<String> {
         let fits = self.filters.fits("scope", |scope| scope == "local");
         let is_of_engine = !UNKNOWN_TO_DOCKER.iter().any(|kind| self.filters.has(kind));
         (fits && is_of_engine).then(|| self.filters.to_json())
     }
 
-    /// The filters for the engines of other nodes, which tell of containers only.
+    /// Returns the filters for other nodes' engines, which contribute only container events.
     pub(super) fn of_containers(&self) -> Option<String> {
         let fits = self.filters.fits("type", |kind| kind == "container");
         let mut filters = self.filters.clone();
@@ -77,7 +78,7 @@ impl Pick {
         self.of_engine().filter(|_| fits).map(|_| filters.to_json())
     }
 
-    /// Whether an event of the cluster is wanted.
+    /// Returns whether a cluster event matches the filters.
     pub(super) fn fits(&self, event: &Event) -> bool {
         let filters = &self.filters;
         let attributes = &event.actor.attributes;

@@ -1,5 +1,5 @@
-//! The API for the page: the same requests, judged by the same roles and noted in the same trail as any other
-//! client's, on connections that never leave the process.
+//! In-process API access for the web UI. Its requests are authorized and audited like those of any
+//! other client.
 
 use std::sync::Arc;
 
@@ -23,16 +23,16 @@ use crate::spec::remote::ClientRole;
 use crate::spec::{OperationId, Timestamp};
 use crate::state::{Service, State};
 
-/// What one side may write before the other has read it.
+/// Buffer size of an in-process connection, in each direction.
 const PIPE_BYTES: usize = 64 << 10;
 
-/// Asks on behalf of somebody at the page.
+/// Calls the API on behalf of a user of the web UI.
 #[derive(Debug, Clone)]
 pub(crate) struct Insider {
     api: Api,
 }
 
-/// Why a request was not carried out.
+/// The reason why a request was rejected.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Refusal {
     pub(crate) status: StatusCode,
@@ -71,7 +71,7 @@ impl Insider {
         self.api.caller.role()
     }
 
-    /// Who it is for, as the audit trail says it.
+    /// Returns the user's name as it appears in the audit log.
     pub(crate) fn name(&self) -> String {
         self.api.caller.name()
     }
@@ -80,12 +80,12 @@ impl Insider {
         self.api.control.now()
     }
 
-    /// What this manager knows.
+    /// Returns this manager's local state.
     pub(crate) fn state(&self) -> Arc<State> {
         self.api.control.local_state()
     }
 
-    /// The same, whenever it changes.
+    /// Subscribes to this manager's local state.
     pub(crate) fn states(&self) -> watch::Receiver<Arc<State>> {
         self.api.control.watch_state()
     }
@@ -94,12 +94,12 @@ impl Insider {
         self.api.control.consensus()
     }
 
-    /// How the cluster does, with an alert for whatever is wrong, however short that has lasted.
+    /// Returns the cluster's status, with an alert for every current problem, however recent.
     pub(crate) async fn status(&self) -> StatusReport {
         status::findings(&self.api).await
     }
 
-    /// Why a service's tasks wait, and how it scales by itself.
+    /// Explains why a service's tasks are pending, and how it autoscales.
     pub(crate) async fn explain(&self, state: &State, service: &Service) -> Explanation {
         let control = &*self.api.control;
         Explanation {
@@ -108,12 +108,12 @@ impl Insider {
         }
     }
 
-    /// The last lines of logs, in the order of their times.
+    /// Returns the last log lines in time order.
     pub(crate) async fn last_lines(&self, want: &LogWant) -> Vec<LogLine> {
         logs::last_lines(&self.api, want).await
     }
 
-    /// Lines from that moment on, as they come.
+    /// Streams log lines from `since` on.
     pub(crate) fn follow_lines(
         &self,
         want: &LogWant,
@@ -122,28 +122,28 @@ impl Insider {
         logs::follow_lines(&self.api, want, since)
     }
 
-    /// All that is there of these logs, as text.
+    /// Streams the complete logs as text.
     pub(crate) async fn all_lines(&self, whose: &[Subject]) -> BoxStream<'static, Bytes> {
         logs::all_lines(&self.api, whose).await
     }
 
-    /// Cancelled when the server stops.
+    /// Returns the token that is cancelled when the server shuts down.
     pub(crate) fn shutdown(&self) -> CancellationToken {
         self.api.shutdown.clone()
     }
 
-    /// What a change can be called, so that it is made once however often it is sent.
+    /// Generates an idempotency key, so that a change is applied once however often it is sent.
     pub(crate) fn fresh_key(&self) -> String {
         OperationId::fresh(self.now(), self.api.control.fresh_id()).to_string()
     }
 
-    /// Asks anything of the API, as he may.
+    /// Returns an API client with the user's permissions.
     pub(crate) fn client(&self) -> Client {
         let request = format!("{:032x}", self.api.control.fresh_id());
         Client::within(Arc::new(self.clone()), &request)
     }
 
-    /// Sends a request for a change. `key` is what that is called.
+    /// Sends a write. `key` is its idempotency key.
     pub(crate) async fn change(
         &self,
         method: Method,
@@ -155,13 +155,13 @@ impl Insider {
         Ok(client.write_as(key, method, target, body).await?)
     }
 
-    /// Starts work that ends with the server at the latest.
+    /// Spawns a task that is cancelled when the server shuts down.
     pub(crate) fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
         self.api.engine.spawn(work);
     }
 }
 
-/// Answers what the page asks on somebody's behalf.
+/// Handles a request that the web UI sends on a user's behalf.
 pub(in crate::api) async fn answer_insider(api: &Api, request: Request<Upload>) -> Answer {
     let asked = format!("{} {}", request.method(), request.uri().path());
     let answer = server::dispatch(api, request).await;

@@ -1,4 +1,4 @@
-//! `POST /swarmr/v1/page`: a link that lets somebody in to the page, once.
+//! `POST /swarmr/v1/page`: creates a single-use sign-in link for the web UI.
 
 use hyper::StatusCode;
 use tokio::sync::oneshot;
@@ -30,7 +30,7 @@ pub(in crate::api) async fn invite(api: &Api, asked: &Asked) -> Answer {
             "invalid Lifetime: got {lifetime}, want more than 0 and at most 30 days"
         )));
     }
-    // It shows what is wrong also while nothing can be changed, so nobody has to agree.
+    // No quorum is required, because the web UI must show problems during an outage too.
     if !api.control.standing().is_manager() {
         let why = match api.here() {
             Some(_) => Unavailable::NotManager,
@@ -61,7 +61,8 @@ pub(in crate::api) async fn invite(api: &Api, asked: &Asked) -> Answer {
     )
 }
 
-/// Where browsers find this manager: first of all on its own machine, for whoever asks there.
+/// Returns this manager's base URLs for browsers. A caller on the socket gets the loopback one
+/// first.
 async fn bases(api: &Api) -> Result<Vec<String>, ApiError> {
     let mut bases = Vec::new();
     if matches!(api.caller, Caller::Socket { .. }) {

@@ -1,4 +1,4 @@
-//! A port for browsers of this machine, from the moment that somebody asks for a link.
+//! The web UI's loopback listener, which opens when the first sign-in link is requested.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -11,15 +11,15 @@ use tokio_util::task::TaskTracker;
 
 use crate::api::server::{self, Api, Entrance};
 
-/// Where this is free; a link says where it is.
+/// Preferred port. If it is in use, the kernel picks another. Links contain the actual port.
 const USUAL_PORT: u16 = 2374;
-/// At once; more are turned away. A browser opens six at most.
+/// Maximum concurrent connections; further ones are closed. A browser opens at most six.
 const MAX_CONNECTIONS: usize = 256;
 
-/// By which the port is asked for; who rings hears where it is.
+/// Channel for requesting the listener. The reply is its address.
 pub(in crate::api) type Doorbell = mpsc::Sender<oneshot::Sender<io::Result<SocketAddr>>>;
 
-/// Opens the port when it is first asked for, and answers there until the server stops.
+/// Opens the listener on the first request and serves it until the server shuts down.
 pub(in crate::api) async fn listen(
     api: Arc<Api>,
     mut rings: mpsc::Receiver<oneshot::Sender<io::Result<SocketAddr>>>,
@@ -40,7 +40,7 @@ pub(in crate::api) async fn listen(
                     listener = Some(open);
                     address
                 });
-                // Whoever rang may have gone.
+                // The requester may have disconnected.
                 drop(ring.send(address));
             }
             accepted = accept(listener.as_ref()) => match accepted {
@@ -72,7 +72,7 @@ async fn bind() -> io::Result<TcpListener> {
     }
 }
 
-/// The next connection; never any where nobody listens.
+/// Accepts the next connection. Never completes if there is no listener.
 async fn accept(listener: Option<&TcpListener>) -> io::Result<(TcpStream, SocketAddr)> {
     match listener {
         Some(listener) => listener.accept().await,

@@ -1,5 +1,6 @@
-//! Browsers: where they come in, and for whom they ask. What they see lies above the API, in `src/page`: it is
-//! handed to [`super::serve`] as a [`Front`], and asks through an [`Insider`].
+//! The API's side of the web UI: listeners for browsers and the identity of their users. The UI
+//! itself is a layer above, in `src/page`. It is passed to [`super::serve`] as a [`Front`] and
+//! calls the API through an [`Insider`].
 
 mod insider;
 mod invite;
@@ -31,68 +32,68 @@ use crate::spec::remote::ClientRole;
 use crate::spec::{ClientId, Nanos, Timestamp};
 use crate::state::Client;
 
-/// Where the page is, by whatever way one comes.
+/// Path prefix of the web UI on every listener.
 pub(crate) const PATH: &str = "/page";
-/// Of a form that a stranger sends: it has a code in it.
+/// Maximum size of a form from an unauthenticated browser. It only needs to hold a sign-in code.
 const MAX_STRANGERS_BYTES: usize = 16 << 10;
 
-/// Answers browsers.
+/// Handles the web UI's requests.
 #[async_trait]
 pub trait Front: fmt::Debug + Send + Sync + 'static {
-    /// Lets somebody in who knows the secret that this returns: once, and soon.
+    /// Returns a short-lived, single-use sign-in code for the invitation.
     fn invite(&self, invitation: Invitation, now: Timestamp) -> String;
 
-    /// Whether anybody is in, or may come, who has no certificate.
+    /// Returns whether any session or unused sign-in link exists. Their users have no certificate.
     fn has_guests(&self, now: Timestamp) -> bool;
 
-    /// Whether whoever sends this may be here.
+    /// Returns whether the request is authenticated.
     fn knows(&self, visit: &Visit) -> bool;
 
     async fn answer(&self, visit: Visit) -> Response<Body>;
 }
 
-/// What somebody may do who is let in by a link, and on whose word.
+/// The permissions that a sign-in link grants, and its issuer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Invitation {
-    /// Who asked for the link, as the audit trail calls him.
+    /// The caller who requested the link, as named in the audit log.
     pub by: String,
-    /// The client that he is: once it is locked out, so is whoever came by the link.
+    /// The issuer's client ID. Revoking that client also revokes the link's session.
     pub client: Option<ClientId>,
     pub role: ClientRole,
-    /// For how long whoever comes may stay.
+    /// Lifetime of the session.
     pub lifetime: Nanos,
 }
 
-/// A browser's request, read whole.
+/// A browser's buffered request.
 #[derive(Debug)]
 pub struct Visit {
     pub(crate) method: Method,
-    /// As the browser encoded it.
+    /// Path and query, as the browser encoded them.
     pub(crate) target: String,
-    /// The same without its query.
+    /// The target without its query.
     pub(crate) path: String,
     pub(crate) query: Query,
-    /// What a form says.
+    /// The fields of the submitted form.
     pub(crate) form: Query,
     pub(crate) headers: HeaderMap,
     pub(crate) came: Came,
-    /// What the connection becomes, if the browser wants something else of it.
+    /// The pending upgrade, if the browser requested one.
     pub(crate) upgrade: Option<OnUpgrade>,
     api: Api,
 }
 
-/// How a browser came.
+/// The origin of a browser's connection.
 #[derive(Debug, Clone)]
 pub(crate) struct Came {
     pub(crate) from: IpAddr,
-    /// Over TLS.
+    /// Whether the connection uses TLS.
     pub(crate) is_secure: bool,
-    /// Whose certificate was shown, if any.
+    /// The client whose certificate was presented, if any.
     pub(super) client: Option<Arc<Client>>,
 }
 
 impl Came {
-    /// Over TLS, perhaps with a client's certificate.
+    /// A connection over TLS, with or without a client certificate.
     pub(super) const fn from_elsewhere(from: IpAddr, client: Option<Arc<Client>>) -> Self {
         Self {
             from,
@@ -101,7 +102,7 @@ impl Came {
         }
     }
 
-    /// From this machine, where nobody shows a certificate.
+    /// A loopback connection, which has no certificate.
     pub(super) const fn locally(from: IpAddr) -> Self {
         Self {
             from,
@@ -112,7 +113,8 @@ impl Came {
 }
 
 impl Visit {
-    /// The API, for the client whose certificate was shown, until that is locked out.
+    /// Returns API access for the client whose certificate was presented, unless it is revoked or
+    /// expired.
     pub(crate) fn as_client(&self) -> Option<Insider> {
         let client = self.came.client.clone()?;
         let from = self.came.from;
@@ -120,14 +122,15 @@ impl Visit {
         is_good.then(|| self.insider(Caller::Elsewhere { client, from }))
     }
 
-    /// The API, for somebody who came by a link, until whoever asked for that is locked out.
+    /// Returns API access for the user of a sign-in link, unless the link's issuer is revoked or
+    /// expired.
     pub(crate) fn as_guest(&self, invitation: Arc<Invitation>) -> Option<Insider> {
         let from = self.came.from;
         let is_good = invitation.client.is_none_or(|id| self.lets_in(id));
         is_good.then(|| self.insider(Caller::Guest { invitation, from }))
     }
 
-    /// Whether a certificate is good at this moment: what is told may have begun long ago.
+    /// Returns whether a client's certificate is still valid. A stream may have started long ago.
     fn lets_in(&self, id: ClientId) -> bool {
         let state = self.api.control.local_state();
         let client = state.client(id);
@@ -138,7 +141,8 @@ impl Visit {
         self.api.control.now()
     }
 
-    /// This node's id, by which browsers tell several managers apart that they reach at one address.
+    /// Returns this node's ID, which distinguishes managers that a browser reaches at the same
+    /// address.
     pub(crate) fn here(&self) -> String {
         let here = self.api.here();
         here.map(|node| node.to_string()).unwrap_or_default()
@@ -149,7 +153,7 @@ impl Visit {
     }
 }
 
-/// Whether a path is the page's.
+/// Returns whether a path belongs to the web UI.
 pub(super) fn is_for_page(path: &str) -> bool {
     let rest = path.strip_prefix(PATH);
     rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
@@ -178,10 +182,10 @@ pub(super) async fn answer(api: &Api, came: Came, mut request: Request<Upload>) 
     };
     let form = match asked::read_within(asked::DEADLINE, body, most).await {
         Err(error) if is_known => return Err(error),
-        // He hears that he is not logged in.
+        // The handler then reports that the user is not signed in.
         form => form.unwrap_or_default(),
     };
-    // A form is written as a query is.
+    // Forms use the same encoding as queries.
     visit.form = Query::parse(Some(&String::from_utf8_lossy(&form)));
     Ok(api.front.answer(visit).await)
 }

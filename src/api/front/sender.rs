@@ -1,5 +1,5 @@
-//! Whose page a browser's request comes from. A browser shows its user's certificate, and his cookies, whoever's
-//! page asks it to send something; but it tells whose that was, in headers that no page can write.
+//! Protection against cross-site requests. A browser sends its user's certificate and cookies with
+//! any site's requests, but identifies that site in headers that scripts cannot set.
 
 use std::net::IpAddr;
 
@@ -12,19 +12,19 @@ use crate::api::wire::{ErrorCode, host_of};
 
 const SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 
-/// Whether the page of somebody else sent this, and not its user or a page of ours.
+/// Returns whether another site, rather than the user or the web UI, initiated the request.
 pub(crate) fn is_of_another_page(method: &Method, headers: &HeaderMap) -> bool {
     if let Some(origin) = text(headers, &ORIGIN) {
         let from = origin.split_once("://").map(|(_, from)| from);
         return from.is_none() || from != text(headers, &HOST);
     }
-    // Links lead here from anywhere.
+    // Reads are allowed, because any site may link here.
     let reads = matches!(*method, Method::GET | Method::HEAD);
     !reads && matches!(text(headers, &SITE), Some("cross-site" | "same-site"))
 }
 
-/// Refuses what a browser sends with its user's certificate and without his will. Clients that are no
-/// browsers write none of these headers.
+/// Rejects requests that a browser sends with its user's certificate but without the user's intent.
+/// Clients other than browsers send none of these headers.
 pub(in crate::api) fn check_sender(
     api: &Api,
     method: &Method,
@@ -48,12 +48,13 @@ pub(in crate::api) fn check_sender(
     Err(error)
 }
 
-/// Some browsers say of a WebSocket only which page it comes from.
+/// Some browsers send only `Origin` with a WebSocket request.
 fn is_from_browser(headers: &HeaderMap) -> bool {
     headers.contains_key(&SITE) || headers.contains_key(&ORIGIN)
 }
 
-/// A name leads wherever its owner wants, also from his own page to a manager: so it must be one of ours.
+/// Returns whether the host is an IP address or a configured name. This prevents DNS rebinding, in
+/// which a site points its own name at a manager.
 fn is_ours(api: &Api, host: &str) -> bool {
     let state = api.control.local_state();
     let remote = state.cluster().and_then(|it| it.spec.remote_api());

@@ -1,7 +1,7 @@
-//! The keys of bodies, as they are spelled here.
+//! The canonical spelling of keys in request bodies.
 
-/// Every key of a body that is read, as it is spelled here. A key that stands in a body in another
-/// case (`HealthCheck`, `healthcheck`) is taken for the one in this list.
+/// Every key that is read from a body. A key in another case (`HealthCheck`, `healthcheck`) is
+/// mapped to its spelling in this list.
 const KEYS: &[&str] = &[
     "AdvertiseAddr",
     "Affinities",
@@ -261,7 +261,7 @@ const KEYS: &[&str] = &[
     "Window",
 ];
 
-/// Objects whose keys are the user's own words.
+/// Objects whose keys are chosen by the user.
 pub(super) const USERS_KEYS: &[&str] = &[
     "Labels",
     "Options",

@@ -1,4 +1,4 @@
-//! What managers tell of the cluster and of themselves. Pure.
+//! Metrics of the cluster and of a manager. Performs no I/O.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use crate::state::State;
 use crate::state::task::{TaskState, Waiting};
 use crate::words::word;
 
-/// How often each combination of labels occurs.
+/// A count for each combination of labels.
 type Counts<const LABELS: usize> = BTreeMap<[String; LABELS], u64>;
 
 pub(super) fn tell(state: &State, report: &StatusReport, page: &mut Page) {
@@ -86,7 +86,7 @@ fn tell_tasks(state: &State, page: &mut Page) {
     }
 }
 
-/// Without names and times, of which there is no end.
+/// Returns the label for a reason. It omits names and times, to keep the cardinality bounded.
 const fn reason(waiting: &Waiting) -> &'static str {
     match waiting {
         Waiting::NoSuitableNode(_) => "no-suitable-node",
@@ -102,7 +102,7 @@ const fn reason(waiting: &Waiting) -> &'static str {
     }
 }
 
-/// What one manager tells of itself.
+/// Adds the metrics of this manager.
 pub(super) fn tell_manager(
     here: NodeId,
     consensus: &Consensus,

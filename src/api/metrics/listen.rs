@@ -1,4 +1,4 @@
-//! `/metrics` alone, over plain HTTP, at an address of the operator's choice.
+//! A plain HTTP listener that serves only `/metrics`, at a configured address.
 
 use std::convert::Infallible;
 use std::io;
@@ -21,19 +21,20 @@ use crate::api::query::Query;
 use crate::api::server::{ACCEPT_PAUSE, Api};
 use crate::api::{Body, reply};
 
-/// Clients at once; more are turned away. A few ask every few seconds.
+/// Maximum concurrent connections; further ones are closed. Typically a few clients scrape every
+/// few seconds.
 const MAX_CLIENTS: usize = 16;
-/// A client may be silent for so long: Prometheus keeps its connection between two questions.
+/// Idle timeout. Prometheus keeps its connection open between scrapes.
 const IDLE: Duration = Duration::from_secs(300);
-/// Before a port that is taken is tried again.
+/// Delay before binding again if the port is in use.
 const RETRY: Duration = Duration::from_secs(5);
-/// Whoever asks sooner gets the same text: strangers must not keep a manager busy.
+/// How long a response is cached, so that unauthenticated clients cannot keep a manager busy.
 const GOOD_FOR: Duration = Duration::from_secs(1);
 
-/// What was said last, without and with each task.
+/// The cached responses, without and with per-task metrics.
 type Said = [Mutex<Option<(Instant, Bytes)>>; 2];
 
-/// Listens until the server stops, if the daemon was told to.
+/// Serves metrics until the server shuts down, if an address is configured.
 pub(in crate::api) async fn follow(api: Arc<Api>, tasks: TaskTracker) {
     let Some(address) = api.control.metrics_address() else {
         return;
@@ -86,7 +87,7 @@ async fn serve(api: &Api, said: &Said, stream: TcpStream) {
         .serve_connection(TokioIo::new(stream), service);
     tokio::select! {
         () = api.shutdown.cancelled() => {}
-        // However it ended, its client asks again.
+        // Errors are ignored, because the client scrapes again.
         _ = connection => {}
     }
 }
@@ -104,7 +105,7 @@ async fn answer(
     let by_task = Query::parse(request.uri().query()).loose_flag("tasks");
     let [of_services, of_tasks] = said;
     let last = if by_task { of_tasks } else { of_services };
-    // Others who ask meanwhile wait for the same text.
+    // Concurrent requests wait here and share the result.
     let mut last = last.lock().await;
     let (at, text) = match last.take().filter(|(at, _)| at.elapsed() < GOOD_FOR) {
         Some(said) => said,

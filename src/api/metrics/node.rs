@@ -1,4 +1,4 @@
-//! What every node tells of itself. Pure.
+//! Metrics that every node exports. Performs no I/O.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use crate::metrics::table::{
 use crate::metrics::{Metric, Page};
 use crate::state::Level;
 
-/// `by_task` tells of each task alone, where else those of a service are told together.
+/// Adds the node's metrics. Usage is reported per task with `by_task`, and otherwise per service.
 pub(super) fn tell(figures: &Figures, by_task: bool, page: &mut Page) {
     let level = Level::NEWEST.to_string();
     page.add(BUILD, &[env!("CARGO_PKG_VERSION"), &level], 1);

@@ -1,4 +1,4 @@
-//! Requests of this node's API, counted by what they ask for.
+//! Request metrics of this node's API, by route.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -11,7 +11,8 @@ use crate::api::query::{segments, split_version};
 use crate::metrics::table::{API_REQUEST, API_REQUESTS};
 use crate::metrics::{Histogram, Page};
 
-/// Method and path, as the table of `access` has them: so that no client can make more of them than there are.
+/// Method and path pattern from the table in `access`, so that clients cannot create new label
+/// values.
 pub(in crate::api) type Asked = (&'static str, &'static str);
 
 #[derive(Debug, Default)]
@@ -23,7 +24,7 @@ struct Counted {
     times: Histogram,
 }
 
-/// What stands for a request.
+/// Returns the labels for a request.
 pub(in crate::api) fn asked(method: &Method, path: &str) -> Asked {
     const OTHER: Asked = ("", "other");
     let Ok((_, path)) = split_version(path) else {
@@ -53,7 +54,7 @@ impl Requests {
     }
 
     fn all(&self) -> MutexGuard<'_, BTreeMap<Asked, Counted>> {
-        // Every count is whole.
+        // A panic cannot leave a counter inconsistent.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,6 +1,6 @@
-//! The whole page of a made-up manager, as it stands in `golden.txt`.
+//! Compares the complete metrics of a synthetic manager with `golden.txt`.
 //!
-//! `SWARMR_BLESS=1 cargo test --lib metrics` writes down what it is now.
+//! `SWARMR_BLESS=1 cargo test --lib metrics` updates the file.
 
 use std::path::Path;
 use std::time::Duration;
@@ -27,7 +27,7 @@ use crate::state::{Change, Command, Level, Op, State};
 const HERE: NodeId = NodeId::from_bits(1);
 const WEB: ServiceId = ServiceId::from_bits(7);
 
-/// Two nodes, one of them down, and a service whose only task waits.
+/// Two nodes, one of them down, and a service whose only task is pending.
 fn state() -> State {
     let mut state = State::default();
     let observed = |id, state| NodeObservation {
@@ -207,7 +207,7 @@ fn a_page_is_as_it_always_was() {
 #[test]
 fn every_metric_of_the_list_can_be_seen() {
     let text = page();
-    // Those are counted by the server alone, and what is under way is not there.
+    // Only the server counts requests, and the test state has no rollout.
     let elsewhere = [
         "swarmr_api_requests_total",
         "swarmr_api_request_seconds",

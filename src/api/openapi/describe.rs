@@ -1,5 +1,5 @@
-//! What each route takes and answers. There is no arm for "all others": a new route does not compile before
-//! it is described.
+//! The parameters and responses of each route. The match has no wildcard arm, so a new route does
+//! not compile until it is described.
 
 use hyper::StatusCode;
 use serde_json::Value;
@@ -31,7 +31,7 @@ use crate::api::{
 };
 use crate::spec::{ClusterSpec, ConfigSpec, NodeSpec, SecretSpec, ServiceSpec};
 
-/// The kinds of streams that logs come as.
+/// Content types of log streams.
 const LOGS: &[&str] = &[
     "application/vnd.docker.multiplexed-stream",
     "application/vnd.docker.raw-stream",

@@ -1,6 +1,6 @@
-//! The description of the whole API in the form of OpenAPI 3.1, made from what the code goes by: the table of
-//! requests says which there are and whose, `route` whose they are, and the types themselves what bodies look
-//! like. Pure.
+//! Generates the OpenAPI 3.1 description from the code. The authorization table provides the
+//! requests and their roles, `route` their handlers, and the types the schemas of bodies. Performs
+//! no I/O.
 
 mod describe;
 mod operation;
@@ -17,12 +17,12 @@ use super::reply;
 use super::wire::ErrorBody;
 use crate::access;
 
-/// `GET /swarmr/v1/openapi.json`.
+/// Handles `GET /swarmr/v1/openapi.json`.
 pub(super) fn answer() -> Answer {
     reply::ok(&document())
 }
 
-/// The description, as JSON.
+/// Returns the OpenAPI description as JSON.
 pub fn document() -> Value {
     let settings = SchemaSettings::draft2020_12().with(|settings| {
         settings.definitions_path = "/components/schemas".into();

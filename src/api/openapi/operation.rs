@@ -1,4 +1,4 @@
-//! What is said of one request, and how OpenAPI writes it.
+//! A builder for the description of one request, and its rendering as OpenAPI.
 
 use hyper::StatusCode;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
@@ -7,10 +7,10 @@ use serde_json::{Map, Value, json};
 use super::paths::Request;
 use crate::api::wire::{Created, IDEMPOTENCY_KEY, OPERATION_HEADER};
 
-/// The type of a body that is a file.
+/// Content type of a body that is a file.
 pub(super) const FILE: &str = "application/octet-stream";
 
-/// A type's schema, made when the description is.
+/// Generates a type's schema when the description is rendered.
 type Shape = fn(&mut SchemaGenerator) -> Schema;
 
 #[derive(Debug, Clone)]
@@ -26,7 +26,7 @@ pub(super) struct Operation {
 #[derive(Debug, Clone, Copy)]
 enum Body {
     Json(Shape),
-    /// Bytes that mean nothing to anybody else.
+    /// Opaque bytes.
     File,
 }
 
@@ -35,7 +35,7 @@ enum Content {
     Nothing,
     Json(Shape),
     Other(&'static [&'static str]),
-    /// The engine's business.
+    /// Determined by the engine.
     Any,
 }
 
@@ -48,10 +48,10 @@ struct Parameter {
 }
 
 impl Operation {
-    /// The name of the answer that says what is wrong.
+    /// Name of the shared error response.
     pub(super) const ERROR: &str = "Error";
 
-    /// Answers nothing with status 200.
+    /// Creates an operation that responds with status 200 and no body.
     pub(super) const fn new(summary: &'static str) -> Self {
         Self {
             summary,
@@ -63,7 +63,7 @@ impl Operation {
         }
     }
 
-    /// What the engine answers as it likes.
+    /// Creates an operation that is forwarded to the engine, which determines the response.
     pub(super) fn of_engine() -> Self {
         Self {
             answer: Content::Any,
@@ -99,7 +99,7 @@ impl Operation {
         }
     }
 
-    /// Answers the id of what was made.
+    /// Responds with status 201 and the new object's ID.
     pub(super) fn creates(self) -> Self {
         self.status(StatusCode::CREATED).answers::<Created>()
     }
@@ -129,7 +129,7 @@ impl Operation {
         self.parameter(name, description, json!({"type": "string", "enum": words}))
     }
 
-    /// The `filters` of a list, by their keys.
+    /// Adds the `filters` parameter of a list, with these keys.
     pub(super) fn filters(self, keys: &[&str]) -> Self {
         let values = json!({"type": "array", "items": {"type": "string"}});
         let properties: Map<String, Value> = keys
@@ -152,13 +152,13 @@ impl Operation {
         )
     }
 
-    /// The `version` that an update must name.
+    /// Adds the `version` parameter that updates require.
     pub(super) fn version(self) -> Self {
         self.number("version", "The Version.Index that was read.")
             .required()
     }
 
-    /// The parameter that was named last must be there.
+    /// Marks the last query parameter as required.
     pub(super) fn required(mut self) -> Self {
         if let Some(last) = self.query.last_mut() {
             last.is_required = true;
@@ -176,19 +176,19 @@ impl Operation {
         self
     }
 
-    /// What changes the cluster can be named by its client.
+    /// Adds the idempotency key header that cluster writes accept.
     pub(super) fn changes_the_cluster(mut self) -> Self {
         self.headers.push(Parameter {
             name: IDEMPOTENCY_KEY,
             description: "The client's own name for this write: sent again under the same one, it is done once.",
             is_required: false,
-            // Any text will do that nobody else comes upon.
+            // Any string that is unlikely to collide works.
             schema: json!({"type": "string", "format": "uuid"}),
         });
         self
     }
 
-    /// What shows the cluster can be had without asking the managers.
+    /// Adds the `stale` parameter that reads of the cluster's state accept.
     pub(super) fn shows_the_cluster(self) -> Self {
         self.flag(
             "stale",
@@ -267,7 +267,7 @@ impl Operation {
         responses.insert(self.status.as_str().to_owned(), done);
         let changes = !matches!(request.method, "GET" | "HEAD");
         let refusals = [
-            // What is wrong with the request, and who may not ask.
+            // Invalid and unauthorized requests.
             (StatusCode::BAD_REQUEST, true),
             (StatusCode::FORBIDDEN, true),
             (StatusCode::NOT_FOUND, true),
@@ -275,7 +275,7 @@ impl Operation {
             (StatusCode::CONFLICT, changes),
             (StatusCode::PAYLOAD_TOO_LARGE, self.body.is_some()),
             (StatusCode::INTERNAL_SERVER_ERROR, true),
-            // Docker's, and not built.
+            // A Docker feature that is not implemented.
             (StatusCode::NOT_IMPLEMENTED, changes),
             // No cluster, no quorum, no engine.
             (StatusCode::SERVICE_UNAVAILABLE, true),

@@ -1,11 +1,11 @@
-//! Requests as the table of `access` has them, with a name for each part of a path that is a client's.
+//! The requests of the table in `access`, with a name for each path parameter.
 
 use crate::access::Rule;
 use crate::api::route::{self, Route};
 use crate::api::steer::Verb;
 use crate::spec::remote::ClientRole;
 
-/// One request that the description has.
+/// One request in the description.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Request {
     pub(super) method: &'static str,
@@ -16,14 +16,15 @@ pub(super) struct Request {
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Part {
     Word(&'static str),
-    /// A client's own, by what it names. It may have slashes where that is so in the table.
+    /// A path parameter, named after the object that it identifies. It may contain slashes if the
+    /// table allows that.
     Named {
         name: &'static str,
         is_long: bool,
     },
 }
 
-/// What a part of a path names, by the part before it.
+/// The name of a path parameter, by the preceding segment.
 const NAMES: [(&str, &str); 18] = [
     ("clients", "client"),
     ("configs", "config"),
@@ -46,7 +47,7 @@ const NAMES: [(&str, &str); 18] = [
 ];
 
 impl Request {
-    /// The requests that a line of the table stands for: one, or one for each verb.
+    /// Expands a rule of the table into one request, or into one for each verb.
     pub(super) fn of(rule: &'static Rule) -> Vec<Self> {
         let (method, pattern, role, _) = *rule;
         let words: Vec<&'static str> = pattern.split('/').skip(1).collect();
@@ -73,19 +74,19 @@ impl Request {
         }
     }
 
-    /// As OpenAPI writes paths.
+    /// Returns the path as an OpenAPI template.
     pub(super) fn template(&self) -> String {
         self.path(|name| format!("{{{name}}}"))
     }
 
     pub(super) fn route(&self) -> Route {
-        // Any name will do, but a revision is a number.
+        // Any name works, but a revision must be a number.
         let path = self.path(|_| "1".to_owned());
         let method = self.method.parse().unwrap_or_default();
         route::route(&method, &path)
     }
 
-    /// The names of the parts that are a client's, and whether they may have slashes.
+    /// Returns the names of the path parameters, and whether each may contain slashes.
     pub(super) fn named(&self) -> impl Iterator<Item = (&'static str, bool)> {
         self.parts.iter().filter_map(|part| match part {
             Part::Word(_) => None,
@@ -93,13 +94,13 @@ impl Request {
         })
     }
 
-    /// What nothing else is called: `get_services_service_logs`.
+    /// Returns the unique operation ID, such as `get_services_service_logs`.
     pub(super) fn id(&self) -> String {
         let path = self.path(str::to_owned).replace(['/', '.'], "_");
         format!("{}{path}", self.method.to_lowercase())
     }
 
-    /// What it is about: `services`.
+    /// Returns the tag, such as `services`.
     pub(super) fn subject(&self) -> &'static str {
         let mut words = self.parts.iter().filter_map(|part| match part {
             Part::Word(word) if !matches!(*word, "swarmr" | "v1") => Some(*word),

@@ -1,4 +1,5 @@
-//! Clients from elsewhere: TCP with mutual TLS, on managers, while the cluster's settings say so.
+//! The mutual TLS listener for remote clients. It runs on managers while the cluster's settings
+//! enable it.
 
 mod session;
 mod stream;
@@ -24,19 +25,19 @@ use crate::state::Cluster;
 use crate::state::cluster::Authority;
 use crate::state::rotation::FormerRoot;
 
-/// Handshakes at once; more wait.
+/// Maximum concurrent handshakes. Further connections wait.
 const MAX_HANDSHAKES: usize = 256;
 const HANDSHAKE_DEADLINE: Duration = Duration::from_secs(5);
-/// Clients at once, beside those of the socket; more are turned away.
+/// Maximum concurrent clients, not counting those on the socket. Further ones are disconnected.
 const MAX_CLIENTS: usize = 512;
-/// Browsers without a certificate, who must not take the places of clients.
+/// Separate limit for browsers without a certificate, so that they cannot crowd out clients.
 const MAX_BROWSERS: usize = 256;
-/// Before a port that is taken is tried again.
+/// Delay before binding again if the port is in use.
 const RETRY: Duration = Duration::from_secs(5);
-/// After an accept that failed: it will be for lack of file descriptors.
+/// Delay after a failed accept, which usually means that file descriptors have run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// What a listener is made from.
+/// The desired configuration of the listener.
 #[derive(Debug, Clone, PartialEq)]
 struct Wanted {
     ip: IpAddr,
@@ -59,7 +60,7 @@ impl Wanted {
     }
 }
 
-/// Listens whenever the cluster wants it, until the server stops.
+/// Reconciles the listener with the cluster's settings until the server shuts down.
 pub(super) async fn follow(api: Arc<Api>, tasks: TaskTracker) {
     let mut states = api.control.watch_state();
     let mut current: Option<Wanted> = None;
@@ -69,7 +70,7 @@ pub(super) async fn follow(api: Arc<Api>, tasks: TaskTracker) {
         let cluster = states.borrow_and_update().cluster().cloned();
         let wanted = cluster.and_then(|cluster| Wanted::of(&api, &cluster));
         if wanted != current || retry.is_some_and(|at| at <= Instant::now()) {
-            // Ends with everybody who came this way.
+            // This also closes all of the listener's connections.
             drop(listening.take());
             retry = None;
             if let Some(wanted) = &wanted {
@@ -122,7 +123,7 @@ async fn open(api: &Arc<Api>, tasks: &TaskTracker, wanted: &Wanted) -> io::Resul
     Ok(stop.drop_guard())
 }
 
-/// What one listener works with.
+/// The context of one listener.
 #[derive(Clone)]
 struct Desk {
     api: Arc<Api>,
@@ -138,7 +139,7 @@ impl Desk {
         let handshakes = Arc::new(Semaphore::new(MAX_HANDSHAKES));
         loop {
             let accepted = async {
-                // The semaphore is never closed, so there is always a place in the end.
+                // The semaphore is never closed, so a permit eventually becomes available.
                 let place = handshakes.clone().acquire_owned().await.ok()?;
                 Some((place, listener.accept().await))
             };
@@ -168,7 +169,7 @@ impl Desk {
         }
     }
 
-    /// The handshake, within its deadline.
+    /// Performs the TLS handshake within its deadline.
     async fn greet(&self, stream: TcpStream, from: SocketAddr) -> Option<swarmr_net::tls::Guest> {
         let greeted = async {
             stream.set_nodelay(true)?;

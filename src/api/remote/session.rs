@@ -1,4 +1,4 @@
-//! One connection from elsewhere: whose it is, for as long as that holds, and what it did.
+//! One remote connection: authentication, revocation and audit logging.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -21,17 +21,17 @@ use crate::api::wire::ErrorCode;
 use crate::spec::{ClientId, Nanos};
 use crate::state::Client;
 
-/// For the managers to say whether a client is still one of the cluster's. Without a quorum, what this
-/// manager knows holds.
+/// Deadline for confirming with a quorum that a client is still valid. After that, this manager's
+/// local state is used.
 const RECOGNISE_DEADLINE: Duration = Duration::from_secs(2);
-/// Whoever is not known hears so, and may not stay.
+/// Idle timeout for an unknown client, which only needs to receive its error.
 const STRANGER_DEADLINE: Duration = Duration::from_secs(5);
-/// For the answer to whoever stopped the listener.
+/// Grace period for responding to the request that stopped the listener.
 const LAST_ANSWER_DEADLINE: Duration = Duration::from_secs(2);
-/// Longer than that, no timer waits.
+/// Upper bound for a single sleep.
 const LONGEST_WAIT: Nanos = Nanos::from_secs(24 * 3600);
 
-/// Whose certificate was shown, if any, and from where.
+/// A connection's address and the client certificate that it presented, if any.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::api) struct Guest {
     id: Option<ClientId>,
@@ -39,7 +39,7 @@ pub(in crate::api) struct Guest {
 }
 
 impl Desk {
-    /// Answers until either side ends it, or the client is locked out.
+    /// Serves a connection until either side closes it or the client is revoked.
     pub(super) async fn serve(&self, greeted: swarmr_net::tls::Guest, from: SocketAddr) {
         let id = greeted.fingerprint.as_ref();
         let id = id.map(ClientId::of_certificate);
@@ -82,8 +82,8 @@ impl Desk {
     }
 }
 
-/// The client whose certificate that is, if it may come in. A client that was removed on any manager is
-/// not found from then on.
+/// Returns the client with this certificate, if it is still valid. A removal on any manager takes
+/// effect immediately.
 async fn recognise(api: &Api, id: ClientId) -> Option<Arc<Client>> {
     let state = match timeout(RECOGNISE_DEADLINE, api.control.read()).await {
         Ok(Ok(state)) => state,
@@ -93,7 +93,8 @@ async fn recognise(api: &Api, id: ClientId) -> Option<Arc<Client>> {
     (client.expires_at > api.control.now()).then(|| client.clone())
 }
 
-/// Returns when a client may not stay any more. Who is none is looked at with each request.
+/// Completes when the client is removed or expires. Never completes for a connection without a
+/// known client, which is checked on each request instead.
 async fn locked_out(api: &Api, id: Option<ClientId>) {
     let Some(id) = id else {
         return std::future::pending().await;
@@ -116,7 +117,7 @@ async fn locked_out(api: &Api, id: Option<ClientId>) {
     }
 }
 
-/// Answers one request of a guest, by its role at this moment.
+/// Handles one request, with the client's current role.
 pub(in crate::api) async fn answer(api: &Api, guest: Guest, request: Request<Upload>) -> Answer {
     let asked = format!("{} {}", request.method(), request.uri().path());
     let from = guest.from.ip();
@@ -171,7 +172,7 @@ pub(in crate::api) async fn answer(api: &Api, guest: Guest, request: Request<Upl
     answer
 }
 
-/// To a browser that came for the page and asks for something else.
+/// Returns the error for a browser without a certificate that requests a path outside the web UI.
 fn without_certificate() -> ApiError {
     let why = "without a client's certificate there is only the page here, under /page";
     let mut error = ApiError::new(StatusCode::FORBIDDEN, why);
@@ -179,10 +180,11 @@ fn without_certificate() -> ApiError {
     error
 }
 
-/// What audit lines are filtered by.
+/// Log target of audit lines, for filtering.
 const AUDIT: &str = "swarmr::audit";
 
-/// Written when a request is over, however it ended. Method, path and id are in the line's span.
+/// Logs a request when it is dropped, whatever the outcome. The method, path and ID are in the
+/// span.
 struct Record {
     client: Arc<Client>,
     from: SocketAddr,

@@ -1,5 +1,5 @@
-//! A connection that ends when its client is locked out, whatever it carries by then: answers, logs, or
-//! the bytes of a shell.
+//! A connection that is aborted when its client is revoked, whether it carries responses, logs or a
+//! shell.
 
 use std::io;
 use std::pin::Pin;
@@ -13,9 +13,9 @@ use tokio_util::sync::{CancellationToken, DropGuard, WaitForCancellationFutureOw
 pub(super) struct Revocable {
     stream: Stream,
     revoked: CancellationToken,
-    /// The same, to be woken by.
+    /// The future of `revoked`, which wakes a pending read.
     wait: Pin<Box<WaitForCancellationFutureOwned>>,
-    /// Tells that the connection is over.
+    /// Signals on drop that the connection is closed.
     _over: DropGuard,
     _place: OwnedSemaphorePermit,
 }

@@ -157,7 +157,7 @@ pub(in crate::api) const EXAMPLES: &[(&str, &str)] = &[
     ("POST", "/swarmr/v1/services/a/plan"),
 ];
 
-/// Requests that change something elsewhere than in what managers agree on, or nothing.
+/// Requests that are not reads, but change nothing or only something outside the replicated state.
 const OTHERS: &[&str] = &[
     "/swarm/init",
     "/swarm/join",
@@ -173,7 +173,7 @@ const OTHERS: &[&str] = &[
     "/swarmr/v1/page",
     "/swarmr/v1/images/a",
     "/swarmr/v1/services/a/plan",
-    // They record what they do, but a stream cannot be replayed under a key.
+    // These are audited, but a stream cannot be replayed under an idempotency key.
     "/swarmr/v1/volumes/a/backup",
     "/swarmr/v1/volumes/a/restore",
     "/swarmr/v1/webhooks/a/test",

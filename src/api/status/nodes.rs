@@ -1,4 +1,4 @@
-//! What there is to say of nodes: which there are, which are missing, and which cannot be drained.
+//! The nodes in the status report: the list, missing nodes and blocked drains.
 
 use std::collections::BTreeSet;
 
@@ -51,7 +51,7 @@ pub(super) fn missing_managers(
         let node = state.node(**id);
         node.is_none_or(|node| !node.is_expected_back(now))
     };
-    // Raft reports only its members, and a manager that does not lead may not know yet.
+    // Raft reports only its members, and a follower may not know of an outage yet.
     let down = state
         .nodes()
         .filter(|node| node.is_manager() && node.is_down());
@@ -119,7 +119,8 @@ pub(super) fn missing_workers(state: &State, now: Timestamp, report: &mut Status
         .nodes()
         .filter(|node| !node.responds() && !node.is_manager() && !node.is_expected_back(now))
         .collect();
-    // The next one that goes down must not take the place of one that still is: that would end its alert.
+    // Oldest first, so that a new failure does not displace a node that is still down and resolve
+    // its alert.
     down.sort_by_key(|node| node.status.since);
     for node in down.iter().take(MOST_PROBLEMS) {
         let (name, since) = (name(node), since(node, now));
@@ -152,7 +153,7 @@ pub(super) fn missing_workers(state: &State, now: Timestamp, report: &mut Status
     }
 }
 
-/// Nodes that cannot be drained for want of other places.
+/// Reports nodes that cannot be drained because no other node can take their tasks.
 pub(super) fn blocked_drains(state: &State, report: &mut StatusReport) {
     for node in state.nodes().filter(|node| node.is_drained()) {
         let blocked: Vec<_> = state

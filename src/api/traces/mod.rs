@@ -1,7 +1,8 @@
-//! Traces: how long a request took, and all that came of it until the containers ran.
+//! Traces of a request and of its effects, until the containers run.
 //!
-//! The manager that was asked tells all of it, from the events that it has anyway: so neither agents nor other managers
-//! need to know of it, and nothing is added to what they say to each other. A trace has the operation's id.
+//! The manager that received the request builds the whole trace from events that it already has.
+//! Agents and other managers are not involved, and messages between nodes carry no trace context.
+//! The trace ID is the operation ID.
 
 mod otlp;
 mod story;
@@ -24,13 +25,13 @@ use crate::post::Target;
 use crate::spec::{OperationId, ServiceId, Timestamp};
 use crate::state::Record;
 
-/// Requests that are followed at once. Of more nothing is told.
+/// Maximum number of requests that are traced concurrently. Further ones are not traced.
 const MAX_TRACES: usize = 64;
-/// Where nothing came of a request in this time, or nothing more, it is over.
+/// A trace is finished after this long without an event, if no task is still starting.
 const QUIET: Duration = Duration::from_secs(5);
 const LONGEST: Duration = Duration::from_secs(600);
 
-/// Where traces go.
+/// Exports traces to a collector.
 #[derive(Debug, Clone)]
 pub(super) struct Tracer {
     target: Target,
@@ -38,16 +39,16 @@ pub(super) struct Tracer {
     places: Arc<Semaphore>,
 }
 
-/// A request that has been answered.
+/// A completed request.
 #[derive(Debug)]
 pub(super) struct Traced {
     pub(super) operation: OperationId,
-    /// `POST /services/create`
+    /// The span's name, such as `POST /services/create`.
     pub(super) name: String,
     pub(super) begin: Timestamp,
     pub(super) end: Timestamp,
     pub(super) status: StatusCode,
-    /// When its change was proposed, and when it was applied here.
+    /// When its operation was proposed, and when it was applied on this manager.
     pub(super) proposed: Option<(Timestamp, Timestamp)>,
 }
 
@@ -60,7 +61,7 @@ impl Tracer {
         }
     }
 
-    /// Follows what comes of a request, and tells of it when that has come to rest.
+    /// Follows the effects of a request, and exports the trace once they have settled.
     pub(super) fn follow(&self, api: &Api, traced: Traced) {
         let Ok(place) = self.places.clone().try_acquire_owned() else {
             return;
@@ -105,7 +106,7 @@ async fn tell(control: &dyn Control, events: Arc<EventHub>, target: &Target, tra
         let story = listen(events, Story::new(service, since)).await;
         story.tell(0, control.now(), &mut spans);
     }
-    // Half of a random id: others may tell of the same operation.
+    // Start the span IDs at a random value, because other managers may trace the same operation.
     let first = (control.fresh_id() >> 64) as u64;
     let host = control.listen_ip().map(|ip| ip.to_string());
     let document = otlp::document(operation, first, &host.unwrap_or_default(), &spans);
@@ -115,14 +116,14 @@ async fn tell(control: &dyn Control, events: Arc<EventHub>, target: &Target, tra
     }
 }
 
-/// Which service a change was about, and when it was made.
+/// Returns the service that a record changed, and the time of the change.
 fn changed_service(record: &Record) -> Option<(ServiceId, Timestamp)> {
     let is_change = record.refused.is_none() && record.action.starts_with("service ");
     let service = record.object.parse().ok()?;
     is_change.then_some((service, record.at))
 }
 
-/// Hears of tasks until none is on its way any more.
+/// Collects task events until no task is still starting.
 async fn listen(events: Arc<EventHub>, mut story: Story) -> Story {
     let mut reader = Reader::new(events, true);
     let (latest, mut heard_at) = (Instant::now() + LONGEST, Instant::now());
@@ -137,7 +138,7 @@ async fn listen(events: Arc<EventHub>, mut story: Story) -> Story {
         if story.hear(&event) {
             heard_at = Instant::now();
         } else if Instant::now() >= until {
-            // On a busy cluster there is always another event.
+            // On a busy cluster, unrelated events would keep the timeout from ever firing.
             return story;
         }
     }

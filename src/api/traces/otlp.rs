@@ -1,28 +1,28 @@
-//! Spans in the JSON of OTLP over HTTP, as any collector takes them at `/v1/traces`. Pure.
+//! Encodes spans as OTLP/HTTP JSON, which collectors accept at `/v1/traces`. Performs no I/O.
 
 use serde_json::{Value, json};
 
 use crate::spec::{OperationId, Timestamp};
 
-/// What took that long.
+/// A timed step of a trace.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Span {
     pub(super) name: String,
-    /// The place in the list of the one that it is a part of; `None` for the whole.
+    /// Index of the parent in the list of spans; `None` for the root.
     pub(super) parent: Option<usize>,
     pub(super) begin: Timestamp,
     pub(super) end: Timestamp,
     pub(super) said: Vec<(&'static str, String)>,
-    /// What went wrong, if anything did.
+    /// The error message, if the step failed.
     pub(super) trouble: Option<String>,
 }
 
-/// A collector's answer to a request of this kind.
+/// OTLP's codes for span kinds and for the error status.
 const SERVER: u8 = 2;
 const INTERNAL: u8 = 1;
 const FAILED: u8 = 2;
 
-/// One trace. Its id is that of the operation; those of its spans count from `first` on.
+/// Encodes one trace. Its ID is the operation ID, and span IDs count up from `first`.
 pub(super) fn document(operation: OperationId, first: u64, host: &str, spans: &[Span]) -> Value {
     let id = |place: usize| format!("{:016x}", first.wrapping_add(place as u64).max(1));
     let spans = spans.iter().enumerate().map(|(place, span)| {
@@ -32,7 +32,7 @@ pub(super) fn document(operation: OperationId, first: u64, host: &str, spans: &[
             "name": span.name,
             "kind": if span.parent.is_none() { SERVER } else { INTERNAL },
             "startTimeUnixNano": span.begin.0.to_string(),
-            // Times of several clocks may be in another order.
+            // Timestamps from different clocks may be out of order.
             "endTimeUnixNano": span.end.max(span.begin).0.to_string(),
             "attributes": attributes(&span.said),
         });

@@ -1,4 +1,4 @@
-//! What became of a request for a service, from the events of its tasks. Pure.
+//! Builds the spans of a service request from the events of its tasks. Performs no I/O.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use super::otlp::Span;
 use crate::api::wire::Event;
 use crate::spec::{ServiceId, Timestamp};
 
-/// What happens while a task is in a state, by Docker's names of them.
+/// The span name for each of Docker's task states.
 const STEPS: [(&str, &str); 7] = [
     ("new", "plan"),
     ("pending", "choose a node"),
@@ -17,10 +17,11 @@ const STEPS: [(&str, &str); 7] = [
     ("starting", "start until it is healthy"),
 ];
 const SERVICE: &str = "com.docker.swarm.service.id";
-/// Tasks that are told of. Collectors refuse what is too long, and nobody reads that much.
+/// Maximum number of tasks in a trace. Collectors reject oversized traces, which are unreadable
+/// anyway.
 const MOST_TASKS: usize = 500;
 
-/// The tasks that came of it.
+/// The tasks that a request created.
 #[derive(Debug)]
 pub(super) struct Story {
     service: String,
@@ -33,7 +34,7 @@ struct TaskStory {
     name: String,
     node: String,
     created_at: Timestamp,
-    /// Each with when it began.
+    /// Each step with its start time.
     steps: Vec<(&'static str, Timestamp)>,
     end: Option<(Timestamp, Option<String>)>,
 }
@@ -47,7 +48,7 @@ impl Story {
         }
     }
 
-    /// Takes an event in, if it is one of its own.
+    /// Records an event if it belongs to this trace, and returns whether it did.
     pub(super) fn hear(&mut self, event: &Event) -> bool {
         let said = |key: &str| event.actor.attributes.get(key).cloned().unwrap_or_default();
         let at = Timestamp(event.time_nano);
@@ -65,7 +66,7 @@ impl Story {
             };
             self.tasks.insert(id.clone(), task);
         }
-        // Of tasks from before only their ends are heard.
+        // Ignore older tasks, for which only the final events arrive.
         let Some(task) = self.tasks.get_mut(id).filter(|task| task.end.is_none()) else {
             return false;
         };
@@ -83,12 +84,12 @@ impl Story {
         true
     }
 
-    /// Whether tasks are on their way.
+    /// Returns whether any task is still starting.
     pub(super) fn goes_on(&self) -> bool {
         self.tasks.values().any(|task| task.end.is_none())
     }
 
-    /// A span for each task, below the one at `parent`, and one for each of its steps.
+    /// Appends a span for each task, as a child of `parent`, and one for each of its steps.
     pub(super) fn tell(&self, parent: usize, now: Timestamp, spans: &mut Vec<Span>) {
         for task in self.tasks.values() {
             let (end, trouble) = task.end.clone().unwrap_or((now, None));

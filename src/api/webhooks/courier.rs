@@ -1,4 +1,5 @@
-//! Who brings events to one webhook: one after the other, each until it is taken or has become old.
+//! The delivery worker of one webhook. It sends events in order, and retries each until it is
+//! accepted or too old.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,22 +18,23 @@ use crate::spec::{Nanos, Timestamp};
 use crate::state::Webhook;
 use crate::state::webhook::Delivered;
 
-/// Between two attempts, at first and at most.
+/// Initial and maximum backoff between attempts.
 const RETRY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(300));
-/// An event that is older than that is given up.
+/// Age at which an undelivered event is dropped.
 const OLD: Nanos = Nanos::from_secs(24 * 3600);
-/// Managers may differ by so much on when something went away, for they look at the state now and then. What is no
-/// older than that may come twice after a change of leaders.
+/// Managers sample the state, so their timestamps for a removal may differ by this much. Events
+/// within this window may be delivered twice after a leader change.
 const SLACK: Nanos = Nanos::from_secs(2);
-/// So often an event is offered to who answers that the fault is ours.
+/// Number of client error responses after which an event is dropped.
 const REFUSALS_MAX: u32 = 5;
-/// Of what is told of a failure: all managers keep it, and a stranger's certificate may name thousands of hosts.
+/// Maximum length of a failure message. All managers store it, and a receiver's certificate may
+/// list thousands of hosts.
 const TROUBLE_BYTES_MAX: usize = 500;
 
-/// Ends when it is dropped.
+/// A handle to the worker, which stops when this is dropped.
 #[derive(Debug)]
 pub(super) struct Courier {
-    /// Whose it is: one that was made anew under the same name is another.
+    /// The webhook's creation time, which distinguishes it from one recreated under the same name.
     pub(super) made_at: Timestamp,
     pub(super) progress: watch::Receiver<Delivered>,
     _work: AbortOnDropHandle<()>,
@@ -45,13 +47,15 @@ struct Work {
 }
 
 impl Courier {
-    /// Goes on where a former leader's stopped. What happened since is still known here, as far as events are kept.
+    /// Starts a worker that resumes from the previous leader's progress, as far as the events since
+    /// then are still buffered.
     pub(super) fn start(
         control: Arc<dyn Control>,
         events: Arc<EventHub>,
         webhook: Arc<Webhook>,
     ) -> Self {
-        // What still waits is tried at once, and then it is known again what is wrong.
+        // Clear the error: pending events are retried at once, which reports it again if it
+        // persists.
         let (progress, watch) = watch::channel(Delivered {
             until: webhook.progress.until,
             trouble: String::new(),
@@ -86,18 +90,18 @@ impl Work {
             for event in &wanted {
                 given_up = self.deliver(event).await;
             }
-            // Each step is written down by all managers.
+            // Advance only for selected events, because all managers persist each update.
             if !wanted.is_empty() {
                 self.progress.send_modify(|progress| {
                     progress.until = progress.until.max(at);
-                    // It is not well before another one has arrived.
+                    // The error of a dropped event remains until another event is delivered.
                     progress.trouble = given_up.unwrap_or_default();
                 });
             }
         }
     }
 
-    /// Returns when the event has arrived, or with why it was given up.
+    /// Delivers an event with retries. Returns `None` on success, or the reason why it was dropped.
     async fn deliver(&self, event: &Event) -> Option<String> {
         let Webhook { name, want, .. } = &*self.webhook;
         let delivery = Delivery::new(name, event);
@@ -134,7 +138,7 @@ impl Work {
     }
 }
 
-/// Whether another attempt would most likely end in the same way.
+/// Returns whether a retry would most likely fail in the same way.
 fn is_refusal(error: &PostError) -> bool {
     let passes = [StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS];
     matches!(error, PostError::Refused(status) if status.is_client_error() && !passes.contains(status))

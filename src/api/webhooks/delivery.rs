@@ -1,5 +1,5 @@
-//! One event on its way to one address, in the form of Standard Webhooks, so that receivers find a library that
-//! checks it.
+//! Delivery of one event to one URL. It follows Standard Webhooks, so receivers can verify it with
+//! existing libraries.
 
 use aws_lc_rs::hmac;
 use base64::Engine as _;
@@ -18,7 +18,7 @@ const SIGNATURE: HeaderName = HeaderName::from_static("webhook-signature");
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Delivery {
-    /// The same however often it is sent, and by whichever manager.
+    /// Identical across retries and managers.
     pub(super) id: String,
     body: Vec<u8>,
 }
@@ -32,7 +32,7 @@ impl Delivery {
             time_nano,
             ..
         } = event;
-        // Several alerts of one kind may begin at once.
+        // Several alerts of one kind may be raised at the same time.
         let about = actor.attributes.get("about").map_or("", String::as_str);
         let time = time_nano.to_string();
         let mut all = Sha256::new();
@@ -44,7 +44,7 @@ impl Delivery {
         let digits = hash.iter().take(16).map(|byte| format!("{byte:02x}"));
         Self {
             id: format!("msg_{}", digits.collect::<String>()),
-            // An event is always written.
+            // Serializing an event cannot fail.
             body: serde_json::to_vec(event).unwrap_or_default(),
         }
     }
@@ -84,7 +84,7 @@ mod tests {
     use super::*;
     use crate::spec::secret::SecretPayload;
 
-    /// The example of the specification (standard-webhooks/spec).
+    /// Uses the example from the specification (standard-webhooks/spec).
     #[test]
     fn it_is_signed_as_the_standard_has_it() {
         let secret = STANDARD.decode("MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw").unwrap();

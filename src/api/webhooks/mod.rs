@@ -1,8 +1,8 @@
-//! Webhooks: what happens in the cluster, told to addresses outside of it.
+//! Webhooks: delivers cluster events to external URLs.
 //!
-//! The manager that leads delivers. Each event has one id and one time for all managers, and how far each webhook is
-//! stands in the replicated state: so after a change of leaders nothing is left out, and what may have arrived
-//! already comes again under the same id. What waits is what `events` keeps, and no more.
+//! The leader delivers. An event has the same ID and time on all managers, and each webhook's
+//! progress is in the replicated state. A leader change therefore skips nothing, and an event that
+//! is sent again keeps its ID. The only queue is the buffer in `events`.
 
 mod courier;
 mod delivery;
@@ -28,9 +28,9 @@ use crate::state::{Op, State};
 
 pub(super) const FILTERS: [&str; 1] = ["name"];
 
-/// Between two looks at who leads and which webhooks there are.
+/// Interval for checking the leadership and the set of webhooks.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// Looks for one at which it is written down how far deliveries are. What arrives in between may come twice.
+/// Progress is committed once in this many checks. Events delivered in between may be sent twice.
 const NOTE_EVERY: u32 = 5;
 
 pub(super) async fn list(api: &Api, asked: &Asked) -> Answer {
@@ -55,7 +55,7 @@ pub(super) async fn remove(api: &Api, name: &str) -> Answer {
     reply::empty(StatusCode::NO_CONTENT)
 }
 
-/// Sends an event that nothing depends on, from this manager, and tells what came of it.
+/// Sends a test event from this manager and reports the result.
 pub(super) async fn test(api: &Api, name: &str) -> Answer {
     let state = api.read().await?;
     let webhook = state.webhook(name).ok_or_else(|| {
@@ -81,7 +81,7 @@ pub(super) async fn test(api: &Api, name: &str) -> Answer {
     })
 }
 
-/// Delivers whenever this manager leads. Ends with the server.
+/// Delivers events while this manager is the leader. Runs until the server shuts down.
 pub(super) async fn follow(api: Arc<Api>) {
     tokio::select! {
         () = api.shutdown.cancelled() => {}
@@ -96,7 +96,7 @@ async fn deliver(api: &Api) {
     let mut looks: u32 = 0;
     loop {
         if couriers.is_empty() {
-            // Most clusters have none, and then nobody needs to look.
+            // Most clusters have no webhooks, so wait for one instead of polling.
             let has_some = |state: &Arc<State>| state.webhooks().next().is_some();
             if states.wait_for(has_some).await.is_err() {
                 return;
@@ -110,7 +110,7 @@ async fn deliver(api: &Api) {
         looks = looks.wrapping_add(1);
         let news = news(&state, &couriers);
         if looks.is_multiple_of(NOTE_EVERY) && !news.is_empty() {
-            // One that is not taken is tried again at the next occasion.
+            // A failed proposal is retried at the next interval.
             let noted = control.propose(Op::NoteDeliveries(news), None).await;
             if let Err(error) = noted {
                 tracing::debug!(%error, "it was not written down how far webhooks are");
@@ -120,7 +120,7 @@ async fn deliver(api: &Api) {
     }
 }
 
-/// One for each webhook.
+/// Starts and stops workers so that each webhook has exactly one.
 fn employ(api: &Api, state: &State, couriers: &mut BTreeMap<String, Courier>) {
     couriers.retain(|name, courier| {
         let webhook = state.webhook(name);
@@ -133,7 +133,7 @@ fn employ(api: &Api, state: &State, couriers: &mut BTreeMap<String, Courier>) {
     }
 }
 
-/// How far they are, where the state says otherwise.
+/// Returns the progress of the workers that differs from the state.
 fn news(state: &State, couriers: &BTreeMap<String, Courier>) -> Vec<(String, Delivered)> {
     let progress = couriers.iter().map(|(name, courier)| {
         let progress = courier.progress.borrow().clone();

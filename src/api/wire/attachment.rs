@@ -1,4 +1,4 @@
-//! A network as the tasks on it show it: another shape than the network's own.
+//! A network as it is embedded in a task, which differs from the network's own representation.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -10,7 +10,7 @@ use crate::spec::nullable::{is_default, nullable};
 use crate::spec::service::Labels;
 use crate::state;
 
-/// A network as a task shows it.
+/// A network as it is embedded in a task.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct AttachedNetwork {
@@ -60,13 +60,13 @@ pub struct IpamOptions {
     pub configs: Vec<IpamConfig>,
 }
 
-/// A network as its tasks show it.
+/// Converts a network to the form that is embedded in tasks.
 pub fn render(network: &state::Network) -> AttachedNetwork {
     let named = |name: &str| Driver {
         name: name.to_owned(),
         options: Labels::new(),
     };
-    // The mesh's own network was never asked for, so its spec names no drivers.
+    // The ingress network is created implicitly, so its spec names no drivers.
     let (driver, ipam) = if network.spec.ingress {
         (Driver::default(), Driver::default())
     } else {

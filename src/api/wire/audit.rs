@@ -1,4 +1,4 @@
-//! Who changed what, and what became of a write: `/swarmr/v1/audit` and `/swarmr/v1/operations`.
+//! Audit records and the outcomes of writes: `/swarmr/v1/audit` and `/swarmr/v1/operations`.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -6,32 +6,32 @@ use serde::{Deserialize, Serialize};
 use crate::spec::{Nanos, NodeId, OperationId, Timestamp};
 use crate::state::{Record, Trail, audit};
 
-/// One change that somebody asked for.
+/// The record of one requested change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct AuditRecord {
-    /// From 1 on, without gaps.
+    /// Sequence number, starting at 1, without gaps.
     pub number: u64,
     pub at: Timestamp,
     pub operation: OperationId,
-    /// The name of a client's certificate, uid:0 for who came by a manager's own socket, or token:worker for
-    /// a node that joined.
+    /// The caller: the name of a client certificate, uid:0 for a user of a manager's socket, or
+    /// token:worker for a node that joined.
     pub by: String,
-    /// An address, or socket.
+    /// The caller's address, or `socket`.
     pub from: String,
-    /// The manager that was asked.
+    /// The manager that received the request.
     pub manager: NodeId,
-    /// As the command line has it: service update.
+    /// The action as the CLI names it, such as `service update`.
     pub action: String,
-    /// Of the object.
+    /// The object's ID.
     #[serde(rename = "ID", default, skip_serializing_if = "String::is_empty")]
     pub id: String,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub name: String,
-    /// Of the object, after the change.
+    /// The object's version after the change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<u64>,
-    /// Why nothing was changed.
+    /// The reason, if the change was rejected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refused: Option<String>,
 }
@@ -54,16 +54,17 @@ impl From<&Record> for AuditRecord {
     }
 }
 
-/// Whether the trail on this manager is what the managers agreed on.
+/// The result of verifying this manager's audit log against the replicated state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct AuditCheck {
-    /// The number of the oldest record that is here; older ones have made room, or came before this manager.
+    /// Number of the oldest record on this manager. Older ones were pruned, or predate this
+    /// manager.
     pub first: u64,
     pub last: u64,
-    /// Stands for all records up to the last one. Whoever notes it elsewhere can compare it later.
+    /// Hash of all records up to the last one. Store it outside the cluster to compare it later.
     pub hash: String,
-    /// What was changed or is missing.
+    /// Records that were modified or are missing.
     pub problems: Vec<String>,
 }
 
@@ -78,17 +79,17 @@ impl From<audit::Examination> for AuditCheck {
     }
 }
 
-/// What became of a write.
+/// The outcome of a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum Outcome {
     Done,
     Refused,
-    /// Not so far, but it may still be on its way.
+    /// Not applied yet, but possibly still in flight.
     Pending,
-    /// Nothing was changed.
+    /// Never applied. Nothing was changed.
     NeverTaken,
-    /// It is too long ago, or was never taken.
+    /// Either too old to be remembered, or never applied.
     Unknown,
 }
 
@@ -96,19 +97,20 @@ pub enum Outcome {
 #[serde(rename_all = "PascalCase")]
 pub struct Operation {
     pub outcome: Outcome,
-    /// The same in a sentence.
+    /// The outcome as a sentence.
     pub message: String,
-    /// What was done or refused.
+    /// The audit record, if the write was applied or rejected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub record: Option<AuditRecord>,
 }
 
-/// A write that is not decided after so long never will be: managers give it up sooner.
+/// A write that is undecided after this long will never be applied, because managers time out
+/// sooner.
 const LONGEST: Nanos = Nanos::from_secs(30);
-/// By so much the clocks of those who name writes may differ from the managers'.
+/// Tolerated clock skew between the managers and clients that generate operation IDs.
 const CLOCKS_DIFFER: Nanos = Nanos::from_secs(60);
 
-/// What the managers know of a write.
+/// Determines the outcome of a write from the audit log.
 pub fn operation(trail: &Trail, id: OperationId, now: Timestamp) -> Operation {
     if let Some(entry) = trail.find(id) {
         return decided(AuditRecord::from(&entry.record));
@@ -130,7 +132,7 @@ pub fn operation(trail: &Trail, id: OperationId, now: Timestamp) -> Operation {
                 forgotten.whole_seconds()
             ),
         ),
-        // A client's own key does not tell when it was sent.
+        // A key chosen by the client contains no timestamp.
         _ if made_at.is_none() => (
             Outcome::NeverTaken,
             format!(
@@ -177,7 +179,7 @@ mod tests {
 
     const SECOND: i64 = 1_000_000_000;
 
-    /// A trail in which each second something was refused.
+    /// Builds an audit log with one rejected write per second.
     fn trail(records: i64) -> Trail {
         let mut state = State::default();
         for second in 1..=records {
@@ -211,7 +213,7 @@ mod tests {
         assert_eq!(told(&short, key), Outcome::NeverTaken);
         assert_eq!(told(&short, sent(1)), Outcome::NeverTaken);
         assert_eq!(told(&short, sent(all + 90)), Outcome::Pending);
-        // The first ten seconds are forgotten.
+        // The records of the first ten seconds have been evicted.
         assert_eq!(told(&long, OperationId::from_bits(3)), Outcome::Unknown);
         assert_eq!(told(&long, key), Outcome::Unknown);
         assert_eq!(told(&long, sent(5)), Outcome::Unknown);

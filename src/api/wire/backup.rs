@@ -1,4 +1,4 @@
-//! What is said of backups.
+//! API types for backups.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -6,14 +6,14 @@ use serde::{Deserialize, Serialize};
 pub use crate::backup::{BackupKey, Contents};
 use crate::spec::NodeId;
 
-/// Carries the key that a backup is sealed with.
+/// Header that carries a backup's encryption key.
 pub const BACKUP_KEY_HEADER: &str = "x-swarmr-backup-key";
 
-/// A cluster that began anew.
+/// A cluster that was restored from a backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct Restored {
-    /// This node in it.
+    /// This node's ID in the restored cluster.
     pub node: NodeId,
     pub contents: Contents,
 }

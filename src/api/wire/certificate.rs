@@ -1,5 +1,5 @@
-//! What there is to say of a root certificate: its end, and the two parts that Docker's clients compare, who issued it
-//! and its key.
+//! Reads a root certificate's expiry time, and the two parts that Docker's clients compare: its
+//! issuer and its public key.
 
 use std::time::UNIX_EPOCH;
 
@@ -9,14 +9,14 @@ use swarmr_net::identity::root_ends;
 
 use crate::spec::Timestamp;
 
-/// Until when it is valid; `None` where the text is no certificate.
+/// Returns the expiry time, or `None` if the text is not a certificate.
 pub fn expires_at(pem: &str) -> Option<Timestamp> {
     let end = root_ends(pem)?.duration_since(UNIX_EPOCH).ok()?;
     i64::try_from(end.as_nanos()).ok().map(Timestamp)
 }
 
-/// The issuer's name and the subject's public key of a certificate in PEM, both DER.
-/// `None` where the text is no certificate.
+/// Returns the issuer's name and the subject's public key of a PEM certificate, both in DER.
+/// Returns `None` if the text is not a certificate.
 pub fn issuer_and_key(pem: &str) -> Option<(Vec<u8>, Vec<u8>)> {
     let body: String = pem
         .lines()
@@ -48,7 +48,7 @@ struct Element<'a> {
     whole: &'a [u8],
 }
 
-/// The first element and what follows it.
+/// Returns the first element and the remaining bytes.
 fn element(bytes: &[u8]) -> Option<(Element<'_>, &[u8])> {
     let (&tag, rest) = bytes.split_first()?;
     let (&first, rest) = rest.split_first()?;
@@ -82,7 +82,7 @@ fn element(bytes: &[u8]) -> Option<(Element<'_>, &[u8])> {
 mod tests {
     use super::*;
 
-    /// The root of a real cluster, and what its engine showed of it.
+    /// The root of a real cluster. The expected values are what its engine reported.
     const ROOT: &str = "-----BEGIN CERTIFICATE-----\n\
         MIIBazCCARCgAwIBAgIUN2/D+qWq0Gzc4rgB6itwouKIcO0wCgYIKoZIzj0EAwIw\n\
         EzERMA8GA1UEAxMIc3dhcm0tY2EwHhcNMjYxMTIzMDIyNDAwWhcNNDYxMTE4MDIy\n\

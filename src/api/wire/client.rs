@@ -1,4 +1,4 @@
-//! Clients from elsewhere: `/swarmr/v1/clients`.
+//! Remote clients: `/swarmr/v1/clients`.
 
 use std::fmt;
 
@@ -9,7 +9,7 @@ use crate::spec::remote::ClientRole;
 use crate::spec::{ClientId, Nanos, Timestamp};
 use crate::state;
 
-/// One client, as it is listed.
+/// A remote client.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct Client {
@@ -27,17 +27,17 @@ pub struct Client {
 pub struct ClientCreate {
     pub name: String,
     pub role: ClientRole,
-    /// For how long it is let in.
+    /// Validity period of the certificate.
     pub lifetime: Nanos,
 }
 
-/// What a new client needs. The key is said here once and kept nowhere.
+/// A new client's credentials. The key is returned only once and is not stored.
 #[derive(Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct ClientCreated {
     #[serde(flatten)]
     pub client: Client,
-    /// `HOST:PORT` of a manager; absent while managers do not listen.
+    /// `HOST:PORT` of a manager. Absent while the remote API is disabled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<String>,
     pub ca: String,
