@@ -1,4 +1,4 @@
-//! What is sent to an engine itself: containers, commands in them, volumes.
+//! Authorization of requests that go directly to an engine: containers, execs and volumes.
 
 use serde_json::Value;
 
@@ -7,7 +7,8 @@ use super::host_config::{host_config, network};
 use super::known::{Verdict, unless_trivial, within};
 use super::mount;
 
-/// A new container, of which only what is known is kept. `allowed`: paths that operators may mount.
+/// Authorizes a new container and removes unknown keys from the body. `allowed` lists the host
+/// paths that operators may mount.
 pub fn new_container(body: &mut Value, allowed: &[String]) -> Result<(), Denied> {
     denied(within(body, |key, value| {
         Some(match key {
@@ -27,8 +28,8 @@ pub fn new_container(body: &mut Value, allowed: &[String]) -> Result<(), Denied>
     }))
 }
 
-/// A container that is there already, by its `HostConfig` as the engine shows it: whether an operator
-/// could have made it.
+/// Checks whether an operator could have created an existing container, given the `HostConfig` that
+/// the engine reports.
 pub fn present_container(shown: &Value, allowed: &[String]) -> Result<(), Denied> {
     denied(match shown.is_object() {
         true => host_config(&mut shown.clone(), allowed),
@@ -36,7 +37,7 @@ pub fn present_container(shown: &Value, allowed: &[String]) -> Result<(), Denied
     })
 }
 
-/// A command in a container, of which only what is known is kept.
+/// Authorizes an exec and removes unknown keys from the body.
 pub fn exec(body: &mut Value) -> Result<(), Denied> {
     denied(within(body, |key, value| {
         Some(match key {
@@ -48,7 +49,7 @@ pub fn exec(body: &mut Value) -> Result<(), Denied> {
     }))
 }
 
-/// A new volume, of which only what is known is kept.
+/// Authorizes a new volume and removes unknown keys from the body.
 pub fn new_volume(body: &mut Value) -> Result<(), Denied> {
     denied(within(body, |key, value| {
         Some(match key {
@@ -60,7 +61,8 @@ pub fn new_volume(body: &mut Value) -> Result<(), Denied> {
     }))
 }
 
-/// The names in a query about a container. Others let an engine read paths of its node.
+/// Allows only known query parameters in a container request. Others can make the engine read host
+/// paths.
 pub fn query<'a>(names: impl IntoIterator<Item = &'a str>) -> Result<(), Denied> {
     const KNOWN: &[&str] = &[
         "copyUIDGID",
@@ -94,7 +96,7 @@ fn denied(verdict: Verdict) -> Result<(), Denied> {
     verdict.map_err(Denied::unless_admin)
 }
 
-/// Nodes know the containers of tasks by these.
+/// Rejects the labels by which nodes recognize the containers of tasks.
 fn labels(value: &Value) -> Verdict {
     let mut keys = value.as_object().into_iter().flat_map(|it| it.keys());
     let is_ours =
@@ -137,7 +139,7 @@ mod tests {
 
     #[test]
     fn an_ordinary_container_is_for_operators() {
-        // As docker run sends it, and as an engine shows it.
+        // As `docker run` sends it, and as an engine reports it.
         for ordinary in [
             json!({}),
             json!({"Binds": ["data:/data", "/only/in/it", "/mnt/shared:/s:ro"], "ContainerIDFile": "",
@@ -211,7 +213,7 @@ mod tests {
 
     #[test]
     fn what_is_not_known_does_not_go_on() {
-        // An engine would read the first as MaskedPaths, which an empty list turns off.
+        // An engine would read `maskedpaths` as `MaskedPaths`, and an empty list disables masking.
         let mut body = json!({"Image": "a", "hostconfig": {},
             "HostConfig": {"maskedpaths": [], "Memory": 5, "Later": ""}});
         assert_eq!(new_container(&mut body, &[]), Ok(()));
@@ -237,7 +239,7 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever the case of a key, nothing dangerous gets through.
+        /// A dangerous key is rejected in any letter case.
         #[test]
         fn no_spelling_of_a_key_gets_through(upper in proptest::collection::vec(any::<bool>(), 10)) {
             let spelled: String = "Privileged"

@@ -1,12 +1,13 @@
-//! An engine's `HostConfig`: how far a container is kept from its node.
+//! Authorization of an engine's `HostConfig`, which determines a container's isolation from its
+//! host.
 
 use serde_json::Value;
 
 use super::known::{Verdict, one_of, texts, unless_trivial, within};
 use super::mount;
 
-/// What every container has of Linux's capabilities, and two that only concern its own memory and
-/// processor time.
+/// The default Linux capabilities of a container, and two that affect only its own memory and CPU
+/// time.
 const CAPABILITIES: &[&str] = &[
     "AUDIT_WRITE",
     "CHOWN",
@@ -26,11 +27,12 @@ const CAPABILITIES: &[&str] = &[
     "SYS_NICE",
 ];
 
-/// Some of what engines hide of `/proc` and `/sys`: where these are hidden, nobody asked for less.
+/// A sample of the paths in `/proc` and `/sys` that engines mask. If these are masked, the defaults
+/// are taken to be in effect.
 const MASKED: &[&str] = &["/proc/kcore", "/proc/keys", "/sys/firmware"];
 const READ_ONLY: &[&str] = &["/proc/bus", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"];
 
-/// `allowed`: paths that operators may mount.
+/// Authorizes a `HostConfig`. `allowed` lists the host paths that operators may mount.
 pub(super) fn host_config(value: &mut Value, allowed: &[String]) -> Verdict {
     within(value, |key, value| entry(key, value, allowed))
 }
@@ -53,7 +55,7 @@ fn entry(key: &str, value: &mut Value, allowed: &[String]) -> Option<Verdict> {
             let from = bind.split(':').next().unwrap_or_default();
             match bind.contains(':') {
                 true => mount::source(from, "", allowed),
-                // A folder in the container, for which the engine makes a volume.
+                // A path in the container only, for which the engine creates an anonymous volume.
                 false => Ok(()),
             }
         }),
@@ -82,7 +84,7 @@ fn entry(key: &str, value: &mut Value, allowed: &[String]) -> Option<Verdict> {
     })
 }
 
-/// Shares of the node, and what concerns the container alone.
+/// Returns whether a key only sets resource limits or affects the container alone.
 fn is_harmless(key: &str) -> bool {
     matches!(
         key,
@@ -138,7 +140,7 @@ fn is_harmless(key: &str) -> bool {
     )
 }
 
-/// Those that are added to a container's own.
+/// Checks the capabilities that are added to a container's defaults.
 pub(super) fn capabilities(added: &[String]) -> Verdict {
     all(added, |name| {
         let upper = name.to_ascii_uppercase();
@@ -157,8 +159,8 @@ fn security_options(options: &[String]) -> Verdict {
     })
 }
 
-/// A network that a container is on, by name. Ids are refused, for they could be that of the node's
-/// own: names that only consist of hexadecimal digits read as one.
+/// Checks the name of a container's network. IDs are rejected, because they could refer to the host
+/// network. A name made only of hexadecimal digits counts as an ID.
 pub(super) fn network(name: &str) -> Verdict {
     if name == "host" || name.starts_with("container:") {
         return Err("it is shared with the node or another container".to_owned());
@@ -170,7 +172,7 @@ pub(super) fn network(name: &str) -> Verdict {
     }
 }
 
-/// An entry of `DeviceRequests`. Others than GPUs may stand for any device or path.
+/// Checks an entry of `DeviceRequests`. Requests other than for GPUs can map to any device or path.
 pub(super) fn gpus(request: &mut Value) -> Verdict {
     let sets = request["Capabilities"].as_array();
     let is_of_gpus = |set: &Value| texts(set).iter().any(|capability| capability == "gpu");
@@ -194,7 +196,7 @@ pub(super) fn log_driver(name: &str) -> Verdict {
     }
 }
 
-/// Logs may go to files of their engine and to other machines, not to sockets of the node.
+/// Allows logging to the engine's files and to other hosts, but not to Unix sockets of the node.
 pub(super) fn log_options(options: &Value) -> Verdict {
     let mut values = options.as_object().into_iter().flat_map(|it| it.values());
     let is_socket = |value: &str| value.to_ascii_lowercase().starts_with("unix");

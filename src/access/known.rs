@@ -1,12 +1,13 @@
-//! Objects of which only known keys go on. An engine reads keys in any case and the last of several, so
-//! what was not understood here must not reach it.
+//! Allow-list filtering of JSON objects. An engine matches keys case-insensitively and takes the
+//! last duplicate, so keys that are not recognized here must not reach it.
 
 use serde_json::{Map, Value};
 
 use crate::spec::nullable::is_trivial;
 
-/// Takes what `judge` knows out of an object. It says of a key that it does not know it (`None`), or
-/// why its value takes an admin; an unknown key that says nothing is left out.
+/// Checks each key of an object and collects the reasons for denial. `judge` returns `None` for an
+/// unknown key, or else the verdict on its value. An unknown key is removed if its value is empty,
+/// and denied otherwise.
 pub(super) fn keep_known(
     object: &mut Map<String, Value>,
     place: &str,
@@ -27,7 +28,7 @@ pub(super) fn keep_known(
     });
 }
 
-/// The same for an object within another.
+/// Applies `keep_known` to a nested object.
 pub(super) fn within(
     value: &mut Value,
     judge: impl FnMut(&str, &mut Value) -> Option<Verdict>,
@@ -43,10 +44,10 @@ pub(super) fn within(
     }
 }
 
-/// Why a value takes an admin, if it does.
+/// The error is the reason why a value requires the admin role.
 pub(super) type Verdict = Result<(), String>;
 
-/// Refuses whatever says something.
+/// Denies any value that is not empty.
 pub(super) fn unless_trivial(value: &Value, why: &str) -> Verdict {
     match is_trivial(value) {
         true => Ok(()),
@@ -54,7 +55,7 @@ pub(super) fn unless_trivial(value: &Value, why: &str) -> Verdict {
     }
 }
 
-/// Refuses a text that is not one of these, the empty one aside.
+/// Denies any value that is neither empty nor one of the `allowed` strings.
 pub(super) fn one_of(value: &Value, allowed: &[&str], why: &str) -> Verdict {
     match value.as_str() {
         Some(text) if allowed.contains(&text) => Ok(()),
@@ -62,8 +63,8 @@ pub(super) fn one_of(value: &Value, allowed: &[&str], why: &str) -> Verdict {
     }
 }
 
-/// The texts of a list, or the one text in its place, which engines take as well; anything else as it
-/// is written.
+/// Returns the strings of a list, or a single string, which engines also accept. Other values are
+/// returned as JSON text.
 pub(super) fn texts(value: &Value) -> Vec<String> {
     let text = |item: &Value| {
         let text = item.as_str().map(str::to_owned);

@@ -1,9 +1,9 @@
-//! What clients from elsewhere may do, and what nodes may ask of each other ([`nodes`]). Layer: pure.
+//! Authorization of remote clients, and of requests between nodes ([`nodes`]). Performs no I/O.
 //!
-//! Of clients, [`table`] says of each request which role it takes at least. What operators send is looked at
-//! besides, for it could give them a node: containers in `container`, services in `service`, and
-//! whatever is proposed to the managers in `proposal`. One rule is behind all of it: an operator may
-//! touch only what it could have made.
+//! [`table`] gives the minimum role for each client request. The content of operators' requests is
+//! checked too, because it could give them control of a node: containers in `container`, services
+//! in `service`, and all proposed operations in `proposal`. The underlying rule is that an operator
+//! may touch only what it could have created.
 
 mod container;
 mod host_config;
@@ -21,7 +21,7 @@ pub use table::{Look, Rule, rule, rules};
 
 use crate::spec::remote::ClientRole;
 
-/// Why a role is not enough.
+/// The error for a caller whose role is insufficient.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("this needs the role {needs}: {why}")]
 pub struct Denied {
@@ -37,7 +37,7 @@ impl Denied {
         }
     }
 
-    /// For all reasons at once; no reason, no refusal.
+    /// Returns one denial with all the reasons, or `Ok` if there are none.
     fn for_all(reasons: &[String]) -> Result<(), Self> {
         match reasons {
             [] => Ok(()),

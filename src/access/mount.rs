@@ -1,10 +1,11 @@
-//! What containers may see of their node's disk.
+//! Authorization of mounts, which expose the node's file system to containers.
 
 use serde_json::Value;
 
 use super::known::{Verdict, one_of, unless_trivial, within};
 
-/// An entry of `Mounts`, of a service or a container. `allowed`: paths that operators may mount.
+/// Checks an entry of `Mounts` of a service or container. `allowed` lists the host paths that
+/// operators may mount.
 pub(super) fn mount(mount: &mut Value, allowed: &[String]) -> Verdict {
     let kind = mount["Type"].as_str().unwrap_or("volume").to_owned();
     within(mount, |key, value| {
@@ -23,7 +24,7 @@ pub(super) fn mount(mount: &mut Value, allowed: &[String]) -> Verdict {
     })
 }
 
-/// Where something is mounted from. Volumes have names; a path is one of the node's.
+/// Checks a mount's source. Volume names are allowed; a host path must be in `allowed`.
 pub(super) fn source(source: &str, kind: &str, allowed: &[String]) -> Verdict {
     let is_path = kind == "bind" || (kind != "image" && source.contains(['/', '\\']));
     if !is_path || allowed.iter().any(|path| path == source) {
@@ -62,7 +63,7 @@ pub(super) fn driver(name: &Value) -> Verdict {
     one_of(name, &["local"], "a driver can do anything on its node")
 }
 
-/// With options, the local driver mounts any path or device.
+/// Denies driver options, with which the local driver can mount any path or device.
 pub(super) fn driver_options(options: &Value) -> Verdict {
     unless_trivial(
         options,

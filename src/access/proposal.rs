@@ -1,4 +1,4 @@
-//! What somebody may propose to the managers.
+//! Authorization of the operations that clients propose.
 
 use super::Denied;
 use super::service::service;
@@ -8,7 +8,7 @@ use crate::spec::remote::ClientRole;
 use crate::state::command::ServiceChange;
 use crate::state::{Op, State};
 
-/// Whatever way a request took: this is what it comes to.
+/// Authorizes an operation. Every change ends up here, whichever route it came through.
 pub fn proposal(role: ClientRole, op: &Op, state: &State) -> Result<(), Denied> {
     match role {
         ClientRole::Admin => Ok(()),
@@ -26,7 +26,7 @@ fn of_operator(op: &Op, state: &State) -> Result<(), Denied> {
         Op::CreateService { spec: made, .. } => spec(made),
         Op::UpdateService { change, .. } => match &**change {
             ServiceChange::Spec(made) => spec(made),
-            // Somebody who might has made what it returns to.
+            // The previous spec was created by a caller who was authorized to do so.
             ServiceChange::RollBack => Ok(()),
         },
         Op::RemoveService { .. }
@@ -90,8 +90,8 @@ fn of_operator(op: &Op, state: &State) -> Result<(), Denied> {
     }
 }
 
-/// Another content reaches all services that have the file, or had it and may return to that: it may be a
-/// script that one of them runs as root of its node.
+/// Authorizes replacing a secret or config. The new content reaches every service that uses the
+/// file or can roll back to it, and it may be a script that runs as root on the node.
 fn users_of(file: FileId, state: &State) -> Result<(), Denied> {
     let files = [file].into();
     let specs = state.services().flat_map(|service| service.all_specs());
@@ -131,7 +131,8 @@ mod tests {
         serde_json::from_value(spec).unwrap()
     }
 
-    /// Whether an operator may renew the script of a service that was all of this, one after the other.
+    /// Checks whether an operator may renew the script of a service that had these two specs in
+    /// turn.
     fn renews([first, then]: [ServiceSpec; 2]) -> Result<(), Denied> {
         let mut state = State::default();
         let init = begun_by(add_node(1, Role::Manager));

@@ -1,5 +1,5 @@
-//! Whether a service keeps its containers from their nodes. Every field of a spec is named here, so that
-//! a new one cannot be forgotten.
+//! Checks that a service's containers are isolated from their nodes. Specs are destructured
+//! exhaustively, so that a new field cannot be overlooked.
 
 use serde::Serialize;
 use serde_json::Value;
@@ -11,7 +11,8 @@ use super::mount::mount;
 use crate::spec::extension::Extension;
 use crate::spec::{ContainerSpec, ServiceSpec, TaskSpec};
 
-/// `allowed`: paths of nodes that operators may mount.
+/// Authorizes a service spec for an operator. `allowed` lists the host paths that operators may
+/// mount.
 pub fn service(spec: &ServiceSpec, allowed: &[String]) -> Result<(), Denied> {
     let ServiceSpec {
         task_template,
@@ -30,7 +31,7 @@ pub fn service(spec: &ServiceSpec, allowed: &[String]) -> Result<(), Denied> {
         extension(own, allowed, &mut reasons);
     }
     for attachment in spec.networks() {
-        // Those of the cluster stand there by their ids.
+        // Cluster networks appear here by ID, so only the host network needs checking.
         if attachment.target == "host" {
             reasons.note("network", network(&attachment.target));
         }
@@ -59,7 +60,7 @@ fn task(spec: &TaskSpec, allowed: &[String], reasons: &mut Reasons) {
         networks: _,
         force_update: _,
         runtime: _,
-        // Nobody acts on these.
+        // These fields are stored but never acted on.
         other: _,
     } = spec;
     container(container_spec, allowed, reasons);
@@ -129,7 +130,7 @@ fn extension(own: &Extension, allowed: &[String], reasons: &mut Reasons) {
         revisions_limit: _,
         schedule: _,
         depends_on: _,
-        // They have what the task has, and nothing more.
+        // Init containers have the task's privileges and no more.
         init_containers: _,
         rebalance: _,
         strict_single: _,
@@ -152,7 +153,8 @@ fn extension(own: &Extension, allowed: &[String], reasons: &mut Reasons) {
     reasons.note("Swarmr", unknown);
 }
 
-/// As the API writes it. What cannot be written is nothing that anybody could be given.
+/// Serializes a value as the API does. A serialization error becomes a string, which the checks
+/// deny.
 fn written(value: &impl Serialize) -> Value {
     serde_json::to_value(value).unwrap_or_else(|error| Value::String(error.to_string()))
 }
@@ -199,7 +201,7 @@ mod tests {
                 ),
                 "Mounts",
             ),
-            // What lies in a path that is allowed may be a link to anywhere.
+            // A path below an allowed one could be a symlink to anywhere.
             (
                 container(
                     json!({"Mounts": [{"Type": "bind", "Source": "/mnt/shared/link", "Target": "/h"}]}),

@@ -1,28 +1,28 @@
-//! Which role a request takes at least. What is not listed takes an admin.
+//! The minimum role for each request. Unlisted requests require the admin role.
 
 use crate::spec::remote::ClientRole::{self, Admin, Operator, Viewer};
 
-/// What is looked at besides, where whoever asks is no admin.
+/// The additional check for callers who are not admins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Look {
-    /// Nothing: the request says it all.
+    /// None: the method and path are sufficient.
     Nothing,
-    /// What is proposed to the managers.
+    /// Check the proposed operation.
     Proposal,
-    /// The container that the request is about, and what comes with the request.
+    /// Check the target container and the request's content.
     Container,
-    /// The container of the command that the request is about.
+    /// Check the container of the target exec.
     Exec,
-    /// The container that is to be made.
+    /// Check the container to be created.
     NewContainer,
-    /// The volume that is to be made.
+    /// Check the volume to be created.
     NewVolume,
 }
 
 use Look::{Container, Exec, NewContainer, NewVolume, Nothing, Proposal};
 
-/// One line of the table: method, path, least role, and what else is looked at. `{}` stands for one
-/// part of a path, `{..}` for one or more.
+/// One rule: method, path, minimum role and additional check. `{}` matches one path segment, and
+/// `{..}` one or more.
 pub type Rule = (&'static str, &'static str, ClientRole, Look);
 
 #[rustfmt::skip]
@@ -36,7 +36,7 @@ const TABLE: &[Rule] = &[
     ("GET",    "/system/df",                         Viewer,   Nothing),
     ("POST",   "/auth",                              Operator, Nothing),
 
-    // Without join tokens for all but admins.
+    // Only admins see the join tokens.
     ("GET",    "/swarm",                             Viewer,   Nothing),
     ("POST",   "/swarm/init",                        Admin,    Nothing),
     ("POST",   "/swarm/join",                        Admin,    Nothing),
@@ -60,7 +60,7 @@ const TABLE: &[Rule] = &[
 
     ("GET",    "/nodes",                             Viewer,   Nothing),
     ("GET",    "/nodes/{}",                          Viewer,   Nothing),
-    // Labels and availability, not the role.
+    // Operators may change labels and availability, but not the role.
     ("POST",   "/nodes/{}/update",                   Operator, Proposal),
     ("DELETE", "/nodes/{}",                          Admin,    Nothing),
     ("POST",   "/swarmr/v1/nodes/{}/lead",           Admin,    Nothing),
@@ -71,7 +71,7 @@ const TABLE: &[Rule] = &[
     ("GET",    "/swarmr/v1/audit",                   Admin,    Nothing),
     ("GET",    "/swarmr/v1/audit/check",             Admin,    Nothing),
     ("GET",    "/swarmr/v1/status",                  Viewer,   Nothing),
-    // For nobody who may do more than whoever asks.
+    // A link cannot grant a higher role than the caller's.
     ("POST",   "/swarmr/v1/page",                    Viewer,   Nothing),
     ("GET",    "/swarmr/v1/load",                    Viewer,   Nothing),
     ("GET",    "/swarmr/v1/openapi.json",            Viewer,   Nothing),
@@ -95,7 +95,7 @@ const TABLE: &[Rule] = &[
     ("GET",    "/tasks/{}",                          Viewer,   Nothing),
     ("GET",    "/tasks/{}/logs",                     Viewer,   Nothing),
 
-    // Those of one node's engine take an admin to change.
+    // Changing a network of one node's engine requires the admin role.
     ("GET",    "/networks",                          Viewer,   Nothing),
     ("GET",    "/networks/{}",                       Viewer,   Nothing),
     ("POST",   "/networks/create",                   Operator, Proposal),
@@ -110,7 +110,7 @@ const TABLE: &[Rule] = &[
     ("POST",   "/configs/{}/update",                 Operator, Proposal),
     ("POST",   "/swarmr/v1/configs/{}/renew",        Operator, Proposal),
     ("DELETE", "/configs/{}",                        Operator, Proposal),
-    // No answer has a secret's content.
+    // No response contains a secret's payload.
     ("GET",    "/secrets",                           Viewer,   Nothing),
     ("GET",    "/secrets/{}",                        Viewer,   Nothing),
     ("POST",   "/secrets/create",                    Operator, Proposal),
@@ -160,7 +160,7 @@ const TABLE: &[Rule] = &[
     ("DELETE", "/images/{..}",                       Operator, Nothing),
     ("GET",    "/swarmr/v1/images",                  Viewer,   Nothing),
     ("DELETE", "/swarmr/v1/images/{}",               Operator, Nothing),
-    // What a build does on its node cannot be seen from the request.
+    // A build's effects on its node cannot be determined from the request.
     ("POST",   "/build",                             Admin,    Nothing),
 
     ("GET",    "/volumes",                           Viewer,   Nothing),
@@ -182,14 +182,15 @@ const TABLE: &[Rule] = &[
     ("GET",    "/plugins/{..}/json",                 Viewer,   Nothing),
 ];
 
-/// All lines, for whoever describes the API.
+/// Returns all rules, for the API description.
 pub fn rules() -> impl Iterator<Item = &'static Rule> {
     TABLE.iter()
 }
 
-/// The line for a request, by the decoded parts of its path without the version. `None` takes an admin.
+/// Finds the rule for a request from its decoded path segments, without the version. `None` means
+/// that the admin role is required.
 pub fn rule(method: &str, path: &[&str]) -> Option<&'static Rule> {
-    // Somebody further on could read another path into these.
+    // A later parser could interpret such segments as a different path.
     let is_plain =
         |part: &&str| !matches!(*part, "" | "." | "..") && !part.contains(['/', '\\', '\0']);
     if !path.iter().all(is_plain) {
@@ -275,7 +276,7 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever cannot be a plain part of a path takes an admin.
+        /// A path with an ambiguous segment requires the admin role.
         #[test]
         fn no_path_is_read_in_two_ways(before in "[a-z]{0,3}", odd in "[/\\\\\0]", after in "[a-z.]{0,3}") {
             let part = format!("{before}{odd}{after}");

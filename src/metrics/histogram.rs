@@ -1,9 +1,9 @@
-//! How long things took, counted by length.
+//! Latency histograms.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-/// From what a look at memory takes to what a client does not wait for.
+/// Bucket bounds, from the time of an in-memory read to longer than a client waits.
 const BOUNDS: [Duration; 14] = {
     let us = Duration::from_micros;
     [
@@ -24,21 +24,21 @@ const BOUNDS: [Duration; 14] = {
     ]
 };
 
-/// Takes durations from any thread.
+/// Records durations from any thread.
 #[derive(Debug, Default)]
 pub struct Histogram {
-    /// Those that were longer than the bound before, and no longer than this one.
+    /// Count per bucket: above the previous bound, up to and including this one.
     between: [AtomicU64; BOUNDS.len()],
     count: AtomicU64,
     sum_us: AtomicU64,
 }
 
-/// What was counted, at one moment.
+/// A snapshot of a histogram.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Distribution {
-    /// How many took no longer than each of these times, shortest first.
+    /// Cumulative count for each upper bound, in ascending order.
     pub within: Vec<(Duration, u64)>,
-    /// All of them.
+    /// Total number of observations.
     pub count: u64,
     pub sum: Duration,
 }
@@ -62,7 +62,7 @@ impl Histogram {
         });
         Distribution {
             within: within.collect(),
-            // What is noted meanwhile must not make a part larger than the whole.
+            // Concurrent observations must not make a bucket exceed the total.
             count: self.count.load(Relaxed).max(so_far),
             sum: Duration::from_micros(self.sum_us.load(Relaxed)),
         }

@@ -1,8 +1,9 @@
-//! What `/metrics` is made of: the list of all metrics, and Prometheus' text format. Layer: pure.
+//! The list of all metrics, and Prometheus' text format. Performs no I/O.
 //!
-//! `table` says of each metric what it is called, what it counts and by which labels. The page's own explanations
-//! and `docs/monitoring.md` are made from it, and the dashboard in `scripts/grafana` is held to it. Who measures
-//! something reads the counters that are there already; [`Histogram`] is for those that count times.
+//! `table` defines each metric's name, meaning and labels. The help texts of `/metrics` and
+//! `docs/monitoring.md` are generated from it, and the dashboard in `scripts/grafana` is checked
+//! against it. Values come from counters that the components already have; [`Histogram`] is for
+//! latencies.
 
 mod histogram;
 mod page;

@@ -5,7 +5,7 @@ use std::fmt::{Display, Write as _};
 
 use super::{Distribution, Kind, Metric};
 
-/// Samples, gathered in any order and told by the names of their metrics.
+/// Collects samples in any order and writes them grouped by metric name.
 #[derive(Debug, Default)]
 pub struct Page {
     families: BTreeMap<&'static str, Family>,
@@ -18,15 +18,15 @@ struct Family {
 }
 
 impl Page {
-    /// What browsers and Prometheus are told that it is.
+    /// The `Content-Type` of the format.
     pub const CONTENT_TYPE: &'static str = "text/plain; version=0.0.4; charset=utf-8";
 
-    /// One sample, with a value for each of the metric's labels. An empty one is as none.
+    /// Adds a sample, with a value for each of the metric's labels. Empty labels are omitted.
     pub fn add(&mut self, metric: Metric, labels: &[&str], value: impl Display) {
         self.sample(metric, "", labels, None, &value);
     }
 
-    /// The samples that a histogram is told by.
+    /// Adds the bucket, sum and count samples of a histogram.
     pub fn add_times(&mut self, metric: Metric, labels: &[&str], times: &Distribution) {
         for (bound, count) in &times.within {
             let bound = bound.as_secs_f64().to_string();
@@ -66,7 +66,7 @@ impl Page {
         let _ = writeln!(samples, " {value}");
     }
 
-    /// The whole text.
+    /// Returns the complete text.
     pub fn finish(&self) -> String {
         let told = self.families.values().map(|family| {
             let Metric {

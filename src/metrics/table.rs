@@ -1,11 +1,11 @@
-//! Every metric that there is. A name is a promise to people's dashboards and alerts: it stays.
+//! All metrics. Names are stable, because users' dashboards and alerts depend on them.
 
-/// What a metric is, for whoever reads it.
+/// The definition of a metric.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Metric {
     pub name: &'static str,
     pub kind: Kind,
-    /// Each has few values. What would have one for each task is empty unless it is asked for.
+    /// Label names, all of low cardinality. A per-task label is empty unless it is requested.
     pub labels: &'static [&'static str],
     pub help: &'static str,
     pub of: Of,
@@ -13,20 +13,20 @@ pub struct Metric {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// Only grows, and begins at 0 with its process.
+    /// Only increases, and starts at 0 with the process.
     Counter,
     Gauge,
     Histogram,
 }
 
-/// Who tells it.
+/// The scope of a metric, and the nodes that export it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Of {
-    /// All managers tell the same of the whole cluster: take the `max` of them, not the `sum`.
+    /// All managers report the same cluster-wide value: aggregate with `max`, not `sum`.
     Cluster,
-    /// Each manager tells of itself.
+    /// Each manager reports its own value.
     Manager,
-    /// Each node tells of itself.
+    /// Each node reports its own value.
     Node,
 }
 
@@ -40,7 +40,7 @@ macro_rules! metrics {
             of: Of::$of,
         };)+)+
 
-        /// All of them.
+        /// Every metric.
         pub const METRICS: &[Metric] = &[$($($id,)+)+];
     };
 }

@@ -1,4 +1,4 @@
-//! What pages load: styles, scripts and a picture, all in the binary.
+//! Static assets embedded in the binary: style sheets, scripts and an icon.
 
 use hyper::Response;
 use hyper::header::{CACHE_CONTROL, HeaderValue};
@@ -34,28 +34,28 @@ pub(super) static ICON: Asset = Asset {
     text: include_str!("icon.svg"),
 };
 
-/// Lets lists of logs and events grow.
+/// Appends new lines to lists of logs and events.
 pub(super) static FEED: Asset = Asset {
     name: "feed.js",
     kind: JAVASCRIPT,
     text: include_str!("feed.js"),
 };
 
-/// Looks over the shoulder of whoever writes a Compose file.
+/// Validates a Compose file while the user types.
 pub(super) static COMPOSE: Asset = Asset {
     name: "compose.js",
     kind: JAVASCRIPT,
     text: include_str!("compose.js"),
 };
 
-/// Puts the terminal on the page of a shell.
+/// Sets up the terminal on the shell page.
 pub(super) static SHELL: Asset = Asset {
     name: "shell.js",
     kind: JAVASCRIPT,
     text: include_str!("shell.js"),
 };
 
-/// The terminal: `@xterm/xterm` 6.0.0 as it was published, under the MIT licence beside it.
+/// The terminal: `@xterm/xterm` 6.0.0, unmodified. Its MIT licence is in the same directory.
 pub(super) static TERMINAL: Asset = Asset {
     name: "xterm.mjs",
     kind: JAVASCRIPT,
@@ -69,7 +69,8 @@ pub(super) static TERMINAL_STYLE: Asset = Asset {
 };
 
 impl Asset {
-    /// Another text has another address, so browsers may keep this one.
+    /// Returns the asset's URL. It contains a hash of the content, so browsers may cache it
+    /// indefinitely.
     pub(super) fn href(&self) -> String {
         format!("{}?{:016x}", path(&[self.name]), digest(self.text))
     }
@@ -96,7 +97,7 @@ pub(super) fn find(name: &str) -> Option<&'static Asset> {
     all.into_iter().find(|asset| asset.name == name)
 }
 
-/// FNV-1a: nobody gains anything by two texts that are alike in it.
+/// FNV-1a. Collision resistance is not needed here.
 fn digest(text: &str) -> u64 {
     text.bytes().fold(0xcbf2_9ce4_8422_2325, |digest, byte| {
         (digest ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)

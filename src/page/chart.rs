@@ -1,4 +1,4 @@
-//! Figures over time as a picture, and the words that say the same. Pure.
+//! Renders a time series as an SVG chart with a text summary. Performs no I/O.
 
 use std::fmt::Write as _;
 
@@ -6,18 +6,18 @@ use maud::{Markup, html};
 
 use crate::words::load::{mean, most};
 
-/// The picture's own units: it is stretched to the room that there is.
+/// Size in SVG user units. The chart is stretched to the available space.
 const WIDTH: f64 = 300.0;
 const HEIGHT: f64 = 60.0;
 
 pub(super) struct Chart<'a> {
-    /// No other on the page has the same.
+    /// Must be unique on the page.
     pub(super) id: &'a str,
     pub(super) title: &'a str,
     pub(super) now: Option<f64>,
-    /// For each step of time, oldest first; what is missing leaves a gap.
+    /// One value per time step, oldest first. A missing value leaves a gap.
     pub(super) figures: &'a [Option<f64>],
-    /// The picture is as high as the highest figure, or at least this.
+    /// Minimum height of the y axis, which otherwise extends to the highest value.
     pub(super) least: f64,
     pub(super) write: fn(Option<f64>) -> String,
 }
@@ -49,7 +49,7 @@ impl Chart<'_> {
         }
     }
 
-    /// What there is now belongs to the last step: that may have no average yet, or one that lags behind.
+    /// Merges the current value into the last step, whose average may be missing or lag behind.
     fn with_now(&self) -> Vec<Option<f64>> {
         let mut figures = self.figures.to_vec();
         let last = figures.pop().flatten();
@@ -57,7 +57,7 @@ impl Chart<'_> {
         figures
     }
 
-    /// A line with a level for each step, and the area below it, in the language of SVG: `M0 60H2.5V30H5`.
+    /// Returns SVG path data, such as `M0 60H2.5V30H5`, for the step line and the area below it.
     fn paths(&self, figures: &[Option<f64>]) -> [String; 2] {
         let top = most(figures).unwrap_or(0.0).max(self.least);
         let step = WIDTH / figures.len().max(1) as f64;
@@ -69,13 +69,13 @@ impl Chart<'_> {
             for figure in run {
                 done += 1;
                 if let Some(figure) = figure {
-                    // A line at the very edge would be cut off.
+                    // A line at the very edge would be clipped.
                     let y = HEIGHT - 1.0 - figure / top * (HEIGHT - 2.0);
                     // Writing to a string cannot fail.
                     let _ = write!(levels, "V{y:.1}H{:.1}", step * done as f64);
                 }
             }
-            // What is missing leaves a gap.
+            // Missing values leave a gap.
             if let Some(from_first) = levels.strip_prefix('V') {
                 let _ = write!(line, "M{begin:.1} {from_first}");
                 let _ = write!(area, "M{begin:.1} {HEIGHT}{levels}V{HEIGHT}");

@@ -1,5 +1,5 @@
-//! A stack from a Compose file that somebody writes or pastes: what is wrong with it and where, what deploying it would
-//! do, and that, by the very code of `swarmr stack deploy`.
+//! Deploys a stack from a Compose file that the user types or pastes. It shows diagnostics and a
+//! dry run, and uses the same code as `swarmr stack deploy`.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -23,18 +23,18 @@ use crate::stack::{
     self, Content, Files, Finding, Folder, Outcome, Request, Stack, Variables, stack_name,
 };
 
-/// What the two texts are called, beside each other.
+/// Virtual directory of the Compose file and its variables.
 const FOLDER: &str = "/";
 const FILE: &str = "/compose.yaml";
 const VARIABLES: &str = "/.env";
-/// Other files are where the browser is, if anywhere.
+/// The error for references to other files, which exist only on the user's computer, if at all.
 const NO_FILES: &str = "no other file comes along with this one. Write what is in it here: configs and secrets have \
     \"content\", services have \"environment\"";
 
-/// Whose draft is being read.
+/// Allows only one draft to be parsed at a time.
 static TURN: Semaphore = Semaphore::const_new(1);
 
-/// What somebody has written.
+/// The user's input.
 #[derive(Clone, Default)]
 struct Draft {
     name: String,
@@ -43,19 +43,19 @@ struct Draft {
     prunes: bool,
 }
 
-/// What there is to say of it.
+/// The result of checking a draft.
 #[derive(Default)]
 struct Verdict {
     findings: Vec<Finding>,
-    /// Why nothing can be done, in words of its own.
+    /// An error that prevents the deployment, apart from the findings.
     refusal: Option<Refusal>,
-    /// What deploying it would do; `None` before that was asked.
+    /// The dry run's output. `None` until one was requested.
     plan: Option<Vec<String>>,
 }
 
 impl Draft {
     fn read(form: &Query) -> Self {
-        // Browsers end lines as HTTP does.
+        // Browsers submit line breaks as CRLF.
         let said = |name| form.get(name).unwrap_or_default().replace("\r\n", "\n");
         Self {
             name: said("stack").trim().to_owned(),
@@ -65,8 +65,9 @@ impl Draft {
         }
     }
 
-    /// The stack that it means, with what is worth knowing; or what is wrong. A text can be such that this takes long:
-    /// so it is done for one at a time, and not where the cluster's heartbeats would wait for it.
+    /// Converts the draft to a stack with warnings, or returns its errors. Some inputs take long,
+    /// so drafts are converted one at a time, on a blocking thread that cannot delay the cluster's
+    /// heartbeats.
     async fn understood(&self) -> Result<(Stack, Vec<Finding>), Vec<Finding>> {
         let (draft, turn) = (self.clone(), TURN.acquire().await);
         let reading = spawn_blocking(move || {
@@ -97,7 +98,8 @@ impl Draft {
         ]);
         loop {
             match stack::convert(&request, &files) {
-                // Each is there afterwards, if only to say that it is not: so every round ends sooner.
+                // Mark each requested file as unreadable. None is requested twice, so the loop
+                // terminates.
                 Outcome::Wants(paths) => files.extend(paths.into_iter().map(|path| {
                     let content = Content::Unreadable(NO_FILES.to_owned());
                     (path, content)
@@ -109,7 +111,8 @@ impl Draft {
     }
 }
 
-/// The form, for a stack of that name. A link brings no file along: what is deployed was written by whoever sends it.
+/// Renders the form for a stack. The file cannot be prefilled by a link, so users deploy only what
+/// they entered themselves.
 pub(super) fn show(visitor: &Visitor, query: &Query) -> Response<Body> {
     let draft = Draft {
         name: query.get("stack").unwrap_or_default().to_owned(),
@@ -118,7 +121,7 @@ pub(super) fn show(visitor: &Visitor, query: &Query) -> Response<Body> {
     draw(visitor, &draft, StatusCode::OK, &Verdict::default())
 }
 
-/// Does with a file what its sender wants: checks it, tells what deploying it would do, or deploys it.
+/// Handles the submitted form: validates the file, runs a dry run, or deploys it.
 pub(super) async fn take(visitor: &Visitor, form: &Query) -> Response<Body> {
     let draft = Draft::read(form);
     let role = visitor.insider.role();
@@ -136,7 +139,7 @@ pub(super) async fn take(visitor: &Visitor, form: &Query) -> Response<Body> {
     let wanted = form.get("do").unwrap_or_default();
     let made = draft.understood().await;
     if wanted == "check" {
-        // A script asks while somebody writes.
+        // The script sends this while the user types.
         let findings = made.map_or_else(|found| found, |(_, found)| found);
         return reply::html(StatusCode::OK, told(&findings));
     }
@@ -171,7 +174,7 @@ pub(super) async fn take(visitor: &Visitor, form: &Query) -> Response<Body> {
     draw(visitor, &draft, status, &verdict)
 }
 
-/// What was done, or would be, and whether all of it was.
+/// Deploys the stack or runs a dry run. Returns the progress lines and the result.
 async fn deploy(
     visitor: &Visitor,
     stack: Stack,
@@ -181,7 +184,7 @@ async fn deploy(
     let (client, heard) = (visitor.insider.client(), Heard::default());
     let order = Order {
         client: &client,
-        // A plan need not wait for registries.
+        // A dry run need not wait for registries.
         resolve: match doing {
             Doing::Make => When::Always,
             Doing::Tell => When::Never,
@@ -205,7 +208,7 @@ const fn bad(message: String) -> Refusal {
     }
 }
 
-/// Keeps what it hears for the page.
+/// Collects progress lines for the response.
 #[derive(Debug, Default)]
 struct Heard(Mutex<Vec<String>>);
 
@@ -262,7 +265,7 @@ fn draw(visitor: &Visitor, draft: &Draft, status: StatusCode, verdict: &Verdict)
 }
 
 impl Verdict {
-    /// Nothing is deployed that nobody was told of before.
+    /// Returns whether to offer the deploy button, which requires a successful dry run.
     fn can_be_made(&self) -> bool {
         self.plan.is_some() && self.refusal.is_none()
     }
@@ -280,7 +283,7 @@ fn done(verdict: &Verdict) -> Markup {
     }
 }
 
-/// Each with the line that it is about, which a script leads to.
+/// Renders the findings, each with a link that the script uses to jump to its line.
 fn told(findings: &[Finding]) -> Markup {
     let errors = findings.iter().filter(|it| it.is_error).count();
     html! {

@@ -1,4 +1,4 @@
-//! What stands around every view: the way to the others, the search, and who one is here.
+//! The layout around every view: navigation, search and the signed-in role.
 
 use hyper::{Response, StatusCode};
 use maud::{DOCTYPE, Markup, html};
@@ -11,16 +11,16 @@ use super::view::View;
 use super::{feed, live};
 use crate::api::{Body, PAGE, Visit};
 
-/// Those that begin another group in the way to the views.
+/// Views that start a new group in the navigation.
 const APART: [View; 2] = [View::Networks, View::Logs];
 
 pub(super) struct Frame<'a> {
     visitor: Option<&'a Visitor>,
     title: &'a str,
     view: Option<&'a View>,
-    /// Where changes of the view are told,
+    /// URL of the view's live updates.
     live: Option<String>,
-    /// and what its list grows by.
+    /// URL of the view's feed.
     feed: Option<String>,
 }
 
@@ -35,7 +35,7 @@ impl<'a> Frame<'a> {
         }
     }
 
-    /// For somebody who is not in yet.
+    /// Creates a layout for a user who is not signed in.
     pub(super) const fn for_strangers(title: &'a str) -> Self {
         Self {
             visitor: None,
@@ -50,7 +50,7 @@ impl<'a> Frame<'a> {
         reply::html(status, self.around(body))
     }
 
-    /// Where a script writes styles of its own, which carry `nonce`.
+    /// Responds with a page whose script injects styles that carry `nonce`.
     pub(super) fn answer_with_styles(&self, body: Markup, nonce: &str) -> Response<Body> {
         reply::html_with_styles(self.around(body), nonce)
     }
@@ -76,7 +76,7 @@ impl<'a> Frame<'a> {
                         h1 { (self.title) }
                         (body)
                     }
-                    // The script says here when the page does not follow any more.
+                    // The script shows a notice here when live updates stop.
                     p #link role="status" {}
                 }
             }
@@ -93,7 +93,7 @@ impl<'a> Frame<'a> {
                         autocomplete="off";
                     div #found role="status" {}
                 }
-                // Where there is little room, what comes next is hidden until this is open.
+                // On narrow screens, the elements below are hidden until this is opened.
                 details { summary { "Menu" } }
                 nav aria-label="Views" {
                     @for (words, parts, view) in View::MAIN {
@@ -115,7 +115,7 @@ impl<'a> Frame<'a> {
         }
     }
 
-    /// Whether one is at a view, or at something that it leads to.
+    /// Returns `aria-current` for a navigation entry, if it is the current view or its parent.
     fn mark(&self, view: &View) -> Option<&'static str> {
         let shown = self.view?;
         let above = match shown {
@@ -130,7 +130,7 @@ impl<'a> Frame<'a> {
     }
 }
 
-/// A view in its frame, which goes on to change once a script runs.
+/// Renders a view in the layout. The script then keeps it up to date.
 pub(super) fn show(
     visitor: &Visitor,
     visit: &Visit,
@@ -159,7 +159,7 @@ pub(super) fn parts(drawing: &Drawing) -> Markup {
     html! { @for part in &drawing.parts { (part.markup) } }
 }
 
-/// Leads to the first view.
+/// Redirects to the start page.
 pub(super) fn home() -> Response<Body> {
     reply::redirect(PAGE)
 }

@@ -1,15 +1,15 @@
-//! What browsers send.
+//! Fuzzing entry points for browser input.
 
 use super::websocket::Reader;
 
-/// What is typed into a shell.
+/// Parses the WebSocket frames of a shell's input.
 pub fn websocket(bytes: &[u8]) -> Option<()> {
     let mut reader = Reader::default();
     let mut messages = 0;
     for piece in bytes.chunks(700) {
         reader.add(piece);
         while let Some(message) = reader.take().ok()? {
-            // What is no UTF-8 may be written longer.
+            // Invalid UTF-8 expands when it is replaced.
             assert!(message.write().len() <= 3 * bytes.len() + 10);
             messages += 1;
         }

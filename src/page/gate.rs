@@ -1,4 +1,5 @@
-//! Who is at the page: a client by its certificate, or a guest who came by a link and has a cookie since.
+//! Authentication for the web UI: by client certificate, or by a session cookie from a sign-in
+//! link.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -10,24 +11,25 @@ use crate::api::{Insider, Invitation, Visit, is_of_another_page};
 use crate::spec::{Nanos, Timestamp};
 use crate::words::short_id;
 
-/// For how long a link waits for somebody.
+/// Validity period of an unused sign-in link.
 pub(super) const LINK_LIFETIME: Nanos = Nanos::from_secs(600);
-/// Links, and sessions, on the word of one client or user. What ends first of his gives way to another.
+/// Maximum number of links, and of sessions, per issuer. Beyond that, the issuer's entry that
+/// expires first is evicted.
 const MOST: usize = 1000;
 
-/// What is kept of a secret.
+/// The hash of a secret. Secrets themselves are not stored.
 type Mark = [u8; 32];
 
-/// All links that wait, and everybody who came by one.
+/// The unused sign-in links and the active sessions.
 #[derive(Debug)]
 pub(super) struct Gate {
     links: Mutex<Table>,
     sessions: Mutex<Table>,
-    /// From which the tokens in forms are made.
+    /// The key from which CSRF tokens are derived.
     secret: u128,
 }
 
-/// Who may do what, by the marks of their secrets.
+/// Permissions by the hash of their secret.
 type Table = BTreeMap<Mark, Pass>;
 
 #[derive(Debug, Clone)]
@@ -36,13 +38,13 @@ struct Pass {
     invitation: Arc<Invitation>,
 }
 
-/// Somebody at the page.
+/// An authenticated user of the web UI.
 #[derive(Debug, Clone)]
 pub(super) struct Visitor {
     pub(super) insider: Insider,
-    /// What all his forms carry, and nobody else knows.
+    /// The CSRF token in all of this user's forms.
     pub(super) token: String,
-    /// Has a session that he can end.
+    /// Whether the user has a session, and so can sign out.
     pub(super) is_guest: bool,
 }
 
@@ -67,12 +69,12 @@ impl Gate {
         })
     }
 
-    /// What a link is good for, without using it.
+    /// Returns what a link grants, without consuming it.
     pub(super) fn look(&self, code: &str, now: Timestamp) -> Option<Arc<Invitation>> {
         find(&self.links, code, now)
     }
 
-    /// Uses a link: the secret of the session that it begins.
+    /// Consumes a link and returns the secret of the new session.
     pub(super) fn enter(&self, code: &str, now: Timestamp) -> Option<(String, Arc<Invitation>)> {
         let pass = lock(&self.links).remove(&mark(code))?;
         let invitation = (pass.until > now).then_some(pass.invitation)?;
@@ -81,21 +83,21 @@ impl Gate {
         Some((session, invitation))
     }
 
-    /// Ends the session of whoever sent this.
+    /// Ends the request's session.
     pub(super) fn leave(&self, visit: &Visit) {
         if let Some(session) = cookie(visit) {
             lock(&self.sessions).remove(&mark(&session));
         }
     }
 
-    /// Who sent this, as long as he may be here.
+    /// Returns the request's user, if the session or certificate is still valid.
     pub(super) fn visitor(&self, visit: &Visit) -> Option<Visitor> {
         let session = cookie(visit);
         let guest = session.as_deref().and_then(|session| {
             let invitation = find(&self.sessions, session, visit.now())?;
             Some((session, visit.as_guest(invitation)?))
         });
-        // Whoever has used a link wants the role that it gave, also where he has a certificate.
+        // A session takes precedence over a certificate, because the user chose the link's role.
         let (who, insider, is_guest) = match guest {
             Some((session, insider)) => (session.to_owned(), insider, true),
             None => {
@@ -110,15 +112,16 @@ impl Gate {
         })
     }
 
-    /// Whether a form is one of ours that this visitor was shown, and he himself has sent it.
+    /// Returns whether a form has this user's CSRF token and is not a cross-site request.
     pub(super) fn is_own_form(visit: &Visit, visitor: &Visitor) -> bool {
-        // Marks differ wherever the texts do, and how long it takes to compare them tells nothing.
+        // Compare hashes, so that the comparison's timing reveals nothing about the token.
         let token = visit.form.get("token").unwrap_or_default();
         mark(token) == mark(&visitor.token) && !is_of_another_page(&visit.method, &visit.headers)
     }
 }
 
-/// What the cookie of this manager's sessions is called: others may be reached at the same address.
+/// Returns the session cookie's name. It is specific to this manager, because others may share its
+/// address.
 pub(super) fn cookie_name(visit: &Visit) -> String {
     format!("swarmr-{}", short_id(&visit.here()))
 }
@@ -135,7 +138,7 @@ fn cookie(visit: &Visit) -> Option<String> {
         .map(|(_, value)| value.to_owned())
 }
 
-/// Puts somebody in, and returns the secret that he is known by.
+/// Adds an entry and returns its new secret.
 fn keep(
     table: &Mutex<Table>,
     invitation: Arc<Invitation>,
@@ -201,7 +204,7 @@ mod tests {
         assert_eq!(*gate.look(&code, begin).unwrap(), invitation());
         let (session, _) = gate.enter(&code, begin).unwrap();
         assert!(gate.look(&code, begin).is_none() && gate.enter(&code, begin).is_none());
-        // A code opens no session's door, nor a session's secret another.
+        // Link codes and session secrets are not interchangeable.
         assert!(find(&gate.sessions, &code, begin).is_none());
         assert!(gate.enter(&session, begin).is_none());
 

@@ -1,4 +1,4 @@
-//! What changes while somebody looks: parts of his view, as server-sent events.
+//! Live updates: sends the changed parts of a view as server-sent events.
 
 use std::future::poll_fn;
 use std::hash::{DefaultHasher, Hash, Hasher as _};
@@ -25,27 +25,27 @@ use super::view::View;
 use crate::api::{Body, Query, Visit, encode};
 use crate::state::State;
 
-/// Browsers that follow at once; others see what was when they came.
+/// Maximum number of concurrent streams. Further browsers get only the initial page.
 pub(super) const MOST: usize = 200;
-/// Drawing for all of them takes about a fifth of one processor at most, however many they are: heartbeats of the
-/// cluster pass through the same threads.
+/// Rendering for all browsers together uses at most about 1/`SHARE` of one CPU, because the
+/// cluster's heartbeats run on the same threads.
 const SHARE: u32 = 5;
-/// Each hears of changes some three times a second at most,
+/// Lower bound of the average delay, which limits each browser to about three updates per second.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(300);
-/// and some ten seconds after them at the latest.
+/// Upper bound of the average delay between a change and its update.
 const LONGEST_PAUSE: Duration = Duration::from_secs(10);
-/// What a drawing is taken to cost before there was one.
+/// Assumed rendering time until one has been measured.
 const FIRST_GUESS: Duration = Duration::from_millis(5);
-/// Where nothing happens, ages still change.
+/// Interval for rendering without a state change, because displayed ages still change.
 const REFRESH: Duration = Duration::from_secs(10);
 
-/// Where the changes of a drawing are told, to whoever has it already.
+/// Returns the URL of the updates for a browser that already has this rendering.
 pub(super) fn href(visit: &Visit, drawing: &Drawing) -> String {
     let (view, seen) = (encode(&visit.target), digest(&marks(drawing)));
     format!("{}?of={view}&seen={seen}", path(&["live"]))
 }
 
-/// A part, and what is in it.
+/// A part's ID and the hash of its content.
 type Mark = (String, u64);
 
 fn marks(drawing: &Drawing) -> Vec<Mark> {
@@ -61,7 +61,7 @@ fn digest(of: &impl Hash) -> u64 {
     hasher.finish()
 }
 
-/// One browser that follows a view.
+/// The state of one browser's subscription to a view.
 struct Live {
     gate: Arc<Gate>,
     visit: Visit,
@@ -69,14 +69,14 @@ struct Live {
     query: Query,
     states: watch::Receiver<Arc<State>>,
     memory: Memory,
-    /// What the browser has; `None` until that was found out.
+    /// The parts that the browser has. `None` until the first rendering.
     has: Option<Vec<Mark>>,
-    /// Between a change and the next drawing, on average.
+    /// Average delay between a change and the next rendering.
     pause: Duration,
     place: OwnedSemaphorePermit,
 }
 
-/// Tells of changes for as long as the browser listens, its user may be here and the server runs.
+/// Streams updates until the browser disconnects, the session ends or the server shuts down.
 pub(super) fn follow(
     gate: Arc<Gate>,
     visitor: &Visitor,
@@ -100,7 +100,7 @@ pub(super) fn follow(
         let mut live = live?;
         let events = live.next().await;
         let goes_on = events.is_some();
-        // Nothing is there any more, or nobody may see it: asking anew tells which.
+        // The object is gone or access was revoked. Reloading the page shows which.
         let events = events.unwrap_or_else(over);
         Some((events, goes_on.then_some(live)))
     });
@@ -111,7 +111,8 @@ pub(super) fn follow(
 }
 
 impl Live {
-    /// What has changed, as soon as anything may have. Nothing but a comment keeps the connection known.
+    /// Waits for a possible change and returns the updates. If there are none, returns a comment as
+    /// a keep-alive.
     async fn next(&mut self) -> Option<String> {
         if self.has.is_some() {
             tokio::select! {
@@ -119,7 +120,7 @@ impl Live {
                 () = sleep(REFRESH) => {}
             }
         }
-        // All hear of a change at once, and must not be drawn for at once.
+        // All subscribers wake at once, so add jitter to spread out their rendering.
         sleep(self.pause.mul_f64(2.0 * rand::random::<f64>())).await;
         let visitor = self.gate.visitor(&self.visit)?;
         let (view, query, memory) = (&self.view, &self.query, &mut self.memory);
@@ -144,7 +145,7 @@ impl Live {
     }
 }
 
-/// What a future comes to, and how long it worked for that: what it waits for costs nothing here.
+/// Runs a future and returns its output and the time spent polling it, which excludes waiting.
 async fn measured<T>(work: impl Future<Output = T>) -> (T, Duration) {
     let mut work = pin!(work);
     let mut took = Duration::ZERO;
@@ -162,14 +163,15 @@ fn followers(place: &OwnedSemaphorePermit) -> usize {
     MOST.saturating_sub(place.semaphore().available_permits())
 }
 
-/// Before the next drawing for one of so many, where one takes so long.
+/// Returns the average delay before the next rendering, given the number of subscribers and the
+/// rendering time.
 fn pause(followers: usize, took: Duration) -> Duration {
     let followers = u32::try_from(followers).unwrap_or(u32::MAX);
     let pause = took.saturating_mul(SHARE).saturating_mul(followers);
     pause.clamp(SHORTEST_PAUSE, LONGEST_PAUSE)
 }
 
-/// What a browser shows: by the last event that it got, when it comes again.
+/// Returns the digest of what the browser shows. After a reconnect, it is the last event's ID.
 fn seen(visit: &Visit) -> Option<u64> {
     let last = visit.headers.get("last-event-id");
     let last = last.and_then(|id| id.to_str().ok());
@@ -187,7 +189,7 @@ fn changes(has: &[Mark], marks: &[Mark], drawing: &Drawing) -> String {
     with_id(events.collect(), marks)
 }
 
-/// All parts at once, where there are others than before.
+/// Replaces all parts at once, for when the set of parts has changed.
 fn all(drawing: &Drawing, marks: &[Mark]) -> String {
     with_id(vec![replacing("parts", &parts(drawing).0)], marks)
 }
@@ -196,7 +198,7 @@ fn replacing(id: &str, html: &str) -> String {
     event("part", &json!({"html": html, "id": id}))
 }
 
-/// The browser has seen it all once it has the last event.
+/// Puts the ID on the last event, because only then has the browser received all of them.
 fn with_id(mut events: Vec<String>, marks: &[Mark]) -> String {
     if let Some(last) = events.last_mut() {
         last.insert_str(0, &format!("id: {}\n", digest(&marks)));
@@ -204,12 +206,13 @@ fn with_id(mut events: Vec<String>, marks: &[Mark]) -> String {
     events.concat()
 }
 
-/// Has the page loaded anew: its user may not see it any more, or it is about nothing that there is.
+/// Returns the event that makes the browser reload, because access was revoked or the object is
+/// gone.
 pub(super) fn over() -> String {
     event("over", &json!({}))
 }
 
-/// JSON has no line's end in it, which would be the end of the data.
+/// Formats a server-sent event. Compact JSON has no newline, which would terminate the data field.
 pub(super) fn event(kind: &str, data: &serde_json::Value) -> String {
     format!("event: {kind}\ndata: {data}\n\n")
 }
@@ -247,7 +250,7 @@ mod tests {
             "event: part\ndata: {\"html\":\"<p id=\\\"b\\\">&lt;\\n</p>\",\"id\":\"b\"}\n\n";
         let id = format!("id: {}\n", digest(&marks(&after)));
         assert_eq!(told(&before, &after), id + event);
-        // Another part is no change of one of these.
+        // A new part replaces the whole set.
         let more = drawing(&[("a", "1"), ("b", "1"), ("c", "1")]);
         let all = told(&before, &more);
         assert!(

@@ -1,5 +1,5 @@
-//! How one gets in: by a link that `swarmr page` prints. Programs that look at links before people do must not use
-//! one up, so it asks first.
+//! Sign-in with a link that `swarmr page` prints. Opening the link only shows a confirmation, so
+//! that link previews and scanners cannot consume it.
 
 use hyper::header::{HeaderValue, SET_COOKIE};
 use hyper::{Response, StatusCode};
@@ -11,7 +11,7 @@ use super::parts::path;
 use crate::api::{Body, PAGE, Visit, is_of_another_page};
 use crate::words::age;
 
-/// Shows what a link is good for.
+/// Shows what a link grants.
 pub(super) fn ask(gate: &Gate, visit: &Visit) -> Response<Body> {
     let code = visit.query.get("code").unwrap_or_default();
     let Some(invitation) = gate.look(code, visit.now()) else {
@@ -28,7 +28,7 @@ pub(super) fn ask(gate: &Gate, visit: &Visit) -> Response<Body> {
     Frame::for_strangers("swarmr").answer(StatusCode::OK, body)
 }
 
-/// Uses a link up.
+/// Consumes a link and starts a session.
 pub(super) fn enter(gate: &Gate, visit: &Visit) -> Response<Body> {
     if is_of_another_page(&visit.method, &visit.headers) {
         return stranger(StatusCode::FORBIDDEN);
@@ -46,7 +46,7 @@ pub(super) fn leave(gate: &Gate, visit: &Visit) -> Response<Body> {
     with_cookie(visit, "", 0)
 }
 
-/// For somebody who has no session, or none any more.
+/// Returns the page for a user without a valid session.
 pub(super) fn stranger(status: StatusCode) -> Response<Body> {
     let body = html! {
         p { "Run " code { "swarmr page" } " on a manager: it prints a link that lets you in." }
@@ -62,7 +62,8 @@ fn used() -> Response<Body> {
     Frame::for_strangers("This link lets nobody in").answer(StatusCode::FORBIDDEN, body)
 }
 
-/// Only this manager's page gets the cookie, no script sees it, and no page of somebody else sends it.
+/// Sets the session cookie. It is restricted to the web UI's path, hidden from scripts, and not
+/// sent with cross-site requests.
 fn with_cookie(visit: &Visit, session: &str, seconds: i64) -> Response<Body> {
     let (name, is_secure) = (cookie_name(visit), visit.came.is_secure);
     let secure = if is_secure { "; Secure" } else { "" };
@@ -76,7 +77,7 @@ fn with_cookie(visit: &Visit, session: &str, seconds: i64) -> Response<Body> {
     response
 }
 
-/// Refuses a form that is not one of ours.
+/// Rejects a form that failed the CSRF check.
 pub(super) fn forged() -> Response<Body> {
     let body = html! {
         p { "This form was not sent by a page of this manager, or long ago. Go back, load the page anew and try again." }

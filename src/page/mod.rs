@@ -1,11 +1,12 @@
-//! The page: what people see of the cluster in a browser, served by every manager. Layer: shell, beside `api`.
+//! The web UI, which every manager serves. Part of the I/O layer, next to `api`.
 //!
-//! A request comes from [`crate::api`] as a [`Visit`]. `gate` tells who sent it, `view` draws what is looked at from a
-//! `scene`, `frame` puts the rest of the page around it, and `live` tells of what changes from then on; logs and events
-//! grow by `feed`. What somebody wants changed is in `change`: each of those is a request of the API, which judges it
-//! as it judges everybody's. `compose` deploys stacks, `shell` leads into a task's container.
+//! A request arrives from [`crate::api`] as a [`Visit`]. `gate` authenticates it, `view` renders
+//! the view from a `scene`, `frame` adds the layout, and `live` pushes later changes. `feed`
+//! streams logs and events. Each action in `change` is an API request, which is authorized like any
+//! other client's. `compose` deploys stacks, and `shell` opens a shell in a task's container.
 //!
-//! To add a view: a variant of `View`, its path in `View::parse`, and a function from a `Scene` to a `Drawing`.
+//! To add a view, add a variant of `View`, its path in `View::parse`, and a function from a `Scene`
+//! to a `Drawing`.
 
 mod asset;
 mod change;
@@ -45,11 +46,11 @@ use crate::state::FindError;
 
 const TOO_MANY: &str = "Too many browsers follow this manager.";
 
-/// What [`crate::api::serve`] hands browsers to.
+/// The web UI's handler, to which [`crate::api::serve`] passes browser requests.
 #[derive(Debug)]
 pub struct Page {
     gate: Arc<Gate>,
-    /// For answers that go on.
+    /// Limits concurrent streaming responses.
     places: Arc<Semaphore>,
     shells: Arc<Semaphore>,
 }
@@ -107,7 +108,7 @@ impl Front for Page {
 }
 
 impl Page {
-    /// A view, what is told of it later, or the question before a change.
+    /// Handles a `GET`: a view, a stream of its updates, or a confirmation page.
     async fn look(&self, visitor: &Visitor, visit: Visit, parts: &[&str]) -> Response<Body> {
         match parts {
             ["live" | "feed"] => return self.follow(visitor, visit),
@@ -131,7 +132,7 @@ impl Page {
         }
     }
 
-    /// Tells of what changes on a view, or of lines that its list grows by.
+    /// Streams a view's live updates or its feed.
     fn follow(&self, visitor: &Visitor, visit: Visit) -> Response<Body> {
         let of = visit.query.get("of").unwrap_or_default();
         let (path, query) = of.split_once('?').unwrap_or((of, ""));
@@ -160,7 +161,7 @@ impl Page {
         }
     }
 
-    /// The page with a terminal, or the connection behind it.
+    /// Serves the terminal page or its WebSocket.
     fn shell(&self, visitor: &Visitor, visit: Visit, task: &str, rest: &[&str]) -> Response<Body> {
         let state = visitor.insider.state();
         let task = match state.find_task(task) {
@@ -176,7 +177,7 @@ impl Page {
     }
 }
 
-/// Does what a form says, which is one of ours.
+/// Handles a form that has passed the CSRF check.
 async fn take(gate: &Gate, visitor: &Visitor, visit: &Visit, parts: &[&str]) -> Response<Body> {
     match parts {
         ["logout"] => return login::leave(gate, visit),
@@ -190,7 +191,7 @@ async fn take(gate: &Gate, visitor: &Visitor, visit: &Visit, parts: &[&str]) -> 
     }
 }
 
-/// What somebody thinks of doing.
+/// Builds the change that a path describes.
 fn wish(
     visitor: &Visitor,
     said: &Query,

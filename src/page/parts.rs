@@ -1,4 +1,4 @@
-//! What views are put together from.
+//! Building blocks of views.
 
 use std::sync::Arc;
 
@@ -12,23 +12,24 @@ use crate::state::task::TaskState;
 use crate::state::{Named as _, Network, Node, Service, State, Task};
 use crate::words::{age, word};
 
-/// What one list shows before it says how much is left out.
+/// Number of items that a short list shows. The rest are only counted.
 const FEW: usize = 30;
 
-/// A view, as it is at one moment.
+/// A rendered view.
 #[derive(Debug)]
 pub(super) struct Drawing {
     pub(super) title: String,
-    /// How its parts are arranged, if not below one another: a class of the style.
+    /// CSS class for the layout of the parts. Empty if they are stacked vertically.
     pub(super) shape: &'static str,
-    /// Stands above the parts and stays as it was: somebody may be writing there.
+    /// Controls above the parts. They are never replaced, because the user may be typing there.
     pub(super) tools: Markup,
     pub(super) parts: Vec<Part>,
-    /// Stands below them and grows by itself, if the view is about something that does.
+    /// The streaming list below the parts, if the view has one.
     pub(super) feed: Option<Markup>,
 }
 
-/// A piece of a view, which is replaced whole when it changes. No two of a view have the same id.
+/// A part of a view, which is replaced as a whole when it changes. Its ID is unique within the
+/// view.
 #[derive(Debug)]
 pub(super) struct Part {
     pub(super) id: String,
@@ -48,8 +49,8 @@ impl Drawing {
 }
 
 impl Part {
-    /// A section under a heading. It is hidden while there is nothing to show, but it is there, for that may
-    /// change.
+    /// Creates a section with a heading. Without a body it is hidden but present, so that an update
+    /// can fill it.
     pub(super) fn section(id: &str, heading: &str, body: Option<Markup>) -> Self {
         let markup = match body {
             None => html! { section id=(id) hidden {} },
@@ -67,14 +68,14 @@ impl Part {
     }
 }
 
-/// How something does. It is always told by a word as well, and by a sign before that.
+/// The tone of a status. It is always conveyed by a word and a preceding symbol as well.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Mood {
     Good,
-    /// On its way.
+    /// In progress.
     Busy,
     Bad,
-    /// Over, or at rest.
+    /// Finished or inactive.
     Idle,
 }
 
@@ -94,7 +95,7 @@ impl Mood {
         }
     }
 
-    /// Its class in the style.
+    /// Returns the CSS class.
     pub(super) const fn class(self) -> &'static str {
         match self {
             Self::Good => "good",
@@ -109,17 +110,17 @@ pub(super) fn state(mood: Mood, words: &str) -> Markup {
     html! { span.state.(mood.class()) { (words) } }
 }
 
-/// How far a task has got.
+/// Renders a task's state.
 pub(super) fn task_state(task: &Task) -> Markup {
     state(Mood::of(task.status.state), &word(&task.status.state))
 }
 
-/// How long ago that was.
+/// Renders how long ago a time was.
 pub(super) fn ago(then: Timestamp, now: Timestamp) -> Markup {
     html! { time datetime=(then.whole_seconds()) { (age::ago(then, now)) } }
 }
 
-/// How long it is until then, or since.
+/// Renders the time until an expiry, or since it.
 pub(super) fn until(then: Timestamp, now: Timestamp) -> Markup {
     if then <= now {
         return html! { "expired " (ago(then, now)) };
@@ -128,7 +129,7 @@ pub(super) fn until(then: Timestamp, now: Timestamp) -> Markup {
     html! { "for " time datetime=(then.whole_seconds()) { (left) } }
 }
 
-/// A path of the page.
+/// Builds a path within the web UI.
 pub(super) fn path(parts: &[&str]) -> String {
     let parts = parts.iter().map(|part| format!("/{}", encode(part)));
     std::iter::once(PAGE.to_owned()).chain(parts).collect()
@@ -150,13 +151,13 @@ pub(super) fn network_link(network: &Network) -> Markup {
     html! { a href=(path(&["networks", network.name()])) { (network.name()) } }
 }
 
-/// The stack that a service belongs to; empty for none.
+/// Returns a service's stack, or an empty string.
 pub(super) fn stack_of(service: &Service) -> &str {
     let stack = service.spec.labels.get(NAMESPACE);
     stack.map_or("", String::as_str)
 }
 
-/// `web.1`, and for a task of a global service `web`: there is one on each node.
+/// Returns `web.1`, or `web` for a task of a global service, which has one on each node.
 pub(super) fn task_name(task: &Task, state: &State) -> String {
     let service = state.service(task.service);
     let service = service.map_or_else(|| task.service.to_string(), |it| it.name().to_owned());
@@ -166,7 +167,7 @@ pub(super) fn task_name(task: &Task, state: &State) -> String {
     }
 }
 
-/// The newest task of a slot, by its name as above.
+/// Finds the newest task of a slot by a name such as `web.1`.
 pub(super) fn task_called<'a>(state: &'a State, name: &str) -> Option<&'a Arc<Task>> {
     let (service, slot) = name.rsplit_once('.')?;
     let service = state.find_service(service).ok()?;
@@ -176,13 +177,13 @@ pub(super) fn task_called<'a>(state: &'a State, name: &str) -> Option<&'a Arc<Ta
     of_slot.max_by_key(|task| task.meta.created_at)
 }
 
-/// A list that a script lets grow; `label` tells what is in it.
+/// Renders a list that the script appends to. `label` is its accessible name.
 pub(super) fn growing(label: &str, lines: impl IntoIterator<Item = Markup>) -> Markup {
-    // Whoever looks at it with the keyboard can scroll it.
+    // `tabindex` lets keyboard users scroll it.
     html! { ol #feed tabindex="0" aria-label=(label) { @for line in lines { (line) } } }
 }
 
-/// What something is called, and as what, in a list of links.
+/// Renders comma-separated links to the named objects of one type.
 pub(super) fn links<'a>(names: impl IntoIterator<Item = &'a str>, kind: &str) -> Markup {
     html! {
         @for (place, name) in names.into_iter().enumerate() {
@@ -192,7 +193,7 @@ pub(super) fn links<'a>(names: impl IntoIterator<Item = &'a str>, kind: &str) ->
     }
 }
 
-/// Names and what there is to say of each; what says nothing is left out.
+/// Renders a description list, omitting empty values.
 pub(super) fn facts(facts: &[(&str, Markup)]) -> Markup {
     html! {
         dl.facts {
@@ -203,7 +204,7 @@ pub(super) fn facts(facts: &[(&str, Markup)]) -> Markup {
     }
 }
 
-/// Items with commas between them, none of which is broken in two: ports, addresses.
+/// Renders comma-separated items, such as ports or addresses, without line breaks inside an item.
 pub(super) fn unbroken(items: &str) -> Markup {
     let items = items.split(", ").filter(|item| !item.is_empty());
     html! {
@@ -214,7 +215,7 @@ pub(super) fn unbroken(items: &str) -> Markup {
     }
 }
 
-/// Stands in place of an empty list, and names the commands that make the first of its kind.
+/// Renders the placeholder for an empty list, with the commands that create such an object.
 pub(super) fn none_yet(commands: &[&str]) -> Markup {
     html! {
         p {
@@ -228,7 +229,7 @@ pub(super) fn none_yet(commands: &[&str]) -> Markup {
     }
 }
 
-/// The first items of what may be many; `None` for none.
+/// Renders the first items of a possibly long list. Returns `None` if it is empty.
 pub(super) fn few<T>(items: &[T], item: impl Fn(&T) -> Markup) -> Option<Markup> {
     let left = items.len().saturating_sub(FEW);
     (!items.is_empty()).then(|| {
@@ -241,7 +242,7 @@ pub(super) fn few<T>(items: &[T], item: impl Fn(&T) -> Markup) -> Option<Markup>
     })
 }
 
-/// The rows of a long list that are wanted, and the way to the others.
+/// Paginates a list. Returns the requested page's rows and the links to other pages.
 pub(super) fn leaf<'a, T>(all: &'a [T], most: usize, scene: &Scene) -> (&'a [T], Markup) {
     let last = all.len().div_ceil(most).max(1);
     let asked: Option<usize> = scene.query.get("page").and_then(|page| page.parse().ok());
@@ -261,7 +262,7 @@ pub(super) fn leaf<'a, T>(all: &'a [T], most: usize, scene: &Scene) -> (&'a [T],
     (rows, links)
 }
 
-/// `1 task`, `2 tasks`.
+/// Formats a count: `1 task`, `2 tasks`.
 pub(super) fn count(number: usize, noun: &str) -> String {
     let plural = if number == 1 { "" } else { "s" };
     format!("{number} {noun}{plural}")

@@ -1,4 +1,4 @@
-//! Answers to browsers, all with the same rules for what a page may load and who may show it.
+//! Responses to browsers. All carry a content security policy that restricts loading and embedding.
 
 use hyper::header::{
     CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HeaderName, HeaderValue, LOCATION,
@@ -9,7 +9,7 @@ use maud::Markup;
 
 use crate::api::{Body, whole};
 
-/// Nothing from elsewhere, no script or style in the text, and no place in a page of somebody else.
+/// Forbids external resources, inline scripts and styles, and framing.
 const POLICY: &str = "default-src 'self'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'; \
     object-src 'none'";
 
@@ -19,7 +19,7 @@ pub(super) fn html(status: StatusCode, markup: Markup) -> Response<Body> {
     response
 }
 
-/// The same, where a script writes styles of its own: those that carry `nonce` pass, and those of single elements.
+/// Like `html`, but allows injected styles that carry `nonce`, and `style` attributes.
 pub(super) fn html_with_styles(markup: Markup, nonce: &str) -> Response<Body> {
     let mut response = html(StatusCode::OK, markup);
     let policy =
@@ -32,25 +32,25 @@ pub(super) fn html_with_styles(markup: Markup, nonce: &str) -> Response<Body> {
     response
 }
 
-/// Leads on, and has the next page asked for anew.
+/// Redirects with status 303, so that the browser fetches the next page with `GET`.
 pub(super) fn redirect(to: &str) -> Response<Body> {
     let mut response = plain("text/plain; charset=utf-8", whole(""));
     *response.status_mut() = StatusCode::SEE_OTHER;
-    // Only paths that were encoded here.
+    // Targets are always percent-encoded paths, so this cannot fail.
     if let Ok(to) = HeaderValue::from_str(to) {
         response.headers_mut().insert(LOCATION, to);
     }
     response
 }
 
-/// An answer that nobody keeps.
+/// Returns an uncacheable response with the security headers.
 pub(super) fn plain(kind: &'static str, body: Body) -> Response<Body> {
     let mut response = Response::new(body);
     let headers: [(HeaderName, &str); 5] = [
         (CONTENT_TYPE, kind),
         (CONTENT_SECURITY_POLICY, POLICY),
         (X_CONTENT_TYPE_OPTIONS, "nosniff"),
-        // Its own forms have to tell where they come from.
+        // The UI's own forms must still send their origin.
         (REFERRER_POLICY, "same-origin"),
         (CACHE_CONTROL, "no-store"),
     ];

@@ -1,4 +1,4 @@
-//! What views are drawn from: one moment of the cluster, and who looks at it.
+//! The input for rendering a view: a snapshot of the cluster and the user's role.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,15 +19,16 @@ use crate::spec::remote::ClientRole;
 use crate::spec::{Nanos, Timestamp};
 use crate::state::{Service, State};
 
-/// Of ten thousand tasks that wait, and nodes that do not take them, some say it all. So do services.
+/// Maximum number of services, waiting tasks and nodes in explanations. A sample is enough, even of
+/// ten thousand.
 const MOST_EXPLAINED: usize = 20;
-/// What nodes say of themselves is asked for anew after so long.
+/// Interval for querying nodes again.
 const ASK_EVERY: Duration = Duration::from_secs(15);
-/// Whoever comes waits no longer for nodes that are slow to answer,
+/// Deadline for node queries in the initial page, so that slow nodes do not delay it.
 const FIRST_PATIENCE: Duration = Duration::from_secs(1);
-/// for whoever stays hears of them a little later.
+/// Deadline for node queries in live updates, which add the slow nodes' data later.
 const PATIENCE: Duration = Duration::from_secs(4);
-/// Charts show no shorter time: there would be no course in it.
+/// Minimum time range of a chart. A shorter one would show no trend.
 pub(super) const SHORTEST: Nanos = Nanos::from_secs(60);
 
 #[derive(Debug)]
@@ -36,31 +37,31 @@ pub(super) struct Scene {
     pub(super) consensus: Consensus,
     pub(super) now: Timestamp,
     pub(super) role: ClientRole,
-    /// How a list is wanted: what is searched for, in which order, which part of it.
+    /// List parameters: search text, sort order and page.
     pub(super) query: Query,
     pub(super) told: Told,
 }
 
-/// What only some views need.
+/// Data that only some views need.
 #[derive(Debug, Default)]
 pub(super) struct Told {
-    /// How the cluster does, for the overview. It takes a look at every task.
+    /// The cluster's status, for the overview. Building it scans every task.
     pub(super) report: StatusReport,
-    /// What the service that is looked at waits for, or each that waits.
+    /// Explanations for the displayed service, or for all waiting services.
     pub(super) explanations: Vec<Explanation>,
-    /// What a node, service or task uses and has used.
+    /// Current and past resource usage of a node, service or task.
     pub(super) load: Option<Answer<LoadReport>>,
     pub(super) images: Option<Answer<ImageList>>,
     pub(super) volumes: Option<Answer<VolumeList>>,
-    /// The lines that a list begins with which grows by itself.
+    /// The initial lines of a streaming list.
     pub(super) log: Vec<LogLine>,
     pub(super) events: Vec<Event>,
 }
 
-/// What nodes have said, or why they have not.
+/// The result of a query to the nodes.
 pub(super) type Answer<T> = Arc<Result<T, String>>;
 
-/// What nodes have said to whoever goes on looking, and until when that will do.
+/// One subscriber's cached node data, and its expiry time.
 #[derive(Debug, Default)]
 pub(super) struct Memory {
     until: Option<Instant>,
@@ -70,7 +71,7 @@ pub(super) struct Memory {
 }
 
 impl Scene {
-    /// As it is now. `memory` is that of whoever looks.
+    /// Captures the current scene. `memory` is the subscriber's cache.
     pub(super) async fn now(
         insider: &Insider,
         (view, query): (&View, &Query),
@@ -99,7 +100,7 @@ impl Scene {
         }
     }
 
-    /// The same with the lines that a list begins with, which nobody needs twice.
+    /// Like `now`, but with the feed's initial lines, which only the first rendering needs.
     pub(super) async fn begin(insider: &Insider, looks: (&View, &Query)) -> Self {
         let mut scene = Self::now(insider, looks, &mut Memory::default()).await;
         if let Some(feed) = Feed::of(looks.0, &scene.state, looks.1) {
@@ -110,7 +111,7 @@ impl Scene {
 }
 
 impl Memory {
-    /// Asks nodes for what the view needs of them, if that was long ago.
+    /// Queries the nodes for the data that the view needs, if the cache has expired.
     async fn refresh(&mut self, insider: &Insider, view: &View, query: &Query) {
         if self.until.is_some_and(|until| Instant::now() < until) {
             return;
@@ -119,7 +120,7 @@ impl Memory {
         let patience = if is_first { FIRST_PATIENCE } else { PATIENCE };
         let client = insider.client().with_deadline(patience);
         let state = insider.state();
-        // What is asked about, and when it was made.
+        // The object to query, and its creation time.
         let about = match view {
             View::Node(name) => Some(("node", name, state.find_node(name).map(|it| it.meta))),
             View::Service(name) => {
@@ -161,7 +162,7 @@ fn why(error: impl Into<Refusal>) -> String {
     error.into().message
 }
 
-/// How far back charts go, if there is as much to show.
+/// The time range of charts, if that much data exists.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Span {
     Hour,
@@ -183,7 +184,7 @@ impl Span {
         }
     }
 
-    /// The time to show where nothing is known from before `first`.
+    /// Returns the time range to show if the data starts at `first`.
     pub(super) fn back_to(self, first: Timestamp, now: Timestamp) -> Nanos {
         (now - first).clamp(SHORTEST, self.length())
     }
@@ -207,7 +208,8 @@ async fn explanations(insider: &Insider, state: &State, view: &View) -> Vec<Expl
     told
 }
 
-/// Whether there is anything to explain, which costs a look at every node.
+/// Returns whether a service has anything to explain. Explaining is costly, because it checks every
+/// node.
 fn waits(state: &State, service: &Service) -> bool {
     let rollout = service.rollout.as_ref();
     let mut tasks = state.tasks_of(service.id);

@@ -1,5 +1,5 @@
-//! Finds whatever has in its name what somebody types: services, stacks, nodes, tasks, networks, secrets, configs and
-//! the page's own views.
+//! Substring search in the names of services, stacks, nodes, tasks, networks, secrets, configs and
+//! the UI's views.
 
 use hyper::{Response, StatusCode};
 use maud::{Markup, html};
@@ -13,10 +13,10 @@ use crate::api::{Body, Query, encode};
 use crate::state::{Named as _, State};
 use crate::words::natural;
 
-/// What is offered at once.
+/// Maximum number of results.
 const MOST: usize = 12;
 
-/// Something that was found.
+/// A search result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Hit {
     kind: &'static str,
@@ -24,7 +24,8 @@ struct Hit {
     href: String,
 }
 
-/// Leads to what is called so; where nothing is, shows what has that in its name. A script asks for the latter alone.
+/// Redirects to an exact or sole match, or else lists the matches. The script requests only the
+/// list.
 pub(super) fn answer(visitor: &Visitor, query: &Query) -> Response<Body> {
     let (state, text) = (visitor.insider.state(), query.get("q").unwrap_or_default());
     let hits = hits(&state, text.trim());
@@ -47,7 +48,7 @@ fn list(hits: &[Hit]) -> Markup {
     }
 }
 
-/// The best first: what is called so, then what begins so.
+/// Returns the matches, best first: exact names, then prefixes.
 fn hits(state: &State, text: &str) -> Vec<Hit> {
     if text.is_empty() {
         return Vec::new();
@@ -91,7 +92,7 @@ fn hits(state: &State, text: &str) -> Vec<Hit> {
         let name = &config.spec.name;
         look("config", name, &|| path(&["configs", name]));
     }
-    // There are too many to look through.
+    // Tasks are too many to scan, so they match only by exact name.
     let task = task_called(state, said);
     found.extend(task.map(|task| (0, hit("task", task_name(task, state), &task.id_text()))));
     if found.is_empty() {
@@ -105,7 +106,7 @@ fn hits(state: &State, text: &str) -> Vec<Hit> {
     found.into_iter().map(|(_, hit)| hit).collect()
 }
 
-/// What has an id that begins so.
+/// Finds an object by an ID prefix.
 fn by_id(state: &State, text: &str) -> Option<Hit> {
     if let Ok(service) = state.find_service(text) {
         return Some(hit(

@@ -1,4 +1,5 @@
-//! A shell in a task's container, typed into at the page: what `swarmr service exec -it` does, through a WebSocket.
+//! A shell in a task's container, in the browser: the equivalent of `swarmr service exec -it` over
+//! a WebSocket.
 
 use std::io;
 use std::sync::Arc;
@@ -24,27 +25,29 @@ use crate::api::client::{Client, ClientError, Upgraded, target};
 use crate::api::{Body, Visit, is_of_another_page, whole};
 use crate::state::Task;
 
-/// Shells at once.
+/// Maximum number of concurrent shells.
 pub(super) const MOST: usize = 64;
-/// What most images have one of.
+/// Runs `bash` if it exists, or else `sh`. Most images have one of them.
 const COMMAND: [&str; 3] = [
     "/bin/sh",
     "-c",
     "command -v bash >/dev/null && exec bash || exec sh",
 ];
-/// Between two looks whether the browser is still there, and its user may be.
+/// Interval for checking that the browser is still connected and its user still authenticated.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
-/// For a browser to take a message. Whoever takes none could otherwise go on typing when he may not any more.
+/// Deadline for sending a message. Otherwise a browser that stops reading could keep typing after
+/// its access is revoked.
 const TAKE_DEADLINE: Duration = Duration::from_secs(10);
-/// Ctrl-D, twice: engines end no command because its terminal is gone. What runs goes on, and the shell ends after it.
+/// Ctrl-D, twice, because engines do not stop an exec when its terminal closes. A running command
+/// continues, and the shell exits after it.
 const FAREWELL: &[u8] = b"\x04\x04";
 const FAREWELL_DEADLINE: Duration = Duration::from_secs(1);
-/// A terminal can be given its size only once the command runs.
+/// Resizing is retried, because it only works once the command is running.
 const RESIZE_TRIES: u32 = 10;
 const RESIZE_PAUSE: Duration = Duration::from_millis(20);
 const PIECE_BYTES: usize = 16 << 10;
 
-/// The page with the terminal.
+/// Renders the terminal page.
 pub(super) fn show(visitor: &Visitor, task: &Task) -> Response<Body> {
     let name = task_name(task, &visitor.insider.state());
     let id = task.id.to_string();
@@ -64,7 +67,7 @@ pub(super) fn show(visitor: &Visitor, task: &Task) -> Response<Body> {
     Frame::of(visitor, &format!("Shell in {name}")).answer_with_styles(body, &nonce)
 }
 
-/// Makes the connection a shell. `place` is for as long as that lasts.
+/// Upgrades the connection to a shell. The permit `place` is held while the shell is open.
 pub(super) fn open(
     gate: Arc<Gate>,
     visitor: &Visitor,
@@ -73,7 +76,7 @@ pub(super) fn open(
     place: OwnedSemaphorePermit,
 ) -> Response<Body> {
     let mut response = Response::new(whole(Bytes::new()));
-    // A browser shows its user's cookies and certificates whoever's page asks.
+    // A browser sends its user's cookies and certificate with any site's WebSocket request.
     let is_ours = !is_of_another_page(&visit.method, &visit.headers);
     let accepted = accept(&visit.headers).filter(|_| is_ours);
     let (Some(headers), Some(upgrade)) = (accepted, visit.upgrade.take()) else {
@@ -113,7 +116,7 @@ struct Made {
     id: String,
 }
 
-/// What is said to the browser, a message at a time.
+/// The write half to the browser, locked for one message at a time.
 type Browser = Mutex<WriteHalf<Upgraded>>;
 
 async fn say(browser: &Browser, message: &Message) -> io::Result<()> {
@@ -126,7 +129,7 @@ async fn say(browser: &Browser, message: &Message) -> io::Result<()> {
 }
 
 impl Shell {
-    /// Carries what is typed and what is said, and tells at last why it is over.
+    /// Relays input and output, and finally sends the reason for closing.
     async fn run(&self, upgrade: OnUpgrade) -> io::Result<()> {
         let socket = upgrade.await.map_err(io::Error::other)?;
         let (typed, browser) = split(TokioIo::new(socket));
@@ -151,7 +154,7 @@ impl Shell {
                         gone.map(|()| "You are not logged in any more.")
                     }
                 };
-                // Where the shell has ended, nobody takes it.
+                // If the shell has exited, nothing reads this.
                 let _ = timeout(FAREWELL_DEADLINE, shell.write_all(FAREWELL)).await;
                 over?.to_owned()
             }
@@ -160,7 +163,7 @@ impl Shell {
         say(&browser, &Message::Close).await
     }
 
-    /// Asks for it as any client does, and so as far as he may. Its id, and the way to it.
+    /// Starts the exec through the API, with the user's permissions. Returns its ID and its stream.
     async fn begin(&self, container: &str) -> Result<(String, Upgraded), ClientError> {
         let wanted = json!({
             "AttachStdin": true,
@@ -178,7 +181,7 @@ impl Shell {
         Ok((id, shell))
     }
 
-    /// Passes on what is typed until the browser says that it goes.
+    /// Forwards input until the browser closes the connection.
     async fn take(
         &self,
         mut typed: ReadHalf<Upgraded>,
@@ -207,7 +210,7 @@ impl Shell {
         Ok(())
     }
 
-    /// `COLUMNSxLINES`
+    /// Resizes the terminal. `size` is `COLUMNSxLINES`.
     async fn resize(&self, exec: &str, size: &str) {
         let Some((columns, lines)) = size.split_once('x') else {
             return;
@@ -221,7 +224,7 @@ impl Shell {
         }
     }
 
-    /// Returns once its user may not be here any more; an error where nobody is.
+    /// Returns when the user is no longer authenticated. Fails if the browser has disconnected.
     async fn watch(&self, browser: &Browser) -> io::Result<()> {
         while self.gate.visitor(&self.visit).is_some() {
             sleep(LOOK_EVERY).await;
@@ -231,7 +234,7 @@ impl Shell {
     }
 }
 
-/// Passes on what the shell says until it says no more.
+/// Forwards the shell's output until EOF.
 async fn hear(mut said: ReadHalf<Upgraded>, browser: &Browser) -> io::Result<()> {
     let mut piece = BytesMut::with_capacity(PIECE_BYTES);
     while said.read_buf(&mut piece).await? > 0 {

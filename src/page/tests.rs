@@ -1,5 +1,5 @@
-//! Each view of a made-up cluster, as it is written down in `golden`. `SWARMR_BLESS=1 cargo test page::` writes that
-//! anew.
+//! Compares each view of a synthetic cluster with the files in `golden`. `SWARMR_BLESS=1 cargo test
+//! page::` updates them.
 
 mod made_up;
 
@@ -22,7 +22,7 @@ use crate::spec::{NodeId, TaskId, Timestamp};
 use crate::state::alert::Severity;
 use crate::state::{Alert, State};
 
-/// Two hours after the cluster was made.
+/// Two hours after the cluster was created.
 const NOW: Timestamp = Timestamp(7200 * SECOND);
 const WAITS: &str =
     "1 task of web is not running: no suitable node (insufficient resources on 2 nodes)";
@@ -80,7 +80,7 @@ fn scene(state: State) -> Scene {
     }
 }
 
-/// What the API tells of the first node.
+/// The API's usage report for the first node.
 fn load() -> LoadReport {
     let usage = |cores| Usage {
         cores: Some(cores),
@@ -142,14 +142,14 @@ fn event() -> Event {
     }
 }
 
-/// The names of views that are not drawn as they were, with what they are now.
+/// Returns the name and current output of each view that differs from its golden file.
 fn compare(scene: &Scene, views: &[(&str, View)]) -> Vec<String> {
     let mut differ = Vec::new();
     for (name, view) in views {
         let drawing = view.draw(scene).unwrap();
         let feed = drawing.feed.clone().unwrap_or_default();
         let drawn = drawing.tools.0.clone() + &parts(&drawing).0 + &feed.0;
-        // A line for each element, so that people can compare them.
+        // One element per line keeps diffs readable.
         let drawn = drawn.replace("><", ">\n<") + "\n";
         let golden = Path::new(env!("CARGO_MANIFEST_DIR"))
             .join("src/page/golden")

@@ -1,4 +1,5 @@
-//! The server's side of a WebSocket (RFC 6455), as far as browsers use it: no extensions. Pure.
+//! The server side of a WebSocket (RFC 6455), as far as browsers use it, without extensions.
+//! Performs no I/O.
 
 use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use base64::Engine as _;
@@ -9,11 +10,11 @@ use hyper::header::{
     SEC_WEBSOCKET_VERSION, UPGRADE,
 };
 
-/// What every server puts behind a browser's key, so that nothing else passes for one.
+/// The fixed value that a server appends to the client's key, to prove that it speaks WebSocket.
 const GUID: &str = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
-/// Of one message: what is pasted comes in one.
+/// Maximum size of a message. Pasted text arrives as one message.
 const LONGEST_BYTES: usize = 1 << 20;
-/// Of pings and farewells.
+/// Maximum payload of a control frame, such as a ping or close.
 const LONGEST_CONTROL_BYTES: usize = 125;
 
 const TEXT: u8 = 1;
@@ -21,26 +22,27 @@ const BINARY: u8 = 2;
 const CLOSE: u8 = 8;
 const PING: u8 = 9;
 const PONG: u8 = 10;
-/// The last frame of a message.
+/// The FIN bit, which marks the last frame of a message.
 const FINAL: u8 = 0x80;
 
-/// What a browser or we say.
+/// A message in either direction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Message {
     Text(String),
     Binary(Bytes),
-    /// Wants the same back as a pong.
+    /// Must be answered by a pong with the same payload.
     Ping(Bytes),
     Pong(Bytes),
     Close,
 }
 
-/// What no browser sends.
+/// The error for a frame that no browser would send.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("this is no WebSocket's frame")]
 pub(super) struct Garbled;
 
-/// The headers of the answer that makes a WebSocket of a connection; `None` where nobody asked for one.
+/// Returns the response headers that accept a WebSocket handshake, or `None` if the request is not
+/// one.
 pub(super) fn accept(asked: &HeaderMap) -> Option<HeaderMap> {
     let said = |name: HeaderName| asked.get(name).and_then(|value| value.to_str().ok());
     let is_asked = said(UPGRADE)?.eq_ignore_ascii_case("websocket")
@@ -82,11 +84,11 @@ impl Message {
     }
 }
 
-/// Puts messages together from what a browser sends.
+/// Assembles messages from the bytes that a browser sends.
 #[derive(Debug, Default)]
 pub(super) struct Reader {
     pending: BytesMut,
-    /// What came of a message whose last frame has not, and its kind.
+    /// The opcode and partial payload of a fragmented message.
     begun: Option<(u8, BytesMut)>,
 }
 
@@ -102,7 +104,7 @@ impl Reader {
         self.pending.extend_from_slice(bytes);
     }
 
-    /// The next message that is there whole.
+    /// Returns the next complete message, if there is one.
     pub(super) fn take(&mut self) -> Result<Option<Message>, Garbled> {
         while let Some(frame) = self.frame()? {
             let Frame {
@@ -111,7 +113,7 @@ impl Reader {
                 payload,
             } = frame;
             let (kind, payload) = match (kind, self.begun.take()) {
-                // These may come in the middle of others.
+                // Control frames may arrive between the fragments of a message.
                 (CLOSE..=PONG, begun) => {
                     self.begun = begun;
                     (kind, payload)
@@ -173,7 +175,7 @@ impl Reader {
         if length > LONGEST_BYTES {
             return Err(Garbled);
         }
-        // The mask lies between the length and the payload.
+        // The four-byte mask is between the length and the payload.
         let begin = 2 + digits + 4;
         if self.pending.len() < begin + length {
             return Ok(None);
@@ -198,7 +200,7 @@ mod tests {
 
     use super::*;
 
-    /// A frame as browsers write it.
+    /// Builds a masked frame, as browsers send it.
     fn masked(first: u8, payload: &[u8]) -> Vec<u8> {
         let mask = [1, 2, 3, 250];
         let written = Message::Binary(Bytes::copy_from_slice(payload)).write();
@@ -224,7 +226,7 @@ mod tests {
 
     #[test]
     fn the_answer_proves_that_the_question_was_understood() {
-        // From the standard.
+        // The example from RFC 6455.
         let mut asked = HeaderMap::new();
         assert_eq!(accept(&asked), None);
         for (name, value) in [
@@ -259,7 +261,8 @@ mod tests {
     #[test]
     fn what_no_browser_sends_ends_the_talk() {
         for frame in [
-            // Without a mask, with an extension, a part of nothing, a long ping, and one without end.
+            // Unmasked, with an extension bit, a stray continuation, an oversized ping, and an
+            // excessive length.
             Message::Close.write().to_vec(),
             masked(FINAL | 0x40 | TEXT, b"a"),
             masked(FINAL, b"a"),

@@ -1,8 +1,8 @@
-//! Lengths of time in words, as Docker's clients write them.
+//! Formats durations and times as Docker's clients do.
 
 use crate::spec::{Nanos, Timestamp};
 
-/// `5 seconds`, `About a minute`, `3 weeks`.
+/// Formats an approximate duration: `5 seconds`, `About a minute`, `3 weeks`.
 pub(crate) fn in_words(length: Nanos) -> String {
     let seconds = length.0.max(0) / 1_000_000_000;
     let minutes = seconds / 60;
@@ -22,12 +22,12 @@ pub(crate) fn in_words(length: Nanos) -> String {
     }
 }
 
-/// `5 seconds ago`.
+/// Formats an age: `5 seconds ago`.
 pub(crate) fn ago(then: Timestamp, now: Timestamp) -> String {
     format!("{} ago", in_words(now - then).to_lowercase())
 }
 
-/// As Go writes a duration: `1m30s`, `1.5s`, `200ms`, `0s`.
+/// Formats a duration as Go does: `1m30s`, `1.5s`, `200ms`, `0s`.
 pub(crate) fn go_duration(length: Nanos) -> String {
     let nanos = length.0.unsigned_abs();
     let sign = if length.0 < 0 { "-" } else { "" };
@@ -59,7 +59,7 @@ pub(crate) fn go_duration(length: Nanos) -> String {
     }
 }
 
-/// `2026-11-23 02:29:50.277790477 +0000 utc`, as Docker's `--pretty` writes instants.
+/// Formats a time as Docker's `--pretty` does: `2026-11-23 02:29:50.277790477 +0000 utc`.
 pub(crate) fn go_instant(at: Timestamp) -> String {
     format!(
         "{} +0000 utc",

@@ -1,24 +1,24 @@
-//! What is used: the figures that nodes remember, and how each is told. Pure.
+//! The usage metrics for which nodes keep a history, and their formatting. Performs no I/O.
 
 use super::{rough_size, size};
 use crate::api::wire::load::Usage;
 
-/// Less than that is no work worth a high bar.
+/// Minimum scale of CPU charts, so that near-idle usage does not look high.
 pub(crate) const IDLE_CORES: f64 = 0.1;
 
-/// One figure.
+/// A metric with a history.
 pub(crate) struct Remembered {
-    /// In a column's heading.
+    /// The column heading.
     pub(crate) name: &'static str,
-    /// Over a chart.
+    /// The chart title.
     pub(crate) title: &'static str,
     pub(crate) read: fn(&Usage) -> Option<f64>,
     pub(crate) write: fn(Option<f64>) -> String,
-    /// What is little of it.
+    /// Minimum height of a chart's scale.
     pub(crate) least: f64,
 }
 
-/// All of them.
+/// All metrics with a history.
 pub(crate) const REMEMBERED: [Remembered; 5] = [
     Remembered {
         name: "Cores",
@@ -57,12 +57,12 @@ pub(crate) const REMEMBERED: [Remembered; 5] = [
     },
 ];
 
-/// What stands for a figure that nobody knows.
+/// Returns the placeholder for an unknown value.
 pub(crate) fn unknown() -> String {
     "-".to_owned()
 }
 
-/// `0.25`, `12`.
+/// Formats a number with at most two decimals: `0.25`, `12`.
 pub(crate) fn number(figure: Option<f64>) -> String {
     figure.map_or_else(unknown, |figure| {
         let text = format!("{figure:.2}");
@@ -74,19 +74,19 @@ pub(crate) fn bytes(figure: Option<u64>) -> String {
     figure.map_or_else(unknown, |it| size(i64::try_from(it).unwrap_or(i64::MAX)))
 }
 
-/// Nodes remember averages to 0.4 %: more digits would say nothing.
+/// Nodes store averages with a precision of 0.4%, so more digits would be meaningless.
 fn rough_bytes(figure: Option<f64>) -> String {
     figure.map_or_else(unknown, |figure| rough_size(figure.round() as i64))
 }
 
-/// Of those that are known.
+/// Returns the mean of the known values.
 pub(crate) fn mean(figures: &[Option<f64>]) -> Option<f64> {
     let known = figures.iter().flatten();
     let (sum, count) = known.fold((0.0, 0_u32), |(sum, count), it| (sum + it, count + 1));
     (count > 0).then(|| sum / f64::from(count))
 }
 
-/// Of those that are known.
+/// Returns the maximum of the known values.
 pub(crate) fn most(figures: &[Option<f64>]) -> Option<f64> {
     figures.iter().flatten().copied().reduce(f64::max)
 }

@@ -1,4 +1,4 @@
-//! How things are told to people, by the command line and on the page alike. Layer: pure.
+//! Human-readable formatting, shared by the CLI and the web UI. Performs no I/O.
 
 pub(crate) mod age;
 pub(crate) mod load;
@@ -9,12 +9,12 @@ pub(crate) mod service;
 
 use serde::Serialize;
 
-/// The first twelve characters of an id, as tables show it.
+/// Returns the first twelve characters of an ID, as tables show it.
 pub(crate) fn short_id(id: &str) -> &str {
     id.get(..12).unwrap_or(id)
 }
 
-/// The name that a unit variant has in JSON: `running`, `rollback_started`.
+/// Returns a unit variant's name in JSON: `running`, `rollback_started`.
 pub(crate) fn word(value: &impl Serialize) -> String {
     match serde_json::to_value(value) {
         Ok(serde_json::Value::String(word)) => word,
@@ -22,7 +22,7 @@ pub(crate) fn word(value: &impl Serialize) -> String {
     }
 }
 
-/// With its first letter in upper case.
+/// Converts the first letter to upper case.
 pub(crate) fn capitalised(word: &str) -> String {
     let mut chars = word.chars();
     chars.next().map_or_else(String::new, |first| {
@@ -30,7 +30,7 @@ pub(crate) fn capitalised(word: &str) -> String {
     })
 }
 
-/// An image without the digest that a registry pinned, if it has a tag to be known by.
+/// Strips the pinned digest from an image reference, if it also has a tag.
 pub(crate) fn familiar_image(image: &str) -> &str {
     let Some((name, _)) = image.split_once("@sha256:") else {
         return image;
@@ -43,18 +43,19 @@ pub(crate) fn familiar_image(image: &str) -> &str {
     }
 }
 
-/// Bytes as Docker writes limits: `512MiB`, `1.5GiB`.
+/// Formats bytes as Docker formats limits: `512MiB`, `1.5GiB`.
 pub(crate) fn size(bytes: i64) -> String {
     // Four significant digits.
     written(bytes, |whole_digits| 4_usize.saturating_sub(whole_digits))
 }
 
-/// Bytes that were measured, and are others a moment later: `4.2KiB`, `118MiB`.
+/// Formats a fluctuating byte measurement with less precision: `4.2KiB`, `118MiB`.
 pub(crate) fn rough_size(bytes: i64) -> String {
     written(bytes, |whole_digits| usize::from(whole_digits < 3))
 }
 
-/// With so many digits after the point as `decimals` says of those before it, without zeros at the end.
+/// Formats bytes without trailing zeros. `decimals` maps the number of integer digits to the number
+/// of decimal places.
 fn written(bytes: i64, decimals: impl Fn(usize) -> usize) -> String {
     let mut value = bytes as f64;
     let units = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];

@@ -1,4 +1,4 @@
-//! An order in which `web.2` comes before `web.10`.
+//! Natural sort order, in which `web.2` comes before `web.10`.
 
 use std::cmp::Ordering;
 
@@ -33,7 +33,7 @@ pub(crate) fn compare(left: &str, right: &str) -> Ordering {
     }
 }
 
-/// The leading digits without leading zeros.
+/// Returns the leading digits without leading zeros.
 fn digits(text: &[u8]) -> &[u8] {
     let run = &text[..text.len() - after_digits(text).len()];
     let zeros = run.iter().take_while(|byte| **byte == b'0').count();

@@ -1,10 +1,10 @@
-//! Why tasks wait and what a change would do, in lines of text.
+//! Formats explanations of waiting tasks, and dry runs, as text.
 
 use std::fmt::Write as _;
 
 use crate::api::wire::planning::{Explanation, Rehearsal, Step};
 
-/// Why tasks of a service wait, node by node, and what would help.
+/// Formats why a service's tasks are waiting, node by node, with suggested fixes.
 pub(crate) fn explained(explanation: &Explanation) -> String {
     let name = &explanation.service;
     let mut text = String::new();
@@ -57,7 +57,7 @@ pub(crate) fn explained(explanation: &Explanation) -> String {
     text
 }
 
-/// What a change would do, a line for each step.
+/// Formats a dry run, one line per step.
 pub(crate) fn rehearsed(rehearsal: &Rehearsal) -> String {
     let mut text = String::new();
     for step in &rehearsal.steps {

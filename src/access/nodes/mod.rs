@@ -1,7 +1,8 @@
-//! What one node may ask of another, and what is taken of what it says.
+//! Authorization of requests between nodes, and validation of their reports.
 //!
-//! [`TABLE`] has a line for every request of every protocol between nodes. [`Rank`] is what a node is to the
-//! others now, whatever its certificate says. `said` keeps nodes to what is theirs to say.
+//! [`TABLE`] has a rule for every request of every protocol between nodes. [`Rank`] is a node's
+//! current privilege level, which may differ from its certificate. `said` restricts a node's
+//! reports to its own objects.
 
 mod rank;
 mod said;

@@ -1,5 +1,5 @@
-//! What a node is to the others now. Its certificate says what it was when a manager signed it; what was
-//! heard from managers since then counts more.
+//! A node's current privilege level. Its certificate states its role at the time of signing, and
+//! newer information from managers takes precedence.
 
 use std::fmt;
 
@@ -7,44 +7,44 @@ use crate::spec::{NodeId, Role};
 use crate::state::State;
 use crate::state::certificate::AssignedTrust;
 
-/// Each may ask for what those before it may.
+/// Privilege levels in ascending order. Each includes the permissions of the previous ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rank {
-    /// No node of this cluster, or one no more.
+    /// Not a node of this cluster, or a removed one.
     Stranger,
     Member,
-    /// A manager no more that the Raft group has yet to do without: its vote may be needed for that.
+    /// A former manager that is still in the Raft group. Its vote may be needed to remove it.
     Voter,
     Manager,
 }
 
-/// What a certificate says of its holder.
+/// The role that a certificate states for its holder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Certified {
     pub role: Role,
-    /// The log index at which that was so. `None` where it was to become so: the node was just joining.
+    /// The log index at which the node had that role. `None` if it was still joining.
     pub as_of: Option<u64>,
 }
 
-/// What managers have said of a node's role.
+/// A node's role as reported by managers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Told {
     pub as_of: u64,
     pub is_manager: bool,
 }
 
-/// What is known of a node beside its certificate.
+/// Information about a node from sources other than its certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Known {
-    /// The newest. `None` where no manager has said anything yet.
+    /// The latest report. `None` if no manager has sent one yet.
     pub told: Option<Told>,
     pub is_removed: bool,
-    /// It is in the Raft group, as far as this node is in it too.
+    /// Whether the node is in the Raft group. Only known if this node is in it too.
     pub votes: bool,
 }
 
 impl Told {
-    /// By a manager's own copy of the state.
+    /// Reads the role from a manager's own copy of the state.
     pub fn by_state(state: &State, node: NodeId) -> Option<Self> {
         state.cluster()?;
         Some(Self {
@@ -53,7 +53,8 @@ impl Told {
         })
     }
 
-    /// By what every node is told. Managers of an older release say nothing of each other's roles.
+    /// Reads the role from the trust data that every node receives. Managers of older releases do
+    /// not include the list of managers.
     pub fn by_trust(trust: &AssignedTrust, node: NodeId) -> Option<Self> {
         (!trust.managers.is_empty()).then(|| Self {
             as_of: trust.as_of,
@@ -70,8 +71,8 @@ impl Rank {
         if certified.role == Role::Worker {
             return Self::Member;
         }
-        // Who has heard less than the certificate tells is behind, and must not turn away a manager that it
-        // has not heard of: perhaps nobody else is there to tell it more.
+        // If the certificate is newer than this node's information, this node is behind. It must
+        // accept the unknown manager, which may be its only source of updates.
         let is_newer = |told: Told| certified.as_of.is_some_and(|as_of| as_of > told.as_of);
         match known.told {
             Some(told) if !told.is_manager && !is_newer(told) => match known.votes {

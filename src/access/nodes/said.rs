@@ -1,5 +1,5 @@
-//! What managers take of what a node says: what is its own to say, and no more of it than the replicated
-//! state has room for. An entry of the log that is too long would hold up what all others have to say.
+//! Validation of nodes' reports. A node may report only on its own objects, and only as much as
+//! fits in the replicated state. An oversized log entry would block all other nodes' reports.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,18 +9,20 @@ use crate::state::node::NodeDescription;
 use crate::state::tunnel::TunnelKey;
 use crate::state::{State, codec};
 
-/// Of a description without its volumes. A node with hundreds of devices has a third of it.
+/// Maximum size of a description without its volumes. A node with hundreds of devices needs a third
+/// of this.
 const DESCRIPTION_BYTES_MAX: usize = 64 << 10;
-/// Of its list of volumes. A longer list is dropped, and the rest of the description is still recorded.
+/// Maximum size of the volume list. A longer list is dropped, and the rest of the description is
+/// still recorded.
 const VOLUMES_BYTES_MAX: usize = 256 << 10;
-/// Of `HOST:PORT`: names have 255 at most.
+/// Maximum length of `HOST:PORT`. A host name has at most 255 bytes.
 const ADDRESS_BYTES_MAX: usize = 261;
-/// Of each text of a report; the rest is cut off.
+/// Maximum length of each text in a report. The rest is truncated.
 const TEXT_BYTES_MAX: usize = 4 << 10;
-/// Of an engine's id of a container, which has 64.
+/// Maximum length of a container ID, which normally has 64 characters.
 const CONTAINER_BYTES_MAX: usize = 128;
 
-/// The node's reports of tasks that are its own, the last of each.
+/// Returns the latest report for each task that is assigned to the node, and drops the rest.
 pub fn own_reports(state: &State, node: NodeId, said: Vec<TaskReport>) -> Vec<TaskReport> {
     let is_own = |report: &TaskReport| {
         let task = state.task(report.task);
@@ -40,15 +42,15 @@ fn shortened(mut report: TaskReport) -> TaskReport {
     report
 }
 
-/// What a node says of itself, less the tunnel keys that are another's: what is for that one would be lost.
-/// `None` where it is too long.
+/// Validates a node's description, and removes tunnel keys that belong to another node, whose
+/// traffic would be lost. Returns `None` if the description is too large.
 pub fn own_description(
     state: &State,
     node: NodeId,
     mut said: NodeDescription,
 ) -> Option<NodeDescription> {
     let known = state.node(node).map(|it| &it.description);
-    // Every node says it all again to a new leader.
+    // Every node resends its description to a new leader.
     if known == Some(&said) {
         return Some(said);
     }
@@ -70,8 +72,8 @@ pub fn own_description(
     Some(said)
 }
 
-/// Where a node says that it is dialled. That may be another's address: whoever dials demands the certificate
-/// of the one that is meant.
+/// Validates the address that a node advertises. Another node's address is harmless, because
+/// callers verify the certificate of the node that they intend to reach.
 pub fn own_address(said: String) -> Option<String> {
     (said.len() <= ADDRESS_BYTES_MAX).then_some(said)
 }
@@ -118,7 +120,7 @@ mod tests {
         }
     }
 
-    /// A cluster whose nodes 2 and 3 have the tasks and tunnel keys of their numbers.
+    /// A cluster in which nodes 2 and 3 have the task and tunnel key with their own number.
     fn state() -> State {
         let mut state = State::default();
         let first = begun_by(add_node(1, Role::Manager));

@@ -1,6 +1,6 @@
-//! Every request that one node may make of another: who may make it, and about whose things.
+//! Every request between nodes, with the minimum rank and whose objects it may concern.
 //!
-//! The doors go by this table alone. A message without a line here does not compile.
+//! Listeners use only this table. A message without a rule here does not compile.
 
 use super::Rank;
 use crate::message::control::Ask;
@@ -12,35 +12,35 @@ use crate::message::{
 };
 use crate::spec::NodeId;
 
-/// Whose things a request can be about.
+/// The objects that a request may concern.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Whose {
-    /// Those of the node that asks. Which one that is, its connection proves: what the request says of it
-    /// counts for nothing.
+    /// Only the caller's own. The caller is identified by its connection, and any identity in the
+    /// request is ignored.
     Own,
-    /// Anybody's, or nobody's.
+    /// Any node's objects, or objects without an owner.
     Any,
 }
 
-/// One line.
+/// The rule for one request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Rule {
     pub request: Request,
     pub protocol: &'static str,
-    /// Who may ask at least.
+    /// The caller's minimum rank.
     pub least: Rank,
     pub whose: Whose,
 }
 
 macro_rules! table {
     ($($protocol:ident { $($request:ident $least:ident $whose:ident)+ })+) => {
-        /// A request, whatever it carries.
+        /// The type of a request, without its payload.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         pub enum Request {
             $($($request,)+)+
         }
 
-        /// All lines, in the order of [`Request`].
+        /// All rules, in the order of [`Request`].
         pub const TABLE: &[Rule] = &[
             $($(Rule {
                 request: Request::$request,
@@ -53,15 +53,15 @@ macro_rules! table {
 }
 
 table! {
-    // By a join token.
+    // Authenticated by a join token.
     JOIN {
         Join             Stranger  Own
     }
-    // By the key that managers know.
+    // Authenticated by the node's key, which the managers know.
     RETURN {
         Return           Stranger  Own
     }
-    // By a certificate that the asked manager has granted lately.
+    // Authenticated by a certificate that the receiving manager issued recently.
     ADMIT {
         Admit            Member    Own
     }
@@ -97,18 +97,20 @@ table! {
         Described        Member    Own
         MayRun           Member    Own
         AskTime          Member    Own
-        // A service wakes for whoever connects to it, which any node lets its containers do.
+        // A connection wakes a service that is scaled to zero, and containers on any node can
+        // connect.
         Called           Member    Any
         Transfer         Member    Own
     }
-    // A hint: it may keep traffic from others for a moment, and decides nothing.
+    // Gossip is only a hint. It can briefly divert traffic from other nodes, but decides nothing.
     GOSSIP {
         Gossip           Member    Any
     }
     PATH {
         MeasurePath      Member    Any
     }
-    // Any node may be given any task, so any image may be had. An image is no place for secrets.
+    // Any node can be assigned any task, so it may fetch any image. Images must not contain
+    // secrets.
     IMAGE {
         FindImage        Member    Any
         DescribeImage    Member    Any
@@ -123,7 +125,7 @@ table! {
         BackUpVolume     Manager   Any
         RestoreVolume    Manager   Any
     }
-    // Containers of tasks: each node sees to that itself.
+    // Restricted to the containers of tasks, which the receiving node enforces.
     ENGINE {
         ListContainers   Manager   Any
         FollowEvents     Manager   Any
@@ -136,7 +138,7 @@ table! {
     }
 }
 
-/// Why somebody gets no answer.
+/// The error for a node whose rank is too low for a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("node {node} is not {needs}")]
 pub struct NotPermitted {
@@ -149,7 +151,7 @@ impl Request {
         TABLE[self as usize]
     }
 
-    /// Whether a node of that rank may ask for this.
+    /// Checks whether a node of this rank may make the request.
     pub fn permit(self, node: NodeId, rank: Rank) -> Result<(), NotPermitted> {
         let needs = self.rule().least;
         match rank >= needs {
@@ -159,7 +161,7 @@ impl Request {
     }
 }
 
-/// Who may open a protocol: whoever may ask for anything in it.
+/// Returns the minimum rank for opening a protocol: the lowest that any of its requests needs.
 pub fn least(protocol: &str) -> Rank {
     let rules = TABLE.iter().filter(|rule| rule.protocol == protocol);
     rules.map(|rule| rule.least).min().unwrap_or(Rank::Manager)
@@ -240,7 +242,7 @@ mod tests {
 
     const NODE: NodeId = NodeId::from_bits(1);
 
-    /// What each rank may ask for beyond the one before it, said once more.
+    /// The requests that each rank adds to the previous one, listed independently of the table.
     const GAINS: [(Rank, &[Request]); 4] = [
         (Rank::Stranger, &[Join, Return]),
         (
@@ -329,7 +331,7 @@ mod tests {
 
     #[test]
     fn who_is_no_manager_can_speak_for_itself_alone() {
-        // What is everybody's, and what is nobody's.
+        // Requests about shared objects, or about none.
         let common = [
             Ping,
             Start,

@@ -1,11 +1,11 @@
-//! What the network's doctor says of a node.
+//! API types for `network doctor`.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 pub use crate::message::examination::Examination;
 
-/// One node. `error` says why it was not examined.
+/// The result for one node. `Error` is set if the node could not be examined.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct NodeReport {

@@ -1,50 +1,51 @@
-//! What an error answers: Docker's `message`, and for programs a code and the single problems.
+//! Error responses: Docker's `message`, plus a code and a list of problems for programs.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::spec::validate::Problem;
 
-/// The body of every answer with a status of 400 and up.
+/// The body of every response with a status of 400 or above.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct ErrorBody {
     pub message: String,
-    /// What kind of error, where the status alone does not tell.
+    /// The kind of error, if the status alone is ambiguous.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub code: Option<ErrorCode>,
-    /// What a write is called whose outcome is unknown: `/swarmr/v1/operations/` tells of it.
+    /// Identifies a write whose outcome is unknown. Look it up under `/swarmr/v1/operations/`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operation: Option<String>,
-    /// Every problem of a refused spec.
+    /// All problems of a rejected spec.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<Problem>,
 }
 
-/// Kinds of errors that share a status with others.
+/// Distinguishes errors that share a status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum ErrorCode {
-    /// The managers cannot agree now: too few of them answer.
+    /// Too few managers respond to form a quorum.
     NoQuorum,
-    /// A write that may or may not have taken effect.
+    /// The write may or may not have taken effect.
     OutcomeUnknown,
-    /// This manager waits for the unlock key.
+    /// This manager is waiting for the unlock key.
     Locked,
     NotInCluster,
     NotManager,
     AlreadyInCluster,
-    /// The local Docker engine does not answer.
+    /// The local Docker engine does not respond.
     EngineUnreachable,
-    /// The other side of a join, or a port, cannot be reached.
+    /// The peer of a join, or a port, is unreachable.
     Unreachable,
-    /// The token was refused.
+    /// The token or key was rejected, or the caller lacks permission.
     Denied,
-    /// It would harm the cluster; `force` does it all the same.
+    /// The request would harm the cluster. `force` overrides this.
     Unsafe,
-    /// Another write came first.
+    /// The object was modified after it was read.
     Stale,
-    /// Something else is in the way and must change first: it is in use, it is the last manager.
+    /// The current state prevents the change, for example because the object is in use or is the
+    /// last manager.
     Conflict,
-    /// Docker knows it, swarmr does not do it yet.
+    /// A Docker feature that swarmr does not implement yet.
     NotBuilt,
 }

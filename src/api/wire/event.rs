@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::spec::nullable::nullable;
 use crate::spec::service::Labels;
 
-/// One event. Engines add `status`, `id` and `from` for old clients; those are kept as read.
+/// One event. Engines add `status`, `id` and `from` for old clients; these are passed on unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Event {
@@ -19,7 +19,7 @@ pub struct Event {
     /// `swarm` or `local`.
     #[serde(deserialize_with = "nullable")]
     pub scope: String,
-    /// Seconds since 1970.
+    /// Unix time in seconds.
     pub time: i64,
     #[serde(rename = "timeNano")]
     pub time_nano: i64,

@@ -35,7 +35,7 @@ pub struct Secret {
     pub swarmr: Option<FileExtension>,
 }
 
-/// What anybody may see of a secret's spec: there is no field for its payload.
+/// The readable part of a secret's spec. It has no field for the payload.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ShownSecretSpec {
@@ -45,21 +45,21 @@ pub struct ShownSecretSpec {
     pub templating: Option<Templating>,
 }
 
-/// What Docker's secrets and configs do not have; absent for the first version.
+/// swarmr's extensions to a secret or config. Absent for the first revision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct FileExtension {
-    /// How many payloads it has had, this one included.
+    /// Number of payloads so far, including the current one.
     pub revision: u64,
 }
 
-/// What another payload led to.
+/// The result of replacing a payload.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct Renewed {
     #[serde(rename = "ID")]
     pub id: String,
-    /// The names of those that get it.
+    /// Names of the services that receive the new payload.
     pub services: Vec<String>,
 }
 

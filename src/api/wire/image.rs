@@ -7,13 +7,13 @@ use crate::message::image::ImagePlatform;
 use crate::spec::service::Platform;
 use crate::spec::{ServiceSpec, Timestamp, image};
 
-/// `GET /distribution/{name}/json`, as far as a service needs it.
+/// The parts of `GET /distribution/{name}/json` that a service needs.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct ResolvedImage {
     pub descriptor: ImageDescriptor,
     pub platforms: Option<Vec<ImagePlatform>>,
-    /// Not Docker's. Present with `?warnings=true`.
+    /// A swarmr extension. Present with `?warnings=true`.
     #[serde(default)]
     pub warnings: Vec<String>,
 }
@@ -53,21 +53,21 @@ impl ResolvedImage {
 #[serde(rename_all = "PascalCase", default)]
 pub struct ImageList {
     pub images: Vec<Image>,
-    /// Nodes that did not say what they have.
+    /// Nodes that did not report their images.
     pub errors: Vec<NodeError>,
 }
 
-/// An image under one of its names, or without any.
+/// An image under one of its names, or an untagged image.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Image {
     #[serde(rename = "ID")]
     pub id: String,
-    /// With its tag; empty where it has none.
+    /// The name and tag. Empty for an untagged image.
     pub name: String,
     pub bytes: u64,
     pub created_at: Timestamp,
-    /// Host names of those that have it under that name.
+    /// Host names of the nodes that have the image under this name.
     pub nodes: Vec<String>,
 }
 
@@ -75,7 +75,7 @@ pub struct Image {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ImageRemoved {
-    /// Host names of those that had it.
+    /// Host names of the nodes from which the image was removed.
     pub nodes: Vec<String>,
     pub errors: Vec<NodeError>,
 }

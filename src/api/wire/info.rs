@@ -1,4 +1,4 @@
-//! The swarm part of `GET /info`. The rest of it is the engine's own.
+//! The `Swarm` section of `GET /info`. The rest comes from the engine.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -9,15 +9,16 @@ use crate::api::control::{Consensus, Standing};
 use crate::spec::nullable::{is_default, nullable};
 use crate::state::State;
 
-/// This node's part in a cluster.
+/// This node's membership in a cluster.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct SwarmInfo {
-    /// Empty when in no cluster.
+    /// Empty if the node is not in a cluster.
     #[serde(rename = "NodeID")]
     pub node_id: String,
     pub node_addr: String,
-    /// `inactive`, `pending`, `locked`, `active`, or `error` where another machine is this node.
+    /// `inactive`, `pending`, `locked`, `active`, or `error` if this host is a clone of another
+    /// node.
     pub local_node_state: String,
     /// Whether this node is a manager.
     pub control_available: bool,
@@ -41,7 +42,7 @@ pub struct RemoteManager {
     pub addr: String,
 }
 
-/// What this node can say of the cluster from memory, with or without a quorum.
+/// Builds the section from this node's local state. It needs no quorum.
 pub fn render(standing: &Standing, state: &State, consensus: &Consensus) -> SwarmInfo {
     let Standing::Member {
         node,

@@ -1,5 +1,5 @@
-//! A job's status. `JobIteration` and `LastExecution` are Docker's, the rest is ours: clients that do
-//! not know it pass over it.
+//! A job's status. `JobIteration` and `LastExecution` are Docker's fields. The rest are swarmr's,
+//! and other clients ignore them.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -18,12 +18,12 @@ pub struct JobStatus {
     /// When the schedule starts the next run.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next_execution: Option<Timestamp>,
-    /// What is remembered, oldest first; not in lists.
+    /// The retained runs, oldest first. Omitted in service lists.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub runs: Vec<JobRun>,
 }
 
-/// `{}` for the first.
+/// The number of a job's run. `{}` for the first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct JobIteration {
@@ -31,16 +31,16 @@ pub struct JobIteration {
     pub index: u64,
 }
 
-/// One run, or times of the schedule that had none.
+/// One run, or scheduled times at which no run started.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct JobRun {
-    /// Its iteration; absent where there was no run.
+    /// The run's iteration. Absent if no run started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub run: Option<u64>,
     pub state: RunState,
     pub cause: RunCause,
-    /// When the schedule wanted it.
+    /// The scheduled time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub due_at: Option<Timestamp>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -53,10 +53,11 @@ pub struct JobRun {
     pub failed_tasks: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exit_code: Option<i64>,
-    /// How a task failed, or why there was no run.
+    /// Why a task failed, or why no run started.
     #[serde(default, skip_serializing_if = "is_default")]
     pub message: String,
-    /// How many times had no run, if several; the first is `DueAt`, the last `LastDueAt`.
+    /// Number of scheduled times without a run, if more than one. The first is `DueAt`, the last
+    /// `LastDueAt`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub times: Option<u64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -70,9 +71,9 @@ pub enum RunState {
     Completed,
     Failed,
     Replaced,
-    /// An earlier run went on.
+    /// An earlier run was still in progress.
     Skipped,
-    /// No manager led in time.
+    /// There was no leader in time to start it.
     Missed,
 }
 
@@ -85,16 +86,16 @@ pub enum RunCause {
     Request,
 }
 
-/// What `POST /services/{id}/run` answers.
+/// The response of `POST /services/{id}/run`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RunStarted {
-    /// Absent when it has ended and is forgotten already.
+    /// The run's iteration. Absent if the run has finished and is no longer retained.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub run: Option<u64>,
 }
 
-/// A job's status, without its runs.
+/// Returns a job's status, without its runs.
 pub fn render(service: &state::Service) -> Option<JobStatus> {
     let job = service.job.as_ref()?;
     Some(JobStatus {
@@ -107,7 +108,7 @@ pub fn render(service: &state::Service) -> Option<JobStatus> {
     })
 }
 
-/// What is remembered of a job's runs, oldest first.
+/// Returns a job's retained runs, oldest first.
 pub fn runs(job: &Job) -> Vec<JobRun> {
     let records = job.records.iter();
     records
@@ -171,7 +172,7 @@ fn run_of(run: &Run) -> JobRun {
     }
 }
 
-/// The time after those that have been dealt with; none while nothing is due.
+/// Returns the first scheduled time after `decided_until`, or `None` if nothing is scheduled.
 fn next(spec: &ServiceSpec, decided_until: Timestamp) -> Option<Timestamp> {
     let schedule = spec.schedule().filter(|schedule| !schedule.suspended)?;
     schedule.clock().ok()?.after(decided_until)

@@ -1,4 +1,4 @@
-//! What the cluster uses: `GET /swarmr/v1/load`.
+//! Resource usage: `GET /swarmr/v1/load`.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -7,16 +7,16 @@ use super::image::NodeError;
 pub use crate::message::load::{DiskLoad, LoadHistory, NodeLoad, Usage};
 use crate::spec::{NodeId, ServiceId, TaskId};
 
-/// What nodes, services and tasks use. A figure that is not there is not known.
+/// Resource usage of nodes, services and tasks. An absent value is unknown.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct LoadReport {
     pub nodes: Vec<NodeUsage>,
     pub services: Vec<ServiceUsage>,
     pub tasks: Vec<TaskUsage>,
-    /// Nodes that did not say what they use, nor what their tasks do.
+    /// Nodes that did not report their own usage or that of their tasks.
     pub errors: Vec<NodeError>,
-    /// What the one has used that was asked about, if `since` was said.
+    /// Usage history of the selected object. Present if `since` was given.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub history: Option<LoadHistory>,
 }
@@ -27,19 +27,19 @@ pub struct NodeUsage {
     #[serde(rename = "ID")]
     pub id: NodeId,
     pub hostname: String,
-    /// Its tasks are among those of the report.
+    /// The node's usage. Its tasks are listed in the report's `Tasks`.
     #[serde(flatten)]
     pub load: NodeLoad,
 }
 
-/// All of a service's tasks that are in the report, together.
+/// The total usage of a service's tasks in the report.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct ServiceUsage {
     #[serde(rename = "ID")]
     pub id: ServiceId,
     pub name: String,
-    /// How many there are.
+    /// Number of tasks.
     pub tasks: u64,
     #[serde(flatten)]
     pub usage: Usage,
@@ -50,13 +50,13 @@ pub struct ServiceUsage {
 pub struct TaskUsage {
     #[serde(rename = "ID")]
     pub id: TaskId,
-    /// `web.1`, and for a global service `web.NODE`.
+    /// The task's name: `web.1`, or `web.NODE` for a global service.
     pub name: String,
-    /// Its service's name.
+    /// The service's name.
     pub service: String,
-    /// The host name of its node.
+    /// The node's host name.
     pub node: String,
-    /// What it may use at most; absent where it may use everything.
+    /// CPU limit in cores. Absent if unlimited, as is the memory limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cores_limit: Option<f64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -1,8 +1,8 @@
-//! The JSON of Docker's Engine API, as types of our own. Layer: shell, but pure.
+//! Types for the JSON of Docker's Engine API. Part of the I/O layer, but performs no I/O.
 //!
-//! The server writes them (the `render` functions turn objects of the state into them), the client
-//! and the CLI read them. They follow what engines were recorded to answer, field by field, not the
-//! published schema, which leaves out fields that clients depend on.
+//! The server serializes them, after the `render` functions have built them from the state. The
+//! client and the CLI deserialize them. They follow recorded engine responses field by field,
+//! because the published schema omits fields that clients depend on.
 
 pub mod attachment;
 pub mod audit;
@@ -51,16 +51,16 @@ use serde::{Deserialize, Serialize};
 use crate::spec::Timestamp;
 use crate::state;
 
-/// Carries a client's own name for a write: sent again under the same one, it is done once.
+/// Request header with a write's idempotency key. Retries with the same key are applied only once.
 pub const IDEMPOTENCY_KEY: &str = "idempotency-key";
-/// Carries the name of a write in its answer.
+/// Response header with a write's idempotency key or operation ID.
 pub const OPERATION_HEADER: &str = "x-swarmr-operation";
-/// Asks for what a manager knows by itself, as `?stale=true` does.
+/// Request header that selects a stale read, like `?stale=true`.
 pub const STALE_HEADER: &str = "x-swarmr-stale";
-/// Says how old that may be, in seconds.
+/// Response header with the maximum age of a stale read, in seconds.
 pub const AGE_HEADER: &str = "x-swarmr-age";
 
-/// `{"Index": N}`: what an update must name.
+/// An object's version, `{"Index": N}`. An update must specify it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Version {
@@ -88,7 +88,7 @@ impl From<state::Meta> for Meta {
     }
 }
 
-/// What `create` answers.
+/// The response to a `create` request.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Created {
@@ -101,7 +101,7 @@ pub struct Created {
     pub warnings: Vec<String>,
 }
 
-/// An address without its port, as Docker shows nodes: `10.0.0.1:2377` is `10.0.0.1`.
+/// Returns an address without its port, as Docker shows nodes: `10.0.0.1:2377` becomes `10.0.0.1`.
 pub fn host_of(addr: &str) -> &str {
     addr.rsplit_once(':')
         .map_or(addr, |(host, _)| host.trim_matches(['[', ']']))

@@ -31,24 +31,24 @@ pub struct Node {
     pub status: Status,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub manager_status: Option<ManagerStatus>,
-    /// What Docker's nodes do not have.
+    /// swarmr's extensions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub swarmr: Option<Beyond>,
 }
 
-/// What there is to say of a node beyond Docker's API.
+/// Node information that Docker's API does not have.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Beyond {
-    /// How far the drain of the node is; absent unless it is drained.
+    /// Progress of the drain. Absent unless the node's availability is `drain`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub drain: Option<Drain>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub certificate: Option<Certificate>,
-    /// The swarmr that runs there; absent where it is too old to say.
+    /// The node's swarmr release. Absent if it is too old to report it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub release: Option<Release>,
-    /// Its machine is being shut down, or was: it is away on purpose.
+    /// Whether the host is being shut down, or was shut down, deliberately.
     #[serde(skip_serializing_if = "is_default")]
     pub shutdown: bool,
 }
@@ -57,50 +57,52 @@ pub struct Beyond {
 #[serde(rename_all = "PascalCase", default)]
 pub struct Release {
     pub version: String,
-    /// What it understands of what managers write. The cluster uses no more than all managers do.
+    /// The highest format level that the node supports. The cluster never uses a level that a
+    /// manager does not support.
     pub level: u32,
 }
 
-/// What other nodes know this one by.
+/// The certificate that identifies the node to other nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Certificate {
     pub expires_at: Timestamp,
-    /// Why it cannot be renewed although it is time.
+    /// Why a due renewal is failing.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub trouble: String,
-    /// It hangs on a root that went in an emergency: the node comes back with a join token.
+    /// Whether the certificate's root was dropped in an emergency rotation. The node must rejoin
+    /// with a join token.
     #[serde(skip_serializing_if = "is_default")]
     pub cut_off: bool,
 }
 
-/// A node that is drained, until nothing is left on it.
+/// The progress of a drain, until the node has no tasks left.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Drain {
-    /// When what is left is stopped.
+    /// When the remaining tasks are stopped.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub deadline: Option<Timestamp>,
-    /// What has not left yet.
+    /// The tasks that remain on the node.
     pub tasks: Vec<Leaving>,
 }
 
-/// One task that is to leave its node.
+/// A task that remains on a draining node.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Leaving {
     #[serde(rename = "ID")]
     pub id: String,
-    /// `web.3`, or the service's name alone for a task of a global service.
+    /// `web.3`, or only the service's name for a task of a global service.
     pub name: String,
-    /// What it waits for.
+    /// What the task is waiting for.
     pub reason: String,
-    /// It will not leave unless something else changes.
+    /// Whether the task cannot move until something else changes.
     pub blocked: bool,
-    /// The volume that binds it to the node, if that is why it stays.
+    /// The volume that binds the task to the node, if that is why it stays.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub volume: String,
-    /// It belongs to a global service, and stops after all other tasks have left.
+    /// Whether the task belongs to a global service. Such tasks stop after all others have left.
     #[serde(skip_serializing_if = "is_default")]
     pub global: bool,
 }
@@ -110,7 +112,7 @@ impl Node {
         self.status.state == NodeState::Down
     }
 
-    /// What users call it: the name they gave, else its host name.
+    /// Returns the node's configured name, or else its host name.
     pub fn name(&self) -> &str {
         if self.spec.name.is_empty() {
             &self.description.hostname
@@ -144,7 +146,7 @@ pub struct NodeResources {
     pub memory_bytes: i64,
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub generic_resources: Vec<GenericResource>,
-    /// swarmr's own: devices that services can ask for.
+    /// A swarmr extension: devices that services can request.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub devices: Vec<Device>,
 }
@@ -205,7 +207,7 @@ impl std::fmt::Display for Reachability {
     }
 }
 
-/// A node; `consensus` tells who leads and who is silent.
+/// Converts a node. `consensus` provides the leader and the unreachable managers.
 pub fn render(node: &state::Node, state: &State, consensus: &Consensus, roots: &Roots) -> Node {
     let description = &node.description;
     Node {
@@ -248,7 +250,7 @@ pub fn render(node: &state::Node, state: &State, consensus: &Consensus, roots: &
     }
 }
 
-/// What managers say of its state, and the node of its machine.
+/// Joins the managers' reason for the node's state with the host problems that the node reports.
 fn message(node: &state::Node) -> String {
     let said = Some(node.reason().to_owned()).filter(|it| !it.is_empty());
     let all: Vec<String> = said.into_iter().chain(remarks(node)).collect();

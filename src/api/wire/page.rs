@@ -1,4 +1,4 @@
-//! A link to the page: `POST /swarmr/v1/page`.
+//! Sign-in links for the web UI: `POST /swarmr/v1/page`.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -6,14 +6,14 @@ use serde::{Deserialize, Serialize};
 use crate::spec::Nanos;
 use crate::spec::remote::ClientRole;
 
-/// Who is to be let in, and for how long.
+/// The role and duration of the session that a sign-in link grants.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct PageOpen {
-    /// Not said, as whoever asks.
+    /// Defaults to the caller's role.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub role: Option<ClientRole>,
-    /// Not said, eight hours.
+    /// Defaults to eight hours.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lifetime: Option<Nanos>,
 }
@@ -22,7 +22,7 @@ impl PageOpen {
     pub const LIFETIME: Nanos = Nanos::from_secs(8 * 3600);
 }
 
-/// Links that lead to the same manager. The first one that is used is the last.
+/// Alternative links to the same manager. Using one invalidates all of them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct PageLinks {

@@ -1,37 +1,37 @@
-//! Why tasks wait, and what a change would do: `GET /swarmr/v1/services/NAME/explain`,
-//! `POST /swarmr/v1/services/NAME/plan`.
+//! Explanations of pending tasks, and dry runs: `GET /swarmr/v1/services/NAME/explain`, `POST
+//! /swarmr/v1/services/NAME/plan`.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::spec::Nanos;
 
-/// Everything that a service waits for.
+/// Everything that a service is waiting for.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Explanation {
-    /// Its name.
+    /// The service's name.
     pub service: String,
-    /// Tasks that wait, those together that wait for the same.
+    /// Waiting tasks, grouped by reason.
     pub waiting: Vec<WaitingTasks>,
-    /// What its rollout waits for.
+    /// What the rollout is waiting for.
     pub rollout: Vec<String>,
-    /// What its tasks have to do, how many there should be for that, and how their number changed lately. Empty
-    /// where a service does not scale by itself.
+    /// The tasks' load, the replica count that it calls for, and recent scaling steps. Empty if the
+    /// service does not autoscale.
     pub scaling: Vec<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct WaitingTasks {
-    /// `web.1`, and for a global service `web.NODE`.
+    /// Task names: `web.1`, or `web.NODE` for a global service.
     pub tasks: Vec<String>,
     pub image: String,
     pub reason: String,
-    /// What each node says, where they wait for a node.
+    /// The result for each node, if the tasks are waiting for a node.
     pub nodes: Vec<NodeVerdict>,
-    /// Changes of which each would let one of them run, the smallest first; each was tried on a
-    /// copy.
+    /// Changes that would each let one of the tasks run, smallest first. Each was tested on a copy
+    /// of the state.
     pub remedies: Vec<String>,
 }
 
@@ -41,29 +41,29 @@ pub struct NodeVerdict {
     #[serde(rename = "ID")]
     pub id: String,
     pub node: String,
-    /// Empty where it takes the task.
+    /// Empty if the node can run the task.
     pub obstacles: Vec<Obstacle>,
 }
 
-/// One thing that keeps a node from taking a task.
+/// One reason why a node cannot run a task.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Obstacle {
-    /// The filter that says no, in the words of `service ps`.
+    /// The filter that rejected the node, as `service ps` names it.
     pub filter: String,
     pub reason: String,
 }
 
-/// What would happen, step by step.
+/// The result of a dry run, step by step.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Rehearsal {
     pub steps: Vec<Step>,
-    /// There would be more steps.
+    /// Whether further steps were omitted.
     pub cut_short: bool,
-    /// What would still wait in the end.
+    /// Tasks that would still be waiting at the end.
     pub waiting: Vec<StillWaiting>,
-    /// What making the change would warn of.
+    /// Warnings that the real change would return.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
@@ -71,14 +71,14 @@ pub struct Rehearsal {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Step {
-    /// Time since the change, if every container starts and stops within a second.
+    /// Time since the change, assuming that every container starts and stops within a second.
     pub after: Nanos,
     /// `stop`, `make`, `place`, `run`, `wait` or `rollout`.
     pub action: String,
     pub task: String,
     pub image: String,
     pub node: String,
-    /// What is waited for, or how the rollout stands.
+    /// The reason for waiting, or the state of the rollout.
     pub message: String,
 }
 

@@ -1,4 +1,4 @@
-//! Logins of the cluster at registries: `/swarmr/v1/registries`.
+//! The cluster's registry credentials: `/swarmr/v1/registries`.
 
 use std::fmt;
 
@@ -10,22 +10,22 @@ use crate::spec::nullable::is_default;
 use crate::state;
 use crate::state::registry::Credential;
 
-/// One registry, as it is listed: without its password.
+/// The credentials for one registry, without the password.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Registry {
-    /// Its host, with the port where one is named.
+    /// The registry's host, with an optional port.
     pub name: String,
     #[serde(skip_serializing_if = "is_default")]
     pub username: String,
-    /// Nodes ask their `docker-credential-HELPER`.
+    /// The credential helper. Nodes run `docker-credential-HELPER`.
     #[serde(skip_serializing_if = "is_default")]
     pub helper: String,
     pub created_at: Timestamp,
     pub updated_at: Timestamp,
 }
 
-/// The body of `POST /swarmr/v1/registries`: a user with a password, or a helper.
+/// The body of `POST /swarmr/v1/registries`: a user name and password, or a credential helper.
 #[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RegistryLogin {

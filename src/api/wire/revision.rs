@@ -1,4 +1,4 @@
-//! What a service has been: `GET /swarmr/v1/services/NAME/revisions`.
+//! A service's revision history: `GET /swarmr/v1/services/NAME/revisions`.
 
 use std::sync::Arc;
 
@@ -10,27 +10,27 @@ use crate::spec::nullable::nullable;
 use crate::spec::{ServiceSpec, Timestamp};
 use crate::state::{self};
 
-/// One of a service's specs.
+/// One revision of a service's spec.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct Revision {
     pub revision: u64,
     pub created_at: Timestamp,
-    /// How it came to be: `updated`, `rolled back to 3`, …
+    /// What created the revision: `updated`, `rolled back to 3`, …
     #[serde(default)]
     pub cause: String,
-    /// Whether the service has it now.
+    /// Whether this is the current revision.
     #[serde(default)]
     pub current: bool,
-    /// What it has that the one before it had not, in a few words.
+    /// A summary of the changes from the previous revision.
     #[serde(default, deserialize_with = "nullable")]
     pub changes: Vec<String>,
-    /// Only where one revision was asked for.
+    /// Present only when a single revision is requested.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spec: Option<Arc<ServiceSpec>>,
 }
 
-/// All that are remembered, newest first.
+/// Returns all retained revisions, newest first.
 pub fn list(service: &state::Service) -> Vec<Revision> {
     let mut revisions: Vec<Revision> = (0..service.revisions.len())
         .filter_map(|place| render(service, place))
@@ -39,7 +39,7 @@ pub fn list(service: &state::Service) -> Vec<Revision> {
     revisions
 }
 
-/// One with its spec; `None` when it is not remembered.
+/// Returns a revision with its spec, or `None` if it is not retained.
 pub fn one(service: &state::Service, number: u64) -> Option<Revision> {
     let place = service
         .revisions

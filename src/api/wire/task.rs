@@ -38,7 +38,7 @@ pub struct Task {
     pub node_id: Option<NodeId>,
     pub status: TaskStatus,
     pub desired_state: DesiredState,
-    /// Which run of a job it belongs to.
+    /// The job run that the task belongs to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job_iteration: Option<JobIteration>,
     #[serde(
@@ -47,18 +47,18 @@ pub struct Task {
         skip_serializing_if = "is_default"
     )]
     pub networks_attachments: Vec<NetworkAttachment>,
-    /// Always `null`: cluster volumes are not built yet.
+    /// Always `null`, because cluster volumes are not implemented yet.
     #[serde(default)]
     pub volumes: Option<Vec<serde_json::Value>>,
 }
 
-/// What the managers want of a task, in Docker's words.
+/// The desired state of a task, with Docker's names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum DesiredState {
     Ready,
     Running,
-    /// A job's task runs in order to complete.
+    /// The desired state of a job's task, which runs to completion.
     Complete,
     Shutdown,
     Remove,
@@ -75,7 +75,7 @@ impl DesiredState {
         }
     }
 
-    /// As the API spells it.
+    /// Returns the name used in the API.
     pub const fn word(self) -> &'static str {
         match self {
             Self::Ready => "ready",
@@ -94,7 +94,7 @@ pub struct TaskStatus {
     pub state: TaskState,
     #[serde(default, skip_serializing_if = "is_default")]
     pub message: String,
-    /// What went wrong, or why it waits.
+    /// The error, or the reason why the task is waiting.
     #[serde(default, skip_serializing_if = "is_default")]
     pub err: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -124,7 +124,7 @@ pub struct PortStatus {
 #[serde(rename_all = "PascalCase")]
 pub struct NetworkAttachment {
     pub network: AttachedNetwork,
-    /// With the subnet's length: `10.0.1.3/24`.
+    /// Addresses with their prefix length: `10.0.1.3/24`.
     #[serde(default, deserialize_with = "nullable")]
     pub addresses: Vec<String>,
 }
@@ -138,7 +138,7 @@ fn empty_is_none<'de, D: serde::Deserializer<'de>>(
         .transpose()
 }
 
-/// A task with the spec that it runs.
+/// Converts a task, with the spec that it runs.
 pub fn render(task: &state::Task, state: &State) -> Task {
     let service = state.service(task.service);
     let mut spec = service
@@ -198,7 +198,7 @@ fn status(task: &state::Task, state: &State) -> TaskStatus {
     }
 }
 
-/// The ports that a running task holds on its own node.
+/// Returns the host-mode ports of a running task.
 fn host_ports(task: &state::Task, state: &State) -> Vec<PortConfig> {
     if task.status.state != TaskState::Running {
         return Vec::new();
@@ -213,7 +213,7 @@ fn host_ports(task: &state::Task, state: &State) -> Vec<PortConfig> {
         .collect()
 }
 
-/// What Docker calls a task: `web.1.<id>`, or `web.<node>.<id>` for a global service.
+/// Returns Docker's name for a task: `web.1.<id>`, or `web.<node>.<id>` for a global service.
 pub fn name(task: &state::Task, state: &State) -> String {
     let service = state.service(task.service).map_or_else(
         || task.service.to_string(),

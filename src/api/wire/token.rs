@@ -1,4 +1,4 @@
-//! Join tokens beside Docker's two: `/swarmr/v1/tokens`, for admins.
+//! Join tokens in addition to Docker's two: `/swarmr/v1/tokens`, for admins.
 
 use std::fmt;
 
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::spec::{Nanos, Role, Timestamp, TokenId};
 use crate::state::token::JoinToken;
 
-/// One token, as it is made and listed.
+/// A join token.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase")]
 pub struct Token {
@@ -16,17 +16,17 @@ pub struct Token {
     pub id: TokenId,
     pub label: String,
     pub role: Role,
-    /// What `join` is told.
+    /// The value to pass to `swarmr join`.
     pub token: String,
     pub created_at: Timestamp,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_at: Option<Timestamp>,
-    /// Nodes that it lets in; absent for any number.
+    /// Maximum number of nodes that can join. Absent if unlimited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub uses: Option<u32>,
-    /// Nodes that it has let in.
+    /// Number of nodes that have joined with the token.
     pub used: u32,
-    /// Why it lets nobody in any more.
+    /// Why the token is no longer valid.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
 }
@@ -46,10 +46,10 @@ pub struct TokenCreate {
     pub role: Role,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub label: String,
-    /// Absent for one that does not expire.
+    /// Validity period. Omit it for a token that does not expire.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lifetime: Option<Nanos>,
-    /// Absent for any number of nodes.
+    /// Maximum number of nodes that can join. Omit it for no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub uses: Option<u32>,
 }

@@ -1,23 +1,23 @@
-//! Who signed which node's certificate, while the root is replaced and after.
+//! The trust root and issuer of each node's certificate, during and after a root rotation.
 
 use super::cluster::TlsInfo;
 use crate::state::{Cluster, Node};
 
-/// What there is to show of the roots of one cluster, made once for all its nodes.
+/// The `TLSInfo` values of a cluster, computed once for all nodes.
 #[derive(Debug, Clone, Default)]
 pub struct Roots {
-    /// Of the cluster: what every node is to come to.
+    /// The cluster's value, to which every node converges.
     pub wanted: TlsInfo,
-    /// Of nodes whose certificate is older than the log index.
+    /// A log index, and the value for nodes whose certificate is older than it.
     older: Option<(u64, TlsInfo)>,
-    /// Certificates from before that are worth nothing.
+    /// Certificates from before this log index are invalid.
     lost_before: u64,
     nothing: TlsInfo,
 }
 
 impl Roots {
-    /// As Docker shows a rotation: everybody trusts the former root to its end, certificates are under
-    /// the new one one after the other.
+    /// Computes the values as Docker shows a rotation: all nodes trust the old root until it
+    /// completes, and their certificates move to the new root one by one.
     pub fn of(cluster: &Cluster) -> Self {
         let present = TlsInfo::of(&cluster.authority.root_pem);
         let trusting = |root_pem: &str, issuer: &TlsInfo| TlsInfo {
@@ -33,7 +33,7 @@ impl Roots {
             };
         }
         let former = cluster.former.as_ref();
-        // Of a root that went in an emergency no more is known than that some may trust it still.
+        // Of a root dropped in an emergency, it is only known that some nodes may still trust it.
         let lost = (cluster.lost_before > 0).then(|| trusting("", &present));
         Self {
             older: former
@@ -45,7 +45,8 @@ impl Roots {
         }
     }
 
-    /// What a node has. One that has left for good has nothing, and needs nothing.
+    /// Returns a node's value. A node that has left permanently needs no new certificate, so it
+    /// never appears to hold up a rotation.
     pub fn of_node(&self, node: &Node) -> &TlsInfo {
         let certificate = node.description.certificate.as_ref();
         match (&self.older, certificate) {

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::spec::nullable::nullable;
 use crate::spec::service::Labels;
 
-/// The versions of everything behind the API.
+/// The versions of all components behind the API.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct EngineVersion {

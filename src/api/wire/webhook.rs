@@ -1,4 +1,4 @@
-//! Who is told of what happens: `/swarmr/v1/webhooks`.
+//! Webhooks: `/swarmr/v1/webhooks`.
 
 use std::fmt;
 
@@ -10,19 +10,19 @@ use crate::spec::Timestamp;
 use crate::spec::nullable::is_default;
 use crate::state;
 
-/// One webhook, as it is listed.
+/// A webhook.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Webhook {
     pub name: String,
-    /// Without its path, which may be as good as a password.
+    /// The URL without its path, which may contain a secret.
     pub server: String,
     pub events: Vec<String>,
     /// Whether deliveries are signed.
     pub signed: bool,
-    /// All events up to that time have arrived, or were given up.
+    /// All events up to this time were delivered or dropped.
     pub delivered_until: Timestamp,
-    /// Why the last one that was tried has not arrived.
+    /// Why the last delivery attempt failed.
     #[serde(skip_serializing_if = "is_default")]
     pub trouble: String,
     pub created_at: Timestamp,
@@ -35,10 +35,11 @@ pub struct WebhookCreate {
     pub name: String,
     #[serde(rename = "URL")]
     pub url: String,
-    /// Kinds of objects whose events it gets; none is `alert` alone.
+    /// Event types to deliver. Defaults to `alert` only.
     #[serde(skip_serializing_if = "is_default")]
     pub events: Vec<String>,
-    /// `whsec_` and 24 to 64 bytes in base 64, as Standard Webhooks has it. Empty: deliveries are not signed.
+    /// The signing secret: `whsec_` followed by 24 to 64 bytes in base64, as in Standard Webhooks.
+    /// If empty, deliveries are not signed.
     #[serde(skip_serializing_if = "is_default")]
     pub secret: String,
 }
@@ -51,11 +52,11 @@ impl fmt::Debug for WebhookCreate {
     }
 }
 
-/// What came of `POST /swarmr/v1/webhooks/NAME/test`.
+/// The result of `POST /swarmr/v1/webhooks/NAME/test`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct WebhookTested {
-    /// Why it was not taken; empty if it was.
+    /// Why the delivery failed. Empty on success.
     pub trouble: String,
 }
 

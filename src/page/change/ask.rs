@@ -1,4 +1,4 @@
-//! The question before a change, and the change.
+//! The confirmation page for a change, and its execution.
 
 use hyper::{Method, Response, StatusCode};
 use maud::{Markup, html};
@@ -11,22 +11,22 @@ use crate::page::gate::Visitor;
 use crate::page::reply;
 use crate::words::planning::rehearsed;
 
-/// Steps that are told of what may be thousands.
+/// Maximum number of dry-run steps shown. There may be thousands.
 const STEPS: usize = 100;
 
 impl Plan {
-    /// Whether a number is still to be chosen.
+    /// Returns whether the user still has to choose a number.
     const fn is_open(&self) -> bool {
         self.choice.is_some() && self.rehearsal.is_none()
     }
 
-    /// Whether something is gone afterwards.
+    /// Returns whether the change removes an object.
     fn removes(&self) -> bool {
         self.method == Method::DELETE
     }
 }
 
-/// Tells what a change would do, with a button that does it.
+/// Renders the effects of a change, with a button to confirm it.
 pub(in crate::page) async fn ask(visitor: &Visitor, plan: &Plan) -> Response<Body> {
     let told = tell(&visitor.insider, plan).await;
     let status = told
@@ -35,7 +35,7 @@ pub(in crate::page) async fn ask(visitor: &Visitor, plan: &Plan) -> Response<Bod
     question(visitor, plan, status, told)
 }
 
-/// Makes a change, and leads to what came of it.
+/// Applies a change and redirects to the result.
 pub(in crate::page) async fn make(visitor: &Visitor, visit: &Visit, plan: Plan) -> Response<Body> {
     if plan.is_open() {
         return question(visitor, &plan, StatusCode::BAD_REQUEST, Ok(String::new()));
@@ -49,7 +49,7 @@ pub(in crate::page) async fn make(visitor: &Visitor, visit: &Visit, plan: Plan) 
     }
 }
 
-/// In the words of `swarmr service plan`.
+/// Runs the dry run and formats it as `swarmr service plan` does.
 async fn tell(insider: &Insider, plan: &Plan) -> Result<String, Refusal> {
     let Some(target) = &plan.rehearsal else {
         return Ok(String::new());

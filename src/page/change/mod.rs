@@ -1,5 +1,5 @@
-//! What people can change at the page. Each change is one of the API's requests, and asks first: what it would
-//! do is told by the API too.
+//! Changes that users can make in the web UI. Each is one API request, preceded by a confirmation
+//! page whose preview also comes from the API.
 
 mod ask;
 mod node;
@@ -20,49 +20,49 @@ use crate::api::Query;
 use crate::spec::remote::ClientRole;
 use crate::state::{FindError, State};
 
-/// Something that can be done with a service, a node, or what else there is.
+/// An action on a service, a node or another object.
 pub(super) trait Change {
-    /// What the page calls those that it is about: the part of the path before their names.
+    /// Returns the object type: the path segment before the object's name.
     fn of(&self) -> &'static str;
 
-    /// Its part of the path.
+    /// Returns the action's path segment.
     fn word(&self) -> &'static str;
 
-    /// On its button.
+    /// Returns the button's label.
     fn label(&self) -> String;
 
-    /// The least role that may do it, as the API will judge.
+    /// Returns the minimum role, which the API enforces.
     fn needs(&self) -> ClientRole;
 
-    /// What it is about beside the name, as a query begins with.
+    /// Returns further parameters as a query string, including the leading `?`.
     fn query(&self) -> String {
         String::new()
     }
 }
 
-/// What somebody thinks of doing.
+/// A change that awaits confirmation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Plan {
     pub(super) title: String,
-    /// What comes of it, in a sentence.
+    /// The effect, in one sentence.
     pub(super) effect: String,
-    /// The API's request that does it.
+    /// The method of the API request that applies the change.
     pub(super) method: Method,
     pub(super) target: String,
     pub(super) body: Vec<u8>,
-    /// The one, with the same body, that tells what that would do.
+    /// The target of the dry-run request, which takes the same body.
     pub(super) rehearsal: Option<String>,
-    /// What the form has to say again: names and values.
+    /// Names and values that the confirmation form must resubmit.
     pub(super) said: Vec<(&'static str, String)>,
-    /// A number that is still to be chosen, and what it is now.
+    /// The current value of a number that the user is to choose.
     pub(super) choice: Option<u64>,
-    /// Where one finds oneself without it,
+    /// The page to return to on cancellation.
     pub(super) back: String,
-    /// and after it.
+    /// The page to redirect to on success.
     pub(super) after: String,
 }
 
-/// What somebody thinks of doing, by the path that leads to it and what else he said.
+/// Builds the change that a path and its parameters describe.
 pub(super) fn wish(
     state: &State,
     [kind, name, word]: [&str; 3],
@@ -85,7 +85,7 @@ pub(super) fn wish(
     })
 }
 
-/// Leads to the question whether it is to be done; nothing for whom it is not.
+/// Renders a button that links to the confirmation page, or nothing if the role is insufficient.
 pub(super) fn button<C: Change>(role: ClientRole, change: &C, name: &str) -> Markup {
     let href = format!(
         "{}{}",

@@ -1,4 +1,4 @@
-//! What can be done with a node.
+//! Actions on a node.
 
 use hyper::Method;
 
@@ -62,19 +62,19 @@ impl NodeChange {
         Self::Demote,
     ];
 
-    /// By its part of the path.
+    /// Parses an action from its path segment.
     pub(in crate::page) fn parse(word: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|change| change.word() == word)
     }
 
-    /// Those that mean something for a node as it is.
+    /// Returns the actions that would change the node.
     pub(in crate::page) fn that_fit(node: &Node) -> Vec<Self> {
         let mut fit = Self::ALL.to_vec();
         fit.retain(|change| change.after(node) != (node.spec.availability, node.spec.role));
         fit
     }
 
-    /// What the node is then.
+    /// Returns the node's availability and role after the action.
     const fn after(self, node: &Node) -> (Availability, Role) {
         let (availability, role) = (node.spec.availability, node.spec.role);
         match self {
@@ -86,7 +86,7 @@ impl NodeChange {
         }
     }
 
-    /// What it comes to for that node, about the version that was looked at.
+    /// Builds the update for a node, conditional on the version that the user saw.
     pub(in crate::page) fn plan(self, state: &State, node: &Node, said: &Query) -> Plan {
         let (name, id) = (node.name_text(), node.id.to_string());
         let tasks = usize::try_from(state.usage(node.id).active).unwrap_or(usize::MAX);

@@ -1,4 +1,4 @@
-//! What can be removed.
+//! Actions that remove an object.
 
 use hyper::Method;
 
@@ -50,7 +50,7 @@ impl Change for Removal {
     }
 }
 
-/// Its part of the path.
+/// The action's path segment.
 const WORD: &str = "remove";
 
 impl Removal {
@@ -65,13 +65,13 @@ impl Removal {
         Self::Client,
     ];
 
-    /// By what it is about, and its part of the path.
+    /// Parses a removal from the object type and the action's path segment.
     pub(super) fn parse(kind: &str, word: &str) -> Option<Self> {
         let mut all = Self::ALL.into_iter();
         all.find(|removal| removal.of() == kind && word == WORD)
     }
 
-    /// The path of the API's request.
+    /// Returns the path of the API request.
     fn request<'a>(&self, id: &'a str) -> Vec<&'a str> {
         match self {
             Self::Image | Self::Token | Self::Client => vec!["swarmr", "v1", self.of(), id],
@@ -79,7 +79,7 @@ impl Removal {
         }
     }
 
-    /// What comes of it.
+    /// Describes the effect.
     const fn effect(self) -> &'static str {
         match self {
             Self::Service => {
@@ -96,7 +96,7 @@ impl Removal {
         }
     }
 
-    /// Its id, and what people call it.
+    /// Returns the object's ID and display name.
     fn find(self, state: &State, text: &str) -> Result<(String, String), FindError> {
         fn found(object: &impl Named) -> (String, String) {
             let name = Some(object.name_text()).filter(|name| !name.is_empty());
@@ -112,7 +112,7 @@ impl Removal {
             Self::Config => found(&**state.find_config(text)?),
             Self::Token => found(&**state.find_token(text)?),
             Self::Client => found(&**state.find_client(text)?),
-            // Only nodes know which there are.
+            // Images are not in the state, so the name cannot be resolved here.
             Self::Image => (text.to_owned(), text.to_owned()),
         })
     }

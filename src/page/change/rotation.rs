@@ -1,4 +1,4 @@
-//! What the cluster lets others in by, replaced by something new.
+//! Rotation of the join tokens and the root certificate.
 
 use hyper::Method;
 
@@ -45,7 +45,7 @@ impl Rotation {
         ("root", Self::Root),
     ];
 
-    /// By what is replaced, and its part of the path.
+    /// Parses a rotation from the credential's name and the action's path segment.
     pub(super) fn parse(name: &str, word: &str) -> Option<Self> {
         let mut all = Self::ALL.into_iter();
         let found = all.find(|(known, _)| *known == name);
@@ -54,7 +54,8 @@ impl Rotation {
             .filter(|rotation| rotation.word() == word)
     }
 
-    /// What it comes to, about the version that was looked at; `None` outside of a cluster.
+    /// Builds the update, conditional on the version that the user saw. Returns `None` outside a
+    /// cluster.
     pub(super) fn plan(self, state: &State, said: &Query) -> Option<Plan> {
         let cluster = state.cluster()?;
         let (title, effect, flag) = match self {

@@ -1,4 +1,4 @@
-//! What can be done with a service.
+//! Actions on a service.
 
 use hyper::Method;
 
@@ -16,7 +16,7 @@ use crate::state::service::Hold;
 pub(in crate::page) enum ServiceChange {
     Scale,
     Restart,
-    /// To that revision.
+    /// Rolls back to this revision.
     Rollback(u64),
     Pause,
     Resume,
@@ -73,7 +73,7 @@ impl Change for ServiceChange {
 }
 
 impl ServiceChange {
-    /// By its part of the path, and what else was said.
+    /// Parses an action from its path segment and parameters.
     pub(in crate::page) fn parse(word: &str, said: &Query) -> Option<Self> {
         Some(match word {
             "scale" => Self::Scale,
@@ -89,7 +89,7 @@ impl ServiceChange {
         })
     }
 
-    /// Those that mean something for a service as it stands, but for returning to what it was.
+    /// Returns the actions that apply to the service in its current state, except rollbacks.
     pub(in crate::page) fn that_fit(service: &Service) -> Vec<Self> {
         let mut fit = Vec::new();
         if service.spec.mode.scaled(0).is_some() {
@@ -113,7 +113,7 @@ impl ServiceChange {
         fit
     }
 
-    /// What it comes to for that service.
+    /// Builds the request for a service.
     pub(in crate::page) fn plan(self, service: &Service, said: &Query) -> Plan {
         let (name, id) = (service.name(), service.id.to_string());
         let verb = self.word();
@@ -181,7 +181,7 @@ impl ServiceChange {
     }
 }
 
-/// What a service would have that it has not now.
+/// Describes what a rollback to `revision` would change.
 fn changes(service: &Service, revision: u64) -> String {
     let then = wire::revision::one(service, revision).and_then(|it| it.spec);
     let changes = then.map(|then| differences(&service.spec, &then));
@@ -192,7 +192,8 @@ fn changes(service: &Service, revision: u64) -> String {
     }
 }
 
-/// Another number of tasks: an update, so it is about the version that was looked at.
+/// Builds a scaling request. It is an update, so it is conditional on the version that the user
+/// saw.
 fn scale(service: &Service, said: &Query) -> Plan {
     let (name, id) = (service.name(), service.id.to_string());
     let now = match &service.spec.mode {

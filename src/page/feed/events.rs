@@ -1,4 +1,4 @@
-//! Events, asked of the API as every client does.
+//! The event feed, which reads the API's `/events` like any other client.
 
 use std::time::Duration;
 
@@ -12,8 +12,8 @@ use crate::api::wire::Event;
 use crate::api::{Insider, Query};
 use crate::spec::Timestamp;
 
-/// What there are events of, and what the page calls it. Those of the cluster itself are known to every manager;
-/// containers are asked for at each node.
+/// Selectable event types and their labels. Every manager has the cluster's events; container
+/// events are fetched from each node.
 pub(in crate::page) const KINDS: [(&str, &str); 9] = [
     ("", "the cluster"),
     ("alert", "alerts"),
@@ -25,14 +25,14 @@ pub(in crate::page) const KINDS: [(&str, &str); 9] = [
     ("config", "configs"),
     ("container", "containers"),
 ];
-/// For those of the past to come.
+/// Deadline for fetching past events.
 const DEADLINE: Duration = Duration::from_secs(3);
 
-/// Which ones somebody wants to see.
+/// The user's event filter.
 #[derive(Debug, Clone)]
 pub(in crate::page) struct Wanted {
     kind: &'static str,
-    /// Only those that have this in them, in lower case.
+    /// Text that events must contain, in lower case.
     text: String,
 }
 
@@ -46,12 +46,12 @@ impl Wanted {
         }
     }
 
-    /// The last ones that are still known.
+    /// Returns the last `most` events that are still available.
     pub(super) async fn last(&self, insider: &Insider, most: usize) -> Vec<Event> {
         let now = insider.now();
         let mut events = self.stream(insider, Timestamp(0), Some(now));
         let mut last = Vec::new();
-        // What came by then is shown.
+        // On timeout, show the events received so far.
         let _ = timeout(DEADLINE, async {
             while let Some(event) = events.next().await {
                 last.push(event);
@@ -103,14 +103,14 @@ impl Wanted {
     }
 }
 
-/// Whether that is in what an event says.
+/// Returns whether the event's type, action, ID or attributes contain `text`.
 fn has(event: &Event, text: &str) -> bool {
     let said = event.actor.attributes.values();
     let mut said = said.chain([&event.kind, &event.action, &event.actor.id]);
     text.is_empty() || said.any(|said| said.to_lowercase().contains(text))
 }
 
-/// An answer that is a line for each event.
+/// Reads a response that has one event per line.
 struct Reading {
     target: String,
     insider: Insider,

@@ -1,5 +1,5 @@
-//! How bad a line of a log is, where it says so itself: in a field of JSON or logfmt, or by a word before the message.
-//! To which output it was written says nothing, for many programs write all to one. Pure.
+//! Detects a log line's severity from a JSON or logfmt field, or from a word before the message.
+//! The stream is ignored, because many programs write everything to one. Performs no I/O.
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Level {
@@ -8,7 +8,7 @@ pub(super) enum Level {
     Error,
 }
 
-/// What structured lines call it.
+/// Severity fields of structured log lines.
 const FIELDS: [&str; 6] = [
     "\"level\":",
     "\"severity\":",
@@ -17,7 +17,8 @@ const FIELDS: [&str; 6] = [
     "severity=",
     "lvl=",
 ];
-/// Where there are no fields, it stands among the first words, after the time and what else comes before.
+/// Number of leading words searched in an unstructured line, to allow for a timestamp and other
+/// prefixes.
 const WORDS: usize = 6;
 
 impl Level {
@@ -30,7 +31,7 @@ impl Level {
         said.unwrap_or(Self::Usual)
     }
 
-    /// Its class in the style.
+    /// Returns the CSS class.
     pub(super) const fn class(self) -> &'static str {
         match self {
             Self::Usual => "usual",
@@ -56,7 +57,7 @@ fn first_word(text: &str) -> &str {
     text.get(..end.unwrap_or(text.len())).unwrap_or_default()
 }
 
-/// `ERROR`, `WARN:` or `[error]`; in a sentence these words mean less.
+/// Recognizes `ERROR`, `WARN:` or `[error]`, but not the same words in ordinary text.
 fn marked(word: &str) -> Option<Level> {
     let bare = word.trim_matches(|char: char| !char.is_ascii_alphabetic());
     let is_marked = word.starts_with('[') || bare.chars().all(|char| char.is_ascii_uppercase());

@@ -1,4 +1,4 @@
-//! How lines of logs and events look, in a list that a browser lets grow. Pure.
+//! Renders log lines and events as items of a streaming list. Performs no I/O.
 
 use maud::{Markup, html};
 
@@ -9,13 +9,13 @@ use crate::page::parts::{path, task_link, task_name};
 use crate::spec::Timestamp;
 use crate::state::{Named as _, State, Task};
 
-/// Tasks side by side are told apart by so many colours.
+/// Number of colours that distinguish tasks.
 const COLOURS: u128 = 12;
 
-/// One item of the list. The browser puts it where its time wants it.
+/// Renders one list item. The script inserts it by its timestamp.
 fn item(at: Timestamp, level: Level, whose: &Markup, text: &str) -> Markup {
     let written = at.to_string();
-    // Month, day and time of day; the year is known.
+    // Show the month, day and time, without the year.
     let shown = written.get(5..19).unwrap_or_default().replace('T', " ");
     html! {
         li.(level.class()) data-at=(at.0) {
@@ -36,7 +36,7 @@ pub(in crate::page) fn of_log(line: &LogLine, state: &State) -> Markup {
     item(line.at, level, &whose, &line.text)
 }
 
-/// Of a global service there is a task on each node.
+/// Returns a task's label. For a global service it includes the node, because each node has a task.
 fn called(task: &Task, state: &State) -> String {
     let name = task_name(task, state);
     let node = task.slot.node().and_then(|node| state.node(node));
@@ -46,7 +46,8 @@ fn called(task: &Task, state: &State) -> String {
     )
 }
 
-/// The tasks of a service have different ones, as far as these go.
+/// Returns a task's colour class. A service's tasks get different colours as far as there are
+/// enough.
 fn colour(task: &Task) -> String {
     let place = task.slot.node().map(|node| node.bits());
     let place = place.or(task.slot.number().map(u128::from));
@@ -77,7 +78,7 @@ pub(in crate::page) fn of_event(event: &Event) -> Markup {
     item(Timestamp(event.time_nano), level, &whose, &told(event))
 }
 
-/// What became of it: `update: state ready to running`.
+/// Summarizes an event: `update: state ready to running`.
 fn told(event: &Event) -> String {
     let attributes = &event.actor.attributes;
     let changes = attributes.iter().filter_map(|(key, new)| {

@@ -1,5 +1,5 @@
-//! Lists that grow while somebody looks: logs and events. A page comes with their last lines, and a script asks for
-//! those that follow.
+//! Streaming lists of logs and events. A page contains the last lines, and a script subscribes to
+//! new ones.
 
 mod events;
 mod level;
@@ -32,32 +32,32 @@ use crate::api::{Body, Insider, LogLine, LogSubject, LogWant, Query, Visit, enco
 use crate::spec::{Nanos, Timestamp};
 use crate::state::State;
 
-/// Lines that a page begins with; the script keeps more.
+/// Number of lines in the initial page. The script keeps more.
 const LINES: usize = 300;
-/// Lines that are told at once,
+/// Maximum number of lines in one batch.
 const BATCH: usize = 500;
-/// and the least time between two tellings.
+/// Minimum interval between two batches.
 const PAUSE: Duration = Duration::from_millis(100);
-/// Where nothing is written, it is looked whether the user may still be here.
+/// Interval for rechecking the user's authentication while no lines arrive.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
-/// Lines of different tasks do not come in the order of their times, so those of the last moments are told again. The
-/// script knows them.
+/// Lines of different tasks arrive out of order, so a reconnect resends this much of the past. The
+/// script drops duplicates.
 const OVERLAP: Nanos = Nanos::from_secs(5);
 
-/// What a list is of.
+/// The source of a list.
 #[derive(Debug, Clone)]
 pub(super) enum Feed {
     Log(LogWant),
     Events(Wanted),
 }
 
-/// Where those that follow are told.
+/// Returns the URL of the stream of new lines.
 pub(super) fn href(visit: &Visit) -> String {
     format!("{}?of={}", path(&["feed"]), encode(&visit.target))
 }
 
 impl Feed {
-    /// What grows on a view.
+    /// Returns the feed of a view, if it has one.
     pub(super) fn of(view: &View, state: &State, query: &Query) -> Option<Self> {
         let text = query.get("q").unwrap_or_default().trim().to_owned();
         let log = |whose, text| {
@@ -75,7 +75,7 @@ impl Feed {
         })
     }
 
-    /// The lines that it begins with.
+    /// Fetches the initial lines.
     pub(super) async fn begin(&self, insider: &Insider) -> (Vec<LogLine>, Vec<Event>) {
         match self {
             Self::Log(want) => (insider.last_lines(want).await, Vec::new()),
@@ -83,7 +83,7 @@ impl Feed {
         }
     }
 
-    /// Those from that moment on, as they look.
+    /// Streams rendered lines from `since` on.
     fn follow(&self, insider: &Insider, since: Timestamp) -> BoxStream<'static, Line> {
         match self {
             Self::Log(want) => {
@@ -92,7 +92,8 @@ impl Feed {
                     at: line.at,
                     html: line::of_log(&line, &insider.state()).into_string(),
                 });
-                // Also when all have ended: the browser need not ask again and again.
+                // Keep the stream open after all logs have ended, so that the browser does not keep
+                // reconnecting.
                 lines.chain(stream::pending()).boxed()
             }
             Self::Events(wanted) => {
@@ -112,18 +113,18 @@ struct Line {
     html: String,
 }
 
-/// One browser whose list grows.
+/// The state of one browser's feed.
 struct Growing {
     gate: Arc<Gate>,
     visit: Visit,
     lines: BoxStream<'static, Vec<Line>>,
-    /// The newest line that was told: from there it goes on when the browser comes again.
+    /// Time of the newest line sent. A reconnecting browser resumes from there.
     newest: Timestamp,
-    /// Its user may not be here any more, and has been told.
+    /// Set once the browser has been notified that the session is no longer valid.
     is_over: bool,
 }
 
-/// Tells of lines for as long as the browser listens, its user may be here and the server runs.
+/// Streams lines until the browser disconnects, the session ends or the server shuts down.
 pub(super) fn follow(
     gate: Arc<Gate>,
     visitor: &Visitor,
@@ -154,7 +155,8 @@ pub(super) fn follow(
 }
 
 impl Growing {
-    /// `None` where the browser has to come again, if it wants to.
+    /// Returns the next server-sent event, or `None` to close the stream. The browser may then
+    /// reconnect.
     async fn next(&mut self) -> Option<String> {
         if self.is_over {
             return None;
@@ -178,7 +180,7 @@ impl Growing {
     }
 }
 
-/// All that these have written, as a file.
+/// Responds with the complete selected logs as a file.
 pub(super) async fn download(
     visitor: &Visitor,
     query: &Query,
@@ -193,7 +195,7 @@ pub(super) async fn download(
     response
 }
 
-/// A body that ends with the server at the latest, and has its place until then.
+/// Returns a body that ends at server shutdown at the latest, and holds the permit until it ends.
 fn streamed(
     visitor: &Visitor,
     pieces: impl Stream<Item = Bytes> + Send + 'static,

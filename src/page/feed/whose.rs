@@ -1,19 +1,19 @@
-//! Whose logs are meant, by names that somebody typed. Pure.
+//! Resolves the names that a user typed to log sources. Performs no I/O.
 
 use crate::api::{LogSubject, Query};
 use crate::page::parts::{stack_of, task_called};
 use crate::state::State;
 
-/// Services, the members of stacks, nodes and tasks.
+/// Selected log sources: services, including those of stacks, nodes and tasks.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(in crate::page) struct Whose {
     pub(in crate::page) subjects: Vec<LogSubject>,
-    /// Names that nothing has.
+    /// Names that match nothing.
     pub(in crate::page) unknown: Vec<String>,
 }
 
 impl Whose {
-    /// Those that `of` names, with spaces or commas between them.
+    /// Resolves the names in the `of` parameter, separated by spaces or commas.
     pub(in crate::page) fn asked(state: &State, query: &Query) -> Self {
         let mut whose = Self::default();
         let names = query.get("of").unwrap_or_default();
@@ -23,14 +23,14 @@ impl Whose {
                 found => whose.subjects.extend(found),
             }
         }
-        // What is named twice is read once.
+        // Read a source only once, even if it is named twice.
         whose.subjects.sort_unstable();
         whose.subjects.dedup();
         whose
     }
 }
 
-/// A whole name goes before the beginning of an id.
+/// Resolves one name. An exact name takes precedence over an ID prefix.
 fn called(state: &State, name: &str) -> Vec<LogSubject> {
     let service = state.find_service(name).ok();
     if let Some(service) = service.filter(|service| service.name() == name) {

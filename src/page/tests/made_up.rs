@@ -1,4 +1,4 @@
-//! The state of a made-up cluster.
+//! The state of a synthetic cluster.
 
 use serde_json::json;
 
@@ -23,7 +23,7 @@ pub(super) const WEB: ServiceId = ServiceId::from_bits(1);
 const DB: ServiceId = ServiceId::from_bits(2);
 pub(super) const SECOND: i64 = 1_000_000_000;
 
-/// Each step takes a second.
+/// Applies an operation. Each one advances the clock by a second.
 fn apply_to(state: &mut State, op: Op) {
     let index = state.index() + 1;
     let at = Timestamp(i64::try_from(index).unwrap() * SECOND);
@@ -75,7 +75,7 @@ pub(super) fn cluster() -> State {
             login: None,
         });
     }
-    // The log index at which each was made.
+    // `spec_version` is the log index at which the service was created.
     let new = |service, number, spec_version, node| {
         Change::CreateTask(NewTask {
             id: TaskId::of(service, number),
@@ -121,7 +121,8 @@ pub(super) fn cluster() -> State {
     state
 }
 
-/// The same with all that a service may have beside its tasks, and with somebody who may come in.
+/// Extends `cluster` with a service that has a network, a secret and a config, and with a client
+/// and a join token.
 pub(super) fn furnished() -> State {
     let mut state = cluster();
     let mut apply = |op| apply_to(&mut state, op);

@@ -1,4 +1,4 @@
-//! Who may come in: the cluster's root and the certificates of nodes, join tokens, and clients from elsewhere.
+//! The access view: the root certificate, node certificates, join tokens and remote clients.
 
 use maud::{Markup, html};
 
@@ -14,7 +14,7 @@ use crate::state::token::JoinToken;
 use crate::state::{Client, Cluster, Node};
 use crate::words::age;
 
-/// Rows at once.
+/// Rows per page.
 const ROWS: usize = 50;
 
 pub(super) fn draw(scene: &Scene) -> Drawing {
@@ -24,7 +24,7 @@ pub(super) fn draw(scene: &Scene) -> Drawing {
         Part::section("root", "The cluster's root certificate", root),
         certificates(scene),
     ];
-    // Whoever has one of these can come in as what it says.
+    // These are credentials, so only admins see them.
     if scene.role == ClientRole::Admin {
         let join = cluster.map(|cluster| join(scene, cluster));
         parts.push(Part::section("join", "Join tokens", join));
@@ -56,7 +56,7 @@ fn root(scene: &Scene, cluster: &Cluster) -> Markup {
     }
 }
 
-/// Those that end first come first, with those that cannot be renewed before them.
+/// Lists node certificates: those that cannot be renewed first, then by expiry.
 fn certificates(scene: &Scene) -> Part {
     let nodes = scene.state.nodes().map(|node| &**node);
     let mut nodes: Vec<&Node> = nodes.filter(|node| !node.status.has_left()).collect();

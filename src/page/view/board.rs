@@ -1,4 +1,4 @@
-//! Nodes and what runs on them, each in a part of its own, so that tasks are seen to move.
+//! The nodes and their tasks. Each node is a separate part, so that tasks can be seen moving.
 
 use maud::{Markup, html};
 
@@ -12,14 +12,14 @@ use crate::state::task::{DesiredState, TaskState};
 use crate::state::{Named as _, Node, Task};
 use crate::words::{natural, size, word};
 
-/// Nodes at once.
+/// Nodes per page.
 const NODES: usize = 24;
-/// Tasks that are shown one by one of each.
+/// Maximum number of tasks listed per node.
 const TASKS: usize = 40;
 
 pub(super) fn draw(scene: &Scene) -> Drawing {
     let mut nodes: Vec<&Node> = scene.state.nodes().map(|node| &**node).collect();
-    // What is wrong first.
+    // Nodes that are down come first.
     nodes.sort_by(|one, other| {
         let names = || natural::compare(one.name_text(), other.name_text());
         other.is_down().cmp(&one.is_down()).then_with(names)
@@ -37,7 +37,7 @@ pub(super) fn draw(scene: &Scene) -> Drawing {
     }
 }
 
-/// Tasks that no node has been chosen for.
+/// Renders the tasks that are not assigned to a node.
 fn nowhere(scene: &Scene) -> Part {
     let tasks: Vec<&Task> = scene.state.unassigned().map(|task| &**task).collect();
     let body = (!tasks.is_empty()).then(|| chips(scene, &tasks));
@@ -63,7 +63,7 @@ fn card(scene: &Scene, node: &Node) -> Part {
     Part { id, markup }
 }
 
-/// Whether a node answers, what it is, and whether it takes tasks.
+/// Renders a node's state, role and availability.
 pub(super) fn condition(scene: &Scene, node: &Node) -> Markup {
     let mood = match node.status.state {
         NodeState::Ready => Mood::Good,
@@ -83,7 +83,7 @@ pub(super) fn condition(scene: &Scene, node: &Node) -> Markup {
     }
 }
 
-/// How much of a node its tasks have reserved.
+/// Renders the resources that a node's tasks have reserved.
 pub(super) fn in_use(scene: &Scene, node: &Node) -> Markup {
     let usage = scene.state.usage(node.id);
     let tasks = usize::try_from(usage.present).unwrap_or(usize::MAX);
@@ -100,7 +100,7 @@ pub(super) fn in_use(scene: &Scene, node: &Node) -> Markup {
     }
 }
 
-/// Tasks in few words each: of one that runs as it should its name is enough.
+/// Renders tasks compactly. A task that is running normally shows only its name.
 fn chips(scene: &Scene, tasks: &[&Task]) -> Markup {
     let left = tasks.len().saturating_sub(TASKS);
     html! {

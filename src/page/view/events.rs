@@ -1,4 +1,4 @@
-//! What happens, as it happens.
+//! The live event view.
 
 use maud::html;
 

@@ -1,4 +1,4 @@
-//! One secret or config. What is in a config is shown; what is in a secret nobody is told.
+//! The view of one secret or config. A config's content is shown, a secret's never.
 
 use maud::{Markup, html};
 
@@ -11,7 +11,7 @@ use crate::spec::service::Labels;
 use crate::state::object::Meta;
 use crate::state::{Config, Secret};
 
-/// Of a config.
+/// Maximum number of characters shown of a config.
 const MOST_CHARACTERS: usize = 100_000;
 
 pub(super) fn of_secret(scene: &Scene, secret: &Secret) -> Drawing {

@@ -1,4 +1,5 @@
-//! Secrets and configs: who uses them, and how often they were renewed. Never what is in a secret.
+//! The list of secrets and configs, with their users and revision numbers. It never shows a
+//! secret's content.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,10 +12,10 @@ use crate::spec::file::FileKind;
 use crate::state::State;
 use crate::words::natural;
 
-/// Rows at once.
+/// Rows per page.
 const ROWS: usize = 50;
 
-/// Which services have a file of that kind and name, by their names.
+/// The names of the services that use each file, by the file's kind and name.
 #[derive(Debug, Default)]
 pub(super) struct Users<'a>(BTreeMap<(&'static str, String), BTreeSet<&'a str>>);
 

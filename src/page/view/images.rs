@@ -9,9 +9,9 @@ use crate::page::scene::Scene;
 use crate::words::load::bytes;
 use crate::words::{natural, short_id};
 
-/// Rows at once.
+/// Rows per page.
 const ROWS: usize = 50;
-/// Nodes that are named of one image.
+/// Maximum number of nodes listed per image.
 const MOST_NAMED: usize = 5;
 
 pub(super) fn draw(scene: &Scene) -> Drawing {
@@ -63,7 +63,7 @@ fn silent(node: &NodeError) -> Markup {
 
 fn row(scene: &Scene, image: &Image) -> Markup {
     let id = image.id.strip_prefix("sha256:").unwrap_or(&image.id);
-    // One without a name is known by its id.
+    // An untagged image is identified by its ID.
     let name = match image.name.as_str() {
         "" => short_id(id),
         name => name,

@@ -1,4 +1,4 @@
-//! What a node, service or task uses and has used, as charts.
+//! Charts of the current and past resource usage of a node, service or task.
 
 use maud::{Markup, html};
 
@@ -45,7 +45,7 @@ fn is_measured(usage: &Usage) -> bool {
         .any(|figure| (figure.read)(usage).is_some())
 }
 
-/// The steps since the first one in which anything was measured, but no shorter time than charts show.
+/// Drops leading steps without measurements, down to the minimum time range of a chart.
 fn known(history: &LoadHistory) -> &[Usage] {
     let mut steps = &history.steps[..];
     while let [first, later @ ..] = steps
@@ -61,10 +61,10 @@ fn length(history: &LoadHistory, steps: &[Usage]) -> Nanos {
     Nanos::from_secs(i64::from(history.step_s) * steps.len() as i64)
 }
 
-/// Says how far back charts go, where that is less than what was asked for.
+/// Notes the charts' time range if it is shorter than requested.
 pub(super) fn reach(scene: &Scene, length: Nanos) -> Markup {
     let asked = Span::asked(&scene.query).length();
-    // The first step begins a little before or after the time that was asked for.
+    // The first step starts slightly before or after the requested time.
     let is_less = length.0 + SHORTEST.0 < asked.0;
     html! {
         @if is_less { span.next { "Charts begin " (age::in_words(length).to_lowercase()) " ago." } }
@@ -88,7 +88,7 @@ fn chart(place: usize, figure: &Remembered, now: Option<&Usage>, steps: &[Usage]
     chart.draw()
 }
 
-/// Of the one that was asked about.
+/// Returns the current usage of the queried object.
 fn now(report: &LoadReport) -> Option<&Usage> {
     let node = report.nodes.first().map(|node| &node.load.usage);
     let service = || report.services.first().map(|service| &service.usage);

@@ -1,4 +1,4 @@
-//! Logs of as many tasks as one likes, put together by their times.
+//! The logs of any number of tasks, merged in time order.
 
 use maud::{Markup, html};
 
@@ -45,7 +45,7 @@ fn tools(scene: &Scene, whose: &Whose) -> Markup {
     }
 }
 
-/// To begin with.
+/// Lists the stacks as starting points while nothing is selected.
 fn stacks(scene: &Scene) -> Part {
     let mut stacks: Vec<&str> = scene.state.services().map(|it| stack_of(it)).collect();
     stacks.retain(|stack| !stack.is_empty());

@@ -1,5 +1,5 @@
-//! What can be looked at. A view is a function from a [`Scene`] to a [`Drawing`]; whatever it needs to be live,
-//! framed and linked is done for all of them.
+//! The views. Each is a function from a [`Scene`] to a [`Drawing`]. Live updates, layout and
+//! navigation are shared by all of them.
 
 mod access;
 mod board;
@@ -26,7 +26,7 @@ use super::parts::Drawing;
 use super::scene::Scene;
 use crate::state::FindError;
 
-/// Names and ids are as they stood in the path.
+/// A view. Names and IDs are as they appear in the path.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum View {
     Overview,
@@ -52,7 +52,7 @@ pub(super) enum View {
 }
 
 impl View {
-    /// Those that every page leads to.
+    /// The views in the navigation.
     pub(super) const MAIN: [(&'static str, &'static [&'static str], Self); 11] = [
         ("Cluster", &[], Self::Overview),
         ("Services", &["services"], Self::Services),
@@ -67,7 +67,7 @@ impl View {
         ("Access", &["access"], Self::Access),
     ];
 
-    /// By the parts of a path after that of the page.
+    /// Parses a view from the path segments after the web UI's prefix.
     pub(super) fn parse(parts: &[&str]) -> Option<Self> {
         let main = Self::MAIN.into_iter().find(|(_, path, _)| *path == parts);
         if let Some((.., view)) = main {

@@ -1,4 +1,4 @@
-//! One network: which names its tasks know, and where these lead.
+//! The view of one network: its DNS names and their addresses.
 
 use std::net::Ipv4Addr;
 
@@ -14,7 +14,7 @@ use crate::state::Network;
 use crate::state::assignment::{NetworkEndpoint, NetworkService};
 use crate::words::natural;
 
-/// Services at once.
+/// Services per page.
 const ROWS: usize = 50;
 
 pub(super) fn draw(scene: &Scene, network: &Network) -> Drawing {
@@ -45,7 +45,7 @@ fn summary(scene: &Scene, network: &Network) -> Part {
     Part::section("summary", "What it is", Some(body))
 }
 
-/// As tasks of this network are told, who ask for a name.
+/// Renders the names as they resolve for tasks on this network.
 fn names(scene: &Scene, network: &Network) -> Part {
     let mut services = scene.state.services_on(network);
     services.sort_by(|one, other| natural::compare(&one.name, &other.name));

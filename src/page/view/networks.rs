@@ -1,4 +1,4 @@
-//! The cluster's networks, and how much of the addresses is given out.
+//! The cluster's networks and their address usage.
 
 use maud::{Markup, html};
 
@@ -7,7 +7,7 @@ use crate::page::scene::Scene;
 use crate::state::{Cluster, Network};
 use crate::words::natural;
 
-/// Rows at once.
+/// Rows per page.
 const ROWS: usize = 50;
 
 pub(super) fn draw(scene: &Scene) -> Drawing {
@@ -31,7 +31,7 @@ pub(super) fn draw(scene: &Scene) -> Drawing {
     )
 }
 
-/// How many networks there is still room for.
+/// Renders how many subnets of the address pools are in use.
 fn pools(cluster: &Cluster, networks: &[&Network]) -> Markup {
     let (pools, prefix) = (&cluster.address_pools, cluster.subnet_prefix);
     let subnets = pools.iter().map(|pool| {

@@ -1,4 +1,4 @@
-//! One node: how it is, what is still to leave it, and all that runs there.
+//! The view of one node: its status, drain progress and tasks.
 
 use maud::{Markup, html};
 
@@ -14,7 +14,7 @@ use crate::page::scene::Scene;
 use crate::state::{Named as _, Node, Task};
 use crate::words::{natural, size};
 
-/// Tasks at once.
+/// Tasks per page.
 const TASKS: usize = 50;
 
 pub(super) fn draw(scene: &Scene, node: &Node) -> Drawing {
@@ -62,7 +62,7 @@ fn summary(scene: &Scene, node: &Node, shown: &wire::Node) -> Part {
     Part::section("summary", "How it is", Some(body))
 }
 
-/// What has not left a node that is drained.
+/// Renders the tasks that remain on a draining node.
 fn leaving(shown: &wire::Node) -> Part {
     let drain = shown.swarmr.as_ref().and_then(|it| it.drain.as_ref());
     let tasks = drain.map_or(&[][..], |drain| drain.tasks.as_slice());
@@ -76,7 +76,7 @@ fn tasks(scene: &Scene, node: &Node) -> Part {
         .tasks_on(node.id)
         .map(|task| (task_name(task, &scene.state), &**task))
         .collect();
-    // What runs first, and of the rest the newest of each name.
+    // Active tasks first, then by name, then newest first.
     tasks.sort_by(|(one_name, one), (other_name, other)| {
         let names = || natural::compare(one_name, other_name);
         let ages = || other.meta.created_at.cmp(&one.meta.created_at);

@@ -1,4 +1,4 @@
-//! The cluster at a glance: one sentence first, then what needs somebody, then what goes on.
+//! The cluster overview: a one-sentence summary, then problems, then work in progress.
 
 use maud::{Markup, html};
 
@@ -11,9 +11,9 @@ use crate::page::parts::{
 use crate::page::scene::Scene;
 use crate::state::{Alert, Service};
 
-/// Alerts of tasks that do not run.
+/// IDs of the alerts about tasks that are not running.
 const WAITING: [&str; 2] = ["tasks-pending", "crash-loop"];
-/// Services that are named of one node.
+/// Maximum number of services listed per node.
 const MOST_NAMED: usize = 5;
 
 pub(super) fn draw(scene: &Scene) -> Drawing {
@@ -32,7 +32,7 @@ pub(super) fn draw(scene: &Scene) -> Drawing {
     )
 }
 
-/// How the cluster does, in one sentence. What is wrong stands below it, each thing once.
+/// Summarizes the cluster's health in one sentence. Each problem is listed once below it.
 fn sentence(report: &StatusReport, active_alerts: usize) -> (Mood, String) {
     let (wrong, on_their_way) = (report.problems.len(), report.converging.len());
     match (wrong, on_their_way) {
@@ -56,7 +56,7 @@ fn sentence(report: &StatusReport, active_alerts: usize) -> (Mood, String) {
     }
 }
 
-/// How many managers may still be lost.
+/// Describes how many more manager failures the cluster tolerates.
 fn margin(consensus: &Consensus) -> String {
     let voters = consensus.voters.len();
     let answering = voters.saturating_sub(consensus.unreachable.len());
@@ -87,7 +87,7 @@ fn health(scene: &Scene) -> Part {
     };
     let work =
         html! { (count(running, "task")) " of " (count(cluster.services().count(), "service")) };
-    // Whoever hears the page is told when this changes.
+    // `role="status"` makes screen readers announce changes.
     Part {
         id: "health".to_owned(),
         markup: html! {
@@ -99,7 +99,7 @@ fn health(scene: &Scene) -> Part {
     }
 }
 
-/// All but tasks that wait, which are told by themselves.
+/// Renders all problems except waiting tasks, which have their own section.
 fn problems(scene: &Scene, waiting: &[&Alert]) -> Part {
     let report = &scene.told.report;
     let is_other = |problem: &&StatusProblem| waiting.iter().all(|it| it.what != problem.what);
@@ -125,7 +125,7 @@ fn tasks(scene: &Scene, waiting: &[&Alert]) -> Part {
     Part::section("waiting", "Tasks that wait", tasks)
 }
 
-/// What is wrong. The name of what that is about leads there, if it has a page.
+/// Renders an alert, with the affected object's name as a link if it has a page.
 fn told(scene: &Scene, mood: Mood, alert: &Alert) -> Markup {
     let link = subject(scene, alert);
     let around = alert.what.split_once(&format!(" {} ", alert.about));
@@ -139,16 +139,16 @@ fn told(scene: &Scene, mood: Mood, alert: &Alert) -> Markup {
     }
 }
 
-/// Since when it has lasted, once that was long enough for an alert. Some say so themselves.
+/// Renders the start time of a firing alert, unless its text already contains one.
 fn standing(scene: &Scene, alert: &Alert) -> Markup {
     let stands = scene.state.alert(&alert.key());
     let stands = stands.filter(|_| !alert.what.contains(" since "));
     html! { @if let Some(alert) = stands { " since " (ago(alert.since, scene.now)) } }
 }
 
-/// Leads to what is wrong, where that has a page.
+/// Renders a link to the affected object, if it has a page.
 fn subject(scene: &Scene, alert: &Alert) -> Markup {
-    // By its whole name: that of a node may begin a service's id.
+    // Match by exact name, because a node's name may be a prefix of a service's ID.
     if let Some(service) = scene.state.find_service_named(&alert.about) {
         return service_link(service.name());
     }
@@ -171,7 +171,7 @@ fn updates(scene: &Scene) -> Part {
     Part::section("updates", "Updates", updates)
 }
 
-/// How far the rollout of a service is; nothing where none goes on.
+/// Renders a rollout's progress, or nothing if none is in progress.
 pub(super) fn progress(scene: &Scene, service: &Service) -> Markup {
     let rollout = service.rollout.as_ref().filter(|it| it.is_unfinished());
     let Some(rollout) = rollout else {

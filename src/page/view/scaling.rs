@@ -1,4 +1,5 @@
-//! How a service scales by itself: what its tasks have to do beside what they should, and how many there were.
+//! A service's autoscaling: the tasks' load against its target, and the history of the replica
+//! count.
 
 use maud::html;
 
@@ -11,7 +12,7 @@ use crate::state::Service;
 use crate::state::scaling::Scaling;
 use crate::words::load::number;
 
-/// Of the chart.
+/// Number of steps in the chart.
 const STEPS: i64 = 120;
 
 pub(super) fn part(scene: &Scene, service: &Service) -> Part {
@@ -32,7 +33,7 @@ pub(super) fn part(scene: &Scene, service: &Service) -> Part {
             title: "Tasks wanted",
             now: Some(now as f64),
             figures: &figures,
-            // The highest that it may ever be.
+            // Scale the axis to the highest possible replica count.
             least: autoscale.widest().max.max(1) as f64,
             write: number,
         };
@@ -47,7 +48,8 @@ pub(super) fn part(scene: &Scene, service: &Service) -> Part {
     Part::section("scaling", "How it scales by itself", body)
 }
 
-/// How many tasks were wanted then, as far as that is remembered. There are `now` so many.
+/// Returns the desired replica count at `at`, if the history reaches that far. `now` is the current
+/// count.
 fn tasks_at(scaling: &Scaling, now: u64, at: Timestamp) -> Option<f64> {
     let first = scaling.steps.first()?;
     let next = scaling.steps.iter().find(|step| step.at > at);

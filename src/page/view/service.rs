@@ -1,4 +1,5 @@
-//! One service: what it is, what goes on, each of its slots with what ran there before, and what it has been.
+//! The view of one service: its summary, its rollout, its slots with their previous tasks, and its
+//! revisions.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -25,9 +26,9 @@ use crate::words::planning::explained;
 use crate::words::service::{mode, replicas};
 use crate::words::{ports, word};
 
-/// Slots at once.
+/// Slots per page.
 const SLOTS: usize = 50;
-/// Former tasks of a slot.
+/// Maximum number of previous tasks shown per slot.
 const FORMER: usize = 5;
 
 pub(super) fn draw(scene: &Scene, service: &Service) -> Drawing {
@@ -85,7 +86,7 @@ fn summary(scene: &Scene, service: &Service) -> Part {
     Part::section("summary", "What it is", Some(body))
 }
 
-/// Those that are a node's own have no page.
+/// Renders the service's networks. Node-local networks have no page to link to.
 fn networks(scene: &Scene, spec: &ServiceSpec) -> Markup {
     html! {
         @for (place, attached) in spec.networks().iter().enumerate() {
@@ -116,12 +117,12 @@ fn rollout(scene: &Scene, service: &Service) -> Part {
     Part::section("rollout", "Last update", last)
 }
 
-/// In the words of `swarmr service explain`.
+/// Renders the output of `swarmr service explain`.
 fn waits(scene: &Scene) -> Part {
     let explanation = scene.told.explanations.first();
     let waits = explanation.filter(|it| !it.waiting.is_empty() || !it.rollout.is_empty());
     let told = waits.map(|explanation| {
-        // That has a place of its own.
+        // Autoscaling has its own section.
         let explanation = Explanation {
             scaling: Vec::new(),
             ..explanation.clone()
@@ -141,7 +142,7 @@ fn slots(scene: &Scene, service: &Service) -> Part {
         tasks.sort_by_key(|task| Reverse(task.meta.created_at));
     }
     if service.job.is_some() {
-        // The newest run is what one wants to see of a job.
+        // Show a job's newest run first.
         slots.reverse();
     }
     let (shown, pages) = leaf(&slots, SLOTS, scene);
@@ -187,7 +188,7 @@ fn slot(scene: &Scene, tasks: &[&Task]) -> Markup {
     }
 }
 
-/// How far a task got, when, and what went wrong.
+/// Renders a task's state, its age and any error.
 fn attempt(scene: &Scene, task: &Task) -> Markup {
     html! {
         (task_state(task)) " " (ago(task.status.at, scene.now))
@@ -195,7 +196,7 @@ fn attempt(scene: &Scene, task: &Task) -> Markup {
     }
 }
 
-/// The node of a task, if it has one and that is still there.
+/// Renders a link to a task's node, if it has one that still exists.
 pub(super) fn place(scene: &Scene, task: &Task) -> Markup {
     let node = task.node.and_then(|node| scene.state.node(node));
     node.map_or_else(Markup::default, |node| node_link(node))

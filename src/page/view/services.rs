@@ -1,4 +1,4 @@
-//! All services: searched, sorted, by stack, so many at a time.
+//! The service list, with search, sorting, grouping by stack and pagination.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::state::Service;
 use crate::words::service::{mode, replicas};
 use crate::words::{familiar_image, natural, ports};
 
-/// Rows at once.
+/// Rows per page.
 const ROWS: usize = 50;
 
 /// The order of rows.
@@ -24,9 +24,9 @@ const ROWS: usize = 50;
 enum Order {
     /// By stack, then by name.
     Name,
-    /// Those that lack most tasks first.
+    /// Most missing tasks first.
     Trouble,
-    /// What was changed last first.
+    /// Most recently updated first.
     Updated,
 }
 
@@ -62,7 +62,7 @@ pub(super) fn draw(scene: &Scene) -> Drawing {
     }
 }
 
-/// The services that are searched for, in order.
+/// Returns the services that match the search, sorted.
 fn wanted(scene: &Scene, order: Order) -> Vec<&Arc<Service>> {
     let text = scene.query.get("q").unwrap_or_default().to_lowercase();
     let stack = scene.query.get("stack").filter(|stack| !stack.is_empty());
@@ -124,7 +124,7 @@ fn search(scene: &Scene, order: Order) -> Markup {
 }
 
 fn table(scene: &Scene, rows: &[&Arc<Service>], order: Order) -> Markup {
-    // In other orders the services of a stack are not together.
+    // Only this order keeps a stack's services together.
     let by_stack = order == Order::Name;
     let begins_stack = |place: usize| {
         let stack = stack_of(rows[place]);

@@ -12,7 +12,7 @@ use crate::spec::remote::ClientRole;
 use crate::state::Service;
 use crate::words::natural;
 
-/// Rows at once.
+/// Rows per page.
 const ROWS: usize = 50;
 
 pub(super) fn draw(scene: &Scene) -> Drawing {

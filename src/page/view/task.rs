@@ -1,4 +1,5 @@
-//! One task: how far it got and why not further, its container, and what it wrote last.
+//! The view of one task: its progress, any error or reason for waiting, its container and its
+//! latest log lines.
 
 use maud::{Markup, html};
 
@@ -35,7 +36,7 @@ pub(super) fn draw(scene: &Scene, task: &Task) -> Drawing {
     }
 }
 
-/// What is known of its way, oldest first.
+/// Renders the task's known history, oldest first.
 fn course(scene: &Scene, task: &Task) -> Part {
     let step = |at: Timestamp, what: Markup| html! { li { (what) " " (ago(at, scene.now)) } };
     let body = html! {

@@ -1,4 +1,4 @@
-//! Every service that waits for something: why, what each node says to it, and what would help.
+//! All waiting services, with the reasons, the result for each node and suggested fixes.
 
 use maud::html;
 

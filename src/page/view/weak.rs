@@ -1,5 +1,5 @@
-//! What fails first: services all of whose tasks are on one node stand still when that is lost, until they run
-//! elsewhere. Pure.
+//! Single points of failure: a service whose tasks are all on one node is unavailable from that
+//! node's failure until they are rescheduled. Performs no I/O.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,16 +7,16 @@ use std::sync::Arc;
 use crate::spec::{Mode, NodeId};
 use crate::state::{Node, Service, State};
 
-/// A node, and what runs nowhere else.
+/// A node and the services that run only on it.
 #[derive(Debug)]
 pub(super) struct WeakPoint<'a> {
     pub(super) node: &'a Arc<Node>,
     pub(super) services: Vec<&'a Arc<Service>>,
 }
 
-/// The nodes that would take most with them first.
+/// Returns the single points of failure, those with the most services first.
 pub(super) fn weak_points(state: &State) -> Vec<WeakPoint<'_>> {
-    // One node is all there is: nobody need be told.
+    // In a single-node cluster this is obvious.
     if state.nodes().len() < 2 {
         return Vec::new();
     }
@@ -37,7 +37,7 @@ pub(super) fn weak_points(state: &State) -> Vec<WeakPoint<'_>> {
     found
 }
 
-/// Where a service runs, if that is one node and could be another.
+/// Returns the node of a replicated service that runs on only one.
 fn only_node(state: &State, service: &Service) -> Option<NodeId> {
     if !matches!(service.spec.mode, Mode::Replicated(_)) {
         return None;
