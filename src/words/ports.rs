@@ -1,11 +1,11 @@
-//! The PORTS column: `*:8080->80/tcp`, with neighbours folded into ranges.
+//! Formats the PORTS column: `*:8080->80/tcp`, with consecutive ports folded into ranges.
 
 use std::net::IpAddr;
 
 use crate::spec::service::{PortConfig, PublishMode};
 
-/// The ports of one publish mode. `host_ips` says at which addresses alone one answers, if not at
-/// all.
+/// Formats the ports of one publish mode. `host_ips` returns the addresses that a port is
+/// restricted to, or none if it is published on all.
 pub(crate) fn published<'a>(
     ports: &[PortConfig],
     mode: PublishMode,

@@ -1,9 +1,9 @@
-//! What services are and how many of their tasks run, as lists tell it.
+//! Formats a service's mode and replica counts for lists.
 
 use crate::api::wire::Service;
 use crate::spec::Mode;
 
-/// `replicated`, `global job`.
+/// Returns the mode's name, such as `replicated` or `global job`.
 pub(crate) const fn mode(mode: &Mode) -> &'static str {
     match mode {
         Mode::Replicated(_) => "replicated",
@@ -13,7 +13,8 @@ pub(crate) const fn mode(mode: &Mode) -> &'static str {
     }
 }
 
-/// `4/6`, `4/6 (max 2 per node)`, `4/4 (autoscaled 2-20)`, `1/1 (3/5 completed)`.
+/// Formats the task counts: `4/6`, `4/6 (max 2 per node)`, `4/4 (autoscaled 2-20)`, `1/1 (3/5
+/// completed)`.
 pub(crate) fn replicas(service: &Service) -> String {
     let status = service.service_status.unwrap_or_default();
     let mut counts = format!("{}/{}", status.running_tasks, status.desired_tasks);

@@ -1,5 +1,5 @@
-//! Bad requests: each is refused with the right status and a message that says what is wrong, and
-//! leaves the state as it was.
+//! Invalid requests. Each is rejected with the right status and a descriptive message, and leaves
+//! the state unchanged.
 
 mod services;
 
@@ -9,7 +9,7 @@ use swarmr::api::EngineAddress;
 use super::fake_control::FakeControl;
 use super::harness::{Answer, Recorded, Server, service};
 
-/// The answer has that status, and says that.
+/// Asserts that the response has this status and that its message contains `says`.
 fn judge(asked: &str, answer: &Answer, status: u16, says: &str) {
     let said = answer.message();
     assert_eq!(answer.status.as_u16(), status, "{asked}\n{said}");

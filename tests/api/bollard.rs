@@ -1,4 +1,5 @@
-//! The Rust client that others use, with the types that it has from Docker's description of the API.
+//! Compatibility with bollard, the Rust client whose types are generated from Docker's API
+//! description.
 
 use std::collections::HashMap;
 

@@ -1,4 +1,4 @@
-//! The cluster itself, and its nodes.
+//! Endpoints for the cluster and its nodes.
 
 use serde_json::json;
 use swarmr::api::EngineAddress;

@@ -1,6 +1,5 @@
-//! What we answer against what real engines were recorded to answer about the same objects: the
-//! same fields, of the same types, left out where they leave them out, with the same values where
-//! those do not depend on the run.
+//! Compares swarmr's responses with recorded responses of real engines for the same objects.
+//! Fields, types and omissions must match, and so must values that do not vary between runs.
 
 mod compare;
 
@@ -15,7 +14,7 @@ use super::harness::{Recorded, Server};
 
 const RECORDED: [&str; 2] = ["api-1.41", "api-1.56"];
 
-/// The services of the recording, made by the requests that made them there.
+/// Creates the recorded services with the requests that were used for the recording.
 async fn recorded_services(server: &Server, recorded: &Recorded) -> Vec<Value> {
     let network = json!({"Name": "ov1", "Driver": "overlay", "CheckDuplicate": true});
     server.post("/networks/create", &network).await.expect(201);
@@ -42,7 +41,7 @@ async fn recorded_services(server: &Server, recorded: &Recorded) -> Vec<Value> {
     wanted
 }
 
-/// Clients may send names where engines show ids.
+/// Replaces network IDs with names, which clients may also send.
 fn with_network_names(spec: &Value) -> Value {
     let mut spec = spec.clone();
     if let Some(networks) = spec.pointer_mut("/TaskTemplate/Networks") {
@@ -91,7 +90,7 @@ async fn services_look_as_an_engine_shows_them() {
                 .find(|service| service["Spec"]["Name"] == name)
                 .unwrap();
             let mut got = got.clone();
-            // How many ran at the time of the recording is of that run.
+            // The task counts depend on the moment of the recording.
             wanted["ServiceStatus"]["RunningTasks"] = got["ServiceStatus"]["RunningTasks"].clone();
             wanted["ServiceStatus"]["DesiredTasks"] = got["ServiceStatus"]["DesiredTasks"].clone();
             assert_same(&mut got, &mut wanted, &format!("{version} service {name}"));
@@ -111,7 +110,7 @@ async fn defaults_are_inserted_where_an_engine_inserts_them() {
             .await
             .expect(200)
             .json();
-        // The two answers were recorded at different times of the same service.
+        // The two responses were recorded at different times in the service's life.
         assert_same(
             &mut got["Spec"]["TaskTemplate"]["RestartPolicy"],
             &mut wanted["Spec"]["TaskTemplate"]["RestartPolicy"],
@@ -165,13 +164,13 @@ async fn tasks_look_as_an_engine_shows_them() {
             leave_out_the_mesh(&mut wanted["NetworksAttachments"], |attachment| {
                 attachment["Network"]["Spec"]["Ingress"] == true
             });
-            // The recorded engine lists each host port twice; and its tasks ran several specs.
+            // The recorded engine lists each host port twice, and its tasks ran different specs.
             if let Some(ports) = wanted["Status"]["PortStatus"]["Ports"].as_array_mut() {
                 ports.dedup();
             }
             wanted["Spec"]["ContainerSpec"] = got["Spec"]["ContainerSpec"].clone();
             if let Some(attachments) = wanted["NetworksAttachments"].as_array_mut() {
-                // Ours says besides that it is not encrypted.
+                // swarmr also reports that the network is not encrypted.
                 let driver =
                     &mut got["NetworksAttachments"][0]["Network"]["Spec"]["DriverConfiguration"];
                 driver.as_object_mut().unwrap().remove("Options");
@@ -220,7 +219,7 @@ async fn nodes_networks_secrets_and_configs_look_as_an_engine_shows_them() {
             };
             let (mut got, mut wanted) = (of(&got), of(&list));
             if name == "ingress" {
-                // Ours takes clients over IPv6, too.
+                // swarmr's ingress network also accepts IPv6 clients.
                 wanted["EnableIPv6"] = json!(true);
                 let configs = wanted["IPAM"]["Config"].as_array_mut().unwrap();
                 configs.push(got["IPAM"]["Config"][1].clone());
@@ -304,7 +303,8 @@ async fn a_ping_has_the_headers_of_an_engine() {
     }
 }
 
-/// Our services are reached through their own networks, so they have no address on the mesh's.
+/// Removes ingress network entries. swarmr reaches services through their own networks, so they
+/// have no address on the ingress network.
 fn leave_out_the_mesh(list: &mut Value, is_of_the_mesh: impl Fn(&Value) -> bool) {
     if let Some(items) = list.as_array_mut() {
         items.retain(|item| !is_of_the_mesh(item));

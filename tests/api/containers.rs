@@ -1,5 +1,5 @@
-//! Containers of tasks on other nodes, by this node's socket: lists, commands in them, logs; and what a
-//! node lets others do with its engine.
+//! Access to task containers on other nodes through this node's socket: lists, execs and logs. Also
+//! tests what a node allows other nodes to do with its engine.
 
 mod logs;
 
@@ -23,7 +23,7 @@ use super::fake_engine::FakeEngine;
 use super::harness::{PATIENCE, Recorded, Server, send};
 
 const THERE: NodeId = NodeId::from_bits(77);
-/// A container that no task has.
+/// A container that does not belong to a task.
 const PRIVATE: &str = "abcd";
 
 /// Two nodes with an engine each, and a task of `web` on both.
@@ -80,7 +80,7 @@ impl Cluster {
     }
 }
 
-/// What the fake managers call a task's container.
+/// Returns the container ID that the fake manager gives a task.
 fn container(task: TaskId) -> String {
     format!("{:064x}", task.bits())
 }
@@ -118,7 +118,8 @@ async fn a_list_has_the_containers_of_every_node() {
         listed.retain(|id| id != PRIVATE);
         listed
     };
-    // The engine that has the other container leaves out by itself what is too old, or would if it were one.
+    // The engine that has the reference container applies the filter itself, which the fake engine
+    // does not.
     assert_eq!(
         relative("since", &theirs).await,
         std::slice::from_ref(&theirs)
@@ -154,7 +155,7 @@ async fn a_command_runs_in_a_container_on_another_node() {
         id[..48].to_owned(),
     ] {
         let path = format!("/v1.41/containers/{reference}/json");
-        // The fake engine does not know containers by name, and says so in its words.
+        // The fake engine cannot look up containers by name and returns its own 404.
         let known = reference.starts_with(&id[..48]);
         let found = server
             .get(&path)
@@ -195,7 +196,7 @@ async fn a_command_runs_in_a_container_on_another_node() {
 #[tokio::test]
 async fn a_request_becomes_a_connection_to_a_port_of_a_container_on_another_node() {
     let cluster = Cluster::start().await;
-    // The fake engines' containers are in this process's network.
+    // The fake engines' containers share this process's network namespace.
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
     let ask = async |container: &str, port: u16| {

@@ -1,4 +1,5 @@
-//! The docker CLI, as it is, against our socket: an old one and a new one where both are there.
+//! Runs the unmodified docker CLI against swarmr's socket: an old and a new version, if both are
+//! installed.
 
 mod services;
 
@@ -7,7 +8,8 @@ use std::path::{Path, PathBuf};
 use super::fake_control::FakeControl;
 use super::harness::{Recorded, Server, run};
 
-/// The CLIs of this machine. None of them is a reason to fail only where no engine is required.
+/// Returns the installed docker CLIs. Finding none is a failure only if `SWARMR_REQUIRE_ENGINE` is
+/// set.
 pub(crate) fn clients() -> Vec<PathBuf> {
     let found: Vec<PathBuf> = ["/usr/local/bin/docker", "/usr/bin/docker"]
         .into_iter()
@@ -34,12 +36,12 @@ impl<'a> Docker<'a> {
         Self { client, server }
     }
 
-    /// Runs one command: whether it succeeded, and what it said on both outputs.
+    /// Runs a command and returns whether it succeeded, its stdout and its stderr.
     async fn try_run(&self, arguments: &[&str]) -> (bool, String, String) {
         run(self.client, self.server, arguments).await
     }
 
-    /// Runs one command that must succeed, and gives what it said.
+    /// Runs a command that must succeed, and returns its stdout.
     async fn run(&self, arguments: &[&str]) -> String {
         let (success, stdout, stderr) = self.try_run(arguments).await;
         assert!(

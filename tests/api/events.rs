@@ -1,4 +1,4 @@
-//! Events of the cluster: their shape, their order, their filters, and the engine's beside them.
+//! Cluster events: their format, order and filters, and merging with the engine's events.
 
 use http_body_util::{BodyExt, Full};
 use hyper::Request;
@@ -35,7 +35,7 @@ impl Listener {
         }
     }
 
-    /// The next event, or none at the stream's end.
+    /// Returns the next event, or `None` at the end of the stream.
     async fn next(&mut self) -> Option<Value> {
         loop {
             if let Some(end) = self.pending.iter().position(|byte| *byte == b'\n') {
@@ -50,7 +50,7 @@ impl Listener {
         }
     }
 
-    /// The next event of that kind and action.
+    /// Returns the next event of this type and action.
     async fn find(&mut self, kind: &str, action: &str) -> Value {
         loop {
             let event = self.next().await.unwrap();
@@ -121,7 +121,7 @@ async fn changes_of_the_cluster_are_told_as_an_engine_tells_them() {
     };
     assert_eq!(down["Actor"]["Attributes"]["state.old"], "ready");
 
-    // Each has the fields that an engine's event of that kind has.
+    // Each event has the same fields as an engine's event of that type.
     let recorded = Recorded::load("api-1.41").read("events");
     let mut compared = 0;
     for event in &seen {
@@ -176,7 +176,7 @@ async fn the_past_is_told_to_who_asks_and_ends_where_he_says() {
             .await
             .expect(201);
     }
-    // Told once they are there; the listener's own news come after the past.
+    // `since=0` delivers past events first, then new ones.
     let mut live = Listener::at(&server, "?since=0").await;
     let first = live.find("config", "create").await;
     let second = live.find("config", "create").await;
@@ -199,7 +199,7 @@ async fn what_was_there_before_the_server_is_no_news() {
     let recorded = Recorded::load("api-1.41");
     let control = FakeControl::outside();
     let server = Server::start(control, EngineAddress::Fake);
-    // As a manager that starts does: from nothing to a state with objects of long ago.
+    // Simulate a starting manager, which goes from an empty state to one with old objects.
     let former = FakeControl::manager(&recorded);
     former.add_worker(NodeId::from_bits(5), "eco2");
     server.control.take_over(&former);
@@ -220,7 +220,8 @@ async fn the_engines_events_come_beside_ours() {
     let mut listener = Listener::at(&server, "").await;
     let container = listener.find("container", "start").await;
     assert_eq!(container["scope"], "local");
-    // The engine cuts its lines wherever it likes; those about Docker's own swarm are left out.
+    // The engine splits lines across chunks arbitrarily. Events of Docker's own swarm mode are
+    // dropped.
     assert_eq!(listener.next().await.unwrap()["Action"], "die");
     server
         .post("/configs/create", &json!({"Name": "c", "Data": "Yw=="}))

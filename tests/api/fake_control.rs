@@ -1,4 +1,4 @@
-//! A daemon of one manager without Raft: what is proposed is applied to a state in memory.
+//! A single-manager daemon without Raft, which applies proposals to an in-memory state.
 
 mod control;
 
@@ -26,13 +26,13 @@ use tokio::sync::watch;
 pub(crate) const WORKER_TOKEN: &str =
     "SWMTKN-1-4v1nz8pnziz5kzgrz9hqmnp5czn41rkqo5zo1eijq9vqp2k6bw-0kja2g8lvskjopm1mc7d983d0";
 
-/// How the managers behave.
+/// Faults to inject.
 #[derive(Debug, Default)]
 pub(crate) struct Faults {
     pub(crate) no_quorum: AtomicBool,
-    /// Proposals end without anybody knowing how: nothing comes of them,
+    /// Proposals report an unknown outcome and are not applied.
     pub(crate) unknown: AtomicBool,
-    /// or they are carried out.
+    /// Proposals report an unknown outcome but are applied.
     pub(crate) answers_lost: AtomicBool,
     pub(crate) panics: AtomicBool,
 }
@@ -43,31 +43,31 @@ pub(crate) struct FakeControl {
     publisher: watch::Sender<Arc<State>>,
     standing: Mutex<Standing>,
     consensus: Mutex<Consensus>,
-    /// What answers at the doors of other nodes.
+    /// The engine proxies of other nodes.
     proxies: Mutex<BTreeMap<NodeId, EngineProxy>>,
     ids: AtomicU64,
-    /// Those of each node; a node without an entry does not answer.
+    /// Each node's images. A node without an entry does not respond.
     pub(crate) images: Mutex<BTreeMap<NodeId, Vec<HeldImage>>>,
-    /// The volumes of the nodes that answer.
+    /// The volumes of the nodes that respond.
     pub(crate) volumes: Mutex<BTreeMap<NodeId, Vec<HeldVolume>>>,
-    /// Images with the tags that they have on their nodes.
+    /// Images with their tags on their nodes.
     pub(crate) holders: Mutex<Vec<(String, ImageHolder)>>,
-    /// What each machine has; one without an entry does not answer.
+    /// The paths that exist on each host. A node without an entry does not respond.
     pub(crate) paths: Mutex<BTreeMap<NodeId, Vec<String>>>,
-    /// What each node measures; one without an entry does not answer.
+    /// Each node's resource usage. A node without an entry does not respond.
     pub(crate) loads: Mutex<BTreeMap<NodeId, NodeLoad>>,
-    /// What is on this manager's disk.
+    /// The audit log on this manager's disk.
     pub(crate) written_trail: Mutex<String>,
     pub(crate) faults: Faults,
 }
 
 impl FakeControl {
-    /// How many wait for changes of the state.
+    /// Returns the number of subscribers to state changes.
     pub(crate) fn watchers(&self) -> usize {
         self.publisher.receiver_count()
     }
 
-    /// In no cluster.
+    /// Creates a node that is not in a cluster.
     pub(crate) fn outside() -> Self {
         Self {
             state: Mutex::default(),
@@ -86,7 +86,7 @@ impl FakeControl {
         }
     }
 
-    /// The only manager, and node, of a cluster with a recorded root.
+    /// Creates the only node, a manager, of a cluster with a recorded root certificate.
     pub(crate) fn manager(fixture: &crate::api::harness::Recorded) -> Self {
         let authority = Authority {
             root_pem: fixture.root_pem.clone(),
@@ -95,7 +95,7 @@ impl FakeControl {
         Self::with_authority(fixture, authority, ClusterSpec::default())
     }
 
-    /// The same with an authority that can sign, and settings.
+    /// Like `manager`, with a CA that can sign, and with cluster settings.
     pub(crate) fn with_authority(
         fixture: &crate::api::harness::Recorded,
         authority: Authority,
@@ -112,7 +112,7 @@ impl FakeControl {
         control
     }
 
-    /// Goes on from where another manager stopped, once its state has been seen.
+    /// Takes over another manager's state, as if it had been replicated here.
     pub(crate) fn take_over(&self, other: &Self) {
         *lock(&self.state) = State::clone(&other.state());
         self.publisher.send_replace(other.state());
@@ -120,7 +120,7 @@ impl FakeControl {
         self.set_consensus(lock(&other.consensus).clone());
     }
 
-    /// Lets a node's engine be reached, or no more.
+    /// Makes a node's engine reachable, or unreachable with `None`.
     pub(crate) fn set_proxy(&self, node: NodeId, proxy: Option<EngineProxy>) {
         let mut proxies = lock(&self.proxies);
         match proxy {
@@ -137,7 +137,7 @@ impl FakeControl {
         *lock(&self.consensus) = consensus;
     }
 
-    /// Applies one command; a refusal is the test's own mistake.
+    /// Applies a command. Panics if it is rejected, which is a bug in the test.
     pub(crate) fn apply(&self, op: Op) -> u64 {
         match self.try_apply(op, None) {
             Reply::Rejected(rejected) => panic!("the state refused: {rejected}"),
@@ -153,7 +153,7 @@ impl FakeControl {
         self.publisher.borrow().clone()
     }
 
-    /// A worker that is ready.
+    /// Adds a worker that is ready.
     pub(crate) fn add_worker(&self, id: NodeId, hostname: &str) {
         self.apply(Op::AddNode(Box::new(AddNode {
             id,
@@ -175,7 +175,7 @@ impl FakeControl {
         }]));
     }
 
-    /// One task of the service's current spec, put on a node and reported in that state.
+    /// Creates a task of the service's current spec, assigns it to the node and reports this state.
     pub(crate) fn run_task(
         &self,
         service: ServiceId,
@@ -194,7 +194,7 @@ impl FakeControl {
         desired: DesiredState,
         state: TaskState,
     ) -> TaskId {
-        // Cut off on purpose.
+        // The truncation is intentional.
         let id = TaskId::of(service, self.fresh_id() as u64);
         let spec_version = self.state().service(service).unwrap().spec_version;
         self.apply(Op::Plan(vec![

@@ -1,4 +1,4 @@
-//! A Docker engine of a few paths on a socket of its own: what the pass-through is tried against.
+//! A fake Docker engine with a few endpoints on its own socket, for testing pass-through.
 
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
@@ -25,18 +25,18 @@ type Body = UnsyncBoxBody<Bytes, Infallible>;
 pub(crate) struct FakeEngine {
     directory: TempDir,
     serving: JoinHandle<()>,
-    /// Methods and paths that were asked, in order.
+    /// The methods and paths of the requests received, in order.
     asked: Arc<Mutex<Vec<String>>>,
     holds: Arc<Mutex<Holds>>,
 }
 
-/// What an engine has.
+/// The engine's contents.
 #[derive(Default)]
 struct Holds {
     containers: Vec<Value>,
-    /// What each container has written, with times.
+    /// The log lines of every container, with timestamps.
     log: Vec<String>,
-    /// What happened to containers, each with its second.
+    /// The times of container events, in seconds.
     events: Vec<i64>,
 }
 
@@ -76,7 +76,7 @@ impl FakeEngine {
         }
     }
 
-    /// A container of that id, as both lists and inspections show it; its process is this one.
+    /// Adds a container to lists and inspections. Its PID is that of the test process.
     pub(crate) fn add_container(&self, id: &str, created: i64, labels: &Value) {
         self.holds.lock().unwrap().containers.push(json!({
             "Id": id, "Created": created, "Labels": labels, "Config": {"Labels": labels},
@@ -84,13 +84,13 @@ impl FakeEngine {
         }));
     }
 
-    /// What its containers write from now on: `TIME TEXT`.
+    /// Sets the log of every container. Each line is `TIME TEXT`.
     pub(crate) fn set_log(&self, lines: &[&str]) {
         let lines = lines.iter().map(|line| format!("{line}\n"));
         self.holds.lock().unwrap().log = lines.collect();
     }
 
-    /// Seconds at which something happened to its containers.
+    /// Sets the times of container events, in seconds.
     pub(crate) fn set_events(&self, seconds: &[i64]) {
         self.holds.lock().unwrap().events = seconds.to_vec();
     }
@@ -99,7 +99,7 @@ impl FakeEngine {
         EngineAddress::Unix(self.directory.path().join("engine.sock"))
     }
 
-    /// What was asked but for the question after the version.
+    /// Returns the requests received, except version queries.
     pub(crate) fn asked(&self) -> Vec<String> {
         let asked = self.asked.lock().unwrap();
         asked
@@ -116,7 +116,7 @@ impl Drop for FakeEngine {
     }
 }
 
-/// Answers about containers that the engine has; about others the fixed answers below.
+/// Handles requests about the engine's containers. Other requests get the fixed responses below.
 fn of_container(request: &Request<Incoming>, holds: &Holds) -> Option<Response<Body>> {
     let path = request.uri().path().trim_start_matches("/v1.41");
     let parts: Vec<&str> = path.split('/').skip(1).collect();
@@ -132,7 +132,7 @@ fn of_container(request: &Request<Incoming>, holds: &Holds) -> Option<Response<B
         ("GET", ["containers", "json"]) => Some(json_body(&json!(holds.containers))),
         ("GET", ["containers", id, "json"]) => find(id).map(|container| {
             let mut container = container.clone();
-            // Inspections tell it as text.
+            // An inspection reports the creation time as text.
             container["Created"] = json!(format!("1970-01-01T00:00:{}Z", container["Created"]));
             json_body(&container)
         }),
@@ -173,7 +173,7 @@ fn of_container(request: &Request<Incoming>, holds: &Holds) -> Option<Response<B
     }
 }
 
-/// `SECONDS.NANOSECONDS`
+/// Parses `SECONDS.NANOSECONDS`.
 fn nanos(at: &str) -> i64 {
     let (seconds, nanos) = at.split_once('.').unwrap();
     seconds.parse::<i64>().unwrap() * 1_000_000_000 + nanos.parse::<i64>().unwrap()
@@ -228,7 +228,7 @@ async fn answer(mut request: Request<Incoming>) -> Response<Body> {
             "Version": "20.10", "Os": "linux", "Arch": "amd64", "Components": [{"Name": "Engine", "Version": "20.10"}]})),
         ("GET", "/info") => json_body(&json!({"ID": "engine", "NCPU": 2, "Name": "eco1",
             "Swarm": {"LocalNodeState": "inactive"}})),
-        // Of those that nobody uses.
+        // A query for unused networks.
         ("GET", "/networks")
             if request
                 .uri()
@@ -297,7 +297,7 @@ fn empty(status: StatusCode) -> Response<Body> {
     response
 }
 
-/// Gives back what comes; when the client has closed its half, says how much it was.
+/// Echoes its input, and reports the byte count after the client half-closes.
 async fn echo_until_half_close(
     stream: &mut (impl tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin),
 ) {
@@ -337,7 +337,7 @@ async fn echo_length(request: Request<Incoming>) -> Response<Body> {
     json_body(&json!({"Length": length}))
 }
 
-/// Two events in three pieces, and then nothing for ever.
+/// Sends three events in three chunks that split their lines, then stays open.
 fn events() -> Response<Body> {
     let event = |action: &str, scope: &str| {
         json!({"Type": "container", "Action": action, "Actor": {"ID": "c", "Attributes": {}}, "scope": scope,
@@ -361,7 +361,7 @@ fn events() -> Response<Body> {
     Response::new(StreamBody::new(stream).boxed_unsync())
 }
 
-/// One line at once, and then nothing for ever, as `logs -f` has it.
+/// Sends one line immediately, then stays open, like `logs -f`.
 fn lines() -> Response<Body> {
     let stream = futures::stream::iter([Bytes::from_static(b"first line\n")])
         .chain(futures::stream::pending())
@@ -369,7 +369,7 @@ fn lines() -> Response<Body> {
     Response::new(StreamBody::new(stream).boxed_unsync())
 }
 
-/// Two entries of a log, with times, in pieces that are cut anywhere.
+/// Sends two log entries with timestamps, in chunks that ignore frame boundaries.
 fn entries() -> Response<Body> {
     let mut wire = Vec::new();
     for (stream, text) in [

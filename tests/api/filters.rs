@@ -1,4 +1,4 @@
-//! What lists leave out when they are asked to.
+//! List filters.
 
 use serde_json::json;
 use swarmr::spec::NodeId;

@@ -1,4 +1,4 @@
-//! A server on a socket of its own, a plain client for it, and the recorded answers of engines.
+//! A test server on its own socket, a minimal client for it, and recorded engine responses.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -23,10 +23,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::fake_control::FakeControl;
 
-/// No single step of a test takes longer, on however slow a machine.
+/// Timeout for any single step of a test, long enough for slow hosts.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
-/// A server that ends with the test.
+/// A server that shuts down when it is dropped.
 pub(crate) struct Server {
     pub(crate) control: Arc<FakeControl>,
     pub(crate) socket: PathBuf,
@@ -35,7 +35,7 @@ pub(crate) struct Server {
     _directory: TempDir,
 }
 
-/// What a request came to.
+/// A buffered response.
 #[derive(Debug)]
 pub(crate) struct Answer {
     pub(crate) status: StatusCode,
@@ -56,7 +56,7 @@ impl Answer {
             .to_owned()
     }
 
-    /// The same answer, if it is the status that the test wants.
+    /// Asserts the status and returns the response.
     #[track_caller]
     pub(crate) fn expect(self, status: u16) -> Self {
         assert_eq!(
@@ -70,7 +70,7 @@ impl Answer {
 }
 
 impl Server {
-    /// A manager's server with no engine behind it.
+    /// Starts a manager's server without an engine.
     pub(crate) fn manager() -> Self {
         Self::start(
             FakeControl::manager(&Recorded::load("api-1.41")),
@@ -96,7 +96,7 @@ impl Server {
         }
     }
 
-    /// Stops it and waits until everything it started has ended.
+    /// Stops the server and waits for all of its tasks to finish.
     pub(crate) async fn stop(mut self) {
         self.shutdown.cancel();
         let serving = self.serving.take().unwrap();
@@ -142,7 +142,7 @@ impl Drop for Server {
     }
 }
 
-/// Sends one request on a connection of its own.
+/// Sends one request on a new connection.
 pub(crate) async fn send(socket: &Path, request: Request<Full<Bytes>>) -> Response<Incoming> {
     let stream = UnixStream::connect(socket).await.unwrap();
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
@@ -155,7 +155,7 @@ pub(crate) async fn send(socket: &Path, request: Request<Full<Bytes>>) -> Respon
         .unwrap()
 }
 
-/// Runs a program against the server: whether it succeeded, and what it said on both outputs.
+/// Runs a program against the server and returns whether it succeeded, its stdout and its stderr.
 pub(crate) async fn run(
     program: &Path,
     server: &Server,
@@ -179,18 +179,18 @@ pub(crate) async fn run(
     )
 }
 
-/// A service as a client creates it that says no more than it must.
+/// Returns a minimal service spec.
 pub(crate) fn service(name: &str, image: &str) -> Value {
     json!({"Name": name, "TaskTemplate": {"ContainerSpec": {"Image": image}}})
 }
 
-/// The version of an object, which an update of it must name.
+/// Returns an object's version, which an update must specify.
 pub(crate) async fn version_of(server: &Server, path: &str) -> u64 {
     let shown = server.get(path).await.expect(200).json();
     shown["Version"]["Index"].as_u64().unwrap()
 }
 
-/// What the objects of a list are called, sorted.
+/// Returns the sorted names of the objects in a list.
 pub(crate) fn names(list: &Value) -> Vec<String> {
     let mut names: Vec<String> = list
         .as_array()
@@ -208,7 +208,7 @@ pub(crate) fn names(list: &Value) -> Vec<String> {
     names
 }
 
-/// `text` as part of a query.
+/// Percent-encodes `text` for a query.
 pub(crate) fn encoded(text: &str) -> String {
     let mut encoded = String::new();
     for byte in text.bytes() {
@@ -221,7 +221,7 @@ pub(crate) fn encoded(text: &str) -> String {
     encoded
 }
 
-/// Waits until `found` finds something.
+/// Polls `found` until it returns a value.
 pub(crate) async fn eventually<T>(mut found: impl FnMut() -> Option<T>) -> T {
     let search = async {
         loop {
@@ -234,7 +234,7 @@ pub(crate) async fn eventually<T>(mut found: impl FnMut() -> Option<T>) -> T {
     timeout(PATIENCE, search).await.unwrap()
 }
 
-/// What a real engine answered.
+/// Recorded responses of a real engine.
 pub(crate) struct Recorded {
     directory: PathBuf,
     pub(crate) cluster: ClusterId,
@@ -254,7 +254,7 @@ impl Recorded {
         };
         let swarm = read("swarm.json");
         Self {
-            // Recorded ids have more bits than ours, so these are not the recorded ones.
+            // The recorded IDs have more bits than swarmr's, so these are synthetic.
             cluster: ClusterId::from_bits(u128::MAX / 3),
             node: NodeId::from_bits(u128::MAX / 5),
             ingress: NetworkId::from_bits(u128::MAX / 7),

@@ -20,7 +20,7 @@ fn image(digit: &str, names: &[&str]) -> HeldImage {
     }
 }
 
-/// A manager with an engine beside it, and two workers; `images` are those of each.
+/// Starts a manager with an engine and two workers. `images` holds each node's images.
 fn server(engine: &FakeEngine, images: [Vec<HeldImage>; 3]) -> Server {
     let recorded = Recorded::load("api-1.41");
     let control = FakeControl::manager(&recorded);

@@ -54,7 +54,7 @@ async fn a_job_shows_its_run_and_its_tasks_tell_which_they_belong_to() {
     got.sort_by_key(|(slot, _)| *slot);
     assert_eq!(got, [(Some(0), json!({})), (Some(1), json!({}))]);
 
-    // A new template is another iteration; scale is not.
+    // A new task template starts a new iteration; scaling does not.
     for (path, value, iteration) in [
         ("/Mode/ReplicatedJob/TotalCompletions", json!(5), json!({})),
         ("/TaskTemplate/ForceUpdate", json!(1), json!({"Index": 1})),
@@ -96,7 +96,7 @@ async fn a_scheduled_job_runs_when_asked_and_clients_of_docker_keep_its_schedule
         .json();
     assert_eq!(started, json!({"Run": 1}));
     assert_eq!(job_status(&server).await["Runs"][0]["Cause"], "request");
-    // The schedule allows no second run.
+    // The schedule does not allow concurrent runs.
     let refused = server
         .post("/services/job/run", &json!({}))
         .await

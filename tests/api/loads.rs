@@ -1,4 +1,4 @@
-//! What the cluster uses, from what its nodes say.
+//! The cluster's resource usage, as its nodes report it.
 
 use serde_json::{Value, json};
 use swarmr::message::load::{NodeLoad, TaskLoad, Usage};
@@ -18,7 +18,8 @@ fn usage(cores: f64, memory_bytes: u64) -> Usage {
     }
 }
 
-/// Three nodes, one of which says nothing. `web` has a task on each of the others, `db` one on the first.
+/// Starts three nodes, one of which does not respond. `web` has a task on each of the others, and
+/// `db` has one on the first.
 async fn server() -> Server {
     let server = Server::manager();
     let here = Recorded::load("api-1.41").node;
@@ -98,7 +99,7 @@ async fn what_is_used_is_told_by_node_service_and_task() {
     assert_eq!(task["CoresLimit"], 0.5);
     assert_eq!(task["MemoryLimitBytes"], 1 << 30);
     let free = find("Tasks", "db.1");
-    // What is not known, or not limited, is not there.
+    // Unknown values and absent limits are omitted.
     assert_eq!(
         (free.get("CoresLimit"), free.get("Connections")),
         (None, None)

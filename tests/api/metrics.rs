@@ -1,6 +1,6 @@
-//! `/metrics` over the API, and what people read and see of it: the manual's lists and the dashboard.
+//! `/metrics` over the API, and its consistency with the manual's tables and the dashboard.
 //!
-//! `SWARMR_BLESS=1 cargo test --test it metrics` writes the manual's lists anew.
+//! `SWARMR_BLESS=1 cargo test --test it metrics` regenerates the manual's tables.
 
 use std::path::{Path, PathBuf};
 
@@ -34,7 +34,7 @@ fn file(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(path)
 }
 
-/// What the manual has below its text.
+/// Generates the tables at the end of the manual's page.
 fn lists() -> String {
     let mut lines = vec!["\n## All metrics\n".to_owned()];
     for (of, heading) in [
@@ -85,7 +85,7 @@ fn the_manual_lists_every_metric_and_alert() {
     }
 }
 
-/// Names that a metric's samples have.
+/// Returns the names of a metric's samples.
 fn samples(metric: &Metric) -> Vec<String> {
     let suffixes: &[&str] = match metric.kind {
         Kind::Histogram => &["_bucket", "_sum", "_count"],

@@ -1,4 +1,4 @@
-//! Who writes a service hears which nodes lack what it mounts.
+//! Writing a service warns about nodes that lack its bind-mount sources.
 
 use serde_json::{Value, json};
 use swarmr::api::EngineAddress;

@@ -8,7 +8,7 @@ use swarmr::state::{Change, Op};
 use super::fake_control::FakeControl;
 use super::harness::{Recorded, Server, encoded, eventually, names};
 
-/// A task stops, and is forgotten.
+/// Stops a task and deletes it.
 fn end(control: &FakeControl, task: TaskId, node: NodeId) {
     control.report(task, node, TaskState::Shutdown);
     control.apply(Op::Plan(vec![Change::DeleteTask { task }]));
@@ -17,7 +17,7 @@ fn end(control: &FakeControl, task: TaskId, node: NodeId) {
 #[tokio::test]
 async fn networks_of_the_cluster_come_and_go() {
     let server = Server::manager();
-    // Unlike an engine's, its traffic is encrypted unless somebody says that it need not be.
+    // Unlike in Docker, an overlay network is encrypted by default.
     let created = server
         .post(
             "/networks/create",
@@ -206,7 +206,7 @@ async fn a_node_local_network_that_no_engine_could_create_is_refused() {
     }
 }
 
-/// Docker's client resolves `--network host` in scope `swarm` and sends the id that it finds.
+/// Docker's client resolves `--network host` in scope `swarm` and sends the ID that it finds.
 #[tokio::test]
 async fn the_predefined_networks_resolve_to_targets_that_services_accept() {
     let server = Server::manager();

@@ -1,4 +1,4 @@
-//! Writes with names, answers of one manager alone, and the record of who did what.
+//! Idempotent writes, stale reads and the audit log.
 
 use std::sync::atomic::Ordering;
 
@@ -28,7 +28,7 @@ fn service(name: &str) -> Value {
     json!({"Name": name, "TaskTemplate": {"ContainerSpec": {"Image": "a"}}})
 }
 
-/// Another manager of the same cluster, which knows all that the first one does.
+/// Starts a second manager of the same cluster, with a copy of the first one's state.
 fn beside(server: &Server) -> Server {
     let control = FakeControl::outside();
     control.take_over(&server.control);
@@ -102,7 +102,7 @@ async fn a_write_whose_answer_was_lost_can_be_asked_for_and_sent_again() {
     assert_eq!(lost["operation"], KEY);
     let message = lost["message"].as_str().unwrap();
     assert!(message.contains(&format!("swarmr op {KEY}")), "{message}");
-    // One that its client gave no name has one all the same.
+    // A write without an idempotency key still gets an operation ID.
     let unnamed = server.post("/configs/create", &config("other")).await;
     let id = unnamed.headers["x-swarmr-operation"].to_str().unwrap();
     assert_eq!(unnamed.json()["operation"], id);

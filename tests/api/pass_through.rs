@@ -1,5 +1,5 @@
-//! Everything that is not the cluster's goes to the engine and back: answers, streams, uploads,
-//! upgrades with both halves.
+//! Requests that swarmr does not handle are proxied to the engine: plain responses, streams,
+//! uploads, and upgrades with half-close.
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
@@ -76,7 +76,7 @@ async fn an_upgraded_connection_carries_both_halves() {
             stream.read_exact(&mut echo).await.unwrap();
             assert_eq!(echo, line.as_bytes());
         }
-        // The client is done writing and still reads.
+        // The client half-closes and keeps reading.
         stream.shutdown().await.unwrap();
         let mut rest = String::new();
         stream.read_to_string(&mut rest).await.unwrap();
@@ -108,7 +108,7 @@ async fn streams_are_handed_on_as_they_come() {
 async fn large_uploads_are_handed_on() {
     let engine = FakeEngine::start().await;
     let server = server(&engine);
-    // Larger than any body that the server reads itself.
+    // Larger than any body that the server buffers.
     let length = 16 << 20;
     let answer = server
         .ask("POST", "/v1.41/build?t=a", &"x".repeat(length))
@@ -245,7 +245,7 @@ async fn an_engine_that_comes_back_in_another_version_is_asked_again() {
     };
     std::fs::remove_file(&socket).unwrap();
     server.get("/images/json").await.expect(503);
-    // Now another engine listens there, whose oldest version is above what was asked before.
+    // Start another engine on the socket, whose minimum version is above the one used before.
     let listener = tokio::net::UnixListener::bind(&socket).unwrap();
     let serving = tokio::spawn(async move {
         let mut paths = Vec::new();

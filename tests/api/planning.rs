@@ -1,4 +1,4 @@
-//! Why tasks wait, and what a change would do, asked over HTTP.
+//! Explanations of waiting tasks, and dry runs, over HTTP.
 
 use serde_json::{Value, json};
 use swarmr::plan::Agenda;
@@ -16,7 +16,7 @@ fn zoned(zone: &str) -> Value {
     })
 }
 
-/// Lets a leader plan until it comes to rest.
+/// Runs the planner until it produces no more changes.
 pub(crate) fn plan(server: &Server) {
     for _ in 0..10 {
         let state = server.control.state();
@@ -88,7 +88,7 @@ async fn a_change_is_rehearsed_and_not_made() {
     let reason = got["Waiting"][0]["Reason"].as_str().unwrap();
     assert!(reason.contains("insufficient resources"), "{got}");
     assert_eq!(server.get("/services/web").await.json(), before);
-    // What would be refused is refused.
+    // A dry run rejects what the real request would reject.
     spec["Name"] = json!("other");
     server.post(path, &spec).await.expect(501);
     spec["TaskTemplate"]["ContainerSpec"]["Image"] = json!("");

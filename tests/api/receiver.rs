@@ -1,4 +1,4 @@
-//! Whoever webhooks tell: takes requests or refuses them, and remembers all.
+//! A webhook receiver that accepts or rejects requests and records all of them.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use super::harness::PATIENCE;
 
-/// Ends when it is dropped.
+/// A receiver that stops when it is dropped.
 #[derive(Debug)]
 pub(crate) struct Receiver {
     address: SocketAddr,
@@ -48,7 +48,7 @@ impl Receiver {
                 if served.is_over.load(SeqCst) {
                     return;
                 }
-                // Who hangs up half-way has said nothing.
+                // A request that is aborted midway is ignored.
                 let _ = stream.and_then(|stream| answer(stream, &served));
             }
         });
@@ -63,17 +63,17 @@ impl Receiver {
         format!("http://{}/hooks/t0ken", self.address)
     }
 
-    /// From now on it has a fault of its own, or none.
+    /// Sets whether the receiver responds with a server error.
     pub(crate) fn refuse(&self, refuses: bool) {
         self.shared.refuses.store(refuses, SeqCst);
     }
 
-    /// All that came, the first one first.
+    /// Returns all requests received, oldest first.
     pub(crate) fn got(&self) -> Vec<Got> {
         self.shared.got.lock().unwrap().clone()
     }
 
-    /// The first request that was taken and is about that kind of thing.
+    /// Returns the first accepted request with an event of this type.
     pub(crate) fn taken(&self, kind: &str) -> Option<Got> {
         let mut got = self.got().into_iter();
         got.find(|it| it.is_taken && it.event()["Type"] == kind)
@@ -83,7 +83,7 @@ impl Receiver {
 impl Drop for Receiver {
     fn drop(&mut self) {
         self.shared.is_over.store(true, SeqCst);
-        // Wakes it up.
+        // Unblocks `accept`.
         let _ = TcpStream::connect(self.address);
         if let Some(serving) = self.serving.take() {
             let _ = serving.join();
@@ -137,7 +137,7 @@ impl Got {
         serde_json::from_slice(&self.body).unwrap()
     }
 
-    /// Whether it is signed with a key, `whsec_…`, as Standard Webhooks has it.
+    /// Verifies the Standard Webhooks signature with a `whsec_…` key.
     pub(crate) fn is_signed_with(&self, key: &str) -> bool {
         let key = key.strip_prefix("whsec_").unwrap();
         let key = hmac::Key::new(hmac::HMAC_SHA256, &STANDARD.decode(key).unwrap());

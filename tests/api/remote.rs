@@ -1,4 +1,4 @@
-//! Clients from elsewhere: over TCP with TLS, each with a certificate and a role.
+//! Remote clients over TLS, each with a certificate and a role.
 
 mod roles;
 
@@ -23,7 +23,7 @@ use super::harness::{PATIENCE, Recorded, Server};
 const HOST: &str = "127.0.0.1";
 const HOUR: Duration = Duration::from_secs(3600);
 
-/// A manager that answers over TCP as well.
+/// A manager that also listens on TCP.
 pub(crate) struct Elsewhere {
     pub(crate) server: Server,
     pub(crate) port: u16,
@@ -40,7 +40,7 @@ impl Elsewhere {
             root_pem: ca.root_pem().to_owned(),
             key_pem: ca.key_pem(),
         };
-        // Free until somebody else asks the kernel for just this one.
+        // The port stays free unless the kernel hands it to another process first.
         let port = {
             let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
             free.local_addr().unwrap().port()
@@ -75,7 +75,7 @@ impl Elsewhere {
         }
     }
 
-    /// A client of that role, made as an admin makes it.
+    /// Creates a client with this role, as an admin would.
     pub(crate) async fn client(&self, role: &str) -> Client {
         let asked =
             json!({"Name": format!("the-{role}"), "Role": role, "Lifetime": 3_600_000_000_000_i64});
@@ -94,7 +94,7 @@ impl Elsewhere {
         Client::remote(HOST, self.port, &identity, "test").unwrap()
     }
 
-    /// A service with one task on this node, and the id of its container.
+    /// Creates a service with one task on this node, and returns its container's ID.
     async fn service(&self, spec: &Value) -> String {
         let made = self.server.post("/services/create", spec).await.expect(201);
         let id = made.json()["ID"].as_str().unwrap().parse().unwrap();
@@ -109,12 +109,12 @@ impl Elsewhere {
     }
 }
 
-/// What the fake managers call a task's container.
+/// Returns the container ID that the fake manager gives a task.
 fn container(task: TaskId) -> String {
     format!("{:064x}", task.bits())
 }
 
-/// The status and message of a refusal; 0 where there was none.
+/// Returns the status and message of an error response, or status 0 on success.
 fn refused<T>(answer: Result<T, ClientError>) -> (u16, String) {
     match answer {
         Ok(_) => (0, String::new()),
@@ -137,7 +137,7 @@ async fn whoever_is_removed_is_locked_out_at_once() {
         .server
         .ask("DELETE", "/swarmr/v1/clients/the-viewer", "");
     removed.await.expect(204);
-    // What goes on ends, and nothing new begins.
+    // Open streams are closed, and new requests are rejected.
     let end = async { while let Ok(Some(_)) = events.next().await {} };
     timeout(PATIENCE, end).await.unwrap();
     let (status, message) = refused(client.ping().await);
@@ -159,7 +159,7 @@ async fn strangers_do_not_get_in() {
         .await
         .unwrap();
     let mut answer = Vec::new();
-    // Reset or closed, with no more than an alert of TLS.
+    // The connection is reset or closed, with at most a TLS alert.
     drop(
         timeout(PATIENCE, plain.read_to_end(&mut answer))
             .await
@@ -181,7 +181,7 @@ async fn strangers_do_not_get_in() {
         assert!(matches!(error, ClientError::Broken { .. }), "{error:?}");
     }
 
-    // Of the cluster, and yet no client's.
+    // A certificate from the cluster's CA that is not a client's.
     let key = NodeKey::generate().unwrap();
     let csr = key.csr().unwrap();
     let node = elsewhere

@@ -1,4 +1,5 @@
-//! The docker CLI, as it is, from elsewhere: with the files that `swarmr client create` writes.
+//! Runs the unmodified docker CLI as a remote client, with the files that `swarmr client create`
+//! writes.
 
 use std::path::Path;
 
@@ -10,7 +11,7 @@ use super::docker_clients;
 use super::harness::PATIENCE;
 use super::remote::Elsewhere;
 
-/// Somebody's machine, which knows the manager by its files only.
+/// A user's computer, which has only the client's files for reaching the manager.
 struct Laptop {
     home: TempDir,
 }
@@ -102,7 +103,7 @@ async fn a_context_made_here_works_there() {
             );
         }
 
-        // Ours reads the same files.
+        // swarmr's CLI reads the same files.
         for (words, environment) in [
             (vec!["--context", "alice", "service", "ls"], &[][..]),
             (

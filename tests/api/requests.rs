@@ -1,4 +1,4 @@
-//! What holds for every request: versions, ids, long lines, and an end.
+//! Behaviour common to all requests: API versions, request IDs, long request lines and shutdown.
 
 use hyper::Request;
 use serde_json::json;

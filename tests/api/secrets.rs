@@ -1,4 +1,5 @@
-//! Secrets and configs, and services that refer to them. No answer has a secret's payload.
+//! Secrets and configs, and services that refer to them. No response may contain a secret's
+//! payload.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -12,7 +13,7 @@ fn secret(name: &str, payload: &str) -> Value {
     json!({"Name": name, "Labels": {"a": "b"}, "Data": STANDARD.encode(payload)})
 }
 
-/// The same answer, if no form of the canary is in it.
+/// Asserts that the response contains no encoding of the canary, and returns it.
 fn silent(answer: Answer) -> Answer {
     let text = String::from_utf8_lossy(&answer.body).into_owned();
     for form in [CANARY.to_owned(), STANDARD.encode(CANARY)] {
@@ -26,7 +27,7 @@ async fn created(server: &Server, path: &str, body: &Value) -> String {
     answer["ID"].as_str().unwrap().to_owned()
 }
 
-/// A service with that secret at `/run/secrets/db` and that config at `/site`.
+/// Returns a service with the secret at `/run/secrets/db` and the config at `/site`.
 fn service(name: &str, secret: &str, config: &str) -> Value {
     json!({"Name": name, "TaskTemplate": {"ContainerSpec": {
         "Image": "nginx",
@@ -249,7 +250,7 @@ async fn another_payload_moves_the_services_that_follow() {
     assert_eq!(renewed["Services"], json!(["web"]));
     let new = renewed["ID"].as_str().unwrap().to_owned();
     assert_ne!(new, old);
-    // What was read before that is not current any more.
+    // The version that was read before is stale.
     server.post(&renew, &secret("db", CANARY)).await.expect(409);
 
     let listed = silent(server.get("/secrets").await).json();
@@ -269,7 +270,7 @@ async fn another_payload_moves_the_services_that_follow() {
     assert_eq!(referred(&shown), new);
     assert_eq!(shown["UpdateStatus"]["State"], "updating");
 
-    // The former is there for as long as the service can return to it.
+    // The previous secret is kept as long as the service can roll back to it.
     let version = version_of(&server, "/services/web").await;
     let back = format!("/services/web/update?version={version}&rollback=previous");
     server.post(&back, &shown["Spec"]).await.expect(200);

@@ -1,4 +1,4 @@
-//! Services as clients make, read, change and remove them.
+//! Creating, reading, updating and removing services.
 
 use base64::Engine as _;
 use hyper::Request;
@@ -39,7 +39,7 @@ async fn a_service_lives_from_create_to_remove() {
     server.post(&path, &spec).await.expect(409);
     let got = server.get("/services/web").await.json();
     assert_eq!(got["PreviousSpec"]["Mode"]["Replicated"]["Replicas"], 1);
-    // A change of scale alone is no new version for tasks.
+    // Scaling alone starts no rollout.
     assert_eq!(got.get("UpdateStatus"), None);
 
     let version = version_of(&server, "/services/web").await;
@@ -67,7 +67,7 @@ async fn what_a_client_reads_and_sends_back_is_no_change_of_tasks() {
         )
         .await
         .expect(201);
-    // An old client's spelling: networks at the top, nothing that newer ones say.
+    // An old client's format: networks at the top level, and none of the newer fields.
     let spec = json!({"Name": "web", "Networks": [{"Target": "app"}], "EndpointSpec": null,
         "TaskTemplate": {"ContainerSpec": {"Image": "nginx"}}});
     server.post("/services/create", &spec).await.expect(201);
@@ -107,7 +107,7 @@ async fn a_login_is_kept_and_shown_to_nobody() {
     let server = Server::manager();
     let login = r#"{"username":"ann","password":"hunter2"}"#;
     let encoded = base64::engine::general_purpose::URL_SAFE.encode(login);
-    // `{}`, text that is no base 64, and a login.
+    // `{}`, invalid base64, and valid credentials.
     for (name, auth, is_kept) in [
         ("a", "e30=", false),
         ("b", "!!", false),
@@ -134,7 +134,7 @@ async fn a_login_is_kept_and_shown_to_nobody() {
             "{shown}"
         );
     }
-    // It stays through an update of the same image, and goes with the last image that needs it.
+    // Credentials survive an update, and are dropped only with the last image that needs them.
     let needs = |server: &Server| {
         let state = server.control.state();
         let service = state

@@ -1,4 +1,4 @@
-//! swarmr's own verbs for services.
+//! swarmr's own service endpoints: rollout control, stop and start, and revisions.
 
 use serde_json::{Value, json};
 use swarmr::spec::NodeId;
@@ -41,7 +41,7 @@ async fn verb(server: &Server, verb: &str, status: u16) -> String {
     }
 }
 
-/// Lets the rollout be where the leader would have brought it.
+/// Modifies the rollout as the leader would.
 fn roll(server: &Server, change: impl FnOnce(&mut Rollout)) {
     let state = server.control.state();
     let service = state.find_service("web").unwrap();

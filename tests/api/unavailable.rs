@@ -1,4 +1,4 @@
-//! Nodes that cannot answer now, or never: each says why.
+//! Nodes that temporarily or permanently cannot serve a request report the reason.
 
 use std::sync::atomic::Ordering;
 

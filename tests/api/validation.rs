@@ -1,4 +1,4 @@
-//! Specs that are right pass, and the limits are where they are said to be.
+//! Valid specs are accepted, and limits apply exactly as documented.
 
 use serde_json::json;
 use swarmr::spec::config::Payload;

@@ -1,4 +1,4 @@
-//! Events and alerts that are told to others, who do not always listen.
+//! Delivery of events and alerts to webhook receivers, including failing ones.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -34,7 +34,7 @@ async fn an_event_is_sent_until_it_is_taken() {
     for sent in receiver.got() {
         assert_eq!(sent.header("webhook-id"), taken.header("webhook-id"));
     }
-    // The next leader is told how far it is.
+    // The progress is committed for the next leader.
     let event = Timestamp(taken.event()["timeNano"].as_i64().unwrap());
     eventually(|| {
         let state = server.control.state();

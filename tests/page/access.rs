@@ -1,4 +1,4 @@
-//! Who gets in, and may see and do what.
+//! Authentication and authorization in the web UI.
 
 use std::cmp::Ordering;
 
@@ -20,7 +20,7 @@ async fn a_link_lets_somebody_in_once_and_for_its_time() {
     let (server, _) = with_web().await;
     let (mut visitor, code) = Visitor::invited(&server, "viewer").await;
     visitor.get("/page").await.expect(401);
-    // Whoever only looks at the link does not use it.
+    // Opening the link does not consume it.
     for _ in 0..2 {
         let asked = visitor.get(&format!("/page/login?code={code}")).await;
         let asked = text(&asked.expect(200));
@@ -45,7 +45,7 @@ async fn a_link_lets_somebody_in_once_and_for_its_time() {
     };
     second.enter(&code).await.expect(403);
     second.get("/page").await.expect(401);
-    // Nothing of the API is there.
+    // This listener does not serve the API.
     second.get("/services").await.expect(404);
 
     let token = visitor.token().await;
@@ -72,14 +72,14 @@ async fn nobody_lets_others_do_what_he_may_not() {
         .post("/swarmr/v1/page", &open("viewer"))
         .await
         .unwrap();
-    // The port of the manager's own machine means nothing to him.
+    // A remote client gets no loopback link.
     let link = links["Links"][0].as_str().unwrap();
     let wanted = format!(":{}/page/login?code=", elsewhere.port);
     assert!(
         link.starts_with("https://") && link.contains(&wanted),
         "{links}"
     );
-    // His certificate lets him in as well, with what it is good for.
+    // The client's certificate also authenticates it, with its own role.
     let page = operator.get_bytes("/page").await.unwrap();
     let page = String::from_utf8_lossy(&page);
     assert!(page.contains("Here as operator"), "{page}");
@@ -199,7 +199,7 @@ async fn what_is_there_is_removed_by_whom_the_api_lets() {
             let wanted = match rank.cmp(&needs) {
                 Ordering::Less => 403,
                 Ordering::Equal => 303,
-                // It has gone before.
+                // A lower role has already removed it.
                 Ordering::Greater => 404,
             };
             let answer = visitor.post(&remove, &form).await;
@@ -239,7 +239,7 @@ async fn forms_of_other_pages_change_nothing() {
     let made = visitor.ask(request(), &form).await.expect(303);
     assert_eq!(made.headers["location"], "/page/services/web");
     assert!(is_stopped());
-    // Sent twice, it is done once.
+    // A form that is submitted twice is applied once.
     let start = format!("token={token}&key=other");
     visitor
         .post("/page/services/web/start", &start)

@@ -1,4 +1,4 @@
-//! The browser of the tests: it judges whether everybody can use a page, and keeps pictures.
+//! The test browser, which checks pages for accessibility and saves screenshots.
 
 use std::fs;
 use std::ops::Deref;
@@ -10,10 +10,10 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 
-/// One window. It ends with its owner.
+/// One browser window, which closes when this is dropped.
 pub(crate) struct Browser {
     window: testhosts::Browser,
-    /// The text of axe-core.
+    /// The source of axe-core.
     axe: String,
 }
 
@@ -37,7 +37,7 @@ impl Browser {
         })
     }
 
-    /// Keeps a picture of what is seen.
+    /// Saves a screenshot and returns its path.
     pub(crate) fn picture(&self, name: &str) -> Result<PathBuf> {
         let picture = STANDARD.decode(self.screenshot()?)?;
         let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("page");
@@ -47,7 +47,8 @@ impl Browser {
         Ok(path)
     }
 
-    /// What keeps anybody from using the page, as far as a program can tell: names, roles, order, contrast.
+    /// Returns the accessibility violations that axe-core detects, such as in names, roles, order
+    /// and contrast.
     pub(crate) fn obstacles(&self) -> Result<Vec<String>> {
         self.run(&self.axe)?;
         let script = "const done = arguments[0];

@@ -1,4 +1,4 @@
-//! Stacks that are written at the page.
+//! Deploying stacks from the web UI.
 
 use super::visitor::{Visitor, text};
 use super::{Server, with_web};
@@ -6,7 +6,7 @@ use crate::api::harness::encoded;
 
 const FILE: &str = "services:\n  web:\n    image: web:1\n    deploy: {replicas: 2}\n";
 
-/// A form as browsers write it.
+/// Encodes a form as browsers do.
 fn form(fields: &[(&str, &str)]) -> String {
     let fields = fields.iter().map(|(name, value)| {
         let value = encoded(&value.replace('\n', "\r\n"));
@@ -63,7 +63,7 @@ async fn a_stack_is_checked_planned_and_deployed() {
     let (status, _) = send(&visitor, FILE, "deploy").await;
     assert_eq!(status, 303);
     assert_eq!(services(&server), ["shop_web", "web"]);
-    // Done again, it does nothing.
+    // Deploying it again would change nothing.
     let (_, told) = send(&visitor, FILE, "plan").await;
     assert!(told.contains("Nothing has to change."), "{told}");
 }

@@ -1,4 +1,4 @@
-//! Logs and events, as lists that grow.
+//! Streaming lists of logs and events.
 
 use hyper::Request;
 use swarmr::state::task::{Slot, TaskState};
@@ -8,7 +8,8 @@ use super::{Recorded, Server, spec};
 use crate::api::fake_control::FakeControl;
 use crate::api::fake_engine::FakeEngine;
 
-/// A manager with an engine, on which two tasks of a service and one of another have written two lines each.
+/// Starts a manager with an engine. Two tasks of one service and one of another have each logged
+/// two lines.
 async fn with_logs() -> (FakeEngine, Server) {
     let engine = FakeEngine::start().await;
     let recorded = Recorded::load("api-1.41");
@@ -53,9 +54,9 @@ async fn logs_of_many_tasks_are_one_list() {
     assert_eq!(lines.len(), 2, "{file}");
 }
 
-/// Reads a list's later lines until that text is among them.
+/// Reads a page's feed until it contains `wanted`.
 async fn hears(visitor: &Visitor, page: &str, wanted: &str) -> String {
-    // From the beginning, however long ago the page was made.
+    // Read from the beginning, regardless of when the page was rendered.
     let feed = attribute(page, "data-feed=\"") + "&since=0";
     let mut lines = visitor.open(Request::get(feed), "").await;
     heard(&mut lines, wanted).await

@@ -1,4 +1,4 @@
-//! The page, asked over the port that a link leads to.
+//! Tests of the web UI, through the port in a sign-in link.
 
 #![expect(
     clippy::unwrap_used,
@@ -24,7 +24,7 @@ fn spec(name: &str, replicas: u64) -> Value {
         "TaskTemplate": {"ContainerSpec": {"Image": "nginx:1"}}})
 }
 
-/// A manager with a service that has one task.
+/// Starts a manager with a service that has one task.
 async fn with_web() -> (Server, TaskId) {
     let server = Server::manager();
     let made = server.post("/services/create", &spec("web", 2)).await;
@@ -36,7 +36,7 @@ async fn with_web() -> (Server, TaskId) {
     (server, task)
 }
 
-/// Every view, by its path.
+/// Returns the path of every view.
 fn views(server: &Server, task: TaskId) -> Vec<String> {
     let state = server.control.state();
     let mut views: Vec<String> = [

@@ -1,4 +1,4 @@
-//! A shell at the page, through a WebSocket. The engine behind it gives back what is typed.
+//! The web UI's shell over a WebSocket. The fake engine echoes the input.
 
 use hyper::Request;
 use hyper_util::rt::TokioIo;
@@ -15,7 +15,7 @@ use crate::api::harness::PATIENCE;
 
 type Socket = TokioIo<hyper::upgrade::Upgraded>;
 
-/// A manager with an engine, and a task whose container that has.
+/// Starts a manager with an engine that has the container of one task.
 pub(crate) async fn with_container() -> (FakeEngine, Server, TaskId) {
     let engine = FakeEngine::start().await;
     let recorded = Recorded::load("api-1.41");
@@ -50,7 +50,7 @@ async fn open(visitor: &Visitor, task: TaskId) -> Socket {
     TokioIo::new(hyper::upgrade::on(answer).await.unwrap())
 }
 
-/// Reads until that text has come.
+/// Reads until `wanted` has arrived.
 async fn hear(socket: &mut Socket, wanted: &str) -> String {
     let mut heard = Vec::new();
     let hear = async {
@@ -68,7 +68,7 @@ async fn a_shell_says_what_is_typed_until_its_user_leaves() {
     let (engine, server, task) = with_container().await;
     let visitor = Visitor::with_role(&server, "admin").await;
     let mut socket = open(&visitor, task).await;
-    // Binary, masked with nothing.
+    // A binary frame with an all-zero mask.
     socket.write_all(b"\x82\x85\0\0\0\0hello").await.unwrap();
     hear(&mut socket, "hello").await;
     let asked = engine.asked().join("\n");
@@ -94,7 +94,7 @@ async fn a_shell_takes_the_role_that_a_command_in_a_container_takes() {
     assert!(heard.contains("you are here as viewer"), "{heard}");
     assert!(!engine.asked().iter().any(|asked| asked.contains("exec")));
 
-    // Nobody else's page gets one, whatever cookies come along.
+    // A cross-site request gets no shell, even with valid cookies.
     let admin = Visitor::with_role(&server, "admin").await;
     let refused = ask(&admin, task, "https://evil.example").await;
     assert_eq!(refused.status(), 400);

@@ -1,4 +1,4 @@
-//! What views show: as text, of bounded length, and as it is now.
+//! The content of views: escaped, bounded in length, and up to date.
 
 use std::process::Command;
 
@@ -13,7 +13,7 @@ use super::visitor::{Visitor, attribute, heard, text};
 use super::{spec, views, with_web};
 use crate::api::harness::{Answer, Recorded, Server};
 
-/// What a page must never repeat as it is.
+/// Input that a page must never contain unescaped.
 const HOSTILE: &str = "\"><script>alert(1)</script>";
 
 #[tokio::test]
@@ -50,7 +50,7 @@ async fn a_change_tells_first_what_it_would_do() {
     let before = version();
     let asked = visitor.get("/page/services/web/scale").await.expect(200);
     let asked = text(&asked);
-    // What has a key can be sent.
+    // Only a form that can be submitted has an idempotency key.
     let can_be_made = |page: &str| page.contains("name=\"key\"");
     assert!(
         asked.contains("value=\"2\"") && !can_be_made(&asked),
@@ -68,7 +68,7 @@ async fn a_change_tells_first_what_it_would_do() {
         assert!(asked.contains(said), "{said}: {asked}");
     }
     assert!(can_be_made(&asked), "{asked}");
-    // What removes something looks like it.
+    // Only a destructive action has the destructive button style.
     let removes = "<button class=\"main removes\">";
     assert!(!asked.contains(removes), "{asked}");
     let asked = visitor.get("/page/services/web/remove").await.expect(200);
@@ -169,7 +169,7 @@ async fn a_view_has_so_many_rows_however_many_tasks_there_are() {
         service: web.id,
         slot: Slot::Replica(number),
         spec_version: web.spec_version,
-        // One of a hundred waits.
+        // One task in a hundred is unassigned.
         node: (!number.is_multiple_of(100)).then(|| nodes[number as usize % nodes.len()]),
         desired: DesiredState::Running,
         gate: Rare::default(),
@@ -193,7 +193,7 @@ async fn a_view_has_so_many_rows_however_many_tasks_there_are() {
         let rows = page.matches("<tr").count() + page.matches("<li").count();
         assert!((1..=most).contains(&rows), "{path} has {rows} rows");
     }
-    // And the last of them can be reached.
+    // The last page is reachable.
     let last = text(&visitor.get("/page/services/web?page=200").await.expect(200));
     assert!(
         last.contains("9951 to 10000 of 10000") && last.contains(">10000</a>"),

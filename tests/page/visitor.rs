@@ -1,4 +1,5 @@
-//! A browser without a window: it has a cookie, sends forms, and goes where it is sent only when it is told to.
+//! A minimal HTTP client for the web UI. It keeps a cookie and submits forms, but does not follow
+//! redirects.
 
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full};
@@ -18,7 +19,7 @@ pub(super) struct Visitor {
     pub(super) cookie: Option<String>,
 }
 
-/// One that lets somebody in for so long.
+/// Creates a sign-in link for a session with this role and lifetime.
 pub(crate) async fn link(server: &Server, role: &str, nanos: i64) -> String {
     let asked = json!({"Role": role, "Lifetime": nanos});
     let opened = server.post("/swarmr/v1/page", &asked).await.expect(201);
@@ -26,7 +27,7 @@ pub(crate) async fn link(server: &Server, role: &str, nanos: i64) -> String {
 }
 
 impl Visitor {
-    /// Somebody who has a link, and the code in it.
+    /// Returns a visitor who is not signed in yet, and the code from a sign-in link.
     pub(super) async fn invited(server: &Server, role: &str) -> (Self, String) {
         Self::invited_for(server, role, 3_600_000_000_000).await
     }
@@ -44,14 +45,14 @@ impl Visitor {
         (visitor, code.to_owned())
     }
 
-    /// Somebody who has used it.
+    /// Returns a visitor who is signed in with this role.
     pub(super) async fn with_role(server: &Server, role: &str) -> Self {
         let (mut visitor, code) = Self::invited(server, role).await;
         visitor.enter(&code).await.expect(303);
         visitor
     }
 
-    /// Uses a code, and keeps the cookie that it gets.
+    /// Signs in with a code and stores the cookie.
     pub(super) async fn enter(&mut self, code: &str) -> Answer {
         let entered = self.post("/page/login", &format!("code={code}")).await;
         let cookie = entered.headers.get("set-cookie");
@@ -80,7 +81,7 @@ impl Visitor {
         }
     }
 
-    /// The beginning of an answer that may have no end.
+    /// Sends a request and returns the response without reading its body, which may be endless.
     pub(super) async fn open(&self, request: Builder, form: &str) -> Response<Incoming> {
         let mut request = request.header("host", &self.host);
         if let Some(cookie) = &self.cookie {
@@ -100,7 +101,7 @@ impl Visitor {
             .unwrap()
     }
 
-    /// What a page's forms carry.
+    /// Returns the CSRF token of the visitor's forms.
     pub(super) async fn token(&self) -> String {
         let page = text(&self.get("/page").await.expect(200));
         attribute(&page, "name=\"token\" value=\"")
@@ -111,7 +112,7 @@ pub(super) fn text(answer: &Answer) -> String {
     String::from_utf8(answer.body.to_vec()).unwrap()
 }
 
-/// Reads an answer that goes on for ever until that text has come.
+/// Reads an event stream until it contains `wanted`.
 pub(super) async fn heard(answer: &mut Response<Incoming>, wanted: &str) -> String {
     assert_eq!(answer.headers()["content-type"], "text/event-stream");
     let mut told = String::new();
@@ -125,7 +126,7 @@ pub(super) async fn heard(answer: &mut Response<Incoming>, wanted: &str) -> Stri
     told
 }
 
-/// What stands between that and the next quote.
+/// Returns the text between `before` and the next quote.
 pub(super) fn attribute(page: &str, before: &str) -> String {
     let (_, rest) = page.split_once(before).unwrap_or_else(|| panic!("{page}"));
     let value = rest.split('"').next().unwrap();

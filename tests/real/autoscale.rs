@@ -1,4 +1,4 @@
-//! A service that follows its load, sleeps when there is none, and wakes for whoever calls.
+//! A service that scales with its load, scales to zero when idle, and wakes on a connection.
 
 use std::time::Duration;
 
@@ -7,9 +7,9 @@ use testhosts::{Host, Hosts, Probe, eventually};
 
 use super::{PATIENCE, RATE, all_answered, cluster, published, running, serve};
 
-/// How long no more tasks must have been needed before some go.
+/// How long the load must stay low before the service scales down.
 const WINDOW: Duration = Duration::from_secs(25);
-/// From an idle service to an answer: a container is started meanwhile.
+/// Deadline for a response from a service at zero replicas, which includes starting a container.
 const AWAKE_WITHIN: Duration = Duration::from_secs(30);
 
 #[test]
@@ -31,7 +31,7 @@ fn scale_by(by: &Host, settings: &str) -> Result<()> {
     by.swarmr(&words)?.ok().map(drop)
 }
 
-/// Waits for so many tasks, for two windows at most. None of the requests may fail meanwhile.
+/// Waits up to two windows for this number of tasks. No request may fail in the meantime.
 fn settles(hosts: &Hosts, tasks: usize, probes: &[&Probe]) -> Result<()> {
     let what = format!("{tasks} tasks are enough");
     let settled = eventually(&what, 2 * WINDOW, || {
@@ -56,12 +56,12 @@ fn settles(hosts: &Hosts, tasks: usize, probes: &[&Probe]) -> Result<()> {
 fn follows(hosts: &Hosts) -> Result<()> {
     serve(hosts, 1)?;
     hosts.each(|host| {
-        // The kernel remembers connections that have ended for two minutes, and so long nobody would sleep.
+        // Conntrack keeps closed connections for two minutes, which would delay scaling to zero.
         let forget = "echo 1 >/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_time_wait";
         host.sh(forget)?.ok()
     })?;
     let (client, targets) = (hosts.client(), published(hosts, |_| true));
-    // 50 requests a second are more than two tasks should have, and 100 are more than four.
+    // 50 requests per second exceed the target for two tasks, and 100 exceed it for four.
     let window_s = WINDOW.as_secs();
     let settings = format!("max=6,requests=22/s,scale-down-after={window_s}s");
     scale_by(&hosts[0], &settings)?;

@@ -1,5 +1,5 @@
-//! Clients that people have, unmodified: Docker's Python library, and Prometheus, which finds in a swarm
-//! what it is to ask.
+//! Unmodified third-party clients: Docker's Python library, and Prometheus with its Swarm service
+//! discovery.
 
 use std::path::Path;
 
@@ -36,7 +36,7 @@ fn python(host: &Host) -> Result<()> {
     Ok(())
 }
 
-/// What a node measures is told as Prometheus' own judge wants it.
+/// Checks a node's metrics with `promtool`.
 fn judged(host: &Host) -> Result<()> {
     let told = eventually("both tasks are told of", PATIENCE, || {
         let told = host.get(([127, 0, 0, 1], 9324), "/metrics")?.text();
@@ -50,7 +50,7 @@ fn judged(host: &Host) -> Result<()> {
     host.sh(&script)?.ok().map(drop)
 }
 
-/// Who leaves can begin anew at once, on the same port.
+/// A node that leaves can immediately initialize a new cluster on the same port.
 fn begins_again(host: &Host) -> Result<()> {
     for _ in 0..2 {
         let leave = ["swarm", "leave", "--force"];

@@ -1,4 +1,4 @@
-//! Containers of tasks on another host, by the docker command and a manager's socket.
+//! Access to task containers on another host, with the docker CLI through a manager's socket.
 
 use std::io::Write as _;
 use std::process::Stdio;
@@ -113,14 +113,14 @@ fn at_hand(hosts: &Hosts) -> Result<()> {
     logs(hosts, &on_worker)
 }
 
-/// The same over TCP as an operator: containers are at hand, the nodes are not.
+/// Repeats the checks over TCP as an operator, who can reach containers but not their hosts.
 fn from_elsewhere(manager: &Host, theirs: &str) -> Result<()> {
     let make = "client create alice --role operator --output /run/alice";
     for words in ["swarm update --api-port 2376", make] {
         let words: Vec<&str> = words.split(' ').collect();
         manager.swarmr(&words)?.ok()?;
     }
-    // It sees a path of its node.
+    // A container that mounts a host path.
     let private = format!("run -d --name private -v /tmp:/host {IMAGE_TOOLS} sleep 600");
     let private: Vec<&str> = private.split(' ').collect();
     manager.docker(&private)?.ok()?;
@@ -165,7 +165,7 @@ fn from_elsewhere(manager: &Host, theirs: &str) -> Result<()> {
     Ok(())
 }
 
-/// Somebody works at a real terminal in a container of another host, by both commands.
+/// Runs an interactive shell on a real terminal in another host's container, with both CLIs.
 fn terminals(manager: &Host, container: &str, task: &str) -> Result<()> {
     let socket = "unix:///run/swarmr/docker.sock";
     for words in [
@@ -187,7 +187,8 @@ fn terminals(manager: &Host, container: &str, task: &str) -> Result<()> {
         size(&mut terminal, "31 97").with_context(|| explain(&terminal))?;
         terminal.resize((40, 120))?;
         size(&mut terminal, "40 120").with_context(|| explain(&terminal))?;
-        // An interrupt is the command's, not the client's. The command has the terminal before it speaks.
+        // Ctrl-C must reach the command, not the client. The command owns the terminal before it
+        // prints.
         terminal.press("sh -c 'echo sl\"\"eeps; exec sleep 600'\n")?;
         terminal.wait_for("sleeps", PATIENCE)?;
         terminal.press("\u{3}")?;
@@ -199,7 +200,7 @@ fn terminals(manager: &Host, container: &str, task: &str) -> Result<()> {
     Ok(())
 }
 
-/// Files go into a container of another host and come back.
+/// Copies files into a container on another host and back.
 fn files(manager: &Host, task: &str) -> Result<()> {
     let script = format!(
         "set -e; cd $(mktemp -d); mkdir -p from/sub; head -c 3000000 /dev/urandom > from/sub/large; \
@@ -215,7 +216,7 @@ fn files(manager: &Host, task: &str) -> Result<()> {
     manager.sh(&script)?.ok().map(drop)
 }
 
-/// A port that a container on another host serves to itself alone is reached here.
+/// Forwards a port on which a container on another host listens only on loopback.
 fn ports(manager: &Host, task: &str, on_worker: &str) -> Result<()> {
     let server = "printf 'user root; events {} http { access_log off; server { listen 127.0.0.1:81; return 200 $hostname; } }' \
                   > /tmp/alone; exec nginx -c /tmp/alone -g 'pid /tmp/pid; error_log /dev/null;'";
@@ -232,7 +233,8 @@ fn ports(manager: &Host, task: &str, on_worker: &str) -> Result<()> {
     Ok(())
 }
 
-/// Attached to, waited for, restarted, stopped and killed from another host. Each time the service makes up for it.
+/// Attaches to, waits for, stops, kills and restarts a container on another host. The service
+/// replaces it each time.
 fn lives(hosts: &Hosts, container: &str) -> Result<()> {
     let (manager, worker) = (&hosts[0], &hosts[1]);
     let socket = "unix:///run/swarmr/docker.sock";
@@ -267,7 +269,7 @@ fn lives(hosts: &Hosts, container: &str) -> Result<()> {
     running(hosts, "clock", 2).map(drop)
 }
 
-/// What became of a container on another host is told here, by both commands.
+/// Both CLIs report the events of a container on another host.
 fn events(manager: &Host, container: &str) -> Result<()> {
     let past = ["events", "--since", "10m", "--until", "0s"];
     let died = ["--filter", "event=die", "--format", "{{.Actor.ID}}"];
@@ -280,7 +282,7 @@ fn events(manager: &Host, container: &str) -> Result<()> {
     Ok(())
 }
 
-/// Logs of both hosts come as one, and those of one when the other is gone.
+/// The logs of both hosts are merged, and one host's remain available when the other is down.
 fn logs(hosts: &Hosts, on_worker: &str) -> Result<()> {
     let (manager, worker) = (&hosts[0], &hosts[1]);
     let on_manager = format!("on-{}", manager.name());
@@ -303,7 +305,8 @@ fn logs(hosts: &Hosts, on_worker: &str) -> Result<()> {
     let socket = "unix:///run/swarmr/docker.sock";
     let following = command
         .args([
-            // Ends by itself: killing the command would leave the client behind, which keeps the pipes open.
+            // Use `timeout`, because killing the command would leave the client running with the
+            // pipes open.
             "timeout", "15", "docker", "--host", socket, "service", "logs", "--follow", "--raw",
             "--tail", "1", "clock",
         ])
@@ -332,13 +335,13 @@ fn logs(hosts: &Hosts, on_worker: &str) -> Result<()> {
     Ok(())
 }
 
-/// The whole id of the one container of the service on a host.
+/// Returns the full ID of the service's only container on a host.
 fn only(host: &Host) -> Result<String> {
     let containers = host.service_containers("clock")?;
     containers.into_iter().next().context("no container")
 }
 
-/// What a docker command says to some input.
+/// Runs a docker command with this stdin and returns its stdout.
 fn with_input(host: &Host, words: &[&str], input: &str) -> Result<String> {
     let mut child = host
         .command()?

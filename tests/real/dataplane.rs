@@ -1,4 +1,4 @@
-//! What goes on while a daemon is dead: every packet, every name, every port.
+//! Packets, DNS and published ports keep working while a daemon is down.
 
 use std::net::Ipv6Addr;
 
@@ -50,7 +50,7 @@ fn stops_nothing(hosts: &Hosts) -> Result<()> {
         back.slowest
     );
 
-    // As an upgrade does it.
+    // Restart the daemons as an upgrade does.
     hosts.each(|host| {
         host.stop_daemon()?;
         host.start_daemon(&[])
@@ -67,7 +67,7 @@ fn stops_nothing(hosts: &Hosts) -> Result<()> {
     );
     drop(probe);
 
-    // And if that process dies, there is another.
+    // If the data plane process dies, it is replaced.
     let host = &hosts[1];
     for process in host.processes_named(&["swarmr", "dataplane"]) {
         process.kill();
@@ -82,20 +82,20 @@ fn stops_nothing(hosts: &Hosts) -> Result<()> {
     Ok(())
 }
 
-/// The one process that holds names and ports.
+/// Returns the PID of the only data plane process, which serves DNS and ports.
 fn holder(host: &Host) -> Result<i32> {
     let found = host.processes_named(&["swarmr", "dataplane"]);
     ensure!(found.len() == 1, "{}: {found:?}", host.name());
     Ok(found[0].pid)
 }
 
-/// Names and the published port over IPv6 work on a host.
+/// Checks that DNS and the published port over IPv6 work on a host.
 fn serves(host: &Host) -> Result<()> {
     let reply = host.get((Ipv6Addr::LOCALHOST, 8080), "/")?;
     ensure!(reply.status == 200, "over IPv6: {}", reply.status);
     let tools = host.service_containers("tools")?;
     let tools = tools.first().context("no container to ask from")?;
-    // A question that is lost would be asked again after five seconds.
+    // Disable retries, which would hide a lost query after five seconds.
     let script = "export RES_OPTIONS=attempts:1; getent ahostsv4 web && getent ahostsv4 web.1";
     host.docker(&["exec", tools, "sh", "-c", script])?.ok()?;
     Ok(())

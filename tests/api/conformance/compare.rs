@@ -1,4 +1,4 @@
-//! Whether an answer is what an engine's was, but for what is of the run.
+//! Compares a response with an engine's, ignoring values that vary between runs.
 
 use serde_json::Value;
 
@@ -27,8 +27,7 @@ const OF_THE_RUN: [&str; 22] = [
     "time",
     "timeNano",
 ];
-/// Fields that some engines show and others do not, and the option that tells the truth about
-/// encryption.
+/// Fields that only some engines report, and the option with which swarmr reports encryption.
 const MAY_BE_MORE: [&str; 4] = ["Volumes", "EnableIPv4", "Containers", "encrypted"];
 
 /// Indexing with a new key leaves a null behind.

@@ -12,7 +12,7 @@ use crate::api::harness::{PATIENCE, Recorded, send};
 
 const QUERY: &str = "stdout=1&stderr=1&timestamps=1&details=1";
 
-/// What stands in front of the text of each entry, without the times.
+/// Returns the text of each log entry, without its timestamp and details.
 fn texts(body: &Bytes) -> Vec<String> {
     let text = String::from_utf8_lossy(body).into_owned();
     let lines = text

@@ -1,4 +1,4 @@
-//! Services, and what they use, by the docker CLI.
+//! Services and the objects that they use, through the docker CLI.
 
 use swarmr::state::task::{Slot, TaskState};
 use tokio::time::timeout;
@@ -136,7 +136,7 @@ async fn a_client_that_waits_sees_its_service_converge() {
         let docker = Docker::new(&client, &server);
         let node = Recorded::load("api-1.41").node;
         let control = server.control.clone();
-        // What a planner and two agents would do.
+        // Simulate the planner and two agents.
         let planning = tokio::spawn(async move {
             let web = eventually(|| Some(control.state().find_service("web").ok()?.id)).await;
             for number in 1..=2 {

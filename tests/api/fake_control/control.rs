@@ -1,4 +1,4 @@
-//! What the API asks of a daemon, answered from memory.
+//! An in-memory implementation of the daemon interface that the API calls.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
@@ -84,7 +84,7 @@ impl Control for FakeControl {
         Ok(loads)
     }
 
-    /// One step, in which everything was as it is now.
+    /// Returns a single step with the current usage.
     async fn load_history(
         &self,
         node: NodeId,
@@ -264,7 +264,7 @@ impl Control for FakeControl {
         Ok(format!("SWMTKN-1-fresh-{}", self.fresh_id()))
     }
 
-    /// Spread over the whole range, so that ids differ in their first character too.
+    /// Spreads IDs over the whole range, so that they differ in their first character too.
     fn fresh_id(&self) -> u128 {
         let ordinal = u128::from(self.ids.fetch_add(1, Ordering::Relaxed));
         ordinal.wrapping_mul(0x9E37_79B9_7F4A_7C15_F39C_C060_5CED_C835)

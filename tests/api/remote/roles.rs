@@ -1,4 +1,4 @@
-//! What clients of each role may do, and what is written down of it.
+//! The permissions of each role, and their audit records.
 
 use std::time::Duration;
 
@@ -86,7 +86,7 @@ async fn each_role_may_do_what_it_is_for() {
             service("plain", root),
             admin,
         ),
-        // It keeps what the client does not know of: the service would still be privileged.
+        // Fields that the client omits are kept, so the service would still be privileged.
         (
             "POST",
             format!("/services/root/update?version={}", version("root")),
@@ -288,7 +288,8 @@ async fn nobody_gets_into_privileged_containers_by_way_of_other_nodes_or_files()
             .control
             .run_task(service, Slot::Replica(1), THERE, running);
 
-        // One engine for each, for all its commands are in its first container.
+        // Use one engine per case, because the fake engine attributes all execs to its first
+        // container.
         let engine = FakeEngine::start().await;
         let labels = json!({"com.docker.swarm.task.id": task.to_string(), "io.swarmr.cluster": cluster.to_string()});
         engine.add_container(&container(task), 1, &labels);
@@ -298,7 +299,7 @@ async fn nobody_gets_into_privileged_containers_by_way_of_other_nodes_or_files()
         let exec = format!("/containers/{}/exec", container(task));
         let made = refused(operator.post_bytes(&exec, &json!({"Cmd": ["sh"]})).await);
         assert_eq!(made.0, status, "{name}: {}", made.1);
-        // Somebody else's command, which a client can see.
+        // Another user's exec, whose ID a client can read.
         let resize = format!("/exec/e.{THERE}/resize?h=1&w=1");
         let (resized, said) = refused(operator.post_empty(&resize).await);
         assert_eq!(resized == 403, privileged, "{name}: {said}");

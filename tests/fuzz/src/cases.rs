@@ -1,8 +1,9 @@
-//! Inputs: samples, and what becomes of them by damage. Which input has which number follows from the seed alone.
+//! Fuzzing inputs: samples and their mutations. The input with a given number depends only on the
+//! seed.
 
 use crate::Target;
 
-/// No input is longer.
+/// Maximum length of an input.
 pub const LONGEST_BYTES: usize = 64 << 10;
 
 /// The inputs of one target.
@@ -12,7 +13,7 @@ pub struct Cases {
     seed: u64,
 }
 
-/// What lengths, counts and numbers are replaced by where they are text.
+/// Replacements for lengths, counts and other numbers in text.
 const NUMBERS: [&[u8]; 8] = [
     b"0",
     b"-1",
@@ -23,7 +24,7 @@ const NUMBERS: [&[u8]; 8] = [
     b"18446744073709551616",
     b"99999999999999999999999999999999999999999",
 ];
-/// What begins or ends something in one grammar or another.
+/// Delimiters of various grammars.
 const MARKS: [&[u8]; 16] = [
     b"{{", b"}}", b"${", b"}", b"[", b"(", b"\"", b"'", b",", b"=", b"/", b":", b"..", b"\n",
     b"\0", b"\xff",
@@ -36,7 +37,7 @@ impl Cases {
         Self { samples, seed }
     }
 
-    /// The first inputs are the samples themselves.
+    /// Returns the number of samples. The first inputs are the unmodified samples.
     #[must_use]
     pub fn samples(&self) -> usize {
         self.samples.len()
@@ -75,7 +76,7 @@ impl Cases {
                     *byte = dice.byte();
                 }
             }
-            // A length or a count at its extremes, whichever byte comes first.
+            // Set a length or count to an extreme value, in either byte order.
             2 => {
                 let width = (1_usize << dice.below(4)).min(rest);
                 let [first, others] =
@@ -87,7 +88,7 @@ impl Cases {
             }
             3 => input.truncate(at),
             4 => drop(input.drain(at..at + dice.below(17).min(rest))),
-            // The same again and again: lists grow, and levels nest.
+            // Repeat a piece, which makes lists long and nesting deep.
             5 => {
                 let piece = input[at..at + dice.below(33).min(rest)].to_vec();
                 let times = (1_usize << dice.below(13)).min(LONGEST_BYTES / piece.len().max(1));
@@ -119,7 +120,7 @@ impl Dice {
         mixed ^ (mixed >> 31)
     }
 
-    /// Less than `bound`; 0 where nothing is.
+    /// Returns a number below `bound`, or 0 if `bound` is 0.
     const fn below(&mut self, bound: usize) -> usize {
         match bound {
             0 => 0,

@@ -1,4 +1,5 @@
-//! The same targets, with inputs that libFuzzer makes to reach more code: `scripts/fuzz` builds and runs this.
+//! Runs the same targets with coverage-guided inputs from libFuzzer. `scripts/fuzz` builds and runs
+//! this.
 
 #![no_main]
 

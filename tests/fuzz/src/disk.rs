@@ -1,4 +1,4 @@
-//! What lies on disks: of managers, of agents, and in backups.
+//! Targets for on-disk formats: the files of managers and agents, and backups.
 
 use std::fs;
 use std::sync::LazyLock;
@@ -34,14 +34,14 @@ pub(crate) const TARGETS: &[Target] = &[
     target("audit-trail", audit_trail, || vec![trail().into_bytes()]),
 ];
 
-/// The beginning of a log; what is cut off was never acknowledged.
+/// Returns the start of a log segment. A truncated tail counts as never acknowledged.
 fn segments() -> Vec<Vec<u8>> {
     let file = golden::formats().join("first/disk/raft/log/0000000000000001.log");
     let whole = fs::read(file).into_iter();
     whole.map(|it| it[..it.len().min(6_000)].to_vec()).collect()
 }
 
-/// Of a snapshot up to an entry, in a group of one.
+/// Returns the description of a snapshot up to some entry, in a Raft group of one.
 fn description() -> Vec<u8> {
     let last = [
         &[1][..],
@@ -78,7 +78,7 @@ fn backup(bytes: &[u8]) -> Option<()> {
     Backup::read(bytes, &key).ok().map(drop)
 }
 
-/// A cluster in which somebody has asked for something.
+/// A cluster with entries in its audit log.
 static CLUSTER: LazyLock<State> = LazyLock::new(|| {
     let states = known("states", "snapshot");
     let state = states.last().map(|bytes| State::from_snapshot(bytes));

@@ -1,10 +1,10 @@
-//! Every decoder that reads from a network or a disk, and every grammar of what people write, given what nobody
-//! should send.
+//! Fuzz targets for every decoder that reads from a network or a disk, and every parser of user
+//! input.
 //!
-//! [`targets`] lists them: what nodes say to each other and what clients and engines send (`messages`), what lies
-//! on disks (`disk`), what people write (`words`). [`Cases`] makes inputs of a target's samples, always the same
-//! ones for a seed. `main` runs them, each target in a process of its own with limits; `cover` lets libFuzzer look
-//! for inputs that reach more code.
+//! [`targets`] lists them: messages from nodes, clients and engines (`messages`), on-disk formats
+//! (`disk`) and user-written text (`words`). [`Cases`] derives inputs from a target's samples,
+//! deterministically for a seed. `main` runs each target in its own process with resource limits,
+//! and `cover` lets libFuzzer search for inputs that reach more code.
 
 mod cases;
 mod disk;
@@ -13,13 +13,13 @@ mod words;
 
 pub use cases::{Cases, LONGEST_BYTES};
 
-/// A decoder or a grammar.
+/// A decoder or parser to fuzz.
 #[derive(Debug, Clone, Copy)]
 pub struct Target {
     pub name: &'static str,
-    /// Takes any bytes, and gives `None` where they are not understood. Panics when something is wrong.
+    /// Accepts any bytes and returns `None` if they are invalid. Panics if it finds a bug.
     pub take: fn(&[u8]) -> Option<()>,
-    /// What is understood.
+    /// Returns valid inputs.
     pub samples: fn() -> Vec<Vec<u8>>,
 }
 
@@ -40,7 +40,7 @@ pub fn targets() -> Vec<Target> {
     [messages::TARGETS, disk::TARGETS, words::TARGETS].concat()
 }
 
-/// The target of that name.
+/// Finds a target by name.
 pub fn find(name: &str) -> anyhow::Result<Target> {
     let found = targets().into_iter().find(|target| target.name == name);
     found.ok_or_else(|| {
@@ -52,7 +52,7 @@ pub fn find(name: &str) -> anyhow::Result<Target> {
     })
 }
 
-/// Samples that are text.
+/// Converts text samples to bytes.
 fn texts(all: &[&str]) -> Vec<Vec<u8>> {
     all.iter().map(|text| text.as_bytes().to_vec()).collect()
 }

@@ -1,10 +1,10 @@
-//! Gives targets their inputs.
+//! Runs the fuzz targets.
 //!
 //! ```text
-//! fuzz                      every target, in a process of its own
-//! fuzz TARGET               its samples and what is made of them: PROPTEST_CASES (256) of PROPTEST_RNG_SEED (1)
-//! fuzz TARGET FILE...       what is in these files
-//! fuzz --samples FOLDER     writes all samples there, in a folder for each target
+//!  fuzz                      runs every target, each in its own process
+//!  fuzz TARGET               runs its samples and PROPTEST_CASES (256) mutations from PROPTEST_RNG_SEED (1)
+//!  fuzz TARGET FILE...       runs the contents of these files
+//!  fuzz --samples FOLDER     writes all samples there, in one directory per target
 //! ```
 
 mod watch;
@@ -17,10 +17,10 @@ use anyhow::{Context as _, anyhow, ensure};
 use fuzz::{Cases, LONGEST_BYTES, Target, find, targets};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Of a thread of the daemon, on which most of this runs.
+/// Stack size of the daemon's threads, on which most of this code runs.
 const STACK_BYTES: usize = 2 << 20;
-/// What an input may take, beside a hundred times its own length. Where a type keeps what it does not know, serde
-/// makes room for 1 MiB at each level before anything has come.
+/// Memory that an input may use: a fixed amount plus a hundred times its maximum length. For types
+/// that keep unknown fields, serde preallocates 1 MiB per nesting level.
 const MEMORY_BYTES: usize = (256 << 20) + 100 * LONGEST_BYTES;
 
 fn main() -> anyhow::Result<()> {
@@ -44,7 +44,7 @@ fn main() -> anyhow::Result<()> {
     }
 }
 
-/// Which inputs are made.
+/// Returns the seed that determines the inputs.
 pub(crate) fn seed() -> anyhow::Result<u64> {
     setting("PROPTEST_RNG_SEED", 1)
 }
@@ -62,16 +62,17 @@ fn on_a_thread(
 ) -> anyhow::Result<()> {
     let thread = thread::Builder::new().stack_size(STACK_BYTES);
     let taking = thread.spawn(move || take(&target))?;
-    // What a panic says was said already.
+    // The panic hook has already printed the message.
     taking.join().map_err(|_| anyhow!("it panicked"))?
 }
 
-/// Says the number of each input before it is taken, so that the last one tells which input ended the process.
+/// Prints each input's number before running it, so that the last line identifies the input that
+/// killed the process.
 fn take_cases(target: &Target) -> anyhow::Result<()> {
     let cases = Cases::of(target, seed()?);
     let (samples, made) = (cases.samples(), setting("PROPTEST_CASES", 256)?);
     for number in 0..samples + usize::try_from(made)? {
-        // By then all is there that is made once.
+        // After the samples, all one-time initialization is done.
         if number == samples {
             limit(made)?;
         }
@@ -85,7 +86,8 @@ fn take_cases(target: &Target) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Lets the kernel end this process where an input takes too much time or memory.
+/// Sets resource limits, so that the kernel stops this process if an input takes too much time or
+/// memory.
 fn limit(inputs: u64) -> anyhow::Result<()> {
     let set = |resource, most| {
         let current = Some(most);
@@ -102,7 +104,7 @@ fn limit(inputs: u64) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// What this process has of memory that is limited by `Resource::Data`.
+/// Returns this process's current usage of the memory that `Resource::Data` limits.
 fn taken_bytes() -> anyhow::Result<u64> {
     let status = fs::read_to_string("/proc/self/status")?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmData:"));

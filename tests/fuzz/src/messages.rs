@@ -1,4 +1,4 @@
-//! What comes over networks and sockets: from other nodes, from clients, containers and engines.
+//! Targets for network and socket input from other nodes, clients, containers and engines.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use crate::{Target, target, texts};
 pub(crate) const TARGETS: &[Target] = &[
     target("raft-request", swarmr_raft::fuzzing::request, raft_requests),
     target("raft-answer", swarmr_raft::fuzzing::answer, || {
-        // Read up to there, and a request that was malformed.
+        // The response to a read, and the response to a malformed request.
         vec![vec![1, 5, 7], vec![1, 6, 0]]
     }),
     target("control-ask", again::<control::Ask>, || {
@@ -68,7 +68,7 @@ pub(crate) const TARGETS: &[Target] = &[
         "tunnel-message",
         swarmr_net::fuzzing::tunnel_message,
         || {
-            // Data for the first session, sealed with no key at all.
+            // A data message for the first session, with zeros instead of a valid ciphertext.
             vec![[&[4, 0, 0, 0, 0, 1, 0, 0][..], &[0; 40]].concat()]
         },
     ),
@@ -135,7 +135,7 @@ pub(crate) const TARGETS: &[Target] = &[
     }),
 ];
 
-/// Entries, a piece of a snapshot, and the question how far it has come.
+/// Returns requests that append entries, send a snapshot chunk and query progress.
 fn raft_requests() -> Vec<Vec<u8>> {
     vec![
         vec![
@@ -156,7 +156,7 @@ fn join_reply(bytes: &[u8]) -> Option<()> {
     again::<JoinReply>(bytes).or_else(admit)
 }
 
-/// Says nothing of what it does not understand.
+/// Always returns `Some`, because gossip silently ignores invalid datagrams.
 fn gossip(bytes: &[u8]) -> Option<()> {
     let now = Time::from_micros(1_000_000);
     let mut gossip = Gossip::new(NodeId(1), 5, 1, Timing::default(), now);
@@ -172,7 +172,7 @@ fn gossip(bytes: &[u8]) -> Option<()> {
     Some(())
 }
 
-/// A node's certificate and the root that signed it, behind the key.
+/// Returns a PEM file with a node's key, its certificate and the root that signed it.
 fn certificates() -> Vec<Vec<u8>> {
     let file = golden::formats().join("first/disk/tls/node.pem");
     std::fs::read(file).into_iter().collect()
@@ -184,7 +184,7 @@ fn signing_request(bytes: &[u8]) -> Option<()> {
         .map(drop)
 }
 
-/// For a key that nobody has.
+/// A request whose private key was discarded.
 const SIGNING_REQUEST: &str = "-----BEGIN CERTIFICATE REQUEST-----
 MIG5MGICAQAwADBZMBMGByqGSM49AgEGCCqGSM49AwEHA0IABN2UyzgKlGS16kCN
 TWf5Nr+Ueqa5lrKbMyy0LAGF+/HWD/PulHsYqk934z6ROn8jd2C8L+B51wnEICRl
@@ -193,7 +193,7 @@ NcaPp51kTcfmUwIgXTdPmG1qQ44k4tFIyr1BhO3jiesPGfouSRZ0I/9EBQM=
 -----END CERTIFICATE REQUEST-----
 ";
 
-/// VXLAN's UDP in IPv4, behind its length.
+/// Returns a length-prefixed IPv4 packet with a VXLAN UDP datagram.
 fn packet() -> Vec<u8> {
     let payload = [7; 12];
     let addresses = [240, 83, 0, 2, 240, 83, 0, 1];
@@ -208,7 +208,8 @@ fn packet() -> Vec<u8> {
     .concat()
 }
 
-/// For `web`, its addresses and those of its tasks, with and without EDNS.
+/// Returns DNS queries for the addresses of `web` and its tasks, with and without EDNS, and an SRV
+/// query.
 fn questions() -> Vec<Vec<u8>> {
     let plain = b"\0\x4d\x01\0\0\x01\0\0\0\0\0\0\x03web\0\0\x01\0\x01".to_vec();
     let tasks = b"\0\x4d\x01\0\0\x01\0\0\0\0\0\x01\x05tasks\x03web\0\0\x01\0\x01\0\0\x29\x04\xd0\0\0\0\0\0\0";
@@ -230,7 +231,7 @@ fn bodies() -> Vec<Vec<u8>> {
     ])
 }
 
-/// A file and a link, with a name that needs a header of its own.
+/// Returns an archive with files and a symlink, including a name that needs a long-name header.
 fn archives() -> Vec<Vec<u8>> {
     let mut archive = tar::Builder::new(Vec::new());
     let mut add = |path: &str, kind, link: &str, content: &[u8]| -> std::io::Result<()> {
@@ -251,7 +252,7 @@ fn archives() -> Vec<Vec<u8>> {
     vec![archive.into_inner().expect("memory takes everything")]
 }
 
-/// Entries with pax records: attributes, ACLs and each sparse format.
+/// Returns entries with pax records: attributes, ACLs and each sparse format.
 fn volume_archives() -> Vec<Vec<u8>> {
     let sparse = [&b"1\n9\n3\n"[..], &[0; 506], b"abc"].concat();
     let samples = [

@@ -1,5 +1,5 @@
-//! Runs each target in a process of its own, for an input may end it: a stack that overflows, memory that cannot be
-//! had and a loop without end cannot be caught within.
+//! Runs each target in its own process, because stack overflows, failed allocations and endless
+//! loops cannot be caught within it.
 
 use std::fs;
 use std::process::{Command, Output};
@@ -9,7 +9,7 @@ use fuzz::{Cases, Target, targets};
 
 use crate::seed;
 
-/// The end of what a process said before it ended.
+/// Number of trailing bytes of stderr to report from a failed process.
 const SAID_BYTES: usize = 4_000;
 
 pub(crate) fn all() -> anyhow::Result<()> {
@@ -25,7 +25,7 @@ pub(crate) fn all() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Keeps the input that the process ended with, and says how to take it again.
+/// Saves the input that killed the process, and describes how to reproduce the failure.
 fn tell(target: &Target, output: &Output) -> anyhow::Result<String> {
     let (name, status) = (target.name, output.status);
     let numbers = String::from_utf8_lossy(&output.stdout);

@@ -1,4 +1,4 @@
-//! What people write: Compose files, options, expressions, keys.
+//! Targets for user-written text: Compose files, options, expressions and keys.
 
 use std::collections::BTreeSet;
 
@@ -93,7 +93,8 @@ fn text(bytes: &[u8]) -> Option<&str> {
     std::str::from_utf8(bytes).ok()
 }
 
-/// Files that name each other, each behind a zero: the stack's, another one, and variables.
+/// The files in an input, separated by zero bytes: the Compose file, a file that it can refer to,
+/// and variables.
 const FILES: [&str; 3] = ["/app/c.yml", "/app/other.yml", "/app/.env"];
 
 fn stacks() -> Vec<Vec<u8>> {
@@ -129,7 +130,7 @@ fn compose(bytes: &[u8]) -> Option<()> {
         profiles: BTreeSet::from(["*".to_owned()]),
         expands: true,
     };
-    // Whatever else is named is not there, but more may be named then.
+    // Any other referenced file is missing, and each round may request more.
     let mut made = stack::convert(&request, &files);
     while let Outcome::Wants(paths) = made {
         files.extend(paths.into_iter().map(|path| (path, Content::Missing)));
@@ -158,7 +159,7 @@ fn mount(bytes: &[u8]) -> Option<()> {
     parse::mount(text(bytes)?).ok().map(drop)
 }
 
-/// The other options of a service.
+/// Parses the remaining options of a service.
 fn option(bytes: &[u8]) -> Option<()> {
     let text = text(bytes)?;
     let understood = [
@@ -209,7 +210,7 @@ fn constraint(bytes: &[u8]) -> Option<()> {
     Some(())
 }
 
-/// A cron expression, and a time zone on the next line.
+/// Parses a cron expression, with a time zone on the next line.
 fn schedule(bytes: &[u8]) -> Option<()> {
     let text = text(bytes)?;
     let (cron, zone) = text.split_once('\n').unwrap_or((text, ""));
@@ -235,7 +236,7 @@ fn reference(bytes: &[u8]) -> Option<()> {
     Some(())
 }
 
-/// In a service's texts, or in a file.
+/// Parses placeholders, as in a service's fields or in a templated file.
 fn placeholders(bytes: &[u8]) -> Option<()> {
     let text = text(bytes)?;
     let expanded = expand(text, &TemplateFields::default());

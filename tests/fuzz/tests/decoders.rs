@@ -1,4 +1,4 @@
-//! The bounded form, in every test run. `scripts/nightly` has the long ones.
+//! A short fuzzing run as part of every test run. `scripts/nightly` has the long ones.
 
 use std::process::Command;
 
