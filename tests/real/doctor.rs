@@ -1,4 +1,4 @@
-//! What others do to a host's network is found, told, and mended.
+//! External changes to a host's network are detected, reported and repaired.
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
@@ -11,7 +11,7 @@ use super::{PATIENCE, cluster, serve};
 
 const HELD: u16 = 8099;
 
-/// What others break, and what of a host that is.
+/// Pairs of a network component and a script that damages it.
 const DAMAGE: [(&str, &str); 5] = [
     (
         "overlay",
@@ -46,7 +46,7 @@ fn mended(hosts: &Hosts) -> Result<()> {
     })?;
     let before = doctor(&hosts[0], true)?;
     println!("before: {before:#}");
-    // What was mended in the meantime has been found too.
+    // Drift that was repaired in the meantime counts as found.
     let mut found = parts(&before, "Found");
     found.extend(parts(&before, "Mended"));
     for host in hosts.iter() {
@@ -70,7 +70,7 @@ fn mended(hosts: &Hosts) -> Result<()> {
     held(&hosts[0])
 }
 
-/// A port that somebody else has is told, and published once it is free.
+/// A port that another process holds is reported, and published once it is free.
 fn held(host: &Host) -> Result<()> {
     let program = host.inside(|| Ok(TcpListener::bind((Ipv4Addr::UNSPECIFIED, HELD))?))?;
     let publish = format!("{HELD}:80");
@@ -99,7 +99,7 @@ fn held(host: &Host) -> Result<()> {
     Ok(())
 }
 
-/// What the doctor says; it fails where something is left to do.
+/// Returns the doctor's report. Its exit code is ignored, because it fails if any drift remains.
 fn doctor(host: &Host, dry_run: bool) -> Result<Value> {
     let mut words = vec!["network", "doctor", "--format", "json"];
     if dry_run {
@@ -109,7 +109,7 @@ fn doctor(host: &Host, dry_run: bool) -> Result<Value> {
     Ok(serde_json::from_str(&output.stdout)?)
 }
 
-/// Each host's name with the parts that are listed under `heading`.
+/// Returns the pairs of host name and component that are listed under `heading`.
 fn parts(reports: &Value, heading: &str) -> BTreeSet<(String, String)> {
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let reports = reports.as_array().into_iter().flatten();

@@ -1,4 +1,4 @@
-//! What up to a thousand requests a second notice of tasks that come and go on purpose: nothing.
+//! Planned task changes lose no requests, at up to a thousand requests per second.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -60,18 +60,18 @@ fn a_host_that_is_shut_down_loses_no_request() {
     shut_down(&hosts).unwrap();
 }
 
-/// As systemd does it: swarmr ends, then the engine, then all the rest.
+/// Shuts a host down in systemd's order: swarmr, then the engine, then everything else.
 fn shut_down(hosts: &Hosts) -> Result<()> {
     serve(hosts, 6)?;
     let leader = hosts[0].swarmr_api()?.leader()?.to_string();
     let host = hosts.by_address(&leader).context("the leader is no host")?;
     let stays = |other: &Host| other.name() != host.name();
     let by = hosts.iter().find(|it| stays(it)).context("another host")?;
-    // What it says while everything stops.
+    // Fake the output of `systemctl` during a shutdown.
     let systemctl = host.folder().join("bin/systemctl");
     fs::write(&systemctl, "#!/bin/sh\necho 1234\n")?;
     fs::set_permissions(&systemctl, fs::Permissions::from_mode(0o755))?;
-    // Who asks a machine that is off gets no answer.
+    // Exclude the host, which cannot respond while it is off.
     let probe = dense_stream(hosts, stays)?;
 
     host.stop_daemon()?;

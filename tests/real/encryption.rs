@@ -1,4 +1,4 @@
-//! What is on the wire between hosts while containers talk.
+//! Captures the packets between hosts while containers communicate.
 
 use std::io::{ErrorKind, Read};
 use std::net::Ipv4Addr;
@@ -25,7 +25,7 @@ fn containers_are_overheard_only_where_their_network_is_plain() {
 fn overheard(hosts: &Hosts) -> Result<()> {
     for (network, options) in [
         ("secret", &[][..]),
-        // This shows that the capture would see it.
+        // The control case: it shows that the capture can see plaintext.
         ("open", &["--opt", "encrypted=false"][..]),
     ] {
         let docker = |words: &[&str]| hosts[0].docker_on_swarmr(words)?.ok();
@@ -54,7 +54,7 @@ fn overheard(hosts: &Hosts) -> Result<()> {
     Ok(())
 }
 
-/// One task on each host.
+/// Returns the command that creates a service with one task on each host.
 fn service(network: &str, name: &str, command: &[&'static str]) -> Vec<&'static str> {
     let leak = |text: String| &*text.leak();
     let words = [
@@ -66,7 +66,7 @@ fn service(network: &str, name: &str, command: &[&'static str]) -> Vec<&'static 
     [&words[..], &more, command].concat()
 }
 
-/// Has a container of `host` send the canary to every task.
+/// Makes a container of `host` send the canary to every task.
 fn talk(host: &Host, network: &str) -> Result<()> {
     let tools = host.service_containers(&format!("{network}-tools"))?;
     let tools = tools.first().context("no container to ask from")?;
@@ -79,7 +79,7 @@ fn talk(host: &Host, network: &str) -> Result<()> {
     Ok(())
 }
 
-/// The packets between two hosts, as one of them sees them.
+/// A capture, on one host, of its packets to and from another.
 struct Capture {
     stop: Arc<AtomicBool>,
     thread: JoinHandle<Vec<Vec<u8>>>,
@@ -107,8 +107,8 @@ impl Capture {
 fn listen(mut socket: Socket, ends: [Ipv4Addr; 2], stopped: &AtomicBool) -> Vec<Vec<u8>> {
     let mut packets = Vec::new();
     let mut buffer = vec![0; 1 << 16];
-    // What came before the end is read to the end, without waiting for more: managers are
-    // never silent for long.
+    // After the stop, drain the queued packets without waiting for more, because managers are never
+    // idle for long.
     loop {
         let ends_now = stopped.load(Ordering::Relaxed);
         if ends_now && socket.set_nonblocking(true).is_err() {
@@ -126,7 +126,7 @@ fn listen(mut socket: Socket, ends: [Ipv4Addr; 2], stopped: &AtomicBool) -> Vec<
     }
 }
 
-/// Whether an IPv4 packet in an Ethernet frame goes from one end to the other.
+/// Returns whether an Ethernet frame holds an IPv4 packet between the two addresses.
 fn is_between(frame: &[u8], ends: [Ipv4Addr; 2]) -> bool {
     let address = |at: usize| {
         let bytes = frame.get(at..at + 4).and_then(|it| it.first_chunk::<4>());

@@ -1,4 +1,4 @@
-//! An image that one host has runs on all, and a private registry is told who asks.
+//! An image on one host is distributed to all, and a private registry receives credentials.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -8,7 +8,7 @@ use testhosts::{Host, Hosts, IMAGE_TOOLS, IMAGE_WEB_1, Setup, eventually, image_
 
 use super::{PATIENCE, form, registry, running};
 
-/// 100 MiB that nobody has yet.
+/// Size of a layer that no host has yet: 100 MiB.
 const LARGE_BYTES: u64 = 100 << 20;
 const RECEIVED: &str = "received a layer of an image";
 
@@ -42,7 +42,7 @@ fn shared(hosts: &Hosts) -> Result<()> {
         "{loaded}"
     );
 
-    // Docker's client asks for the digest, and gets the image's id where no registry answers.
+    // Docker's client requests the digest, and gets the image ID if no registry responds.
     let create = "service create --detach --name web --replicas 4 --replicas-max-per-node 1";
     let words: Vec<&str> = create.split(' ').chain([IMAGE_WEB_1]).collect();
     first.docker_on_swarmr(&words)?.ok()?;
@@ -98,7 +98,7 @@ fn shared(hosts: &Hosts) -> Result<()> {
     Ok(())
 }
 
-/// A line of a daemon's log.
+/// A layer transfer, parsed from a daemon's log.
 #[derive(Debug)]
 struct Received {
     layer: String,
@@ -203,7 +203,7 @@ fn large(hosts: &Hosts) -> Result<()> {
         received.retain(|one| one.bytes > LARGE_BYTES / 2);
         println!("{}: {received:?}", host.name());
         let bytes: u64 = received.iter().map(|one| one.bytes).sum();
-        // The archive has a few blocks beside the file.
+        // The archive adds a few blocks to the file.
         ensure!(
             (LARGE_BYTES..LARGE_BYTES + 65_536).contains(&bytes),
             "{} received {bytes} bytes of it",

@@ -1,5 +1,5 @@
-//! Docker's own Swarm and swarmr on the same machines: services go over and back, and neither touches
-//! what is the other's.
+//! Docker Swarm and swarmr on the same hosts. Services migrate in both directions, and neither
+//! orchestrator touches the other's objects.
 
 use std::fs;
 
@@ -38,7 +38,7 @@ const IMPORT: [&str; 2] = ["import", "--from-docker-swarm=unix:///run/docker.soc
 #[test]
 fn services_move_from_dockers_swarm_beside_it() {
     let setup = Setup {
-        // Docker's swarm mode refuses it.
+        // Docker's swarm mode does not support live restore.
         live_restore: false,
         ..Setup::swarmr(2, env!("CARGO_BIN_EXE_swarmr"))
     };
@@ -96,7 +96,7 @@ fn import(host: &Host, words: &[&str]) -> Result<Output> {
     host.swarmr(&[&IMPORT, words].concat())
 }
 
-/// A stack, and a service that is none of its own.
+/// Creates a Docker swarm with a stack and one service outside it.
 fn old_swarm(one: &Host, two: &Host) -> Result<()> {
     let address = one.address().to_string();
     one.docker(&["swarm", "init", "--advertise-addr", &address])?
@@ -149,12 +149,12 @@ fn new_cluster(hosts: &Hosts) -> Result<()> {
     Ok(())
 }
 
-/// Containers that swarmr runs for a service.
+/// Returns the containers that swarmr runs for a service.
 fn ours(hosts: &Hosts, service: &str) -> Result<Vec<String>> {
     containers(hosts.iter(), service, true)
 }
 
-/// Those that Docker's Swarm runs.
+/// Returns the containers that Docker Swarm runs for a service.
 fn theirs(hosts: &Hosts, service: &str) -> Result<Vec<String>> {
     containers(hosts.iter(), service, false)
 }

@@ -1,4 +1,4 @@
-//! What is left on a host when everything was removed: nothing.
+//! Removing all objects leaves nothing behind on a host.
 
 use std::collections::BTreeMap;
 
@@ -7,8 +7,8 @@ use testhosts::{Host, Hosts, IMAGE_TOOLS, Probe, Setup, eventually};
 
 use super::{PATIENCE, RATE, all_answered, form, published, running, serve};
 
-/// Everything that a network of ours leaves its marks on, under a name each.
-/// What counts up by itself (handles, packets, ages) is left out.
+/// Named commands that dump all host state that swarmr's networks modify. Values that change by
+/// themselves (handles, packet counters, ages) are omitted.
 const DUMPS: [(&str, &str); 9] = [
     (
         "devices",
@@ -18,7 +18,7 @@ const DUMPS: [(&str, &str); 9] = [
     ("rules", "ip rule; ip -6 rule"),
     (
         "routes",
-        // The wire's own come when the kernel has made sure of its address.
+        // The uplink's own IPv6 routes only appear after duplicate address detection.
         "ip -4 route show table all; ip -6 route show table all | grep -v ' dev eth0 '",
     ),
     (
@@ -30,7 +30,7 @@ const DUMPS: [(&str, &str); 9] = [
         "sockets",
         "ss -Hlntu | awk '$5 !~ /:2377$/ {print $1, $5}' | sort",
     ),
-    // Of overlays: ours are in 10.0.0.0/8, and nothing else here is.
+    // Only overlay connections: they are in 10.0.0.0/8, and nothing else here is.
     (
         "connections",
         "grep -oE ' (src|dst)=10\\.[0-9.]+' /proc/net/nf_conntrack | sort -u || true",
@@ -51,7 +51,7 @@ fn dump(host: &Host) -> Result<Dump> {
     Ok(dump)
 }
 
-/// Waits until a host is as it was `before`.
+/// Waits until a host's state equals `before`.
 fn clean(host: &Host, before: &Dump) -> Result<()> {
     eventually("nothing is left", PATIENCE, || {
         for (name, now) in dump(host)? {

@@ -1,4 +1,4 @@
-//! What containers do on their hosts is seen from another one.
+//! The resource usage of containers is visible from another host.
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
@@ -6,7 +6,7 @@ use testhosts::{Host, Hosts, IMAGE_TOOLS, eventually};
 
 use super::{PATIENCE, cluster};
 
-/// Less than what a container's `/dev/shm` has room for.
+/// Memory that the test container holds. It fits in the container's `/dev/shm`.
 const HELD_BYTES: u64 = 60_000_000;
 
 #[test]
@@ -15,7 +15,7 @@ fn who_burns_cores_and_who_holds_memory_is_seen_from_another_host() {
     seen(&hosts).unwrap();
 }
 
-/// A service of one task that stays on this host and does that.
+/// Creates a service with one task that is pinned to this host and runs `script`.
 fn create(host: &Host, name: &str, flags: &[&str], script: &str) -> Result<()> {
     let here = format!("node.hostname=={}", host.name());
     let mut words = vec!["service", "create", "--detach", "--no-resolve-image"];
@@ -36,7 +36,7 @@ fn seen(hosts: &Hosts) -> Result<()> {
         let report: Value = serde_json::from_str(&top)?;
         let burner = task_of(&report, "burner", burning)?;
         let cores = burner["Cores"].as_f64().context("no cores yet")?;
-        // Others may want the machine's cores, too.
+        // The range is wide, because other processes compete for the CPUs.
         ensure!((0.05..0.75).contains(&cores), "{burner}");
         ensure!(burner["CoresLimit"] == 0.5, "{burner}");
         let holder = task_of(&report, "holder", holding)?;
@@ -44,7 +44,8 @@ fn seen(hosts: &Hosts) -> Result<()> {
         ensure!((HELD_BYTES..4 * HELD_BYTES).contains(&memory), "{holder}");
         let idle = holder["Cores"].as_f64().context("no cores yet")?;
         ensure!(idle < 0.05, "{holder}");
-        // Nobody connects to either, but both have a network of their own.
+        // Connections are measured because each has its own network namespace, although there are
+        // none.
         ensure!(holder["Connections"] == 0, "{holder}");
         let nodes = report["Nodes"].as_array().map_or(0, Vec::len);
         ensure!(nodes == 3, "{nodes} nodes in {report}");
@@ -60,7 +61,7 @@ fn seen(hosts: &Hosts) -> Result<()> {
     Ok(())
 }
 
-/// What is said of a service's only task, which must be on that host.
+/// Returns the report for a service's only task, which must be on `host`.
 fn task_of<'a>(report: &'a Value, service: &str, host: &Host) -> Result<&'a Value> {
     let mut tasks = report["Tasks"].as_array().into_iter().flatten();
     let task = tasks.find(|task| task["Service"] == service && task["Node"] == host.name());

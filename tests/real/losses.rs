@@ -1,4 +1,4 @@
-//! Hosts that lose their power or their daemon, under a stream of requests.
+//! Power loss and daemon crashes under a stream of requests.
 
 use anyhow::{Context as _, Result, ensure};
 use testhosts::{Apps, Host, Hosts, IMAGE_WEB_2, Probe, eventually};
@@ -16,7 +16,7 @@ pub(super) fn nodes_ready(by: &Host, count: usize) -> Result<()> {
     })
 }
 
-/// Waits until a second of requests, one after the other, was answered.
+/// Waits until one second's worth of consecutive requests has succeeded.
 fn steady(probe: &Probe) -> Result<()> {
     let mut answered = 0;
     eventually("a second of requests is answered", PATIENCE, || {
@@ -44,7 +44,7 @@ fn power_again(hosts: &Hosts) -> Result<()> {
     let probe = Probe::start(hosts.client(), published(hosts, survivors), RATE)?;
     lost.power_off()?;
     Apps::new(hosts.iter().filter(|host| host.is_on()), 80).wait(4, PATIENCE)?;
-    // What was sent while nobody knew may fail, and nothing after that.
+    // Requests may fail until the loss is detected, but not afterwards.
     steady(&probe)?;
     lost.power_on()?;
     lost.start_engine()?;
@@ -85,7 +85,7 @@ fn goes_on(hosts: &Hosts) -> Result<()> {
         .find(|host| host.name() != leader.name())
         .context("another host")?;
     let docker = |words: &[&str]| by.docker_on_swarmr(words)?.ok();
-    // What a dead daemon's own tables say is not judged here.
+    // Exclude the dead daemon's host, whose load-balancing tables become stale.
     let living = |host: &Host| host.name() != leader.name();
     let probe = Probe::start(hosts.client(), published(hosts, living), RATE)?;
     docker(&[

@@ -1,11 +1,11 @@
-//! Mounts have their effect inside a container, or it is said why they cannot.
+//! Mounts take effect inside a container, or the task's error explains why not.
 
 use anyhow::{Context as _, Result, ensure};
 use testhosts::{Host, IMAGE_TOOLS, eventually};
 
 use super::PATIENCE;
 
-/// A service with mounts that stays on this host.
+/// Creates a service with mounts that is pinned to this host.
 fn create(host: &Host, name: &str, mounts: &[&str]) -> Result<()> {
     let here = format!("node.hostname=={}", host.name());
     let mut words = vec!["service", "create", "--detach", "--no-resolve-image"];
@@ -58,7 +58,7 @@ pub(super) fn are_made_or_explained(host: &Host) -> Result<()> {
     for service in ["mounted", "lost"] {
         host.docker_on_swarmr(&["service", "rm", service])?.ok()?;
     }
-    // The log of another service is counted by its containers.
+    // Wait for their removal, because a later check of another service's log counts containers.
     eventually("their end", PATIENCE, || {
         let left = host.service_containers("mounted")?;
         ensure!(left.is_empty(), "{left:?}");

@@ -1,11 +1,12 @@
-//! A wire that carries less than hosts believe, and says nothing of what it loses.
+//! An MTU black hole: a link with a lower MTU than the hosts assume, which drops larger packets
+//! silently.
 
 use anyhow::{Context as _, Result, ensure};
 use testhosts::{Hosts, IMAGE_TOOLS, Setup, eventually};
 
 use super::{PATIENCE, form, running};
 
-/// Of the wire, in bytes.
+/// The link's MTU, in bytes.
 const MTU: u16 = 1400;
 const SENT: &str = "1000000";
 
@@ -46,7 +47,7 @@ fn transferred(hosts: &Hosts) -> Result<()> {
         for host in hosts.iter() {
             let own = host.service_containers(network)?;
             let own = own.first().context("no container")?;
-            // Each from itself, which any wire lets pass, and from the other.
+            // Each task downloads from itself, which works at any MTU, and from the other task.
             let script = format!(
                 "for task in $(getent ahostsv4 tasks.{network} | cut -d' ' -f1 | sort -u); do \
                  busybox timeout 5 nc $task 9000 </dev/null | wc -c; done"

@@ -1,4 +1,4 @@
-//! Names, virtual addresses and published ports.
+//! DNS names, virtual IPs and published ports.
 
 use std::net::SocketAddr;
 
@@ -95,7 +95,7 @@ fn reached(hosts: &Hosts) -> Result<()> {
     no_address_for_strangers(host)
 }
 
-/// What the managers will give to a task, the engine gives to nobody.
+/// The engine must not give other containers the addresses that managers allocate to tasks.
 fn no_address_for_strangers(host: &Host) -> Result<()> {
     let words = [
         "network",

@@ -1,4 +1,5 @@
-//! The page in a real browser: every view, while a cluster lives. Pictures are kept in the target folder.
+//! Every view of the web UI in a real browser, on a live cluster. Screenshots are saved in the
+//! target directory.
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
@@ -9,7 +10,7 @@ use crate::page::browser::Browser;
 use crate::page::shell::with_container;
 use crate::page::visitor::link;
 
-/// Keys, as WebDriver writes them.
+/// WebDriver's key codes.
 const TAB: &str = "\u{e004}";
 const ENTER: &str = testhosts::Browser::ENTER;
 const DOWN: &str = "\u{e015}";
@@ -43,7 +44,7 @@ fn people_see_change_and_use_everything() {
     comes_from_elsewhere(&browser, first).unwrap();
 }
 
-/// The engine behind it gives back what is typed.
+/// The fake engine echoes the input.
 #[tokio::test]
 async fn people_type_into_containers() {
     let (_engine, server, task) = with_container().await;
@@ -128,14 +129,15 @@ fn sees_everything(browser: &Browser, node: &LocalNode, base: &str) -> Result<()
     browser.resize(1280, 1000)
 }
 
-/// Whatever can be used with a mouse gets the focus in its turn.
+/// Every element that works with a mouse can be focused with the Tab key.
 fn reaches_everything_by_keyboard(browser: &Browser, base: &str) -> Result<()> {
     browser.go(&format!("{base}/services"))?;
     let used = "a[href], button, select, input:not([type=hidden])";
     let count = format!("return document.querySelectorAll('{used}').length");
     let count = browser.run(&count)?.as_u64().context("no number")?;
     ensure!(count > 10, "only {count} links and fields");
-    // What scrolls has its turn too. News may draw anew what has had it.
+    // Allow extra presses: scrollable elements take focus too, and live updates may replace visited
+    // elements.
     for _ in 0..count + 10 {
         browser.press(TAB)?;
         browser.run("(window.reached ??= new Set()).add(document.activeElement.outerHTML)")?;
@@ -155,7 +157,7 @@ fn reaches_everything_by_keyboard(browser: &Browser, base: &str) -> Result<()> {
     browser.shows("Service web")
 }
 
-/// The arrows lead to what has in its name what is typed.
+/// The search suggests matches while typing, and the arrow keys select one.
 fn finds_while_typing(browser: &Browser, base: &str) -> Result<()> {
     browser.go(&format!("{base}/nodes"))?;
     browser.press("/")?;
@@ -167,7 +169,7 @@ fn finds_while_typing(browser: &Browser, base: &str) -> Result<()> {
     browser.shows("Service db")
 }
 
-/// Says what is wrong while somebody writes, and then what deploying it does.
+/// The Compose form shows errors while typing, and then what deploying would do.
 fn deploys_what_is_pasted(browser: &Browser, base: &str) -> Result<()> {
     browser.go(&format!("{base}/stacks/deploy?stack=shop"))?;
     let write = |more: &str| {
@@ -208,7 +210,7 @@ fn hears_of_events(browser: &Browser, node: &LocalNode, base: &str) -> Result<()
     browser.picture("events").map(drop)
 }
 
-/// Does something, and waits until the page shows it without having been loaded anew.
+/// Runs `happens` and waits until the page shows `text` without reloading.
 fn sees(browser: &Browser, text: &str, happens: impl FnOnce() -> Result<()>) -> Result<()> {
     browser.run("window.stays = true")?;
     happens()?;
@@ -233,7 +235,7 @@ fn follows_a_loss(browser: &Browser, local: &Local, base: &str) -> Result<()> {
     let tasks = |which: &str| {
         format!("[...document.querySelectorAll('{which}')].map((it) => it.href + it.textContent)")
     };
-    // From here on, only what the loss changes is to be marked.
+    // From here on, only changes caused by the node's loss should be highlighted.
     browser.run(&format!(
         "document.querySelectorAll('.came').forEach((it) => it.classList.remove('came'));
         window.before = new Set({})",
@@ -256,7 +258,7 @@ fn follows_a_loss(browser: &Browser, local: &Local, base: &str) -> Result<()> {
     browser.shows("1 down")
 }
 
-/// By the form that the page shows, after it has told what it would do.
+/// Scales a service through the confirmation page, after its dry run.
 fn scales(browser: &Browser, base: &str) -> Result<()> {
     browser.go(&format!("{base}/services/web/scale?replicas=8"))?;
     browser.shows("web.8")?;
@@ -264,7 +266,7 @@ fn scales(browser: &Browser, base: &str) -> Result<()> {
     browser.shows("8/8")
 }
 
-/// Over TLS, where the link alone lets one in.
+/// Signs in over TLS with only a link and no client certificate.
 fn comes_from_elsewhere(browser: &Browser, node: &LocalNode) -> Result<()> {
     let address = node.address();
     let (_, port) = address.rsplit_once(':').context("no port")?;

@@ -19,7 +19,7 @@ const LAYER: &str = "application/vnd.docker.image.rootfs.diff.tar.gzip";
 const INDEX: &str = "application/vnd.docker.distribution.manifest.list.v2+json";
 const CONFIG: &str = "application/vnd.docker.container.image.v1+json";
 
-/// What is served by path: the kind of content, and the content.
+/// The content type and content for each path.
 type Pages = BTreeMap<String, (&'static str, Vec<u8>)>;
 
 /// The repository `private`, served for as long as the test runs.
@@ -39,7 +39,7 @@ impl Registry {
         thread::spawn(move || {
             for client in listener.incoming().flatten() {
                 let pages = pages.clone();
-                // A client that goes away is its own affair.
+                // Errors from clients that disconnect are ignored.
                 thread::spawn(move || drop(answer(&client, &pages)));
             }
         });

@@ -1,4 +1,5 @@
-//! Where a secret is while a task has it, and where it never is.
+//! A secret is available to its task, and never reaches a disk in plaintext or a node without the
+//! task.
 
 use std::fs::{self, File};
 use std::io::{Read as _, Seek as _, SeekFrom, Write as _};
@@ -12,7 +13,7 @@ use testhosts::{Host, Hosts, IMAGE_TOOLS, Setup, eventually};
 use super::{PATIENCE, init, join_as, running};
 
 const CANARY: &str = "correct-horse-battery-staple";
-/// The same in base 64.
+/// `CANARY` in base64.
 const ENCODED: &str = "Y29ycmVjdC1ob3JzZS1iYXR0ZXJ5LXN0YXBsZQ==";
 
 #[test]
@@ -81,7 +82,7 @@ fn search(hosts: &Hosts) -> Result<()> {
     running(hosts, "app", 1)?;
     let container = has_it(worker)?;
 
-    // The search finds what is there in the clear. Managers have it encrypted only.
+    // Verify that the search finds plaintext. Managers store the secret only in encrypted form.
     let written = manager.path("/var/lib/swarmr/canary")?;
     fs::write(&written, CANARY)?;
     let found = on_disk(manager)?;
@@ -96,7 +97,7 @@ fn search(hosts: &Hosts) -> Result<()> {
         ensure!(on_disk(host)?.is_empty(), "{:?}", on_disk(host)?);
     }
 
-    // The file outlives the daemon as its container does.
+    // The file survives a daemon restart, as its container does.
     worker.kill_daemon()?;
     worker.start_daemon(&[])?;
     ensure!(has_it(worker)? == container, "the container is another");
@@ -111,7 +112,8 @@ fn search(hosts: &Hosts) -> Result<()> {
     Ok(())
 }
 
-/// The container on that host, which reads the secret, from memory that is never swapped.
+/// Checks that the host's container can read the secret from memory that is never swapped, and
+/// returns its ID.
 fn has_it(host: &Host) -> Result<String> {
     let containers = host.service_containers("app")?;
     let container = containers.first().context("no container")?;
@@ -122,7 +124,8 @@ fn has_it(host: &Host) -> Result<String> {
     Ok(container.clone())
 }
 
-/// Files of a host's disk that have it: the engine's data, state, logs, all that was written.
+/// Returns the files on a host's disk that contain the secret. Searches everything: engine data,
+/// state and logs.
 fn on_disk(host: &Host) -> Result<Vec<String>> {
     let found = Command::new("grep")
         .args(["-rlaF", "-D", "skip", "-e", CANARY, "-e", ENCODED])
@@ -132,12 +135,12 @@ fn on_disk(host: &Host) -> Result<Vec<String>> {
     Ok(text.lines().map(str::to_owned).collect())
 }
 
-/// Whether the daemon of a host has it in its memory.
+/// Returns whether the secret is in the memory of a host's daemon.
 fn in_memory(host: &Host) -> Result<bool> {
     let pid = host.daemon().context("no daemon")?.pid;
     let maps = fs::read_to_string(format!("/proc/{pid}/maps"))?;
     let mut memory = File::open(format!("/proc/{pid}/mem"))?;
-    // Most of it was never used, and would be one line of a gigabyte if zeros did not end lines.
+    // Most of the memory is zeros. Without `-z`, grep would see a line of a gigabyte.
     let mut grep = Command::new("grep")
         .args(["-zaqF", CANARY])
         .stdin(Stdio::piped())
@@ -149,11 +152,11 @@ fn in_memory(host: &Host) -> Result<bool> {
         let start = u64::from_str_radix(start, 16)?;
         let mut region = Vec::new();
         memory.seek(SeekFrom::Start(start))?;
-        // Some may be gone by now.
+        // Some regions may have been unmapped by now.
         let length = u64::from_str_radix(end, 16)? - start;
         let mut reader = (&memory).take(length);
         drop(reader.read_to_end(&mut region));
-        // It hangs up once it has found something.
+        // grep closes the pipe at its first match.
         if pipe.write_all(&region).is_err() {
             break;
         }

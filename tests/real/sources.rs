@@ -1,5 +1,5 @@
-//! Whom a server sees: by a service's address and by a published port, from its own host and from
-//! another, over IPv4 and IPv6.
+//! The source address that a server sees through a virtual IP and a published port, from the same
+//! host and from another, over IPv4 and IPv6.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -9,11 +9,11 @@ use testhosts::{Host, Hosts, IMAGE_TOOLS, IMAGE_WEB_1, eventually};
 
 use super::{PATIENCE, cluster, running};
 
-/// Of the service on a network of its own, and of the one on the mesh's.
+/// Published ports of the service on its own network, and of the one on the ingress network.
 const PORTS: [u16; 2] = [8080, 8081];
-/// Of the one that answers at one address only.
+/// The port of the service that is published on one address only.
 const ONE_ADDRESS: u16 = 8082;
-/// Of the one whose server is told of its clients.
+/// The port of the service that receives a PROXY protocol header.
 const HEADER: u16 = 8083;
 
 #[test]
@@ -47,7 +47,7 @@ fn seen(hosts: &Hosts) -> Result<()> {
     by_a_header(hosts)
 }
 
-/// Containers call the service by its name.
+/// Containers connect to the service by its name.
 fn by_service_address(hosts: &Hosts) -> Result<()> {
     let names = hosts_of(hosts, "web")?;
     for host in hosts.iter() {
@@ -81,7 +81,7 @@ fn by_service_address(hosts: &Hosts) -> Result<()> {
     Ok(())
 }
 
-/// Somebody outside calls every host, by both families.
+/// An external client connects to every host over IPv4 and IPv6.
 fn by_published_port(hosts: &Hosts) -> Result<()> {
     let client = hosts.client();
     let ours: [IpAddr; 2] = [client.address().into(), client.address6().into()];
@@ -108,7 +108,7 @@ fn by_published_port(hosts: &Hosts) -> Result<()> {
     Ok(())
 }
 
-/// A host calls its own port by every address that it has.
+/// A host connects to its own port on each of its addresses.
 fn on_the_host_itself(hosts: &Hosts) -> Result<()> {
     for host in hosts.iter() {
         for port in PORTS {
@@ -126,7 +126,7 @@ fn on_the_host_itself(hosts: &Hosts) -> Result<()> {
     Ok(())
 }
 
-/// A port that answers at the first host's address and nowhere else.
+/// A port is published only on the first host's address.
 fn at_one_address(hosts: &Hosts) -> Result<()> {
     let first = hosts[0].address();
     let port = format!("{first}:{ONE_ADDRESS}:80");
@@ -149,7 +149,7 @@ fn at_one_address(hosts: &Hosts) -> Result<()> {
     Ok(())
 }
 
-/// A server that says how its connection began.
+/// The server echoes the PROXY protocol header of its connection.
 fn by_a_header(hosts: &Hosts) -> Result<()> {
     let port = format!("published={HEADER},target=80,proxy-protocol=v1");
     let script = "read first; while read line && [ ${#line} -gt 1 ]; do :; done; \
@@ -204,7 +204,7 @@ fn addresses(host: &Host) -> [IpAddr; 2] {
 /// A service's container on a host.
 struct Container {
     id: String,
-    /// IPv4's and IPv6's.
+    /// The IPv4 address and the IPv6 address.
     addresses: [IpAddr; 2],
 }
 
@@ -223,7 +223,7 @@ fn container(host: &Host, service: &str) -> Result<Container> {
     })
 }
 
-/// The host that each of a service's containers runs on, by the name it calls itself.
+/// Maps the host name inside each of a service's containers to the host that it runs on.
 fn hosts_of(hosts: &Hosts, service: &str) -> Result<BTreeMap<String, String>> {
     let named = hosts.iter().map(|host| {
         let id = container(host, service)?.id;

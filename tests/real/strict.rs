@@ -1,4 +1,5 @@
-//! A strict service writes to a disk that hosts share: never two of its tasks at once.
+//! A strict service writes to a disk that the hosts share. Two of its tasks must never write at
+//! once.
 
 use std::fs;
 use std::path::Path;
@@ -36,12 +37,12 @@ fn one_writer(hosts: &Hosts) -> Result<()> {
     ];
     hosts[0].swarmr(&words)?.ok()?;
     let first = writer_after(hosts, disk.path(), &[])?;
-    // Its daemon stops the container.
+    // The partitioned host's daemon stops the container.
     first.link_down()?;
     let second = writer_after(hosts, disk.path(), &[first])?;
     first.link_up()?;
     nodes_ready(second, 3)?;
-    // Here nobody is left but the data plane's process.
+    // This time, only the data plane process is left to stop it.
     second.link_down()?;
     second.kill_daemon()?;
     let third = writer_after(hosts, disk.path(), &[first, second])?;
@@ -54,7 +55,7 @@ fn one_writer(hosts: &Hosts) -> Result<()> {
     Ok(())
 }
 
-/// Waits until another host writes than the last of `former`.
+/// Waits until a host other than the last of `former` writes.
 fn writer_after<'a>(hosts: &'a Hosts, disk: &Path, former: &[&Host]) -> Result<&'a Host> {
     eventually("another host writes", PATIENCE, || {
         let writers = writers(disk)?;
@@ -65,7 +66,7 @@ fn writer_after<'a>(hosts: &'a Hosts, disk: &Path, former: &[&Host]) -> Result<&
     })
 }
 
-/// Who wrote, in turn. One that wrote beside another is there twice.
+/// Returns the writers in order. A host whose writes overlapped another's appears more than once.
 fn writers(disk: &Path) -> Result<Vec<String>> {
     let written = fs::read_to_string(disk.join("written"))?;
     let mut writers: Vec<String> = written.lines().map(ToOwned::to_owned).collect();

@@ -1,4 +1,4 @@
-//! Updates by the docker command, under a stream of requests.
+//! Updates through the docker CLI under a stream of requests.
 
 use anyhow::{Result, ensure};
 use testhosts::{Hosts, IMAGE_BROKEN, IMAGE_WEB_2, Probe};

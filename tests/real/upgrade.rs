@@ -1,4 +1,5 @@
-//! The previous release and this one take turns under containers that serve. `scripts/test-upgrade` runs this.
+//! Upgrades and downgrades between the previous release and this one while containers serve
+//! requests. `scripts/test-upgrade` runs this.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -42,7 +43,7 @@ fn there_and_back(hosts: &Hosts) -> Result<()> {
         tasks_resolve_each_other(hosts, "web", REPLICAS).context(turn.clone())?;
     }
 
-    // What the former has made is this one's to change.
+    // This release must be able to update what the previous one created.
     hosts[0].swarmr(&["update", "--hold-level=false"])?.ok()?;
     let update = ["service", "update", "--image", IMAGE_WEB_2, "web"];
     let flags = ["--no-resolve-image", "--quiet", "--update-parallelism=3"];
@@ -66,7 +67,8 @@ fn replace_all(hosts: &Hosts, order: [usize; 3], program: &Path, probe: &Probe) 
         .try_for_each(|place| replace(hosts, &hosts[(led + place) % 3], program, probe))
 }
 
-/// Returns when the host serves again and every request that was under way has been answered.
+/// Replaces a host's binary. Returns when the host serves again and every request in flight has
+/// been answered.
 ///
 /// Replacing the data plane restarts the user-space tunnel, which drops packets for a moment. If
 /// the next host followed a second later, it would drop the retransmission of the same SYN.
@@ -95,7 +97,7 @@ fn at_rest(hosts: &Hosts) -> Result<()> {
     })
 }
 
-/// Those that run, by their engines' own word.
+/// Returns the running containers, as their engines report them.
 fn containers(hosts: &Hosts) -> Result<BTreeSet<String>> {
     let mut all = BTreeSet::new();
     for host in hosts.iter() {

@@ -1,4 +1,4 @@
-//! Updates that go in steps, under a stream of requests.
+//! Stepwise (canary) updates under a stream of requests.
 
 use std::time::Duration;
 
@@ -17,14 +17,14 @@ pub(super) const RULES: [Rule; 4] = [
     ("steps outlive the leader", leader_lost),
 ];
 
-/// Running containers of either version.
+/// Returns the number of running containers of version 1 and of version 2.
 fn versions(stage: &Stage) -> Result<(usize, usize)> {
     let running = stage.running("web")?;
     let of = |image: &str| running.iter().filter(|it| it.image == image).count();
     Ok((of(IMAGE_WEB_1), of(IMAGE_WEB_2)))
 }
 
-/// Waits until so many of either version run, and none other comes for a while.
+/// Waits until the versions have these counts, and checks that the counts stay stable for a while.
 pub(super) fn rests(stage: &Stage, wanted: (usize, usize)) -> Result<()> {
     stage.until(&format!("{wanted:?} of the versions run"), || {
         let now = versions(stage)?;
@@ -46,7 +46,7 @@ fn steps(stage: &Stage) -> Result<String> {
     rests(stage, (3, 3))?;
     let both = all_answered(&probe)?;
     ensure!(both.versions.len() == 2, "{:?} answered", both.versions);
-    // There is time to pause it after the first of the last three.
+    // Add a delay, to leave time for pausing after the first of the last three.
     stage.swarmr("service update --detach --quiet --update-delay 4s web")?;
     stage.swarmr("service promote --detach web")?;
     stage.until("the first of them is new", || {
@@ -94,13 +94,13 @@ fn timed_steps(stage: &Stage) -> Result<String> {
     Ok(format!("3+1, then unasked {all:?} of web:2"))
 }
 
-/// Whatever the leader knew of an update is in the replicated state.
+/// An update's progress is in the replicated state, so it survives the leader's death.
 fn leader_lost(stage: &Stage) -> Result<String> {
     let probe = serve(stage, 4, "--update-order start-first")?;
     stage.swarmr("service update --quiet --image web:2 --update-steps 1,50%,100% web")?;
     rests(stage, (3, 1))?;
     let leader = stage.leader()?;
-    // What a dead daemon's own tables say is not judged.
+    // Exclude the dead daemon's host, whose load-balancing tables become stale.
     let living = |host: &Host| host.name() != leader.name();
     probe.aim(published(&stage.hosts, living));
     leader.kill_daemon()?;

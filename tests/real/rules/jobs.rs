@@ -1,4 +1,4 @@
-//! Tasks that are there to end, counted by the containers that have.
+//! Jobs, verified by counting their exited containers.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,13 +19,13 @@ pub(super) const RULES: [Rule; 5] = [
     ("another run of a job", another_run),
     ("a scheduled job by hand: forbid, allow, replace", by_hand),
 ];
-/// Takes a minute, so that other rules are shown meanwhile.
+/// Takes a minute, so other rules run between `BEGIN` and `END`.
 pub(super) const BEGIN: Rule = ("a schedule of each minute", begin_schedule);
 pub(super) const END: Rule = ("the schedule has run it", scheduled);
-/// A schedule of each minute is due within one.
+/// Timeout for a schedule that is due every minute.
 const DUE_WITHIN: Duration = Duration::from_secs(120);
 
-/// Ended containers of a service, by host, all with this exit code.
+/// Counts a service's containers by host. All must have exited with this code.
 fn ended(stage: &Stage, service: &str, code: i64) -> Result<[usize; 3]> {
     let mut counts = [0; 3];
     for container in stage.containers(service)? {
@@ -47,7 +47,8 @@ fn ended(stage: &Stage, service: &str, code: i64) -> Result<[usize; 3]> {
     Ok(counts)
 }
 
-/// `service runs`: number, state, cause and completed tasks of each, the newest first.
+/// Returns the number, state, cause and completed tasks of each run from `service runs`, newest
+/// first.
 fn runs(stage: &Stage, service: &str) -> Result<Vec<String>> {
     let format = "{{.Run}} {{.State}} {{.Cause}} {{.Tasks}}";
     let listed = stage.swarmr(&format!("service runs --format '{format}' {service}"))?;
@@ -95,9 +96,9 @@ fn replicated(stage: &Stage) -> Result<String> {
     ))
 }
 
-/// How many of the containers ran at the same time at most, as their engines tell.
+/// Returns the maximum number of containers that ran concurrently, by their engines' timestamps.
 fn most_at_once(stage: &Stage, containers: &[Container]) -> Result<usize> {
-    // At one and the same time the end comes before the next start.
+    // At equal times, an exit sorts before a start.
     let mut moments: BTreeMap<(String, bool), i64> = BTreeMap::new();
     for container in containers {
         let (from, to) = stage.lifetime(container)?;
@@ -216,7 +217,8 @@ fn by_hand(stage: &Stage) -> Result<String> {
 
 fn begin_schedule(stage: &Stage) -> Result<String> {
     stage.keep("tick");
-    // Not where the minute may begin while the node is being drained: what is moved ends twice.
+    // Avoid h2, which may be draining when the schedule fires. A task that is moved would exit
+    // twice.
     stage.create(
         "tick",
         "--mode cron-job --schedule '* * * * *' --replicas 2 --constraint node.hostname!=h2 \
@@ -233,7 +235,7 @@ fn scheduled(stage: &Stage) -> Result<String> {
             runs.iter().any(|run| run.ends_with("completed schedule 2")),
             "{runs:?}"
         );
-        // The next minute's run may be half done.
+        // The next minute's run may be half finished.
         let counts = ended(stage, "tick", 0)?;
         let sum: usize = counts.iter().sum();
         ensure!(sum >= 2 && sum.is_multiple_of(2), "{counts:?} have ended");

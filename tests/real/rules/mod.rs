@@ -1,8 +1,8 @@
-//! Each rule of the deciding core, shown once on three engines: judged by the containers that the
-//! engines tell of and by answers over HTTP, never by what swarmr believes of itself.
+//! Verifies each rule of the planner once on three real engines. The checks use the engines'
+//! containers and HTTP responses, never swarmr's own view.
 //!
-//! One cluster for each subject; its rules follow one another, and each ends with nothing left of
-//! it. All that fail are named, not only the first.
+//! Each subject has one cluster. Its rules run in sequence, and each is cleaned up completely. All
+//! failures are reported, not only the first.
 
 mod canary;
 mod jobs;
@@ -22,11 +22,11 @@ use std::time::Instant;
 use anyhow::Result;
 use stage::Stage;
 
-/// What a rule is, and what shows it; gives what was seen.
+/// A rule's name and the function that verifies it. The function returns what it observed.
 type Rule = (&'static str, fn(&Stage) -> Result<String>);
 
-/// Shows rules one after the other. With `--nocapture` it prints what was seen of each. What failed
-/// comes last of all, below the logs of the hosts: the end of a long output is what people read.
+/// Runs rules in sequence. With `--nocapture`, it prints each rule's observations. Failures are
+/// printed last, below the hosts' logs, because people read the end of a long output.
 fn show(stage: Stage, rules: &[Rule]) {
     let mut failed = Vec::new();
     let names: BTreeSet<_> = rules.iter().map(|(name, _)| name).collect();
@@ -35,7 +35,7 @@ fn show(stage: Stage, rules: &[Rule]) {
         let began = Instant::now();
         let seen = rule(&stage);
         let scene = seen.as_ref().err().map(|_| stage.scene());
-        // Also after a rule that failed, for the sake of the next one.
+        // Clean up after a failure too, for the next rule.
         let cleared = stage.clear();
         let took = began.elapsed().as_secs_f64();
         if let Ok(seen) = &seen {
@@ -53,7 +53,7 @@ fn show(stage: Stage, rules: &[Rule]) {
         return;
     }
     println!("{}", stage.hosts.logs());
-    // While nothing panics, dropping the hosts prints no logs after this.
+    // Drop the hosts before panicking, so that they print no logs after the summary.
     drop(stage);
     let summary = format!(
         "{} of {} rules are not shown:\n{}",
@@ -62,6 +62,6 @@ fn show(stage: Stage, rules: &[Rule]) {
         failed.join("\n\n")
     );
     println!("\n{summary}");
-    // As a panic, but with nothing printed after it: a backtrace would tell of this loop only.
+    // Fail like a panic, but print nothing more. A backtrace would only show this loop.
     resume_unwind(Box::new(summary));
 }

@@ -1,4 +1,4 @@
-//! Nodes that are emptied and filled again, under a stream of requests. Jobs are shown on the same
+//! Draining and rebalancing nodes under a stream of requests. The job rules run on the same
 //! cluster.
 
 use std::time::Duration;
@@ -18,7 +18,7 @@ const RULES: [Rule; 5] = [
     ("pause, activate, rebalance", rebalance),
     ("a drain that has no other place", blocked),
 ];
-/// What takes a minute begins before all others and is looked at last; h3 takes tasks all the while.
+/// Rules that take a minute start first and are checked last. h3 stays active throughout.
 const BEGIN: [Rule; 2] = [
     jobs::BEGIN,
     (
@@ -27,7 +27,8 @@ const BEGIN: [Rule; 2] = [
     ),
 ];
 const END: [Rule; 2] = [jobs::END, ("automatic rebalancing evens out", auto)];
-/// What automatic rebalancing needs: a node that has stayed for a minute, and two moves.
+/// Timeout for automatic rebalancing, which needs a node that has been up for a minute, and two
+/// moves.
 const REBALANCED_WITHIN: Duration = Duration::from_secs(150);
 
 #[test]
@@ -38,14 +39,14 @@ fn jobs_end_and_nodes_are_emptied_and_filled_again() {
     show(stage, &all);
 }
 
-/// Drains h2 of some of the six tasks of web, and says what was seen.
+/// Drains h2, which has some of the six tasks of `web`, and returns the observations.
 fn drained(stage: &Stage, flags: &str, at_least: usize) -> Result<String> {
     let probe = serve(stage, 6, &format!("--update-parallelism 2 {flags}"))?;
     let before = stage.spread("web", [2, 2, 2])?;
     let drain = "node drain --wait --timeout 60s --quiet h2";
     let (fewest, after) = fewest(stage, 6, || {
         stage.swarmr(drain)?;
-        // Nothing is left there; the last ones may still be starting elsewhere.
+        // h2 is empty, but the last replacements may still be starting on other nodes.
         let left = stage.counts("web")?[1];
         ensure!(left == 0, "{left} run on h2 once it is drained");
         stage.spread("web", [3, 0, 3])
@@ -69,7 +70,7 @@ fn start_first(stage: &Stage) -> Result<String> {
     drained(stage, "--update-order start-first", 6)
 }
 
-/// What serves on a node may need what is on every node, such as an agent for its logs.
+/// Global tasks leave last, because other tasks may depend on them, for example on a log agent.
 fn global_last(stage: &Stage) -> Result<String> {
     stage.create("agent", "--mode global tools:latest")?;
     stage.spread("agent", [1, 1, 1])?;
@@ -115,7 +116,7 @@ fn rebalance(stage: &Stage) -> Result<String> {
         ensure!(stage.ids("web")? == ids, "it moved unasked");
         Ok(())
     })?;
-    // What runs on a paused node stays there.
+    // Tasks on a paused node stay there.
     stage.swarmr("node pause h1")?;
     stage.swarmr("service scale --detach web=6")?;
     let scaled = stage.spread("web", [2, 2, 2])?;
@@ -179,7 +180,7 @@ fn auto(stage: &Stage) -> Result<String> {
         ensure!(now == [2, 0, 2], "{now:?}");
         Ok(now)
     })?;
-    // Each that has moved has left a container that ended.
+    // Each move leaves an exited container behind.
     let moves = stage.containers("auto")?.len() - 4;
     ensure!(moves == 2, "{moves} moves were made");
     Ok(format!("{even:?} after {moves} moves"))

@@ -1,4 +1,5 @@
-//! What tasks need of a node: CPUs, named and counted things, devices, ports, plugins, a platform.
+//! Resources that tasks require of a node: CPUs, named and discrete generic resources, devices,
+//! ports, plugins and a platform.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -21,10 +22,10 @@ pub(super) const RULES: [Rule; 8] = [
     ("platforms", platforms),
 ];
 
-/// Device nodes that do what /dev/null does.
+/// Creates device nodes that behave like `/dev/null`.
 pub(super) const MAKE_DEVICES: &str = "mkdir /run/made && cd /run/made \
     && mknod gpu0 c 1 3 && mknod gpu1 c 1 3 && mknod modem c 1 3";
-/// What is told of them, and of what else h3 is to have.
+/// Daemon flags that advertise those devices and the other resources of h3.
 pub(super) const FLAGS: [&str; 5] = [
     "--node-device=gpu=/run/made/gpu*",
     "--node-device=modem=/run/made/modem",
@@ -36,7 +37,7 @@ pub(super) const FLAGS: [&str; 5] = [
 fn cpus(stage: &Stage) -> Result<String> {
     let info = stage.hosts[0].engine()?.send("GET", "/info", "", b"")?;
     let cpus = info.json()?["NCPU"].as_f64().context("no NCPU")?;
-    // One task fills most of a node; of the smaller ones two fit.
+    // One large task fills most of a node; two small ones fit.
     let (large, small) = (cpus * 0.75, cpus * 0.5);
     stage.create(
         "big",
@@ -59,7 +60,7 @@ fn cpus(stage: &Stage) -> Result<String> {
     ))
 }
 
-/// A variable of a container.
+/// Returns an environment variable of a container.
 fn variable(stage: &Stage, container: &Container, name: &str) -> Result<String> {
     let inspected = stage.inspect(container)?;
     let all = inspected["Config"]["Env"].as_array().context("no Env")?;
@@ -118,7 +119,7 @@ fn named(stage: &Stage) -> Result<String> {
     Ok(format!("{two:?} with {cards:?}"))
 }
 
-/// Device nodes that a container was given: on the host, and inside.
+/// Returns a container's device nodes: the path on the host and the path inside.
 fn devices(stage: &Stage, container: &Container) -> Result<Vec<(String, String)>> {
     let inspected = stage.inspect(container)?;
     let devices = inspected["HostConfig"]["Devices"].as_array();
@@ -149,7 +150,7 @@ fn gpus(stage: &Stage) -> Result<String> {
         .map(str::to_owned)
         .into();
     ensure!(given == each, "they have {given:?}");
-    // Both are taken, so that no new task finds one before an old task stops.
+    // Both GPUs are in use, so a new task cannot get one until an old task stops.
     let before = stage.ids("train")?;
     stage.swarmr("service scale --quiet train=2")?;
     stage.swarmr("service update --quiet --force train")?;
@@ -210,7 +211,7 @@ fn host_ports(stage: &Stage) -> Result<String> {
     ))
 }
 
-/// Waits until port 8090 of each host is answered by a container of its own; gives how many.
+/// Waits until a different container responds on port 8090 of each host, and returns their number.
 fn answers(stage: &Stage, version: &str) -> Result<usize> {
     let mut servers = BTreeSet::new();
     for host in stage.hosts.iter() {
@@ -247,7 +248,7 @@ fn plugins(stage: &Stage) -> Result<String> {
     ))
 }
 
-/// The docker command learns an image's platforms from its registry; here they are said.
+/// The docker CLI gets an image's platforms from its registry, so this test sets them explicitly.
 fn platforms(stage: &Stage) -> Result<String> {
     let info = stage.hosts[0]
         .engine()?

@@ -1,4 +1,4 @@
-//! How updates go, stop and return, under a stream of requests.
+//! Progress, pausing and rollback of updates under a stream of requests.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -56,7 +56,7 @@ fn health(stage: &Stage) -> Result<String> {
         "service update --detach --quiet --image web:2 {check} web"
     ))?;
     for round in 1..=2 {
-        // The old one stays until the new one is well.
+        // The old task stays until the new one is healthy.
         rests(stage, (3 - round, round))?;
         for container in stage.running("web")? {
             if container.image == IMAGE_WEB_2 {
@@ -103,7 +103,7 @@ fn never_ready(stage: &Stage) -> Result<String> {
     )?;
     ensure!(failed.code == Some(8), "{failed}");
     let message = stage.update_is("web", "paused")?;
-    // A slow machine has started the container by then too.
+    // Even a slow host has started the container by then.
     let reason = "did not run within 10s: waiting for its health check to pass";
     ensure!(message.contains(reason), "{message}");
     rests(stage, (2, 1))?;
@@ -140,7 +140,8 @@ fn pauses(stage: &Stage) -> Result<String> {
     ))
 }
 
-/// One failure of four is allowed. Had it been forgotten with the leader, a third would be needed.
+/// One failure in four is allowed. If the count were lost with the leader, the rollback would need
+/// a third failure.
 fn counts_outlive_leader(stage: &Stage) -> Result<String> {
     let flags = "--update-order start-first --update-delay 8s --update-failure-action rollback \
         --update-max-failure-ratio 0.3 --restart-delay 60s";
@@ -150,17 +151,17 @@ fn counts_outlive_leader(stage: &Stage) -> Result<String> {
     let mut failed = || -> Result<usize> {
         let all = stage.containers("web")?;
         let new = all.into_iter().filter(|it| it.image == IMAGE_BROKEN);
-        // Where one has failed, its successor is made and waits.
+        // A failed task's replacement is created and then waits, so do not count it.
         let new = new.filter(|it| it.state != "created");
         broken.extend(new.map(|it| it.id));
         Ok(broken.len())
     };
     stage.swarmr("service update --detach --quiet --image web:broken --update-monitor 5s web")?;
-    // The plan that counts it is the one that makes its successor.
+    // The same plan that counts the failure creates the replacement.
     stage.says("web", "restart delay")?;
     let first = failed()?;
     let leader = stage.leader()?;
-    // What a dead daemon's own tables say is not judged.
+    // Exclude the dead daemon's host, whose load-balancing tables become stale.
     let living = |host: &Host| host.name() != leader.name();
     probe.aim(published(&stage.hosts, living));
     leader.kill_daemon()?;

@@ -1,5 +1,5 @@
-//! Schedules that are suspended, and times at which nobody led. A minute is the least between two
-//! times of a schedule, so both are shown on the same two minutes of a cluster of their own.
+//! Suspended schedules, and runs that are missed without a leader. A schedule fires at most once a
+//! minute, so both are tested in the same two minutes on a separate cluster.
 
 use std::time::Duration;
 
@@ -14,13 +14,14 @@ const RULES: [Rule; 3] = [
     ("resumed, it makes up for nothing", resumed),
     ("times without a leader, by their window", missed),
 ];
-/// A schedule of each minute is due within one.
+/// Timeout for a schedule that is due every minute.
 const DUE_WITHIN: Duration = Duration::from_secs(120);
-/// Engines say of what has not begun that it did so then.
+/// Sorts just after year 1, which engines report as the start time of a container that has not
+/// started.
 const YEAR_1: &str = "0002";
-/// Until this second of a minute, there is time for something before the next minute.
+/// The last second of a minute that still leaves time to act before the next minute.
 const IN_TIME: u32 = 45;
-/// `strict` begins nothing later than this.
+/// The missed window of the service `strict`, which starts no run later than this.
 const WINDOW_SECONDS: u32 = 5;
 
 #[test]
@@ -28,14 +29,14 @@ fn schedules_rest_and_are_made_up_for_as_told() {
     show(Stage::new().unwrap(), &RULES);
 }
 
-/// What the clock of the hosts shows, written as the engines write it; `of` is for `date`.
+/// Returns a time on the hosts' clock in the engines' format. `of` is passed to `date -d`.
 fn clock(stage: &Stage, of: &str) -> Result<String> {
     stage.hosts[0]
         .sh(&format!("date -u -d '{of}' +%Y-%m-%dT%H:%M:%S.%N"))?
         .ok()
 }
 
-/// Waits for time before the next minute; gives that minute.
+/// Waits until there is enough time before the next minute, and returns that minute.
 fn next_minute(stage: &Stage) -> Result<String> {
     eventually("the beginning of a minute", DUE_WITHIN, || {
         let now = clock(stage, "now")?;
@@ -46,7 +47,7 @@ fn next_minute(stage: &Stage) -> Result<String> {
     })
 }
 
-/// When containers of a service began after a moment, in turn.
+/// Returns the sorted start times of a service's containers that started after `after`.
 fn begins(stage: &Stage, service: &str, after: &str) -> Result<Vec<String>> {
     let mut begins = Vec::new();
     for container in stage.containers(service)? {
@@ -59,7 +60,8 @@ fn begins(stage: &Stage, service: &str, after: &str) -> Result<Vec<String>> {
     Ok(begins)
 }
 
-/// Waits until a container of a service has begun after a moment; gives when the first one did.
+/// Waits until a container of a service has started after `after`, and returns the first start
+/// time.
 fn begun(stage: &Stage, service: &str, after: &str) -> Result<String> {
     let what = format!("a container of {service} begins after {after}");
     eventually(&what, DUE_WITHIN, || {
@@ -68,14 +70,14 @@ fn begun(stage: &Stage, service: &str, after: &str) -> Result<String> {
     })
 }
 
-/// `service runs`: state, cause and time of each, the newest first.
+/// Returns the state, cause and due time of each run from `service runs`, newest first.
 fn runs(stage: &Stage, service: &str) -> Result<Vec<String>> {
     let format = "{{.State}} {{.Cause}} {{.Due}}";
     let listed = stage.swarmr(&format!("service runs --format '{format}' {service}"))?;
     Ok(listed.lines().map(str::to_owned).collect())
 }
 
-/// A moment as `service runs` shows it.
+/// Formats a time as `service runs` shows it.
 fn due(moment: &str) -> String {
     format!("{} {} +00:00", &moment[..10], &moment[11..16])
 }
@@ -153,7 +155,7 @@ fn missed(stage: &Stage) -> Result<String> {
     let made_up = runs(stage, "late")?;
     let first = made_up.iter().find(|run| run.contains(&due(&minute)));
     let first = first.with_context(|| format!("{made_up:?}"))?;
-    // Minutes that have come since then have their own runs.
+    // Later minutes have their own runs.
     let next = clock(stage, &format!("{} 1 minute", minute.replace('T', " ")))?;
     let begins = begins(stage, "strict", &minute)?;
     let between = begins.iter().any(|began| *began < next);

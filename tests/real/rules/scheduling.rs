@@ -1,4 +1,4 @@
-//! Where tasks go. What they reserve is in `resources`.
+//! Task placement. Resource reservations are tested in `resources`.
 
 use anyhow::{Context as _, Result, ensure};
 use testhosts::{Host, IMAGE_WEB_2};
@@ -31,7 +31,7 @@ fn tasks_go_where_they_fit() {
     show(stage, &all);
 }
 
-/// What only h3 has, made up before its daemon starts.
+/// Creates the devices that only h3 has, and returns the flags for its daemon.
 fn inventory(host: &Host) -> Result<Vec<&'static str>> {
     if host.name() != "h3" {
         return Ok(Vec::new());
@@ -77,7 +77,7 @@ fn global(stage: &Stage) -> Result<String> {
     ))
 }
 
-/// h1 and h2 are one zone, h3 is another.
+/// Labels h1 and h2 as one zone, and h3 as another.
 fn label_zones(stage: &Stage) -> Result<()> {
     for (node, zone) in [("h1", "a"), ("h2", "a"), ("h3", "b")] {
         stage.swarmr(&format!("node update --label-add zone={zone} {node}"))?;
@@ -99,7 +99,7 @@ fn zones(stage: &Stage) -> Result<String> {
     ))
 }
 
-/// The nodes of a leaf are filled up, so that only the preferences spread.
+/// Uses binpack within each group of nodes, so that only the preferences spread the tasks.
 fn nested(stage: &Stage) -> Result<String> {
     label_zones(stage)?;
     for (node, row) in [("h1", 1), ("h2", 2), ("h3", 1)] {
@@ -232,7 +232,7 @@ fn preferred(stage: &Stage) -> Result<String> {
     ))
 }
 
-/// Restarts elsewhere once it has failed there five times.
+/// A task is restarted on another node after five failures on the same one.
 fn faulty_node(stage: &Stage) -> Result<String> {
     stage.create(
         "picky",

@@ -1,4 +1,4 @@
-//! Three engines that form one cluster, commands on it, and what the engines say.
+//! A cluster of three engines, with helpers to run commands and query the engines.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -10,18 +10,18 @@ use testhosts::{Host, Hosts, Output, Setup, eventually};
 
 use crate::real::{PATIENCE, form, init, join};
 
-/// A command that waits for longer than this waits for what never comes.
+/// Timeout for a command. One that takes longer is waiting for something that will not happen.
 const COMMAND_LIMIT_SECONDS: u32 = 90;
 
-/// A container as its engine tells of it.
+/// A container as its engine reports it.
 #[derive(Debug, Clone)]
 pub(super) struct Container {
-    /// Place of its host in the cluster, from 0.
+    /// Index of its host in the cluster, from 0.
     pub(super) host: usize,
     pub(super) id: String,
     pub(super) name: String,
     pub(super) image: String,
-    /// Docker's word: created, running, exited …
+    /// Docker's state: `created`, `running`, `exited`, …
     pub(super) state: String,
 }
 
@@ -30,7 +30,7 @@ impl Container {
         self.state == "running"
     }
 
-    /// It only prepares its task.
+    /// Returns whether this is an init container.
     pub(super) fn is_init(&self) -> bool {
         self.name.contains(".init-")
     }
@@ -41,7 +41,7 @@ impl Container {
     }
 }
 
-/// Whether a host's own daemon says that it leads.
+/// Returns whether a host's own daemon reports that it is the leader.
 fn leads(host: &Host) -> bool {
     let said = host.swarmr(&["node", "inspect", "self", "-f", "{{.ManagerStatus.Leader}}"]);
     said.is_ok_and(|output| output.stdout.trim() == "true")
@@ -49,7 +49,7 @@ fn leads(host: &Host) -> bool {
 
 pub(super) struct Stage {
     pub(super) hosts: Hosts,
-    /// Services that outlive the rule that made them.
+    /// Services that outlive the rule that created them.
     kept: RefCell<BTreeSet<String>>,
 }
 
@@ -58,7 +58,7 @@ impl Stage {
         Self::with_daemons(|_| Ok(Vec::new()))
     }
 
-    /// Only h1 and h2 are members: h3 may join.
+    /// Creates a cluster of h1 and h2. h3 can join later.
     pub(super) fn of_two() -> Result<Self> {
         let stage = Self::on_hosts(|_| Ok(Vec::new()))?;
         init(&stage.hosts[0])?;
@@ -70,7 +70,7 @@ impl Stage {
         join(&self.hosts[0], &self.hosts[host])
     }
 
-    /// `flags` gives the words that a host's daemon is started with, and may prepare the host.
+    /// Creates a cluster. `flags` returns the flags for a host's daemon, and may prepare the host.
     pub(super) fn with_daemons(
         flags: impl Fn(&Host) -> Result<Vec<&'static str>> + Sync,
     ) -> Result<Self> {
@@ -93,7 +93,7 @@ impl Stage {
         leader.context("nobody leads")
     }
 
-    /// Waits for a leader after the last one; gives it.
+    /// Waits for a leader other than `last` and returns it.
     pub(super) fn another_leads(&self, last: &Host) -> Result<&Host> {
         self.until("another one leads", || {
             let mut others = self.hosts.iter().filter(|host| host.name() != last.name());
@@ -101,12 +101,12 @@ impl Stage {
         })
     }
 
-    /// A `swarmr` command as one would type it into a shell of the first host.
+    /// Runs a `swarmr` command line in a shell on the first host. The command must succeed.
     pub(super) fn swarmr(&self, line: &str) -> Result<String> {
         self.tried(line)?.ok()
     }
 
-    /// The same, for commands that may fail.
+    /// Like `swarmr`, but for commands that may fail.
     pub(super) fn tried(&self, line: &str) -> Result<Output> {
         let output = self.hosts[0].sh(&format!("timeout {COMMAND_LIMIT_SECONDS} swarmr {line}"))?;
         Ok(Output {
@@ -115,33 +115,33 @@ impl Stage {
         })
     }
 
-    /// Makes a service without waiting for it: flags, image, command.
+    /// Creates a service without waiting for it. `rest` holds flags, the image and the command.
     pub(super) fn create(&self, name: &str, rest: &str) -> Result<()> {
         let common = "--detach --quiet --stop-grace-period 1s --name";
         self.swarmr(&format!("service create {common} {name} {rest}"))
             .map(drop)
     }
 
-    /// Lets a service outlive the rule that makes it.
+    /// Lets a service outlive the rule that creates it.
     pub(super) fn keep(&self, service: &str) {
         self.kept.borrow_mut().insert(service.to_owned());
     }
 
-    /// All containers of a service, also those that have ended and those that only prepare.
+    /// Returns all containers of a service, including exited and init containers.
     pub(super) fn containers(&self, service: &str) -> Result<Vec<Container>> {
         let mut found = self.all_containers()?;
         found.retain(|container| container.is_of(service));
         Ok(found)
     }
 
-    /// The tasks' own containers that run.
+    /// Returns a service's running containers, without init containers.
     pub(super) fn running(&self, service: &str) -> Result<Vec<Container>> {
         let mut found = self.containers(service)?;
         found.retain(|container| container.runs() && !container.is_init());
         Ok(found)
     }
 
-    /// Running containers of a service on each host.
+    /// Returns the number of a service's running containers on each host.
     pub(super) fn counts(&self, service: &str) -> Result<[usize; 3]> {
         let mut counts = [0; 3];
         for container in self.running(service)? {
@@ -150,7 +150,7 @@ impl Stage {
         Ok(counts)
     }
 
-    /// Waits until the running containers of a service are as many on each host as is asked.
+    /// Waits until the per-host counts of a service's running containers satisfy `is_right`.
     pub(super) fn counted(
         &self,
         service: &str,
@@ -164,12 +164,12 @@ impl Stage {
         })
     }
 
-    /// Waits for exactly these numbers.
+    /// Waits for exactly these per-host counts.
     pub(super) fn spread(&self, service: &str, wanted: [usize; 3]) -> Result<[usize; 3]> {
         self.counted(service, &format!("{wanted:?}"), |counts| counts == wanted)
     }
 
-    /// Waits until this image runs in `count` containers of a service, and no other does.
+    /// Waits until a service has exactly `count` running containers, all with this image.
     pub(super) fn all_of_image(
         &self,
         service: &str,
@@ -188,13 +188,13 @@ impl Stage {
         )
     }
 
-    /// The ids of the running containers.
+    /// Returns the IDs of the running containers.
     pub(super) fn ids(&self, service: &str) -> Result<BTreeSet<String>> {
         let running = self.running(service)?;
         Ok(running.into_iter().map(|container| container.id).collect())
     }
 
-    /// What `docker inspect` says of a container.
+    /// Returns the result of `docker inspect` for a container.
     pub(super) fn inspect(&self, container: &Container) -> Result<Value> {
         let path = format!("/containers/{}/json", container.id);
         self.hosts[container.host]
@@ -203,12 +203,12 @@ impl Stage {
             .json()
     }
 
-    /// When a container started and when it ended, so written that they sort as they are.
+    /// Returns a container's start and finish times, formatted to sort as strings.
     pub(super) fn lifetime(&self, container: &Container) -> Result<(String, String)> {
         let state = &self.inspect(container)?["State"];
         let moment = |key: &str| -> Result<String> {
             let text = state[key].as_str().with_context(|| format!("no {key}"))?;
-            // Go leaves noughts out at the end of a fraction.
+            // Go omits trailing zeros in the fraction.
             let (second, fraction) = text
                 .trim_end_matches('Z')
                 .split_once('.')
@@ -218,14 +218,14 @@ impl Stage {
         Ok((moment("StartedAt")?, moment("FinishedAt")?))
     }
 
-    /// Runs a shell script in a container; gives what it wrote.
+    /// Runs a shell script in a container and returns its output.
     pub(super) fn exec(&self, container: &Container, script: &str) -> Result<String> {
         self.hosts[container.host]
             .docker(&["exec", &container.id, "sh", "-c", script])?
             .ok()
     }
 
-    /// Waits until a task of the service says why it waits, as `service ps` shows it.
+    /// Waits until `service ps` shows this reason for a task of the service.
     pub(super) fn says(&self, service: &str, reason: &str) -> Result<String> {
         self.until(&format!("a task of {service} says {reason:?}"), || {
             let tasks = self.tasks(service)?;
@@ -234,7 +234,7 @@ impl Stage {
         })
     }
 
-    /// `service ps`, a line for each task.
+    /// Returns the output of `service ps`, one line per task.
     pub(super) fn tasks(&self, service: &str) -> Result<String> {
         let format =
             "{{.Name}} {{.Node}} {{.Image}} {{.DesiredState}} {{.CurrentState}} {{.Error}}";
@@ -243,12 +243,12 @@ impl Stage {
         ))
     }
 
-    /// A field of a service, as `service inspect` shows it.
+    /// Returns a field of a service from `service inspect`.
     pub(super) fn field(&self, service: &str, format: &str) -> Result<String> {
         self.swarmr(&format!("service inspect --format '{format}' {service}"))
     }
 
-    /// Waits for a state of the service's update.
+    /// Waits until the service's update is in this state.
     pub(super) fn update_is(&self, service: &str, state: &str) -> Result<String> {
         self.until(&format!("the update of {service} is {state}"), || {
             let now = self.field(service, "{{.UpdateStatus.State}} {{.UpdateStatus.Message}}")?;
@@ -261,7 +261,7 @@ impl Stage {
         eventually(what, PATIENCE, look)
     }
 
-    /// Looks for some time; an error as soon as what is looked at is not so any more.
+    /// Checks a condition repeatedly for `time`, and fails as soon as it does not hold.
     pub(super) fn stays(&self, time: Duration, look: impl Fn() -> Result<()>) -> Result<()> {
         let begin = std::time::Instant::now();
         while begin.elapsed() < time {
@@ -270,7 +270,7 @@ impl Stage {
         Ok(())
     }
 
-    /// Takes everything away that rules made, and lets all nodes take tasks.
+    /// Removes the services that rules created, except kept ones, and activates all nodes.
     pub(super) fn clear(&self) -> Result<()> {
         let kept = self.kept.borrow();
         let all = self.swarmr("service ls --format '{{.Name}}'")?;
@@ -288,7 +288,7 @@ impl Stage {
         })
     }
 
-    /// What swarmr and the engines say of all services.
+    /// Returns what swarmr and the engines report about all services, for diagnosis.
     pub(super) fn scene(&self) -> String {
         let tasks = self.tried("service ps --no-trunc $(swarmr service ls -q)");
         let tasks = tasks.map(|output| output.to_string()).unwrap_or_default();

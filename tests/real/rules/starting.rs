@@ -1,4 +1,4 @@
-//! When tasks start, end and start again.
+//! Starting, stopping and restarting tasks.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -25,7 +25,7 @@ const RULES: [Rule; 12] = [
     ("restart: all anew, by the update policy", restart),
     ("stop and start", stop_and_start),
 ];
-/// A health check that waits for a word.
+/// A health check that passes once `/tmp/well` exists.
 const CHECK: &str = "--health-cmd '[ -e /tmp/well ]' --health-interval 200ms \
     --health-retries 1000 --health-start-period 60s";
 
@@ -36,7 +36,7 @@ fn tasks_start_end_and_start_again() {
     show(stage, &RULES);
 }
 
-/// None of a service's containers may have been started, however far they are prepared.
+/// Checks that none of a service's containers has started, although they may have been created.
 fn has_not_begun(stage: &Stage, service: &str) -> Result<()> {
     for container in stage.containers(service)? {
         ensure!(
@@ -49,7 +49,7 @@ fn has_not_begun(stage: &Stage, service: &str) -> Result<()> {
     Ok(())
 }
 
-/// The only container of a service that runs.
+/// Waits for a service's only running container and returns it.
 fn only(stage: &Stage, service: &str) -> Result<Container> {
     stage.until(&format!("one container of {service} runs"), || {
         let running = stage.running(service)?;
@@ -72,7 +72,7 @@ fn started(stage: &Stage) -> Result<String> {
     Ok(format!("{}; then db began before both", quoted(&reason)))
 }
 
-/// What stands in quotes at the end of a line of `service ps`.
+/// Returns the quoted text at the end of a line of `service ps`.
 fn quoted(line: &str) -> &str {
     line.split('"').nth(1).unwrap_or_default()
 }
@@ -182,7 +182,7 @@ fn inits(stage: &Stage) -> Result<String> {
     })?;
     stage.exec(&init, ": >/tmp/go")?;
     let own = only(stage, "app")?;
-    // A container runs before its command has written anything.
+    // A container is running before its command has written anything.
     let log = stage.until("all three have written", || {
         let log = stage.exec(&own, "cat /data/log")?;
         ensure!(log == "one\ntwo\nmain", "it says {log:?}");
@@ -230,7 +230,7 @@ fn crash_loop(stage: &Stage) -> Result<String> {
         "th time in a row, last exit: task: non-zero exit (9)",
     )?;
     lives.sort();
-    // From each end to the next start, by the engines.
+    // The gaps from each exit to the next start, by the engines' timestamps.
     let gaps: Vec<f64> = lives
         .windows(2)
         .map(|pair| seconds(&pair[1].0) - seconds(&pair[0].1))
@@ -250,7 +250,7 @@ fn crash_loop(stage: &Stage) -> Result<String> {
     ))
 }
 
-/// Of the day.
+/// Returns a timestamp's seconds since midnight.
 fn seconds(moment: &str) -> f64 {
     let (_, time) = moment.split_once('T').unwrap_or_default();
     time.split(':').fold(0.0, |sum, part| {

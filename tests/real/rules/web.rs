@@ -1,4 +1,4 @@
-//! A service that answers requests on every host, and requests to it.
+//! A web service that is published on every host, and a stream of requests to it.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -10,15 +10,15 @@ use testhosts::{Apps, IMAGE_WEB_1, Probe};
 use super::stage::Stage;
 use crate::real::{RATE, published};
 
-/// The network that it is on; once for each cluster.
+/// Creates the service's network. Call it once per cluster.
 pub(super) fn app_network(stage: &Stage) -> Result<()> {
     stage
         .swarmr("network create --driver overlay app")
         .map(drop)
 }
 
-/// The service `web` of web:1 on port 8080 of every host, and a stream of requests to it that
-/// begins once all its containers and all hosts answer.
+/// Creates the service `web` from `web:1` on port 8080 of every host. Starts a stream of requests
+/// once all its containers and all hosts respond.
 pub(super) fn serve(stage: &Stage, replicas: usize, flags: &str) -> Result<Probe> {
     let words = "--network app --publish 8080:80 --update-monitor 500ms --rollback-monitor 500ms";
     stage.create(
@@ -42,8 +42,8 @@ pub(super) fn serve(stage: &Stage, replicas: usize, flags: &str) -> Result<Probe
     Probe::start(client, targets, RATE)
 }
 
-/// The fewest containers that accepted connections while `work` went on, beginning with `all` of
-/// them, and what it gave.
+/// Runs `work` and returns the lowest number of containers that accepted connections in the
+/// meantime, starting from `all`, along with its result.
 pub(super) fn fewest<T>(
     stage: &Stage,
     all: usize,
