@@ -6,8 +6,8 @@ use serde_json::{Map, Value};
 use crate::spec::nullable::is_trivial;
 
 /// Checks each key of an object and collects the reasons for denial. `judge` returns `None` for an
-/// unknown key, or else the verdict on its value. An unknown key is removed if its value is empty,
-/// and denied otherwise.
+/// unknown key, or else the verdict on its value. An unknown key is removed if it has a zero value
+/// (null, false, 0 or empty), and denied otherwise.
 pub(super) fn keep_known(
     object: &mut Map<String, Value>,
     place: &str,
@@ -47,7 +47,7 @@ pub(super) fn within(
 /// The error is the reason why a value requires the admin role.
 pub(super) type Verdict = Result<(), String>;
 
-/// Denies any value that is not empty.
+/// Denies anything but a zero value.
 pub(super) fn unless_trivial(value: &Value, why: &str) -> Verdict {
     match is_trivial(value) {
         true => Ok(()),
@@ -55,7 +55,7 @@ pub(super) fn unless_trivial(value: &Value, why: &str) -> Verdict {
     }
 }
 
-/// Denies any value that is neither empty nor one of the `allowed` strings.
+/// Denies anything but a zero value or one of the `allowed` strings.
 pub(super) fn one_of(value: &Value, allowed: &[&str], why: &str) -> Verdict {
     match value.as_str() {
         Some(text) if allowed.contains(&text) => Ok(()),

@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 use crate::spec::nullable::nullable;
 use crate::spec::service::Labels;
 
-/// One event. Engines add `status`, `id` and `from` for old clients; these are passed on unchanged.
+/// One event. An engine's events may also have `status`, `id` and `from` for old clients, which are
+/// passed on unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Event {

@@ -19,7 +19,7 @@ use crate::{Target, target, texts};
 pub(crate) const TARGETS: &[Target] = &[
     target("raft-request", swarmr_raft::fuzzing::request, raft_requests),
     target("raft-answer", swarmr_raft::fuzzing::answer, || {
-        // The response to a read, and the response to a malformed request.
+        // A read index, and the refusal of a malformed request.
         vec![vec![1, 5, 7], vec![1, 6, 0]]
     }),
     target("control-ask", again::<control::Ask>, || {
@@ -135,7 +135,7 @@ pub(crate) const TARGETS: &[Target] = &[
     }),
 ];
 
-/// Returns requests that append entries, send a snapshot chunk and query progress.
+/// Returns requests that append entries, send a snapshot chunk and query the read index.
 fn raft_requests() -> Vec<Vec<u8>> {
     vec![
         vec![
