@@ -1,4 +1,4 @@
-//! Longer and longer pauses between tries that fail. Pure.
+//! Exponential backoff between retries. Pure.
 
 use std::time::Duration;
 
@@ -18,14 +18,14 @@ impl Backoff {
         }
     }
 
-    /// How long to wait now; twice as long the next time.
+    /// Returns the current delay and doubles the next one, up to the maximum.
     pub(super) fn pause(&mut self) -> Duration {
         let pause = self.next;
         self.next = (self.next * 2).min(self.longest);
         pause
     }
 
-    /// It worked: begin anew.
+    /// Resets the delay after a success.
     pub(super) const fn reset(&mut self) {
         self.next = self.first;
     }

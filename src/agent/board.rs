@@ -1,8 +1,10 @@
-//! What was told of every task of this node: written by the workers, read by whoever reports,
-//! persists or keeps dead containers out of the tables.
+//! The latest status of every task on this node.
 //!
-//! One short lock, never held across an await. Reports coalesce: a slow reader sees the newest
-//! state of each task, so the queue is never longer than the tasks of the node.
+//! Task workers write it. It is read to report to the leader, to persist state, and to keep dead
+//! containers out of the network tables.
+//!
+//! There is one short lock, which is never held across an await. Reports coalesce: a slow reader
+//! sees only the newest state of each task, so the queue never exceeds the number of tasks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -18,9 +20,9 @@ use crate::state::task::ContainerStatus;
 pub(super) struct Board {
     node: NodeId,
     inner: Mutex<Inner>,
-    /// Something is there to report.
+    /// Signalled when there are unsent reports.
     unsent: Notify,
-    /// Counts changes.
+    /// Incremented on every change.
     changed: watch::Sender<u64>,
 }
 
@@ -28,7 +30,7 @@ pub(super) struct Board {
 struct Inner {
     facts: BTreeMap<TaskId, Facts>,
     unsent: BTreeSet<TaskId>,
-    /// Tasks whose container was seen not to run after it had run.
+    /// Tasks whose container ran and was later observed not to be running.
     dead: BTreeSet<TaskId>,
 }
 
@@ -55,7 +57,7 @@ impl Board {
         self.inner().facts.clone()
     }
 
-    /// Notes what is to be told of a task. Nothing happens if it was told already.
+    /// Records a task's status, and queues a report if a reported field changed.
     pub(super) fn put(&self, task: TaskId, facts: &Facts) {
         let mut inner = self.inner();
         let facts = &Facts {
@@ -92,7 +94,7 @@ impl Board {
         self.inner().facts.get(&task)?.signalled_at
     }
 
-    /// Notes that a task's container does not run (any more), or does after all.
+    /// Marks a task's container as dead, or as running again.
     pub(super) fn set_dead(&self, task: TaskId, dead: bool) {
         let mut inner = self.inner();
         let changed = match dead {
@@ -109,7 +111,7 @@ impl Board {
         self.inner().dead.clone()
     }
 
-    /// Forgets a task; what was not reported yet never is.
+    /// Removes a task and discards its unsent report.
     pub(super) fn remove(&self, task: TaskId) {
         let mut inner = self.inner();
         inner.unsent.remove(&task);
@@ -121,7 +123,7 @@ impl Board {
         }
     }
 
-    /// The containers that run, as far as is known.
+    /// Returns the containers that are believed to be running.
     pub(super) fn running(&self) -> Vec<(TaskId, ContainerStatus)> {
         let inner = self.inner();
         let running = inner.facts.iter().filter_map(|(task, facts)| {
@@ -132,12 +134,12 @@ impl Board {
         running.collect()
     }
 
-    /// Counts up with every change.
+    /// Subscribes to a counter that increments on every change.
     pub(super) fn changes(&self) -> watch::Receiver<u64> {
         self.changed.subscribe()
     }
 
-    /// Every task's newest state.
+    /// Returns the latest status of every task.
     pub(super) fn full_report(&self) -> Vec<TaskReport> {
         let inner = self.inner();
         inner
@@ -147,7 +149,7 @@ impl Board {
             .collect()
     }
 
-    /// The newest state of each task that has changed since the last call; waits for one.
+    /// Waits for a change, then returns the latest status of each task changed since the last call.
     pub(super) async fn next_reports(&self) -> Vec<TaskReport> {
         loop {
             let ready = self.unsent.notified();
@@ -185,12 +187,12 @@ impl Board {
     }
 
     fn inner(&self) -> MutexGuard<'_, Inner> {
-        // Every critical section leaves the tables whole, so a panic elsewhere does not matter.
+        // Every critical section leaves the tables consistent, so poisoning can be ignored.
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Whether a reader who knows `before` learns nothing from `now`.
+/// Returns whether the two records agree in state, message, error and container.
 fn same_news(before: &Facts, now: &Facts) -> bool {
     before.state == now.state
         && before.message == now.message

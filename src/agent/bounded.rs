@@ -1,5 +1,6 @@
-//! A deadline around every call to an engine. The agent wraps whatever runtime it is given, so
-//! that no implementation can forget one.
+//! Applies a deadline to every engine call.
+//!
+//! The agent wraps whichever runtime it is given, so that no implementation can omit a deadline.
 
 use std::future::Future;
 use std::path::PathBuf;
@@ -24,24 +25,24 @@ use crate::state::LocalNetwork;
 use crate::state::node::NodeDescription;
 use crate::state::task::ContainerStatus;
 
-/// For an application to tell figures of itself: others want to be asked, too.
+/// Deadline for scraping a container's metrics. It is short because other scrapes are waiting.
 const TOLD_WITHIN: Duration = Duration::from_secs(3);
 
-/// How long each kind of call may take.
+/// The deadline for each kind of engine call.
 #[derive(Debug, Clone, Copy)]
 pub struct Deadlines {
-    /// Looking at one thing.
+    /// Inspecting one object.
     pub look: Duration,
-    /// Listing everything.
+    /// Listing objects.
     pub list: Duration,
-    /// Creating, starting, removing a container or a network.
+    /// Creating, starting or removing a container or a network.
     pub change: Duration,
     /// Pulling an image.
     pub pull: Duration,
-    /// On top of the grace period of a stop.
+    /// Added to the grace period when stopping a container.
     pub stop_slack: Duration,
-    /// How long an application that runs may take to listen on its published ports. Then it counts
-    /// as running all the same: a health check is the way to say more.
+    /// How long a started application may take to listen on its published ports. After that the
+    /// task counts as running anyway. Stricter readiness requires a health check.
     pub listen: Duration,
 }
 
@@ -58,7 +59,7 @@ impl Default for Deadlines {
     }
 }
 
-/// A runtime whose every call ends.
+/// A runtime whose calls time out.
 #[derive(Debug)]
 pub(super) struct Bounded {
     inner: Arc<dyn Runtime>,
@@ -71,7 +72,7 @@ impl Bounded {
     }
 }
 
-/// Work that ends in time, or an error that names it.
+/// Runs `work` with a timeout. The timeout error names `call`.
 pub(super) async fn within<T>(
     call: &'static str,
     after: Duration,
@@ -167,7 +168,7 @@ impl Runtime for Bounded {
     }
 
     async fn counters(&self, containers: &[ContainerStatus]) -> Vec<Option<Counters>> {
-        // Given up on, it would leave a thread behind each time.
+        // No timeout here, because each abandoned call would leak a thread.
         self.inner.counters(containers).await
     }
 

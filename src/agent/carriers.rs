@@ -1,7 +1,8 @@
-//! The engine networks that carry this node's overlays: asked for when they are assigned, asked
-//! for again when in doubt, removed when they are assigned no more and no container uses them.
+//! The engine networks that carry this node's overlays.
 //!
-//! Calls to the engine run beside the keeper that owns this: it is told when one has ended.
+//! They are created when assigned, verified again when their state is in doubt, and removed once
+//! they are unassigned and no container uses them. Engine calls run in the background, and the
+//! `Keeper` that owns this state is woken when one completes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use crate::spec::{ClusterId, NetworkId};
 use crate::state::LocalNetwork;
 use crate::state::assignment::{AssignedNetwork, Assignment};
 
-/// How soon something that failed is tried again, at first and at most.
+/// Initial and maximum backoff after a failure.
 const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
 
 pub(super) struct Carriers {
@@ -28,7 +29,7 @@ pub(super) struct Carriers {
     known: BTreeMap<NetworkId, Carrier>,
     removing: BTreeSet<NetworkId>,
     jobs: JoinSet<Done>,
-    /// Look for networks that are not wanted any more, not before then.
+    /// The earliest time to check for networks that are no longer needed.
     tidy_at: Option<Instant>,
     listing: bool,
 }
@@ -56,12 +57,12 @@ struct Carrier {
 }
 
 enum CarrierState {
-    /// The engine is being asked. `was_present` while it is only asked again.
+    /// An engine call is in progress. `was_present` is set if it only verifies an existing network.
     Asked {
         was_present: bool,
     },
     Present,
-    /// Not to be asked before then.
+    /// The last call failed, and is retried at `until`.
     Failed {
         until: Instant,
         reason: String,
@@ -88,12 +89,12 @@ impl Carriers {
         }
     }
 
-    /// Networks that are made from now on follow these; the bridges of others are the data path's to change.
+    /// Sets the paths for networks created from here on. The data path updates existing bridges.
     pub(super) fn set_paths(&mut self, paths: Arc<Paths>) {
         self.underlay.paths = paths;
     }
 
-    /// Starts whatever the assignment needs that is not there or under way.
+    /// Starts creating the assigned networks that are neither present nor in progress.
     pub(super) fn follow(&mut self, assignment: &Assignment) {
         let now = Instant::now();
         let overlays = assignment.networks.iter();
@@ -168,8 +169,8 @@ impl Carriers {
         });
     }
 
-    /// Nothing is sure any more: asks for every network again. What was there is taken to be there
-    /// until the engine says otherwise.
+    /// Verifies every network with the engine again. A network that was present is assumed to stay
+    /// present until the engine reports otherwise.
     pub(super) fn ask_again(&mut self) {
         let mut asked = Vec::new();
         for carrier in self.known.values_mut() {
@@ -184,17 +185,17 @@ impl Carriers {
         }
     }
 
-    /// Looks for networks that are not wanted any more, at once.
+    /// Schedules an immediate check for networks that are no longer needed.
     pub(super) fn tidy(&mut self) {
         self.tidy_at = Some(Instant::now());
     }
 
-    /// A container is gone: if a network waits to be removed, it may go now.
+    /// Retries any pending network removal immediately, because a container was removed.
     pub(super) fn released(&mut self) {
         self.tidy_at = self.tidy_at.map(|_| Instant::now());
     }
 
-    /// The networks that the engine has.
+    /// Returns the networks that exist in the engine.
     pub(super) fn present(&self) -> BTreeSet<NetworkId> {
         let present = self.known.iter().filter(|(_, carrier)| {
             matches!(
@@ -210,7 +211,7 @@ impl Carriers {
         states.any(|state| matches!(state, CarrierState::Asked { .. }))
     }
 
-    /// Why networks are not there.
+    /// Returns the error of each network that could not be created.
     pub(super) fn problems(&self) -> BTreeMap<NetworkId, String> {
         let failed = self
             .known
@@ -222,7 +223,7 @@ impl Carriers {
         failed.collect()
     }
 
-    /// When something is to be tried again.
+    /// Returns the time of the next retry.
     pub(super) fn next_try(&self) -> Option<Instant> {
         let carriers = self
             .known
@@ -236,7 +237,7 @@ impl Carriers {
         carriers.chain(tidy).min()
     }
 
-    /// Waits until a call has ended and notes what came of it. May be cancelled.
+    /// Waits for an engine call to complete and records its result. Cancel safe.
     pub(super) async fn progress(&mut self, assignment: Option<&Assignment>) {
         match self.jobs.join_next().await {
             Some(Ok(done)) => self.note(assignment, done),
@@ -261,7 +262,8 @@ impl Carriers {
             Done::Removed(network, result) => {
                 self.removing.remove(&network);
                 if let Err(error) = result {
-                    // Mostly a container that is still there; its worker says when it is gone.
+                    // Usually a container still uses it. Its worker signals when the container is
+                    // gone.
                     self.tidy_at = Some(Instant::now() + RETRY.1);
                     tracing::debug!(%error, %network, "an engine network stays for now");
                 }
@@ -272,7 +274,7 @@ impl Carriers {
     fn note_ensured(&mut self, asked: &DesiredNetwork, result: Result<(), RuntimeError>) {
         let known = self.known.get_mut(&asked.id());
         let Some(carrier) = known.filter(|carrier| carrier.want == *asked) else {
-            // It has left the assignment, or changed, while the engine was at it.
+            // The network was unassigned or changed during the call.
             return;
         };
         let was_present = matches!(carrier.state, CarrierState::Asked { was_present: true });
@@ -281,7 +283,7 @@ impl Carriers {
                 carrier.backoff.reset();
                 CarrierState::Present
             }
-            // The engine is away; what it had made goes on without it.
+            // The engine is unavailable, but an existing network keeps working without it.
             Err(error) if was_present && error.is_passing() => CarrierState::Present,
             Err(error) => CarrierState::Failed {
                 until: Instant::now() + carrier.backoff.pause(),

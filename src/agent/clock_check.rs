@@ -1,19 +1,19 @@
-//! How far this machine's clock is from the leader's, by what the leader answers.
+//! Estimates the skew between this host's clock and the leader's from the leader's responses.
 
 use std::collections::VecDeque;
 
 use crate::spec::{Nanos, Timestamp};
 
-/// Answers that are remembered: those of a minute and a half.
+/// Number of samples kept, which covers about 90 s.
 const SAMPLES: usize = 9;
-/// With fewer nothing is said: one answer may have been late on one of its ways.
+/// Minimum number of samples for a verdict. A single one may be skewed by a one-way delay.
 pub(super) const SAMPLES_MIN: usize = 4;
-/// Schedules and certificates bear less.
+/// Skew above which it is reported, because it affects schedules and certificates.
 const MOST_APART: Nanos = Nanos::from_secs(2);
-/// What was told is taken back below this.
+/// Skew below which an earlier report is withdrawn.
 const WELL: Nanos = Nanos::from_secs(1);
 
-/// The newest answers.
+/// The most recent samples.
 #[derive(Debug, Default)]
 pub(super) struct ClockCheck {
     samples: VecDeque<Sample>,
@@ -21,16 +21,17 @@ pub(super) struct ClockCheck {
 
 #[derive(Debug, Clone, Copy)]
 struct Sample {
-    /// Of this clock, if the answer was under way for as long as the question.
+    /// How far the local clock is ahead, assuming equal delays in both directions.
     ahead: Nanos,
     round_trip: Nanos,
 }
 
 impl ClockCheck {
-    /// An answer: when this clock showed `asked` and now `heard`, the leader's was at `there` in between.
+    /// Records a sample. The request was sent at `asked` and the response arrived at `heard`, both
+    /// on the local clock. `there` is the leader's time in the response.
     pub(super) fn answered(&mut self, asked: Timestamp, there: Timestamp, heard: Timestamp) {
         let round_trip = heard - asked;
-        // This clock was put back in the meantime.
+        // The local clock was set back during the request.
         if round_trip < Nanos::ZERO {
             return self.samples.clear();
         }
@@ -44,8 +45,11 @@ impl ClockCheck {
         });
     }
 
-    /// How far ahead the clock is, where that is to be told. `before` is what was told last. The shortest round
-    /// trip says it best: it is wrong by half of itself at most.
+    /// Returns how far the local clock is ahead, if that should be reported. `before` is the last
+    /// reported value.
+    ///
+    /// Uses the sample with the shortest round trip, whose error is at most half of that round
+    /// trip.
     pub(super) fn verdict(&self, before: Option<Nanos>) -> Option<Nanos> {
         let best = self.samples.iter().min_by_key(|it| it.round_trip);
         let Some(best) = best.filter(|_| self.samples.len() >= SAMPLES_MIN) else {
@@ -65,8 +69,8 @@ mod tests {
 
     const NOON: Timestamp = Timestamp(43_200_000_000_000);
 
-    /// What is told after these answers, each with how far this clock is ahead and how long both ways took, in
-    /// milliseconds. Where that was over 100, the answer was late and not the question.
+    /// Returns the verdict for samples of (clock offset, round trip) in milliseconds. Any
+    /// round-trip time above 100 ms is a delay of the response, not of the request.
     fn told(answers: &[(i64, i64)], before: Option<Nanos>) -> Option<Nanos> {
         let mut check = ClockCheck::default();
         for (ahead, round_trip) in answers {

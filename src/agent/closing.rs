@@ -1,8 +1,8 @@
-//! An application takes the connections that wait for it before it is told to end.
+//! Lets an application drain its accept queue before it receives the stop signal.
 //!
-//! When the last balancer has left a task, connections may still stand in its queue: made by the
-//! kernel, not yet accepted by a busy application. A server that closes its port on the stop signal,
-//! as a graceful one does, would have them reset.
+//! After a task is removed from the last load balancer, its accept queue may still hold connections
+//! that the kernel has established and a busy application has not accepted. A graceful server
+//! closes its listening socket on the stop signal, which would reset them.
 
 use std::time::Duration;
 
@@ -10,20 +10,20 @@ use tokio::time::{Instant, sleep};
 
 use super::runtime::Runtime;
 
-/// For how long an application that accepts nothing holds up its own end.
+/// Maximum time that an application that does not accept connections can delay its stop.
 const WITHIN: Duration = Duration::from_secs(2);
-/// Between two looks.
+/// Poll interval.
 const PAUSE: Duration = Duration::from_millis(20);
-/// Looks in a row that find an empty queue: what was under way when the first one looked has come.
+/// Consecutive polls that must find the queue empty, so that connections in flight can arrive.
 const ENOUGH: u32 = 5;
 
-/// Waits until nothing stands in the queues of process `pid`, or can be seen there.
+/// Waits until the accept queues of process `pid` are empty or cannot be read, or the time is up.
 pub(super) async fn let_accept(runtime: &dyn Runtime, pid: i64) {
     let queue = || async move { Some(runtime.listened_ports(pid, &[]).await?.unaccepted) };
     emptied(queue, WITHIN).await;
 }
 
-/// Whether the queue was seen empty; not when it cannot be seen or does not empty in time.
+/// Returns `true` once the queue stays empty, and `false` if it cannot be read or on timeout.
 async fn emptied<Look: Future<Output = Option<usize>>>(
     mut queue: impl FnMut() -> Look,
     within: Duration,

@@ -1,4 +1,4 @@
-//! The tree of commands.
+//! The command tree and the global options.
 
 use std::path::PathBuf;
 
@@ -38,7 +38,7 @@ use super::uninstall::UninstallArgs;
 use super::volume::VolumeCommand;
 use super::webhook::WebhookCommand;
 
-/// A decentralized container orchestrator that speaks Docker's own API
+/// A decentralized container orchestrator that serves the Docker Engine API
 #[derive(Debug, Parser)]
 #[command(
     name = "swarmr",
@@ -56,10 +56,10 @@ pub(crate) struct Cli {
     pub(crate) command: Command,
 }
 
-/// Options of every command.
+/// Options that apply to every command.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Global {
-    /// Where the daemon listens
+    /// Path of the daemon's socket
     #[arg(
         long,
         global = true,
@@ -69,20 +69,19 @@ pub(crate) struct Global {
         value_parser = options::socket_path
     )]
     socket: PathBuf,
-    /// The same as Docker's client writes it, or a manager elsewhere, with the certificate in
-    /// DOCKER_CERT_PATH
+    /// Daemon to connect to; tcp:// uses the certificate in DOCKER_CERT_PATH
     #[arg(short = 'H', long, value_name = "unix://PATH|tcp://HOST:PORT")]
     pub(crate) host: Option<Host>,
-    /// A context of Docker's client
+    /// Name of the Docker context to use
     #[arg(long, value_name = "NAME", conflicts_with = "host")]
     pub(crate) context: Option<String>,
-    /// Show what the manager knows by itself, at once and also without a quorum
+    /// Read the manager's local state, which may be stale; works without a quorum
     #[arg(long)]
     pub(crate) stale: bool,
-    /// What Docker's client wants to hear; here TLS is always verified
+    /// Accepted for compatibility with Docker; TLS is always verified
     #[arg(long, hide = true)]
     tlsverify: bool,
-    /// How much to tell: error, warn, info, debug, trace, or levels per module
+    /// Log level: error, warn, info, debug, trace, or levels per module
     #[arg(
         long,
         global = true,
@@ -91,7 +90,7 @@ pub(crate) struct Global {
         default_value = "info"
     )]
     pub(crate) log_level: String,
-    /// How the daemon writes its log
+    /// Format of the daemon's log
     #[arg(
         long,
         global = true,
@@ -120,60 +119,60 @@ impl Global {
 pub(crate) enum Command {
     /// Run the daemon in the foreground
     Daemon(DaemonFlags),
-    /// Hold names, published ports and tunnels while daemons come and go
+    /// Run the process that keeps DNS, published ports and tunnels up across daemon restarts
     #[command(hide = true)]
     Dataplane(DataplaneFlags),
-    /// Make a cluster of this node
+    /// Initialize a cluster on this node
     Init(Box<InitArgs>),
-    /// Join a cluster as a worker or a manager, by which token it is
+    /// Join a cluster as a worker or a manager, depending on the token
     Join(JoinArgs),
     /// Leave the cluster
     Leave(LeaveArgs),
-    /// Show or replace the token that lets nodes join
+    /// Show or rotate a join token
     JoinToken(TokenArgs),
-    /// Go on with this manager alone when the others are lost for good
+    /// Make this node the only manager after the others are permanently lost
     Recover(RecoverArgs),
-    /// Write the cluster's state into a file, or look at such a file
+    /// Back up the cluster state, or verify a backup
     Backup {
         #[command(subcommand)]
         command: BackupCommand,
     },
-    /// Make a cluster that goes on from a backup
+    /// Restore a cluster from a backup
     Restore(Box<RestoreArgs>),
-    /// Manage join tokens that expire or let in so many nodes
+    /// Manage join tokens with an expiry or a limited number of uses
     Token {
         #[command(subcommand)]
         command: TokenCommand,
     },
-    /// Show or replace the root of the cluster's certificates
+    /// Show or rotate the root CA
     Ca(CaArgs),
-    /// Change settings of the cluster
+    /// Update the cluster's settings
     Update(UpdateArgs),
-    /// Give a manager that waits for its key that key, from the terminal or standard input
+    /// Unlock a locked manager; reads the unlock key from the terminal or standard input
     Unlock,
-    /// Show or replace the key that locked managers want when they start
+    /// Show or rotate the unlock key
     UnlockKey(UnlockKeyArgs),
-    /// Show on one screen who leads, who is missing, what converges and what is wrong
+    /// Show the leader, unreachable nodes, service convergence and problems
     Status(StatusArgs),
-    /// Show what tasks, services or nodes use, the busiest first
+    /// Show the resource usage of tasks, services or nodes, busiest first
     Top(TopArgs),
-    /// Print a link to the cluster in a browser
+    /// Print a link to the web UI
     Page(PageArgs),
-    /// Name everything that this machine lacks
+    /// Check that this host meets the requirements
     Check(CheckArgs),
-    /// Remove everything that swarmr made on this machine
+    /// Remove everything that swarmr created on this host
     Uninstall(UninstallArgs),
-    /// Show what happens in the cluster as it happens
+    /// Stream cluster events in real time
     Events(EventsArgs),
-    /// Show who changed what, or whether the record of it is whole
+    /// Show the audit log, or verify its integrity
     Audit(AuditArgs),
-    /// Show what became of a change whose outcome was unknown
+    /// Show the result of an operation whose outcome was unknown
     Op(OperationArgs),
-    /// Show what this node is
+    /// Show information about this node
     Info(InfoArgs),
-    /// Show the versions of this program and of the daemon
+    /// Show the client and daemon versions
     Version(VersionArgs),
-    /// Manage the cluster in Docker's words
+    /// Manage the cluster, as with "docker swarm"
     Swarm {
         #[command(subcommand)]
         command: SwarmCommand,
@@ -188,7 +187,7 @@ pub(crate) enum Command {
         #[command(subcommand)]
         command: ServiceCommand,
     },
-    /// Manage stacks: services and all they need, from Compose files
+    /// Manage stacks deployed from Compose files
     Stack {
         #[command(subcommand)]
         command: StackCommand,
@@ -198,51 +197,51 @@ pub(crate) enum Command {
         #[command(subcommand)]
         command: NetworkCommand,
     },
-    /// Manage who may use the cluster from elsewhere
+    /// Manage remote clients and their certificates
     Client {
         #[command(subcommand)]
         command: ClientCommand,
     },
-    /// Manage the named volumes of all nodes
+    /// Manage named volumes on all nodes
     Volume {
         #[command(subcommand)]
         command: VolumeCommand,
     },
-    /// Manage images: one that any node has runs on every node
+    /// Manage images on all nodes
     Image {
         #[command(subcommand)]
         command: ImageCommand,
     },
-    /// Manage what nodes log in with where images come from
+    /// Manage the registry credentials that nodes use to pull images
     Registry {
         #[command(subcommand)]
         command: RegistryCommand,
     },
-    /// Manage who is told of what happens, at addresses outside of the cluster
+    /// Manage webhooks that send events to external endpoints
     Webhook {
         #[command(subcommand)]
         command: WebhookCommand,
     },
-    /// Manage configs: files for containers
+    /// Manage configs
     Config {
         #[command(subcommand)]
         command: FileCommand,
     },
-    /// Manage secrets: files that only containers see
+    /// Manage secrets
     Secret {
         #[command(subcommand)]
         command: FileCommand,
     },
-    /// Bring over what runs in Docker's Swarm, also service by service beside it
+    /// Import from Docker Swarm, all at once or one service at a time
     Import(Box<ImportArgs>),
-    /// Print the description of the API, in the form of OpenAPI 3.1
+    /// Print the OpenAPI 3.1 description of the API
     Openapi,
-    /// Print a script that completes commands in a shell
+    /// Print a shell completion script
     Completion { shell: clap_complete::Shell },
 }
 
 impl Command {
-    /// Whether it looks at, changes or joins the machine that it runs on.
+    /// Returns whether the command acts on the local host, rather than only on the cluster.
     pub(crate) const fn is_about_this_machine(&self) -> bool {
         matches!(
             self,

@@ -21,28 +21,28 @@ use crate::api::client::target;
 use crate::api::wire::backup::{BackupKey, Contents, Restored};
 use crate::spec::Availability;
 
-/// A large cluster is written, sent and read.
+/// Deadline for a backup request, long enough to write, transfer and read a large cluster's state.
 const DEADLINE: Duration = Duration::from_secs(300);
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum BackupCommand {
-    /// Write the whole state of the cluster into a new file
+    /// Write the complete cluster state to a new file
     Create(CreateArgs),
-    /// Read a backup to its end and show what is in it
+    /// Verify a backup and summarize its contents
     Verify(VerifyArgs),
-    /// Print a new key, for a file that later backups are made with
+    /// Generate a backup key, for use with --key-file
     Key,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct CreateArgs {
-    /// Must not exist
+    /// File to write; must not exist
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// A file with a key of "swarmr backup key"; without it, a new key is printed
+    /// File with a key from "swarmr backup key"; if omitted, a new key is generated and printed
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
-    /// Without a quorum, write what this manager knows
+    /// Back up this manager's local state if there is no quorum
     #[arg(long)]
     stale: bool,
 }
@@ -55,13 +55,13 @@ pub(crate) struct VerifyArgs {
     key: KeyFlags,
 }
 
-/// What opens a backup.
+/// Flags that supply a backup's decryption key.
 #[derive(Debug, Args)]
 pub(crate) struct KeyFlags {
-    /// A file with the key that it was made with
+    /// File with the key that the backup was encrypted with
     #[arg(long, value_name = "FILE", required_unless_present = "key")]
     key_file: Option<PathBuf>,
-    /// The key itself; others on this machine can see it while the command runs
+    /// Backup key; visible to other users of this host while the command runs
     #[arg(long, value_name = "KEY", conflicts_with = "key_file")]
     key: Option<String>,
 }
@@ -72,10 +72,10 @@ pub(crate) struct RestoreArgs {
     file: PathBuf,
     #[command(flatten)]
     key: KeyFlags,
-    /// Only show what is in it
+    /// Show the backup's contents without restoring it
     #[arg(long)]
     dry_run: bool,
-    /// The manager whose place this node takes, by name or id; otherwise the one that had its address
+    /// Name or ID of the manager that this node replaces [default: the one that had this address]
     #[arg(
         long,
         value_name = "NODE",
@@ -129,13 +129,13 @@ async fn create(context: &Context, args: &CreateArgs) -> Result<(), Failure> {
             .await?;
         file.write_all(&sealed).map_err(failed)?;
         file.sync_all().map_err(failed)?;
-        // A backup that cannot be restored is worse than none.
+        // Verify the file at once: a backup that cannot be restored is worse than none.
         check(context, &args.file, &key).await
     };
     let contents = match written.await {
         Ok(contents) => contents,
         Err(failure) => {
-            // Half of a file must not be taken for a backup.
+            // Do not leave a partial file that could be mistaken for a backup.
             drop(fs::remove_file(&args.file));
             return Err(failure);
         }
@@ -158,7 +158,7 @@ async fn create(context: &Context, args: &CreateArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Whether two files that are there lie in one folder.
+/// Returns whether both files exist and are in the same directory.
 fn are_together(one: &Path, other: &Path) -> bool {
     let folder = |file: &Path| Some(fs::canonicalize(file).ok()?.parent()?.to_owned());
     folder(one).is_some_and(|it| folder(other) == Some(it))

@@ -1,4 +1,4 @@
-//! What every command is given: the client, the clock, and where to write.
+//! The context that every command receives, and the options shared by list commands.
 
 use std::io::{self, Write as _};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -15,14 +15,14 @@ use crate::api::wire::SwarmInfo;
 use crate::deploy::Audience;
 use crate::spec::Timestamp;
 
-/// What every command is given.
+/// Gives a command access to the API client, the clock and the output streams.
 #[derive(Debug, Clone)]
 pub(crate) struct Context {
     pub(crate) client: Client,
 }
 
 impl Context {
-    /// The same, whose requests carry a login at a registry.
+    /// Returns a copy whose requests carry the given registry credentials.
     pub(crate) fn with_login(&self, login: &str) -> Self {
         Self {
             client: self.client.with_login(login),
@@ -36,17 +36,17 @@ impl Context {
         Timestamp(i64::try_from(since_epoch.as_nanos()).unwrap_or(i64::MAX))
     }
 
-    /// Data, to standard output.
+    /// Writes data to standard output.
     pub(crate) fn print(&self, text: &str) -> Result<(), Failure> {
         write(text).map_err(|error| Failure::unheard(&error))
     }
 
-    /// Talk, to standard error; nobody need listen.
+    /// Writes a message to standard error, ignoring write errors.
     pub(crate) fn say(&self, text: &str) {
         drop(writeln!(io::stderr(), "{}", harmless(text)));
     }
 
-    /// `GET /path…?query` decoded.
+    /// Sends `GET /path…?query` and decodes the response.
     pub(crate) async fn get<T: DeserializeOwned>(
         &self,
         path: &[&str],
@@ -55,7 +55,7 @@ impl Context {
         Ok(self.client.get(&target(path, query)).await?)
     }
 
-    /// The objects of a list that match what was written after `--filter`.
+    /// Lists the objects that match the `--filter` arguments.
     pub(crate) async fn list<T: DeserializeOwned>(
         &self,
         path: &[&str],
@@ -70,7 +70,7 @@ impl Context {
         self.get(path, &query).await
     }
 
-    /// What this node is to the cluster.
+    /// Returns this node's cluster membership from `GET /info`.
     pub(crate) async fn swarm_info(&self) -> Result<SwarmInfo, Failure> {
         #[derive(serde::Deserialize)]
         #[serde(rename_all = "PascalCase")]
@@ -81,7 +81,7 @@ impl Context {
         Ok(info.swarm)
     }
 
-    /// This node's id where `name` is `self`, else the name as it is.
+    /// Resolves `self` to this node's ID, and returns any other name unchanged.
     pub(crate) async fn node_name(&self, name: &str) -> Result<String, Failure> {
         if name != "self" {
             return Ok(name.to_owned());
@@ -96,7 +96,7 @@ impl Context {
         Ok(info.node_id)
     }
 
-    /// Each object that can be had, and why the others cannot.
+    /// Fetches each named object. Returns the objects found and the errors for the rest.
     pub(crate) async fn get_each<T: DeserializeOwned>(
         &self,
         kind: &str,
@@ -113,7 +113,7 @@ impl Context {
         (found, failures)
     }
 
-    /// Prints what could be inspected, then fails for what could not.
+    /// Prints the inspected objects, then returns the failures, if any.
     pub(crate) fn print_inspected(
         &self,
         objects: &[Data],
@@ -142,16 +142,16 @@ impl Audience for Context {
     }
 }
 
-/// The options of every list.
+/// Options of every list command.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct ListArgs {
-    /// Show only what matches; may be repeated
+    /// Filter the output; may be repeated
     #[arg(short, long = "filter", value_name = "KEY=VALUE", value_parser = filter)]
     pub(crate) filters: Vec<(String, String)>,
-    /// table, "table TEMPLATE", json, or a Go template
+    /// Output format: table, "table TEMPLATE", json, or a Go template
     #[arg(long, value_name = "FORMAT")]
     pub(crate) format: Option<String>,
-    /// Show only ids
+    /// Only print IDs
     #[arg(short, long)]
     pub(crate) quiet: bool,
 }
@@ -165,7 +165,7 @@ impl ListArgs {
     }
 }
 
-/// `key=value` of `--filter`.
+/// Parses the `key=value` argument of `--filter`.
 pub(crate) fn filter(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.trim().is_empty() => {

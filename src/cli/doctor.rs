@@ -12,15 +12,15 @@ use super::output::{natural, table, text};
 use crate::api::client::target;
 use crate::api::wire::doctor::NodeReport;
 
-/// For every node to answer, and to mend.
+/// Deadline for all nodes to check and repair their networks.
 const DEADLINE: Duration = Duration::from_secs(90);
 
 #[derive(Debug, Args)]
 pub(crate) struct DoctorArgs {
-    /// Only say what is not as wanted
+    /// Report drift without repairing it
     #[arg(long)]
     dry_run: bool,
-    /// json
+    /// Output format
     #[arg(long, value_name = "FORMAT", value_parser = ["json"])]
     format: Option<String>,
 }
@@ -40,7 +40,7 @@ pub(crate) async fn run(context: &Context, args: DoctorArgs) -> Result<(), Failu
     verdict(&nodes)
 }
 
-/// A failure while something is not as wanted, or not known.
+/// Fails if any drift remains, or if a node could not be checked completely.
 fn verdict(nodes: &[NodeReport]) -> Result<(), Failure> {
     let remaining: usize = nodes.iter().map(|it| it.examination.remaining.len()).sum();
     let unknown = nodes
@@ -88,7 +88,7 @@ fn screen(nodes: &[NodeReport]) -> String {
     })
 }
 
-/// The nodes that encrypt networks, by how they do it.
+/// Groups the nodes that encrypt networks by their encryption method.
 fn encrypting(nodes: &[NodeReport]) -> BTreeMap<&str, Vec<&str>> {
     let mut ways = BTreeMap::new();
     for node in nodes {

@@ -22,21 +22,21 @@ use crate::spec::Timestamp;
         the cluster's objects and 2,048 of tasks on each manager since it started."
 )]
 pub(crate) struct EventsArgs {
-    /// From then on: 2026-11-23T02:30:00Z, seconds since 1970, or 10m for so long ago
+    /// Show events since a time (2026-11-23T02:30:00Z or Unix seconds) or a duration ago (10m)
     #[arg(long, value_name = "INSTANT|DURATION")]
     since: Option<String>,
-    /// Until then, and no further
+    /// Stream events until this time
     #[arg(long, value_name = "INSTANT|DURATION")]
     until: Option<String>,
-    /// Show only what matches, such as type=task, service=web or event=die; may be repeated
+    /// Filter events, such as type=task, service=web or event=die; may be repeated
     #[arg(short, long = "filter", value_name = "KEY=VALUE", value_parser = filter)]
     filters: Vec<(String, String)>,
-    /// json, or a Go template
+    /// Output format: json, or a Go template
     #[arg(long, value_name = "FORMAT")]
     format: Option<String>,
 }
 
-/// How events are written.
+/// The output format of events.
 enum Style {
     Text,
     Json,
@@ -85,7 +85,7 @@ impl Style {
     }
 }
 
-/// `TIME TYPE ACTION ID (key=value, …)`
+/// Formats an event as `TIME TYPE ACTION ID (key=value, …)`.
 fn told(event: &Event) -> String {
     text(|text| {
         let at = Timestamp(event.time_nano);

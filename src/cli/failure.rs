@@ -1,6 +1,6 @@
-//! How a command ends badly: a sentence, what to do next, and an exit code.
+//! The error type of commands: a message, a suggested next step and an exit code.
 //!
-//! The one place that maps what the daemon answers to exit codes.
+//! This is the only module that maps the daemon's responses to exit codes.
 
 use std::io;
 use std::process::ExitCode;
@@ -14,7 +14,7 @@ use crate::api::wire::ErrorCode;
 use crate::deploy::DeployError;
 use crate::spec::parse::ParseError;
 
-/// The exit codes, part of the contract with scripts.
+/// Exit codes. Scripts rely on them, so they must stay stable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Exit {
     Done,
@@ -30,7 +30,7 @@ pub(crate) enum Exit {
     JobFailed,
     TimedOut,
     Interrupted,
-    /// What a command in a container ended with; it has said itself what there was to say.
+    /// The exit code of a command that ran in a container and has printed its own errors.
     OfCommand(u8),
 }
 
@@ -55,7 +55,7 @@ impl Exit {
     }
 }
 
-/// As `--help` lists them.
+/// The list of exit codes that `--help` prints.
 pub(crate) const EXIT_CODES: &str = "Exit codes:
   0    done
   1    error
@@ -82,9 +82,9 @@ impl From<Exit> for ExitCode {
 #[error("{message}")]
 pub(crate) struct Failure {
     pub(crate) exit: Exit,
-    /// What happened: lower case, without a full stop.
+    /// What failed, in lower case and without a final full stop.
     pub(crate) message: String,
-    /// What to do about it.
+    /// The suggested next step.
     pub(crate) next: Option<String>,
 }
 
@@ -105,10 +105,10 @@ impl Failure {
         Self::new(Exit::Usage, message)
     }
 
-    /// What is printed reaches nobody.
+    /// Converts an error from writing to standard output.
     pub(crate) fn unheard(error: &io::Error) -> Self {
         match error.kind() {
-            // Whoever read has had enough.
+            // The reader closed the pipe, as `head` does. That is not an error.
             io::ErrorKind::BrokenPipe => Self::new(Exit::Done, ""),
             _ => Self::error(format!("standard output: {error}")),
         }
@@ -120,11 +120,11 @@ impl Failure {
         self
     }
 
-    /// As printed: `swarmr: …`, one line for each failure and one for what to do.
+    /// Formats the failure: one `swarmr: …` line for each error, followed by the next step.
     pub(crate) fn report(&self) -> String {
         let mut text = String::new();
         for line in self.message.lines() {
-            // What a line goes on with is indented.
+            // Indented lines are continuations and get no prefix.
             if !line.starts_with(' ') {
                 text.push_str("swarmr: ");
             }
@@ -138,8 +138,8 @@ impl Failure {
         harmless(&text).into_owned()
     }
 
-    /// All failures of a command that went on after each of them; its exit code is theirs where
-    /// they agree.
+    /// Combines the failures of a command that continues after errors. The exit code is theirs if
+    /// they all agree, and `Exit::Error` otherwise.
     pub(crate) fn join(failures: Vec<Self>) -> Result<(), Self> {
         let Some(first) = failures.first() else {
             return Ok(());
@@ -187,7 +187,7 @@ impl From<ClientError> for Failure {
                 .next(format!("\"swarmr op {operation}\" tells what became of it.")),
             ClientError::Broken { .. } => Self::new(Exit::Unreachable, message),
             ClientError::TimedOut { .. } => Self::new(Exit::TimedOut, message),
-            // Docker's 503 also stands for what is refused because it would do harm.
+            // Docker also uses 503 for operations that it refuses as unsafe.
             ClientError::Refused {
                 status: StatusCode::SERVICE_UNAVAILABLE,
                 code: None,
@@ -235,7 +235,8 @@ impl From<ParseError> for Failure {
     }
 }
 
-/// The exit code for a refusal: by its code where it has one, else by its status.
+/// Returns the exit code for an API error: from its error code if it has one, otherwise from its
+/// HTTP status.
 fn exit_of_refusal(status: StatusCode, code: Option<ErrorCode>) -> Exit {
     match code {
         Some(ErrorCode::NoQuorum | ErrorCode::EngineUnreachable | ErrorCode::Unreachable) => {
@@ -263,7 +264,7 @@ fn exit_of_refusal(status: StatusCode, code: Option<ErrorCode>) -> Exit {
     }
 }
 
-/// An error and what caused it, for no error's own text repeats its source.
+/// Formats an error with its chain of sources, which the error's own message does not include.
 fn with_sources(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();

@@ -1,4 +1,4 @@
-//! `swarmr config …` and `swarmr secret …`: the same commands for both.
+//! `swarmr config …` and `swarmr secret …`, which share one implementation.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -22,7 +22,7 @@ use crate::spec::config::{Payload, Templating};
 use crate::spec::service::Labels;
 use crate::spec::{Timestamp, parse};
 
-/// What is the same of both, in the words of the API.
+/// Selects whether a command operates on configs or on secrets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
     Config,
@@ -66,16 +66,16 @@ impl Kind {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum FileCommand {
-    /// Store a file
+    /// Create from a file or standard input
     Create(CreateArgs),
-    /// List them
+    /// List with IDs, names and ages
     #[command(visible_alias = "list")]
     Ls(ListArgs),
-    /// Show some in detail
+    /// Show detailed information
     Inspect(InspectArgs),
-    /// Put another file in its place and move the services that have it, or change labels
+    /// Replace the content and update the services that use it, or change labels
     Update(UpdateArgs),
-    /// Remove those that no service uses
+    /// Remove one or more that no service uses
     #[command(visible_alias = "remove")]
     Rm(RemoveArgs),
 }
@@ -83,13 +83,13 @@ pub(crate) enum FileCommand {
 #[derive(Debug, Args)]
 pub(crate) struct CreateArgs {
     name: String,
-    /// The file; "-" reads standard input
+    /// File to read; "-" reads standard input
     #[arg(value_name = "FILE|-")]
     file: String,
-    /// Label
+    /// Set a label
     #[arg(short, long, value_name = "KEY[=VALUE]", value_parser = parse::key_value)]
     label: Vec<(String, String)>,
-    /// Replace placeholders in it for each task: golang
+    /// Template driver that expands placeholders for each task: golang
     #[arg(long, value_name = "DRIVER")]
     template_driver: Option<String>,
 }
@@ -98,10 +98,10 @@ pub(crate) struct CreateArgs {
 pub(crate) struct InspectArgs {
     #[arg(value_name = "NAME", required = true)]
     names: Vec<String>,
-    /// json, or a Go template
+    /// Output format: json, or a Go template
     #[arg(short, long, value_name = "FORMAT", conflicts_with = "pretty")]
     format: Option<String>,
-    /// Show it for people
+    /// Print in a human-readable format
     #[arg(long)]
     pretty: bool,
 }
@@ -109,10 +109,10 @@ pub(crate) struct InspectArgs {
 #[derive(Debug, Args)]
 pub(crate) struct UpdateArgs {
     name: String,
-    /// The file that replaces it; "-" reads standard input
+    /// File with the new content; "-" reads standard input
     #[arg(value_name = "FILE|-")]
     file: Option<String>,
-    /// Add or change a label
+    /// Add or update a label
     #[arg(long, value_name = "KEY[=VALUE]", value_parser = parse::key_value)]
     label_add: Vec<(String, String)>,
     /// Remove a label
@@ -126,7 +126,7 @@ pub(crate) struct RemoveArgs {
     names: Vec<String>,
 }
 
-/// A config or secret as it is read; a secret has no data.
+/// A config or secret as the API returns it. A secret has no data.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct File {
@@ -146,7 +146,7 @@ struct FileSpec {
     data: Option<Payload>,
 }
 
-/// The same as it is sent. Nothing prints it.
+/// The request body for a config or secret. It may hold secret data, so it is never printed.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Sent {
@@ -189,7 +189,7 @@ async fn create(context: &Context, kind: Kind, args: CreateArgs) -> Result<(), F
     context.print(&format!("{}\n", created.id))
 }
 
-/// A file in base 64.
+/// Reads a file, or standard input for `-`, and returns it in Base64.
 fn read(context: &Context, kind: Kind, file: &str) -> Result<String, Failure> {
     let read = if file == "-" {
         if terminal::is_input() {
@@ -276,7 +276,7 @@ fn rows(mut files: Vec<File>, now: Timestamp) -> Vec<Data> {
         .collect()
 }
 
-/// As tables of tasks write it, but for the first letter, which Docker leaves large here.
+/// Formats an age as task tables do, except that Docker keeps the first letter capitalized here.
 fn aged(then: Timestamp, now: Timestamp) -> String {
     format!("{} ago", age::in_words(now - then))
 }
@@ -299,7 +299,7 @@ fn pretty(kind: Kind, file: &File) -> String {
 }
 
 fn write_file(text: &mut String, kind: Kind, file: &File) -> std::fmt::Result {
-    // Docker's two tables are set apart differently.
+    // Docker pads the config and secret layouts differently.
     let (gap, at) = match kind {
         Kind::Config => ("\t\t\t", "            \t"),
         Kind::Secret => ("              ", "        "),

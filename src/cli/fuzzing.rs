@@ -1,4 +1,4 @@
-//! What people give to `--format`, and what containers say.
+//! Fuzzing entry points for `--format` templates and container output streams.
 
 use bytes::BytesMut;
 
@@ -13,7 +13,7 @@ pub fn output_template(bytes: &[u8]) -> Option<()> {
     template.render_object(&data, "Node").ok().map(drop)
 }
 
-/// Both outputs of a container in one stream.
+/// Decodes a stream that multiplexes a container's stdout and stderr.
 pub fn streams(bytes: &[u8]) -> Option<()> {
     let mut buffer = BytesMut::from(bytes);
     let mut frames = 0;

@@ -1,4 +1,4 @@
-//! `swarmr image …`: the images of all nodes. One that any node has runs on every node.
+//! `swarmr image …`: manages images on all nodes. An image on any node can run on every node.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -17,7 +17,7 @@ use crate::api::client::target;
 use crate::api::wire::image::{Image, ImageList, ImageRemoved, NodeError};
 use crate::spec::Timestamp;
 
-/// Bytes that are read of a file at a time.
+/// Size of the read buffer for image archives.
 const CHUNK_BYTES: usize = 1 << 18;
 
 const COLUMNS: Columns = Columns {
@@ -34,37 +34,37 @@ const COLUMNS: Columns = Columns {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ImageCommand {
-    /// Load images from a file of "docker save" into this node's engine; other nodes get them from
-    /// there when they need them
+    /// Load images from a "docker save" archive into this node's engine; other nodes fetch them on
+    /// demand
     Load(LoadArgs),
-    /// List the images of all nodes, and who has them
+    /// List images and the nodes that have them
     #[command(visible_alias = "list")]
     Ls(ListArgs),
-    /// Remove images from every node
+    /// Remove one or more images from all nodes
     #[command(visible_alias = "remove")]
     Rm(RemoveArgs),
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct LoadArgs {
-    /// The file; "-" reads standard input
+    /// Archive to read; "-" reads standard input
     #[arg(value_name = "FILE|-")]
     file: String,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct ListArgs {
-    /// table, "table TEMPLATE", json, or a Go template
+    /// Output format: table, "table TEMPLATE", json, or a Go template
     #[arg(long, value_name = "FORMAT")]
     format: Option<String>,
-    /// Show only ids
+    /// Only print IDs
     #[arg(short, long)]
     quiet: bool,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct RemoveArgs {
-    /// Names with their tags, or ids
+    /// Image names with tags, or IDs
     #[arg(value_name = "IMAGE", required = true)]
     images: Vec<String>,
 }
@@ -77,7 +77,7 @@ pub(crate) async fn run(context: &Context, command: ImageCommand) -> Result<(), 
     }
 }
 
-/// A line of the engine's answer.
+/// One line of the engine's response.
 #[derive(Debug, Deserialize)]
 struct Progress {
     #[serde(default)]
@@ -106,7 +106,7 @@ async fn load(context: &Context, args: &LoadArgs) -> Result<(), Failure> {
     context.print(&said)
 }
 
-/// What the engine says of the images that it took.
+/// Extracts the engine's messages about the loaded images, or the error that it reported.
 fn loaded(answer: &[u8]) -> Result<String, Failure> {
     let mut text = String::new();
     for progress in serde_json::Deserializer::from_slice(answer).into_iter::<Progress>() {
@@ -184,7 +184,7 @@ async fn remove(context: &Context, args: RemoveArgs) -> Result<(), Failure> {
     Failure::join(failures)
 }
 
-/// Why an image is still on some nodes.
+/// Returns an error that lists the nodes on which the image could not be removed.
 fn stays(image: &str, errors: &[NodeError]) -> Option<Failure> {
     if errors.is_empty() {
         return None;

@@ -1,5 +1,5 @@
-//! Logins at registries as `docker login` leaves them: in `config.json`, or with a program that keeps
-//! them.
+//! Reads the registry credentials that `docker login` stores in `config.json` or a credential
+//! helper.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,7 +15,7 @@ use super::input;
 use crate::credential::{AuthConfig, ask_helper, server};
 use crate::spec::image::registry;
 
-/// What matters here of Docker's configuration.
+/// The relevant fields of Docker's `config.json`.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 struct Config {
@@ -53,7 +53,8 @@ impl std::fmt::Debug for Entry {
     }
 }
 
-/// The login at the registry of an image, as the API's `X-Registry-Auth` wants it.
+/// Returns the credentials for an image's registry, encoded for the `X-Registry-Auth` header. Fails
+/// if there are none.
 pub(crate) async fn for_image(image: &str) -> Result<String, Failure> {
     known_for_image(image).await?.ok_or_else(|| {
         let host = registry(image);
@@ -63,12 +64,12 @@ pub(crate) async fn for_image(image: &str) -> Result<String, Failure> {
     })
 }
 
-/// Docker's configuration of whoever runs this.
+/// Returns the path of the current user's Docker configuration.
 fn path() -> PathBuf {
     docker_folder().join("config.json")
 }
 
-/// The same where there may be none.
+/// Like `for_image`, but returns `None` if there are no credentials.
 pub(crate) async fn known_for_image(image: &str) -> Result<Option<String>, Failure> {
     let config = read(&path())?;
     let host = registry(image);
@@ -108,7 +109,7 @@ fn read(path: &Path) -> Result<Config, Failure> {
     }
 }
 
-/// The login that stands in the file itself.
+/// Returns the credentials stored in `config.json` itself.
 fn written(entry: &Entry, server: &str) -> Option<AuthConfig> {
     if !entry.identitytoken.is_empty() {
         return Some(AuthConfig::of_token(entry.identitytoken.clone(), server));

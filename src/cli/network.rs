@@ -33,19 +33,19 @@ const COLUMNS: Columns = Columns {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum NetworkCommand {
-    /// Make a network
+    /// Create a network
     Create(Box<create::CreateArgs>),
-    /// List the networks
+    /// List networks
     #[command(visible_alias = "list")]
     Ls(NetworkListArgs),
-    /// Show networks in detail
+    /// Show detailed information on one or more networks
     Inspect(InspectArgs),
-    /// Remove networks that nothing uses
+    /// Remove one or more unused networks
     #[command(visible_alias = "remove")]
     Rm(RemoveArgs),
-    /// Remove all networks that nothing uses
+    /// Remove all unused networks
     Prune(PruneArgs),
-    /// Compare networks with what is wanted on every node, and mend them
+    /// Check the networks on every node for drift, and repair it
     Doctor(DoctorArgs),
 }
 
@@ -53,7 +53,7 @@ pub(crate) enum NetworkCommand {
 pub(crate) struct NetworkListArgs {
     #[command(flatten)]
     list: ListArgs,
-    /// Show ids whole
+    /// Do not truncate IDs
     #[arg(long)]
     no_trunc: bool,
 }
@@ -62,10 +62,10 @@ pub(crate) struct NetworkListArgs {
 pub(crate) struct InspectArgs {
     #[arg(value_name = "NETWORK", required = true)]
     networks: Vec<String>,
-    /// json, or a Go template
+    /// Output format: json, or a Go template
     #[arg(short, long, value_name = "FORMAT")]
     format: Option<String>,
-    /// Show the services behind their addresses
+    /// Also show the services on the network and their addresses
     #[arg(short, long)]
     verbose: bool,
 }
@@ -74,17 +74,17 @@ pub(crate) struct InspectArgs {
 pub(crate) struct RemoveArgs {
     #[arg(value_name = "NETWORK", required = true)]
     networks: Vec<String>,
-    /// Do not mind networks that are not there
+    /// Do not fail if a network does not exist
     #[arg(short, long)]
     force: bool,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct PruneArgs {
-    /// Remove only what matches; may be repeated
+    /// Only remove networks that match the filter; may be repeated
     #[arg(long = "filter", value_name = "KEY=VALUE", value_parser = super::context::filter)]
     filters: Vec<(String, String)>,
-    /// Do not ask
+    /// Do not prompt for confirmation
     #[arg(short, long)]
     force: bool,
 }

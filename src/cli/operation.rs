@@ -1,4 +1,4 @@
-//! `swarmr op`: what became of a change whose outcome was unknown.
+//! `swarmr op`: looks up the result of an operation whose outcome was unknown.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use super::failure::{Exit, Failure};
 use crate::api::client::target;
 use crate::api::wire::audit::{Operation, Outcome};
 
-/// Between two questions while it may be on its way.
+/// Poll interval while the operation is pending.
 const ASK_EVERY: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Args)]
@@ -18,10 +18,10 @@ const ASK_EVERY: Duration = Duration::from_secs(1);
         7 if it is too old to be known."
 )]
 pub(crate) struct OperationArgs {
-    /// The id that the failed command named, or your own Idempotency-Key
+    /// Operation ID that the failed command printed, or your own Idempotency-Key
     #[arg(value_name = "ID")]
     id: String,
-    /// Print it as JSON
+    /// Output format
     #[arg(long, value_name = "FORMAT", value_parser = ["json"])]
     format: Option<String>,
 }

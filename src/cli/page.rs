@@ -1,4 +1,4 @@
-//! `swarmr page`: a link to the cluster in a browser.
+//! `swarmr page`: prints a login link for the web UI.
 
 use clap::Args;
 
@@ -12,11 +12,11 @@ use crate::words::age;
 
 #[derive(Debug, Args)]
 pub(crate) struct PageArgs {
-    /// What whoever uses the link may do: viewer looks, operator runs services, admin does everything
-    /// [default: what you may do]
+    /// Role that the link grants: viewer (read only), operator (run services) or admin (full
+    /// access) [default: your own role]
     #[arg(long)]
     role: Option<RoleWord>,
-    /// For how long whoever uses it stays logged in, such as 8h or 7d
+    /// Lifetime of the login session, such as 8h or 7d
     #[arg(long, value_name = "DURATION", value_parser = lifetime, default_value = "8h")]
     expires: Nanos,
 }

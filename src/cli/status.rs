@@ -1,4 +1,4 @@
-//! `swarmr status`: one screen.
+//! `swarmr status`: a one-screen summary of the cluster.
 
 use std::fmt::Write as _;
 
@@ -16,7 +16,7 @@ use crate::api::control::{StatusNode, StatusReport};
 
 #[derive(Debug, Args)]
 pub(crate) struct StatusArgs {
-    /// json, or a Go template
+    /// Output format: json, or a Go template
     #[arg(long, value_name = "FORMAT")]
     format: Option<String>,
 }
@@ -62,7 +62,7 @@ fn write_screen(text: &mut String, report: &StatusReport) -> std::fmt::Result {
         Some(false) => writeln!(text, "Keys:     on the managers' disks, beside the data")?,
         None => {}
     }
-    // Workers know neither.
+    // Workers know neither the leader nor whether there is a quorum.
     let is_manager = report.role != "worker";
     if is_manager {
         let leader = report.leader.as_deref().unwrap_or("none");
@@ -126,7 +126,7 @@ fn write_problems(text: &mut String, report: &StatusReport) -> std::fmt::Result 
     Ok(())
 }
 
-/// What of the problems has lasted: what they are and what helps stands above.
+/// Lists the firing alerts. The problems above already give their descriptions and fixes.
 fn write_alerts(text: &mut String, report: &StatusReport) -> std::fmt::Result {
     if report.alerts.is_empty() {
         return Ok(());

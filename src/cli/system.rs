@@ -16,14 +16,14 @@ use crate::api::wire::{EngineVersion, SwarmInfo};
 
 #[derive(Debug, Args)]
 pub(crate) struct InfoArgs {
-    /// json, or a Go template
+    /// Output format: json, or a Go template
     #[arg(short, long, value_name = "FORMAT")]
     format: Option<String>,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct VersionArgs {
-    /// json, or a Go template
+    /// Output format: json, or a Go template
     #[arg(short, long, value_name = "FORMAT")]
     format: Option<String>,
 }
@@ -166,7 +166,7 @@ fn server_version(server: &EngineVersion) -> String {
     })
 }
 
-/// What this program's own daemon answers; none need run.
+/// Prints the OpenAPI description built into this binary. Needs no running daemon.
 pub(crate) fn openapi(context: &Context) -> Result<(), Failure> {
     let written = serde_json::to_string_pretty(&openapi::document());
     let text = written.map_err(|error| Failure::error(error.to_string()))?;

@@ -1,4 +1,4 @@
-//! The table of tasks: `service ps` and `node ps`.
+//! The task table of `service ps` and `node ps`.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use crate::api::wire::{Node, Service, Task};
 use crate::spec::Timestamp;
 use crate::spec::service::PublishMode;
 
-/// Characters of an error that fit into its column.
+/// Width of the ERROR column, in characters.
 const ERROR_WIDTH: usize = 30;
 
 const COLUMNS: Columns = Columns {
@@ -36,10 +36,10 @@ const COLUMNS: Columns = Columns {
 pub(crate) struct TaskListArgs {
     #[command(flatten)]
     pub(crate) list: ListArgs,
-    /// Show ids instead of names
+    /// Do not map IDs to names
     #[arg(long)]
     pub(crate) no_resolve: bool,
-    /// Show ids, images and errors whole
+    /// Do not truncate IDs, images and errors
     #[arg(long)]
     pub(crate) no_trunc: bool,
 }
@@ -65,7 +65,7 @@ pub(crate) async fn show(
         Names::fetch(context).await?
     };
     let shape = Shape {
-        // Docker's -q shows ids whole.
+        // Docker's -q prints full IDs.
         whole: args.no_trunc || args.list.quiet,
         indented: args
             .list
@@ -77,7 +77,7 @@ pub(crate) async fn show(
     context.print(&format::list(COLUMNS, &rows, args.list.wanted())?)
 }
 
-/// What ids are called.
+/// Maps service and node IDs to names.
 #[derive(Debug, Default)]
 pub(crate) struct Names {
     services: BTreeMap<String, String>,
@@ -100,7 +100,7 @@ impl Names {
         })
     }
 
-    /// The service's name, or its id where that is not known any more.
+    /// Returns the service's name, or its ID if the service is unknown.
     pub(crate) fn service(&self, id: &str) -> String {
         self.services
             .get(id)
@@ -112,7 +112,7 @@ impl Names {
         self.nodes.get(id).cloned().unwrap_or_else(|| id.to_owned())
     }
 
-    /// `web.1`, or `web.<node>` for a task of a global service.
+    /// Returns a task's name: `web.1`, or `web.<node>` for a global service.
     pub(crate) fn task(&self, task: &Task) -> String {
         let service = self.service(&task.service_id.to_string());
         match (task.slot, task.node_id) {
@@ -123,12 +123,12 @@ impl Names {
     }
 }
 
-/// How rows are written.
+/// Formatting options for rows.
 #[derive(Debug, Clone, Copy)]
 struct Shape {
-    /// Ids, images and errors are not cut.
+    /// Whether IDs, images and errors are printed in full.
     whole: bool,
-    /// History stands below what replaced it.
+    /// Whether earlier tasks are indented below their replacement.
     indented: bool,
 }
 
@@ -188,7 +188,7 @@ fn row(task: &Task, name: String, names: &Names, whole: bool, now: Timestamp) ->
     ])
 }
 
-/// An error in quotes, cut to its column.
+/// Quotes an error, and truncates it to the column unless `whole` is set.
 fn quoted(error: &str, whole: bool) -> String {
     if error.is_empty() {
         return String::new();

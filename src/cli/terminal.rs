@@ -1,4 +1,4 @@
-//! This process's terminal: for a command in a container that has it, and for what nobody is to see.
+//! Terminal handling for interactive commands in containers and for hidden input.
 
 use std::io::{self, IsTerminal as _, Read as _};
 
@@ -6,23 +6,23 @@ use bytes::Bytes;
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};
 use tokio::sync::mpsc;
 
-/// Pieces of input that may wait until they are sent.
+/// Capacity of the input channel, in chunks.
 const QUEUED: usize = 8;
 const PIECE_BYTES: usize = 32 << 10;
 
-/// A terminal that is as it was again when this is dropped.
+/// A guard that restores the terminal's settings when it is dropped.
 #[derive(Debug)]
 pub(crate) struct Changed {
     before: Termios,
 }
 
 impl Changed {
-    /// Gives each key on as it is pressed.
+    /// Switches to raw mode, which passes on each key as it is pressed.
     pub(crate) fn raw() -> io::Result<Self> {
         Self::change(Termios::make_raw)
     }
 
-    /// Shows nothing of what is typed.
+    /// Turns echo off.
     fn unseen() -> io::Result<Self> {
         Self::change(|terminal| terminal.local_modes.remove(LocalModes::ECHO))
     }
@@ -38,12 +38,12 @@ impl Changed {
 
 impl Drop for Changed {
     fn drop(&mut self) {
-        // The terminal may have gone.
+        // The terminal may have been closed.
         let _ = tcsetattr(io::stdin(), OptionalActions::Drain, &self.before);
     }
 }
 
-/// Asks for a line, which is not shown as it is typed; `None` if that was interrupted.
+/// Prompts for a line with echo off. Returns `None` if interrupted.
 pub(crate) async fn ask_in_secret(question: &str) -> io::Result<Option<String>> {
     eprint!("{question}");
     let _unseen = Changed::unseen()?;
@@ -56,17 +56,17 @@ pub(crate) async fn ask_in_secret(question: &str) -> io::Result<Option<String>> 
     Ok(line.map(|line| String::from_utf8_lossy(&line).into_owned()))
 }
 
-/// Whether somebody types what this process reads.
+/// Returns whether standard input is a terminal.
 pub(crate) fn is_input() -> bool {
     io::stdin().is_terminal()
 }
 
-/// Whether somebody sees what this process writes.
+/// Returns whether standard output is a terminal.
 pub(crate) fn is_output() -> bool {
     io::stdout().is_terminal()
 }
 
-/// Whether that one sees more than letters, as far as the locale tells.
+/// Returns whether standard output is a terminal with a UTF-8 locale, which sparklines need.
 pub(crate) fn shows_bars() -> bool {
     let locales = ["LC_ALL", "LC_CTYPE", "LANG"].into_iter();
     let mut locales = locales.filter_map(|name| std::env::var(name).ok());
@@ -75,15 +75,15 @@ pub(crate) fn shows_bars() -> bool {
     is_output() && locale.is_some_and(is_unicode)
 }
 
-/// Lines and columns.
+/// Returns the terminal's size as (lines, columns).
 pub(crate) fn size() -> Option<(u16, u16)> {
     let size = tcgetwinsize(io::stdout()).or_else(|_| tcgetwinsize(io::stdin()));
     let size = size.ok()?;
     (size.ws_row > 0 && size.ws_col > 0).then_some((size.ws_row, size.ws_col))
 }
 
-/// Standard input piece by piece. It is read by a thread of its own, which ends with the process: nothing
-/// else can leave a terminal that nobody types at.
+/// Returns standard input as a channel of chunks. A detached thread reads it, because a blocking
+/// read from an idle terminal cannot be cancelled.
 pub(crate) fn input() -> mpsc::Receiver<Bytes> {
     let (sender, receiver) = mpsc::channel(QUEUED);
     std::thread::spawn(move || {

@@ -1,4 +1,4 @@
-//! Readers of option values that several commands share.
+//! Parsers of option values that several commands share.
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 
@@ -9,7 +9,7 @@ use crate::spec::schedule::Concurrency;
 use crate::spec::service::EndpointMode;
 use crate::spec::{Availability, FailureAction, Role, UpdateOrder};
 
-/// A closed list of words and what each means.
+/// Returns a parser that maps a fixed set of keywords to values.
 fn words<T: Clone + Send + Sync + 'static>(
     table: &'static [(&'static str, T)],
 ) -> impl TypedValueParser<Value = T> {
@@ -34,7 +34,7 @@ pub(crate) fn role() -> impl TypedValueParser<Value = Role> {
     words(&[("worker", Role::Worker), ("manager", Role::Manager)])
 }
 
-/// How many managers a cluster may be told to have; 0 leaves them to its users.
+/// Parses the desired number of managers. With 0, users promote and demote managers themselves.
 pub(crate) fn manager_count() -> impl TypedValueParser<Value = u8> {
     words(&[("0", 0_u8), ("1", 1), ("3", 3), ("5", 5), ("7", 7)])
 }

@@ -1,4 +1,4 @@
-//! `swarmr webhook …`: who is told of what happens.
+//! `swarmr webhook …`: manages webhooks, which deliver events to external endpoints.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -32,15 +32,15 @@ const COLUMNS: Columns = Columns {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum WebhookCommand {
-    /// Tell an address what happens from now on, with a request for each event
+    /// Create a webhook that receives one HTTP request for each new event
     Create(CreateArgs),
-    /// List webhooks, and whether events reach them
+    /// List webhooks and their delivery status
     #[command(visible_alias = "list")]
     Ls(ListArgs),
-    /// Remove webhooks
+    /// Remove one or more webhooks
     #[command(visible_alias = "remove")]
     Rm(RemoveArgs),
-    /// Send a webhook an event of no meaning, and say what came of it
+    /// Send a test event to a webhook and show the result
     Test(TestArgs),
 }
 
@@ -52,15 +52,16 @@ pub(crate) enum WebhookCommand {
 )]
 pub(crate) struct CreateArgs {
     name: String,
-    /// http://… or https://…
+    /// URL of the receiver: http://… or https://…
     url: String,
-    /// Tell of these: alert, config, network, node, secret, service, task [default: alert]
+    /// Event types to send: alert, config, network, node, secret, service, task [default: alert]
     #[arg(long, value_name = "KIND", value_delimiter = ',')]
     events: Vec<String>,
-    /// Tell of alerts, beside what --events names
+    /// Send alerts in addition to the types in --events
     #[arg(long)]
     alerts: bool,
-    /// Sign requests with this key, whsec_…; "new" draws one and prints it, "-" reads it from standard input
+    /// Key to sign requests with (whsec_…); "new" generates and prints one, "-" reads it from
+    /// standard input
     #[arg(long, value_name = "KEY|new|-")]
     secret: Option<String>,
 }

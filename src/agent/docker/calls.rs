@@ -1,4 +1,4 @@
-//! The engine's calls.
+//! The `Runtime` implementation for the Docker engine.
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -36,9 +36,9 @@ use crate::state::LocalNetwork;
 use crate::state::node::NodeDescription;
 use crate::state::task::ContainerStatus;
 
-/// For a container to accept a connection.
+/// Deadline for connecting to a container's metrics port.
 const CONNECT_DEADLINE: Duration = Duration::from_secs(1);
-/// Of what it tells: thousands of figures.
+/// Maximum size of a metrics response, enough for thousands of metrics.
 const TOLD_BYTES_MAX: usize = 4 << 20;
 
 #[async_trait]
@@ -112,7 +112,8 @@ impl Runtime for Docker {
             if let Err(error) = client.bollard.connect_network(&network, connect).await {
                 discard(&client, &created.id).await;
                 return Err(match runtime_error(Call::CreateContainer, error) {
-                    // Here it is the network that there is none of.
+                    // In this call, the error is about the network and not about the container's
+                    // name.
                     RuntimeError::NameInUse(message) => RuntimeError::Refused(message),
                     error => error,
                 });
@@ -132,7 +133,7 @@ impl Runtime for Docker {
 
     async fn stop(&self, container: &str, grace: Duration) -> Result<(), RuntimeError> {
         let client = self.client().await?;
-        // The engine counts in whole seconds.
+        // The engine takes whole seconds.
         let seconds = grace.as_secs() + u64::from(grace.subsec_nanos() > 0);
         let options = StopContainerOptionsBuilder::default()
             .t(i32::try_from(seconds).unwrap_or(i32::MAX))
@@ -191,7 +192,7 @@ impl Runtime for Docker {
     ) -> Result<String, String> {
         let broken = |error: std::io::Error| error.to_string();
         let network = Inside::of_process(container.pid).map_err(broken)?;
-        // Looked at after that: the process's number may have become another's.
+        // Check after opening the namespace, because the PID may have been reused.
         if !Kernel::default().runs(container) {
             return Err("the container does not run".to_owned());
         }
@@ -210,8 +211,8 @@ impl Runtime for Docker {
         &self,
         cluster: ClusterId,
     ) -> Result<BoxStream<'static, RuntimeEvent>, RuntimeError> {
-        // By the machine's clock, which is the engine's too: the stream begins when it is first
-        // read, and nothing may be missed until then.
+        // Request events since now, on the host clock that the engine shares. The stream only
+        // starts when it is first polled, and no event may be missed until then.
         let since = SystemTime::now()
             .duration_since(UNIX_EPOCH)
             .unwrap_or_default();
@@ -322,7 +323,7 @@ fn of_cluster(cluster: ClusterId) -> HashMap<&'static str, Vec<String>> {
 }
 
 pub(super) fn credentials(login: &SecretPayload) -> Result<DockerCredentials, RuntimeError> {
-    // The error must not show what could not be read.
+    // Discard the parse error, which could reveal the credentials.
     serde_json::from_slice(login.expose()).map_err(|_| {
         RuntimeError::Refused(
             "the login for the image's registry cannot be read: update the service with \
@@ -332,7 +333,7 @@ pub(super) fn credentials(login: &SecretPayload) -> Result<DockerCredentials, Ru
     })
 }
 
-/// Without a tag or a digest an engine would pull every tag there is.
+/// Appends `:latest` if there is no tag or digest. Otherwise the engine would pull every tag.
 fn with_tag(image: &str) -> String {
     let last = image.rsplit('/').next().unwrap_or(image);
     if last.contains([':', '@']) {
@@ -342,7 +343,7 @@ fn with_tag(image: &str) -> String {
     }
 }
 
-/// A container that could not be connected is no container: the next try makes it anew.
+/// Removes a container that could not be connected to its networks, so that a retry recreates it.
 async fn discard(client: &Client, container: &str) {
     let options = RemoveContainerOptionsBuilder::default()
         .v(true)

@@ -1,4 +1,4 @@
-//! A container as the engine's API wants it. Pure, so that every field is seen in a test.
+//! Builds the engine's request to create a container. Pure, so that tests can check every field.
 
 use std::collections::HashMap;
 
@@ -20,22 +20,22 @@ use crate::spec::container::Healthcheck;
 use crate::spec::extension::HostConfig as HostConfigAsked;
 use crate::spec::service::PortConfig;
 
-/// From here on one create may name several networks and set MAC addresses.
+/// First minor API version whose create request accepts several networks and MAC addresses.
 const MANY_NETWORKS: usize = 44;
-/// From here on a health check may be more frequent during the start period.
+/// First minor API version with a separate health check interval for the start period.
 const START_INTERVAL: usize = 44;
-/// From here on it can be said which network has the default route.
+/// First minor API version that can select the network with the default route.
 const GATEWAY_PRIORITY: usize = 48;
 
-/// What to ask the engine for.
+/// The engine requests that create a container.
 #[derive(Debug)]
 pub(super) struct CreateRequest {
     pub(super) body: ContainerCreateBody,
-    /// Networks to connect after the create and before the start, by name.
+    /// Networks to connect, by name, after creating the container and before starting it.
     pub(super) connect: Vec<(String, EndpointSettings)>,
 }
 
-/// Renders a container for an engine that speaks API 1.`minor`.
+/// Builds the requests for an engine with API version 1.`minor`.
 pub(super) fn create_request(
     want: &ContainerWant,
     minor: usize,
@@ -54,7 +54,7 @@ pub(super) fn create_request(
         tty: flag(spec.tty),
         open_stdin: flag(spec.open_stdin),
         stop_signal: text(&spec.stop_signal),
-        // For whoever stops it by hand; we name the time with each stop.
+        // This applies to a manual `docker stop`. The agent passes the timeout with each stop.
         stop_timeout: Some(whole_seconds(spec.stop_grace_period().0)),
         healthcheck: spec
             .healthcheck
@@ -80,7 +80,7 @@ fn host_config(want: &ContainerWant, minor: usize) -> Result<HostConfig, Runtime
     let asked = asked(&want.host_config)?;
     Ok(HostConfig {
         network_mode: network_mode(want),
-        // Tasks are one-shot: what comes after is the managers' decision.
+        // Tasks run once. The managers decide whether to replace them.
         restart_policy: Some(RestartPolicy {
             name: Some(RestartPolicyNameEnum::NO),
             maximum_retry_count: None,
@@ -116,7 +116,7 @@ fn host_config(want: &ContainerWant, minor: usize) -> Result<HostConfig, Runtime
     })
 }
 
-/// What the user says in the engine's own words.
+/// Converts the `HostConfig` that the user specified in the engine's own format.
 fn asked(host_config: &HostConfigAsked) -> Result<HostConfig, RuntimeError> {
     let words = serde_json::to_value(host_config).and_then(serde_json::from_value);
     words.map_err(|error| {
@@ -126,7 +126,7 @@ fn asked(host_config: &HostConfigAsked) -> Result<HostConfig, RuntimeError> {
     })
 }
 
-/// An engine counts memory and what is swapped out together.
+/// Returns the engine's `MemorySwap`, which is the total of memory and swap.
 fn memory_swap(want: &ContainerWant) -> Option<i64> {
     let beyond = want.swap.bytes?;
     Some(match beyond {
@@ -188,14 +188,14 @@ fn endpoint(network: &ContainerNetwork, way_out: bool, minor: usize) -> Endpoint
             ipv6_address: network.address6.map(|address| address.to_string()),
             ..EndpointIpamConfig::default()
         }),
-        // Older engines derive this very address; newer ones would take a random one.
+        // Older engines derive this same address. Newer ones would pick a random one.
         mac_address: (minor >= MANY_NETWORKS).then(|| mac_of(network.address).to_string()),
         gw_priority: (way_out && minor >= GATEWAY_PRIORITY).then_some(1),
         ..EndpointSettings::default()
     }
 }
 
-/// It has the default route unless an overlay has it.
+/// Builds the endpoint on a node-local network, which has the default route unless an overlay does.
 fn local_endpoint(local: &LocalEndpoint, overlay: Option<usize>, minor: usize) -> EndpointSettings {
     let options = &local.driver_opts;
     EndpointSettings {
@@ -229,7 +229,7 @@ fn ulimits(want: &ContainerWant) -> Vec<ResourcesUlimits> {
         .collect()
 }
 
-/// A spec has lines of `/etc/hosts`, `10.0.0.1 a b`; an engine wants `a:10.0.0.1`, `b:10.0.0.1`.
+/// Converts `/etc/hosts` lines (`10.0.0.1 a b`) to the engine's form (`a:10.0.0.1`, `b:10.0.0.1`).
 fn extra_hosts(lines: &[String]) -> Vec<String> {
     lines
         .iter()
@@ -276,7 +276,7 @@ fn port_bindings(ports: &[HostPort]) -> Option<PortMap> {
     for HostPort { port, host_ips } in ports {
         let at = |host_ip| PortBinding {
             host_ip,
-            // 0 asks for any free one.
+            // 0 requests any free port.
             host_port: Some(port.published_port.to_string()),
         };
         let all = match &host_ips[..] {
@@ -289,7 +289,7 @@ fn port_bindings(ports: &[HostPort]) -> Option<PortMap> {
     (!bindings.is_empty()).then_some(bindings)
 }
 
-/// What of Docker's `Privileges` an engine takes as options.
+/// Returns the security options, including those translated from Docker's `Privileges`.
 fn security_options(want: &ContainerWant) -> Vec<String> {
     let mut options = want.host_config.security_opt.clone();
     let Some(privileges) = want.spec.other.get("Privileges") else {
@@ -302,7 +302,7 @@ fn security_options(want: &ContainerWant) -> Vec<String> {
     if mode("Seccomp").as_deref() == Some("unconfined") {
         options.push("seccomp=unconfined".to_owned());
     }
-    // Docker's API has the profile in base 64, and an engine wants its JSON.
+    // The service API has the profile in Base64, but the engine expects plain JSON.
     let profile = privileges["Seccomp"]["Profile"].as_str();
     let profile = profile.and_then(|profile| STANDARD.decode(profile).ok());
     if let Some(profile) = profile.and_then(|profile| String::from_utf8(profile).ok())

@@ -1,4 +1,4 @@
-//! The engine's images.
+//! The `ImageEngine` implementation for the Docker engine.
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -23,13 +23,14 @@ use crate::spec::image::{self, check_reference};
 use crate::spec::secret::SecretPayload;
 use crate::spec::{Digest, Timestamp};
 
-/// What an engine lists instead of a name where an image has none.
+/// The placeholder that the engine lists for an untagged image.
 const NAMELESS: &str = "<none>:<none>";
 
 #[async_trait]
 impl ImageEngine for Docker {
     async fn find(&self, reference: &str) -> Result<Option<ImageView>, RuntimeError> {
-        // It becomes a part of a path, and other nodes may have written it.
+        // Validate the reference, because it becomes part of a URL path and may come from another
+        // node.
         if check_reference(reference).is_err() {
             return Ok(None);
         }
@@ -195,14 +196,14 @@ fn view(image: ImageInspect) -> Result<ImageView, RuntimeError> {
     let is_manifest =
         image.descriptor.is_some() || references.iter().any(|it| image::digest(it) == Some(id));
     if is_manifest {
-        // This store makes up `REPOSITORY@DIGEST` for every tag, also of a local build.
+        // This store synthesizes `REPOSITORY@DIGEST` for every tag, even of a local build.
         let made_up: Vec<String> = tags
             .iter()
             .map(|tag| format!("{}@{id}", image::repository(tag)))
             .collect();
         references.retain(|reference| !made_up.contains(reference));
     }
-    // The engine writes "never" as the year 1.
+    // The engine represents "never" as the year 1.
     let time = |text: Option<String>| {
         let time: Timestamp = text?.parse().ok()?;
         Some(time).filter(|time| time.0 > 0)

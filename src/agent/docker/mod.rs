@@ -1,8 +1,8 @@
-//! A real container engine: Docker's, over its unix socket.
+//! The Docker engine as a container runtime, accessed over its Unix socket.
 //!
-//! Speaks the newest API version that both sides know, 1.41 (engine 20.10) at least, and asks
-//! anew each time the engine comes back: it may have been upgraded. Bodies of requests are
-//! rendered by pure functions in `create_body` and `network_body`.
+//! The client uses the newest API version that both sides support, and at least 1.41 (engine
+//! 20.10). It negotiates again each time the engine returns, because the engine may have been
+//! upgraded. Pure functions in `create_body` and `network_body` build the request bodies.
 
 mod calls;
 mod create_body;
@@ -27,26 +27,26 @@ use super::Confinement;
 use super::runtime::RuntimeError;
 use error::Call;
 
-/// What bollard's own timer is set to, in seconds: more than any deadline of ours.
+/// bollard's own timeout in seconds, set longer than any of the agent's deadlines.
 const NEVER_S: u64 = 7 * 24 * 3600;
-/// The oldest minor version of API 1 that is enough.
+/// The oldest supported minor version of API 1.
 const OLDEST_MINOR: usize = 41;
 
-/// A Docker engine on this machine. Clones share its connection.
+/// A Docker engine on this host. Clones share the connection.
 #[derive(Debug, Clone)]
 pub struct Docker {
-    /// Without `unix://`.
+    /// The socket path, without `unix://`.
     socket: String,
     client: Arc<ArcSwapOption<Client>>,
 }
 
-/// A connection and the API version it speaks.
+/// A connection and its negotiated API version.
 #[derive(Debug)]
 struct Client {
     bollard: bollard::Docker,
     /// Minor version of API 1.
     minor: usize,
-    /// The engine filters by tables of its own, which drop what it did not publish itself.
+    /// Whether the engine uses its own nftables tables, which drop traffic that it did not publish.
     is_fenced: bool,
     /// The engine's `dns` setting.
     dns: Vec<IpAddr>,
@@ -54,7 +54,7 @@ struct Client {
 }
 
 impl Docker {
-    /// The engine behind a socket: a path, or `unix://` and a path. Nothing is asked of it yet.
+    /// Creates a client for a socket path, with or without `unix://`. Does not connect yet.
     pub fn new(socket: &str) -> Self {
         Self {
             socket: socket.strip_prefix("unix://").unwrap_or(socket).to_owned(),
@@ -62,7 +62,7 @@ impl Docker {
         }
     }
 
-    /// A client that speaks the engine's version.
+    /// Returns the cached client, or negotiates a version if there is none.
     async fn client(&self) -> Result<Arc<Client>, RuntimeError> {
         match self.client.load_full() {
             Some(client) => Ok(client),
@@ -70,7 +70,7 @@ impl Docker {
         }
     }
 
-    /// Asks the engine for its version, whatever was agreed before.
+    /// Negotiates the API version and replaces the cached client.
     async fn negotiate(&self) -> Result<Arc<Client>, RuntimeError> {
         let failed = |error| error::runtime_error(Call::Other, error);
         let bollard =
@@ -106,8 +106,8 @@ impl Docker {
     }
 }
 
-/// bollard negotiates a version but leaves it out of the path. An engine then reads the request as
-/// one of its newest version, whose defaults and fields may have changed.
+/// Adds the negotiated version to request paths, which bollard omits. Without it the engine assumes
+/// its newest version, whose defaults and fields may differ.
 fn with_version_prefix(bollard: bollard::Docker) -> bollard::Docker {
     let prefix = format!("/v{}/", bollard.client_version());
     bollard.with_request_modifier(move |mut request| {

@@ -1,5 +1,6 @@
-//! Mounts as an engine takes them. What an engine is too old for it would leave out without a word, so it is
-//! refused here, by name.
+//! Converts mounts to the engine's format.
+//!
+//! An engine silently ignores options that it is too old for, so these are rejected here by name.
 
 use bollard::models::Mount as ApiMount;
 use serde_json::Value;
@@ -7,8 +8,8 @@ use serde_json::Value;
 use crate::agent::runtime::RuntimeError;
 use crate::spec::container::Mount;
 
-/// Options that came with a minor version of API 1: their group, their name, how users write them, that version,
-/// and the engine that has it. `ReadOnlyNonRecursive` is not among them: older engines always behave that way.
+/// Mount options that need a newer API: (group, field, user-facing name, minor API version, engine
+/// version). `ReadOnlyNonRecursive` is absent because older engines always behave that way.
 const NEWER: [(&str, &str, &str, usize, &str); 4] = [
     (
         "BindOptions",
@@ -27,11 +28,11 @@ const NEWER: [(&str, &str, &str, usize, &str); 4] = [
     ("VolumeOptions", "Subpath", "volume-subpath", 45, "26"),
     ("TmpfsOptions", "Options", "options of a tmpfs", 46, "27"),
 ];
-/// From here on images can be mounted.
+/// First minor API version that supports image mounts.
 const IMAGES: usize = 48;
 
-/// Renders mounts for an engine that speaks API 1.`minor`. The options of each kind pass through as they are:
-/// the engine understands them.
+/// Converts mounts for an engine with API version 1.`minor`. Type-specific options pass through
+/// unchanged.
 pub(super) fn mounts(
     mounts: &[Mount],
     minor: usize,

@@ -1,4 +1,4 @@
-//! Engine networks: made, found, replaced when they were made for other settings, removed.
+//! Creates, lists and removes engine networks, and recreates those with outdated settings.
 
 use bollard::query_parameters::{InspectNetworkOptions, ListNetworksOptions};
 use swarmr_net::overlay::prepare_ipv6;
@@ -17,7 +17,7 @@ use crate::state::LocalNetwork;
 impl Docker {
     pub(super) async fn make_network(&self, want: &EngineNetworkWant) -> Result<(), RuntimeError> {
         let client = self.client().await?;
-        // Engines allow two networks of one name, so look before.
+        // Engines allow duplicate network names, so check first.
         let found = client
             .bollard
             .inspect_network(&want.name, None::<InspectNetworkOptions>)
@@ -38,8 +38,8 @@ impl Docker {
             },
         }
         if want.ipv6.is_some() {
-            // Some engines make the host a router of IPv6 without a thought for the routes that it
-            // has from its own routers.
+            // Some engines enable IPv6 forwarding without preserving the routes that the host
+            // learns from router advertisements.
             for problem in prepare_ipv6() {
                 tracing::warn!(%problem, "the host is not made ready for IPv6");
             }
@@ -82,7 +82,7 @@ impl Docker {
         })
     }
 
-    /// Engines say that something overlaps, not what.
+    /// Finds the network whose subnet overlaps, because the engine's error does not name it.
     async fn explain_conflict(
         &self,
         client: &Client,

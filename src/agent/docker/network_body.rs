@@ -1,16 +1,19 @@
-//! The engine network that carries an overlay, as the engine's API wants it. Pure.
+//! Builds the request for the engine network that carries an overlay. Pure.
 //!
-//! A plain bridge: the engine plumbs containers into it, the data path joins the bridges of all
-//! nodes. Internal networks are not `--internal` to the engine: its isolation drops what the data
-//! path forwards, and newer engines do not forward names on such networks. They get no source NAT
-//! here, and the data path lets nothing in or out of them.
+//! The network is a plain bridge. The engine attaches containers to it, and the data path connects
+//! the bridges of all nodes.
 //!
-//! Addresses are the managers' to give. All that the engine may choose from is the gateway's, which
-//! is taken: who asks it for any address gets none, instead of one that a task will have.
+//! Internal overlays are not created with `--internal`, because the engine's isolation would drop
+//! what the data path forwards, and newer engines do not forward DNS queries on such networks. They
+//! get no source NAT instead, and the data path blocks traffic into and out of them.
 //!
-//! An engine that filters by nftables drops at its bridges what it did not publish itself, and has
-//! no chain for others. It is told to leave that to the data path, whose own table lets nothing
-//! through but what was balanced or published.
+//! The managers allocate all addresses. The engine's own range contains only the gateway address,
+//! which is taken. A request for an automatic address therefore fails, instead of taking an address
+//! that a task will need.
+//!
+//! An engine with the nftables backend drops traffic at its bridges that it did not publish itself,
+//! and offers no chain for other rules. It is configured to leave filtering to the data path, whose
+//! table only admits load-balanced and published traffic.
 
 use std::collections::{BTreeSet, HashMap};
 use std::fmt;
@@ -29,10 +32,11 @@ const GATEWAY_MODES: [&str; 2] = [
     "com.docker.network.bridge.gateway_mode_ipv4",
     "com.docker.network.bridge.gateway_mode_ipv6",
 ];
-/// Containers call the outside by the host's address, and what is for them is not filtered.
+/// The gateway mode that masquerades outgoing traffic and does not filter incoming traffic.
 const UNFENCED: &str = "nat-unprotected";
 
-/// `is_fenced`: of an engine that drops what it did not publish.
+/// Builds the create request. `is_fenced` is set if the engine drops traffic that it did not
+/// publish.
 pub(super) fn network_request(want: &EngineNetworkWant, is_fenced: bool) -> NetworkCreateRequest {
     NetworkCreateRequest {
         name: want.name.clone(),
@@ -52,7 +56,7 @@ pub(super) fn network_request(want: &EngineNetworkWant, is_fenced: bool) -> Netw
     }
 }
 
-/// This node's instance of a node-local network.
+/// Builds the request for this node's instance of a node-local network.
 pub(super) fn local_network_request(network: &LocalNetwork) -> NetworkCreateRequest {
     let spec = &network.spec;
     let text = |text: &String| (!text.is_empty()).then(|| text.clone());
@@ -120,13 +124,13 @@ fn options(want: &EngineNetworkWant, is_fenced: bool) -> HashMap<String, String>
     options
 }
 
-/// How a network that the engine has stands to the one that is wanted.
+/// The result of comparing an existing engine network with the desired one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Likeness {
     Same,
-    /// Ours, but made for other settings.
+    /// The network belongs to this cluster, but has different settings.
     Outdated,
-    /// Somebody else's network of that name.
+    /// The network has the same name, but does not belong to this cluster.
     Foreign,
 }
 
@@ -144,12 +148,13 @@ pub(super) fn likeness(
         let configs = ipam.as_ref().and_then(|ipam| ipam.config.clone());
         let configs = configs.unwrap_or_default().into_iter();
         let addresses = configs.map(|it| (it.subnet, it.gateway, it.ip_range));
-        // Engines list them in an order of their own.
+        // Engines list them in arbitrary order.
         addresses.collect::<BTreeSet<_>>()
     };
     let same_options = options(want, is_fenced).iter().all(|(name, value)| {
         let options = found.options.as_ref();
-        // What comes through to other nodes may change; containers stay, and their bridge follows.
+        // The path MTU to other nodes may change. The bridge is adjusted in place, so that
+        // containers keep running.
         name == MTU || options.and_then(|options| options.get(name)) == Some(value)
     });
     if same_options && addresses(&found.ipam) == addresses(&request.ipam) {
@@ -255,7 +260,7 @@ mod tests {
     #[test]
     fn a_network_made_for_other_settings_is_told_from_a_foreign_one() {
         assert_eq!(likeness(&found(&want()), &want(), false), Likeness::Same);
-        // The engine filters by nftables now.
+        // The engine has switched to nftables.
         assert_eq!(likeness(&found(&want()), &want(), true), Likeness::Outdated);
         for other in [
             EngineNetworkWant {

@@ -1,11 +1,11 @@
-//! Whether there is room to write. Pure.
+//! Checks that a file system is writable and has enough free space. Pure.
 
 use super::facts::Disk;
 use super::judge::Finding;
 
-/// The log, images and what containers write grow soon.
+/// Free space below which the check warns. The Raft log, images and container data grow quickly.
 const LITTLE_BYTES: u64 = 1 << 30;
-/// With less the managers' log has no room for its next segments.
+/// Free space below which the check fails, because the Raft log cannot allocate further segments.
 const NOTHING_BYTES: u64 = 64 << 20;
 const ROOM: &str = "1 GiB or more";
 const MAKE_ROOM: &str = "make room: \"docker system prune\" removes what the engine does not use";

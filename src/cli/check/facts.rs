@@ -1,31 +1,31 @@
-//! What a machine is like, as plain data.
+//! The properties of a host that the checks evaluate, as plain data.
 
 use std::path::PathBuf;
 
 use crate::spec::network::Subnet;
 
-/// Everything that the checks look at. `None` is "could not be told".
+/// The input of all checks. `None` means that a value could not be determined.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Facts {
     pub(super) is_root: bool,
     pub(super) modules: Vec<(&'static str, Module)>,
     pub(super) ip_forward: Option<bool>,
-    /// What `nft --version` says.
+    /// The output of `nft --version`.
     pub(super) nft: Option<String>,
     pub(super) engine: Engine,
     pub(super) ports: Vec<Port>,
     pub(super) routes: Vec<Route>,
-    /// Seconds since 1970.
+    /// Unix time in seconds.
     pub(super) clock_secs: i64,
     pub(super) memory_bytes: Option<u64>,
     pub(super) disks: Vec<Disk>,
     pub(super) has_cgroups: bool,
-    /// The engine's socket is swarmr's own.
+    /// Whether the configured engine socket is swarmr's own socket.
     pub(super) engine_is_swarmr: bool,
     pub(super) filters: Option<Filters>,
 }
 
-/// Where the daemon or the engine writes.
+/// A file system that the daemon or the engine writes to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Disk {
     pub(super) purpose: &'static str,
@@ -34,32 +34,32 @@ pub(super) struct Disk {
     pub(super) is_read_only: bool,
 }
 
-/// What this machine's packet filters say of themselves.
+/// The rules of this host's packet filters.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Filters {
-    /// `iptables -S`.
+    /// The output of `iptables -S`.
     pub(super) iptables: String,
-    /// `nft list ruleset`.
+    /// The output of `nft list ruleset`.
     pub(super) nftables: String,
-    /// UDP ports at which other nodes must reach this one.
+    /// UDP ports that must be reachable from other nodes.
     pub(super) ports: Vec<u16>,
 }
 
-/// Whether the kernel has a module.
+/// The availability of a kernel module.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Module {
     Loaded,
-    /// On disk, loaded when it is needed.
+    /// Installed, and loaded on demand.
     Loadable,
     Missing,
-    /// A kernel that does not tell.
+    /// Not loaded, and the kernel's list of installed modules cannot be read.
     Unknown,
 }
 
-/// The container engine, as far as it answers.
+/// The result of querying the container engine.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) enum Engine {
-    /// The fake runtime needs none.
+    /// The fake runtime needs no engine.
     #[default]
     NotWanted,
     Absent {
@@ -75,7 +75,7 @@ pub(super) enum Engine {
     Answers(EngineInfo),
 }
 
-/// What matters of the engine's `GET /info`.
+/// The relevant fields of the engine's response to `GET /info`.
 #[derive(Debug, Clone, Default, PartialEq, serde::Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(super) struct EngineInfo {
@@ -92,16 +92,16 @@ pub(super) struct EngineSwarm {
     pub(super) local_node_state: String,
 }
 
-/// A UDP port that the daemon is to use.
+/// A UDP port that the daemon will bind.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Port {
     pub(super) number: u16,
     pub(super) purpose: &'static str,
-    /// Why it cannot be bound; `None` when it can.
+    /// The error from binding the port, or `None` if it is available.
     pub(super) refused: Option<String>,
 }
 
-/// A route of the kernel other than the default route.
+/// A kernel route other than the default route.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Route {
     pub(super) subnet: Subnet,

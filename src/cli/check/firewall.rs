@@ -1,22 +1,22 @@
-//! Whether a firewall of this machine keeps the other nodes out. Pure.
+//! Checks whether the host's firewall blocks traffic from other nodes. Pure.
 //!
-//! Rules are not interpreted: a filter that drops what it does not know, and nowhere speaks of a
-//! port, is taken to drop it.
+//! This is a heuristic that does not interpret rules. A filter that drops by default and never
+//! mentions a port is assumed to block that port.
 
 use super::facts::Filters;
 use super::judge::Finding;
 
 const CHECK: &str = "firewall";
 
-/// A packet filter that drops what it does not know.
+/// A packet filter that drops unmatched packets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Closed<'a> {
-    /// The chains of iptables, where ufw works too.
+    /// The iptables chains, which ufw also uses.
     Iptables {
         ufw: bool,
     },
     Firewalld,
-    /// Family, table and chain.
+    /// An nftables chain. `table` includes the address family.
     Nftables {
         table: &'a str,
         chain: &'a str,
@@ -58,7 +58,7 @@ fn judge_table(text: &str) -> Option<(Closed<'_>, &str)> {
     if table == "inet firewalld" {
         return Some((Closed::Firewalld, text));
     }
-    // Those are what `iptables -S` tells.
+    // These tables are already covered by `iptables -S`.
     if table.ends_with(" filter") && !table.starts_with("inet ") {
         return None;
     }
@@ -74,7 +74,7 @@ fn judge_table(text: &str) -> Option<(Closed<'_>, &str)> {
     None
 }
 
-/// Whether a port stands among numbers and ranges.
+/// Returns whether the rules mention the port, as a number or within a range.
 fn speaks_of(rules: &str, port: u16) -> bool {
     let mut words = rules.split(|char: char| !char.is_ascii_digit() && !"-:".contains(char));
     words.any(|word| {

@@ -1,4 +1,4 @@
-//! Reads the machine. Nothing here decides anything, and nothing is changed.
+//! Collects facts about the host, without evaluating them or changing anything.
 
 use std::fs;
 use std::net::{Ipv4Addr, UdpSocket};
@@ -19,7 +19,8 @@ const ENGINE_DEADLINE: Duration = Duration::from_secs(10);
 const DEFAULT_PORT: u16 = 2377;
 const DEFAULT_DATA_PATH_PORT: u16 = 4789;
 
-/// Everything the checks look at. Ports are left out when a daemon runs, for it holds them.
+/// Collects the input of all checks. Skips the ports if a daemon is running, because it has bound
+/// them.
 pub(super) async fn facts(
     context: &Context,
     machine: &MachineFlags,
@@ -83,7 +84,7 @@ pub(super) async fn facts(
     }
 }
 
-/// The routes that process `pid` (this one, if `None`) sees, without the default route.
+/// Returns the routes of process `pid` (this process if `None`), except the default route.
 pub(super) fn routes(pid: Option<i32>) -> Vec<Route> {
     let path = pid.map_or_else(
         || "/proc/self/net/route".to_owned(),
@@ -103,7 +104,7 @@ fn parse_routes(table: &str) -> Vec<Route> {
             let address = |column: usize| {
                 u32::from_str_radix(columns.get(column)?, 16)
                     .ok()
-                    // The kernel prints them in the byte order of the network, read as its own.
+                    // The kernel prints the network-order bytes as a native-endian integer.
                     .map(|value| Ipv4Addr::from(value.to_ne_bytes()))
             };
             let (destination, mask) = (address(1)?, address(7)?);
@@ -153,7 +154,7 @@ fn nft_version() -> Option<String> {
     Some(output("nft", &["--version"])?.trim().to_owned())
 }
 
-/// Nothing where the program is not installed, or has nothing to say.
+/// Returns a program's standard output, or an empty string if it cannot be run.
 fn said(program: &str, arguments: &[&str]) -> String {
     output(program, arguments).unwrap_or_default()
 }
@@ -181,7 +182,7 @@ async fn engine(context: &Context, socket: &Path) -> Engine {
     }
 }
 
-/// The host and the port of an address.
+/// Splits a listen address into host and port.
 fn listen_number(listen_addr: &str) -> (&str, u16) {
     match listen_addr.rsplit_once(':') {
         Some((host, port)) => (host, port.parse().unwrap_or(DEFAULT_PORT)),
@@ -198,7 +199,7 @@ const fn data_path_number(port: u16) -> u16 {
 
 fn listen_port(listen_addr: &str) -> Port {
     let (host, port) = listen_number(listen_addr);
-    // An interface's name is left to the daemon: any address will do to find the port taken.
+    // The daemon resolves interface names. The wildcard address is enough to detect a port in use.
     let host: Ipv4Addr = host.parse().unwrap_or(Ipv4Addr::UNSPECIFIED);
     Port {
         number: port,
@@ -220,7 +221,7 @@ fn data_path_port(port: u16) -> Port {
     Port {
         number,
         purpose: "overlay networks",
-        // VXLAN devices share a port with each other, so one that is there is no obstacle.
+        // VXLAN devices can share a port, so an existing one is not a conflict.
         refused: bind(Ipv4Addr::UNSPECIFIED, number).filter(|_| !has_vxlan_device()),
     }
 }
@@ -241,7 +242,7 @@ fn has_vxlan_device() -> bool {
     })
 }
 
-/// The file system that a folder is on, or will be once it is made.
+/// Describes the file system that contains `path`, or that will once it is created.
 fn disk(purpose: &'static str, path: &Path) -> Option<Disk> {
     let there = path.ancestors().find(|folder| folder.exists())?;
     let found = statvfs(there).ok()?;

@@ -1,4 +1,4 @@
-//! What the facts about a machine mean. Pure.
+//! Evaluates the facts about a host and produces findings. Pure.
 
 use std::fmt;
 
@@ -10,20 +10,20 @@ use super::facts::{Engine, EngineInfo, Facts, Module, Port, Route};
 use super::firewall::firewall;
 use crate::spec::network::Subnet;
 
-/// The oldest engine that is known to work.
+/// The oldest engine version that is known to work.
 const OLDEST_ENGINE: (u32, u32) = (20, 10);
 const MIN_MEMORY_BYTES: u64 = 512 << 20;
-/// 2025-01-01: a clock before that was never set.
+/// 2025-01-01 in Unix time. A clock that shows an earlier time was never set.
 const EARLIEST_SECS: i64 = 1_735_689_600;
-/// Bridges of ours, left by a daemon that ran before.
+/// Name prefix of swarmr's own bridges, which a previous daemon may have left behind.
 const OWN_DEVICE_PREFIX: &str = "swr";
 
-/// How one check ended.
+/// The severity of a finding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Level {
     Good,
-    /// Works, but should be known.
+    /// The daemon will work, but the user should know about the finding.
     Warning,
     Failed,
 }
@@ -32,12 +32,12 @@ pub(super) enum Level {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(super) struct Finding {
     pub(super) level: Level,
-    /// What was looked at.
+    /// The name of the check.
     pub(super) check: String,
     pub(super) got: String,
-    /// What would be right; empty when it is.
+    /// The expected value; empty if the check passed.
     pub(super) allowed: String,
-    /// What to do; empty when there is nothing to do.
+    /// The suggested fix; empty if there is none.
     pub(super) next: String,
 }
 
@@ -68,7 +68,7 @@ impl Finding {
         }
     }
 
-    /// `check: got; want allowed; next`.
+    /// Formats the finding as `check: got; want allowed; next`.
     pub(super) fn sentence(&self) -> String {
         let mut text = format!("{}: {}", self.check, self.got);
         if !self.allowed.is_empty() {
@@ -94,7 +94,7 @@ impl fmt::Display for Finding {
     }
 }
 
-/// All findings, in the order in which one would mend them.
+/// Runs all checks and returns the findings in the order in which they should be fixed.
 pub(super) fn judge(facts: &Facts, expected: &Expected, alongside_swarm: bool) -> Vec<Finding> {
     let mut findings = Vec::new();
     if facts.engine == Engine::NotWanted {
@@ -121,8 +121,10 @@ pub(super) fn judge(facts: &Facts, expected: &Expected, alongside_swarm: bool) -
     findings
 }
 
-/// Address pools against the routes of this machine. The default pool is so large that an overlap
-/// is usual; subnets in use are then avoided one by one, so it is only told.
+/// Checks the address pools for overlaps with the host's routes.
+///
+/// An overlap with the default pool is only a warning: the pool is so large that overlaps are
+/// common, and subnets in use are skipped individually.
 pub(super) fn pools(routes: &[Route], pools: &[Subnet]) -> Vec<Finding> {
     let chosen = !pools.is_empty();
     let default = Subnet::new(std::net::Ipv4Addr::new(10, 0, 0, 0), 8);

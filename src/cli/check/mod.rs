@@ -1,6 +1,6 @@
-//! `swarmr check`, and what `init` and `join` refuse to start a daemon without.
+//! `swarmr check`, and the preflight checks that `init` and `join` run before starting a daemon.
 //!
-//! `gather` reads the machine into [`facts::Facts`]; `judge` is a pure function over them.
+//! `gather` collects [`facts::Facts`] from the host, and `judge` evaluates them without I/O.
 
 mod disk;
 mod facts;
@@ -22,24 +22,24 @@ pub(crate) struct CheckArgs {
     /// Print the findings as a JSON array
     #[arg(long)]
     json: bool,
-    /// The address pool that a cluster would use
+    /// Address pool that the cluster would use
     #[arg(long, value_name = "SUBNET", value_delimiter = ',')]
     default_addr_pool: Vec<Subnet>,
-    /// What the daemon would listen on
+    /// Address that the daemon would listen on
     #[arg(long, value_name = "ADDRESS:PORT", default_value = "0.0.0.0:2377")]
     listen_addr: String,
     #[command(flatten)]
     machine: MachineFlags,
 }
 
-/// What a daemon that is about to start would need free.
+/// The ports and subnets that must be available to a daemon that is about to start.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Expected {
-    /// `ADDRESS:PORT`, an interface, or empty.
+    /// `ADDRESS:PORT`, an interface name, or empty.
     pub(crate) listen_addr: String,
-    /// 0 for 4789.
+    /// 0 selects the default, 4789.
     pub(crate) data_path_port: u16,
-    /// As the user named them; empty for the default.
+    /// The pools that the user specified; empty for the default.
     pub(crate) address_pools: Vec<Subnet>,
 }
 
@@ -78,7 +78,7 @@ pub(crate) async fn run(
     }
 }
 
-/// Fails with everything that a daemon here would lack; tells of what is merely odd.
+/// Runs the preflight checks and prints their warnings. The error lists every check that failed.
 pub(crate) async fn refuse_unfit(
     context: &Context,
     machine: &MachineFlags,
@@ -92,7 +92,7 @@ pub(crate) async fn refuse_unfit(
     refuse(&findings)
 }
 
-/// The pools that a running daemon is to use must not overlap the routes that it sees.
+/// Fails if the requested address pools overlap a route of the running daemon.
 pub(crate) async fn pools_of_running_daemon(
     context: &Context,
     expected: &Expected,

@@ -1,5 +1,5 @@
-//! The files of a client: what Docker's client and ours read from a folder, and the same as a file that
-//! `docker context import` takes.
+//! A remote client's credentials: the PEM files that `docker` and `swarmr` read from a directory,
+//! and an archive of them for `docker context import`.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write as _};
@@ -14,7 +14,7 @@ use crate::cli::failure::Failure;
 
 const CONTEXT: &str = "client.dockercontext";
 
-/// A folder that is there and has no files of a client yet.
+/// An existing, empty directory that receives a client's files.
 pub(super) struct Bundle {
     folder: PathBuf,
 }
@@ -55,7 +55,7 @@ impl Bundle {
         Ok(())
     }
 
-    /// How to use them.
+    /// Returns usage instructions for the files.
     pub(super) fn instructions(&self, name: &str, address: &str) -> String {
         let folder = std::path::absolute(&self.folder).unwrap_or_else(|_| self.folder.clone());
         let folder = folder.display();
@@ -74,7 +74,7 @@ fn cannot_write(path: &Path, error: &io::Error) -> Failure {
     Failure::error(format!("{} cannot be written: {error}", path.display()))
 }
 
-/// What `docker context export` would write.
+/// Builds an archive in the format of `docker context export`.
 fn context(name: &str, address: &str, files: &[(&str, &[u8])]) -> io::Result<Vec<u8>> {
     let meta = json!({
         "Name": name,

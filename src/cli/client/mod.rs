@@ -1,4 +1,4 @@
-//! `swarmr client …`: who may use the cluster from elsewhere.
+//! `swarmr client …`: manages remote clients and their certificates.
 
 mod bundle;
 
@@ -35,12 +35,12 @@ const COLUMNS: Columns = Columns {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ClientCommand {
-    /// Let somebody in: writes a certificate, and a context for the docker command
+    /// Create a client, and write its certificate and a Docker context
     Create(CreateArgs),
-    /// List those who are let in
+    /// List clients
     #[command(visible_alias = "list")]
     Ls(ListArgs),
-    /// Lock some out, at once and everywhere
+    /// Revoke one or more clients immediately on all managers
     #[command(visible_alias = "remove")]
     Rm(RemoveArgs),
 }
@@ -48,16 +48,17 @@ pub(crate) enum ClientCommand {
 #[derive(Debug, Args)]
 pub(crate) struct CreateArgs {
     name: String,
-    /// viewer looks, operator runs services without getting at the nodes, admin does everything
+    /// Role: viewer (read only), operator (run services, no host access) or admin (full access)
     #[arg(long)]
     role: RoleWord,
-    /// For how long, such as 720h or 90d
+    /// Validity period of the certificate, such as 720h or 90d
     #[arg(long, value_name = "DURATION", value_parser = lifetime, default_value = "365d")]
     expires: Nanos,
-    /// What it dials [default: the first --api-name, or this manager's address]
+    /// Address that the client connects to [default: the first --api-name, or this manager's
+    /// address]
     #[arg(long, value_name = "HOST[:PORT]")]
     address: Option<String>,
-    /// Folder that its files are put in [default: the client's name]
+    /// Directory to write the files to [default: the client's name]
     #[arg(short, long, value_name = "DIR")]
     output: Option<PathBuf>,
 }
@@ -109,7 +110,7 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
         )));
     };
     let port = remote.port;
-    // Before anything is made: the key is told only once.
+    // Prepare the directory first, because the daemon returns the private key only once.
     let folder = args.output.unwrap_or_else(|| PathBuf::from(&args.name));
     let bundle = Bundle::prepare(folder)?;
     let asked = ClientCreate {
@@ -169,7 +170,7 @@ async fn remove(context: &Context, args: RemoveArgs) -> Result<(), Failure> {
     Failure::join(failures)
 }
 
-/// A duration, or a number of days.
+/// Parses a positive duration, or a number of days such as `90d`.
 pub(super) fn lifetime(text: &str) -> Result<Nanos, String> {
     let days = text
         .strip_suffix('d')

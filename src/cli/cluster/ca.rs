@@ -1,4 +1,4 @@
-//! `swarmr ca`: the root of the cluster's certificates, shown or replaced.
+//! `swarmr ca`: shows or rotates the cluster's root CA.
 
 mod emergency;
 
@@ -21,9 +21,9 @@ use crate::cli::progress::{Line, Painter};
 use crate::spec::{Nanos, parse};
 
 const POLL_PERIOD: Duration = Duration::from_millis(300);
-/// For how many reads in a row the daemon may not answer: a new leader is found in far less.
+/// Consecutive failed polls that are tolerated. A leader election takes far less time.
 const PATIENCE: u32 = 60;
-/// Nodes that are named one by one.
+/// Maximum number of nodes that the progress display lists by name.
 const MOST_NAMED: usize = 10;
 
 #[derive(Debug, Args)]
@@ -35,19 +35,19 @@ const MOST_NAMED: usize = 10;
     each, clients from elsewhere need new certificates, and without --yes it is only said which."
 )]
 pub(crate) struct CaArgs {
-    /// Replace the root, and with it the certificates of all nodes
+    /// Rotate the root CA and the certificates of all nodes
     #[arg(long)]
     rotate: bool,
-    /// Do not wait for nodes that do not answer: the root's key may be stolen
+    /// Do not wait for unreachable nodes; use if the root key may be compromised
     #[arg(long, requires = "rotate")]
     emergency: bool,
-    /// Do what --emergency only describes without it
+    /// Confirm an emergency rotation; without it, only the consequences are shown
     #[arg(long, requires = "emergency")]
     yes: bool,
-    /// Stay with the former root while it is being replaced
+    /// Abort the rotation in progress and keep the old root CA
     #[arg(long, conflicts_with = "rotate")]
     abort: bool,
-    /// The new root, instead of one that swarmr makes
+    /// Root certificate to use instead of a generated one
     #[arg(
         long,
         value_name = "PEM-FILE",
@@ -55,7 +55,7 @@ pub(crate) struct CaArgs {
         requires = "ca_key"
     )]
     ca_cert: Option<PathBuf>,
-    /// The new root's private key
+    /// Private key of the new root certificate
     #[arg(
         long,
         value_name = "PEM-FILE",
@@ -63,16 +63,16 @@ pub(crate) struct CaArgs {
         requires = "ca_cert"
     )]
     ca_key: Option<PathBuf>,
-    /// How long certificates of nodes are valid
+    /// Validity period of node certificates
     #[arg(long, value_name = "DURATION", value_parser = parse::duration, requires = "rotate")]
     cert_expiry: Option<Nanos>,
-    /// A certificate authority outside the cluster (not built yet)
+    /// External certificate authority (not implemented)
     #[arg(long, value_name = "SPEC", requires = "rotate")]
     external_ca: Vec<String>,
-    /// Do not wait until all nodes have their new certificates
+    /// Exit without waiting for all nodes to receive new certificates
     #[arg(short, long)]
     detach: bool,
-    /// Do not show progress
+    /// Suppress progress output
     #[arg(short, long)]
     quiet: bool,
 }
@@ -147,10 +147,10 @@ async fn abort(context: &Context, swarm: &Swarm) -> Result<(), Failure> {
         .print("The cluster stays with its root certificate; nodes return to it by themselves.\n")
 }
 
-/// Follows the rotation to its end.
+/// Shows the progress of the rotation until it completes.
 async fn wait(context: &Context, quiet: bool, is_emergency: bool) -> Result<(), Failure> {
     let mut painter = Painter::new(quiet);
-    // From here on an interrupt is told of, not died of.
+    // From here on, SIGINT produces a message instead of killing the process.
     let mut interrupt = signal(SignalKind::interrupt())
         .map_err(|error| Failure::error(format!("cannot listen for signals: {error}")))?;
     let mut silent = 0;
@@ -159,7 +159,7 @@ async fn wait(context: &Context, quiet: bool, is_emergency: bool) -> Result<(), 
             Ok((swarm, nodes)) => {
                 silent = 0;
                 painter.paint(&lines(&swarm, &nodes, is_emergency));
-                // Whoever is off forgets the former root when it is back.
+                // A node that is down drops the old root when it returns.
                 let settled = nodes
                     .iter()
                     .all(|node| is_settled(&swarm, node) || is_down(node));
@@ -167,7 +167,7 @@ async fn wait(context: &Context, quiet: bool, is_emergency: bool) -> Result<(), 
                     return Ok(());
                 }
             }
-            // A leader may just be elected: this only reads, so it may be done again.
+            // A leader election may be in progress. The poll is read-only, so retrying is safe.
             Err(failure)
                 if matches!(failure.exit, Exit::Unreachable | Exit::TimedOut)
                     && silent < PATIENCE =>
@@ -198,12 +198,12 @@ fn is_down(node: &Node) -> bool {
     word(&node.status.state) == "down"
 }
 
-/// What a node says of its own.
+/// Returns the certificate status that the node reports.
 fn certificate(node: &Node) -> Option<&Certificate> {
     node.swarmr.as_ref()?.certificate.as_ref()
 }
 
-/// Whether a node has a certificate under the root that the cluster wants.
+/// Returns whether the node's certificate was issued by the desired root.
 fn has_moved(swarm: &Swarm, node: &Node) -> bool {
     let (has, wanted) = (&node.description.tls_info, &swarm.tls_info);
     let is_known = !swarm.root_rotation_in_progress || certificate(node).is_some();
@@ -212,7 +212,7 @@ fn has_moved(swarm: &Swarm, node: &Node) -> bool {
         && has.cert_issuer_subject == wanted.cert_issuer_subject
 }
 
-/// Whether it trusts that root alone, too.
+/// Returns whether the node also trusts only the desired root.
 fn is_settled(swarm: &Swarm, node: &Node) -> bool {
     node.description.tls_info == swarm.tls_info
 }

@@ -1,4 +1,4 @@
-//! `swarmr unlock` and `swarmr unlock-key`: managers that need a key when they start.
+//! `swarmr unlock` and `swarmr unlock-key`, for managers that require a key at startup.
 
 use clap::Args;
 
@@ -12,15 +12,15 @@ use crate::cli::terminal;
 
 #[derive(Debug, Args)]
 pub(crate) struct UnlockKeyArgs {
-    /// Replace the key; managers that are off meanwhile still want the old one
+    /// Rotate the unlock key; managers that are offline still require the old one
     #[arg(long)]
     rotate: bool,
-    /// Print the key only
+    /// Only print the key
     #[arg(short, long)]
     quiet: bool,
 }
 
-/// Lets this manager take part in its cluster again.
+/// Sends the unlock key, so that this manager can rejoin its cluster.
 pub(crate) async fn unlock(context: &Context) -> Result<(), Failure> {
     let info = context.swarm_info().await?;
     let refuse = |what| Err(Failure::new(Exit::Conflict, what));
@@ -84,7 +84,7 @@ pub(crate) async fn key(context: &Context, args: UnlockKeyArgs) -> Result<(), Fa
     context.print(&instructions(&key))
 }
 
-/// The key that managers want when they start.
+/// Returns the current unlock key. Fails if autolock is off.
 pub(super) async fn current(context: &Context) -> Result<String, Failure> {
     let key: UnlockKey = context.get(&["swarm", "unlockkey"], &[]).await?;
     match key.unlock_key.is_empty() {

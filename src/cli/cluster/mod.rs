@@ -1,5 +1,5 @@
-//! `swarmr init`, `join`, `leave`, `join-token`, `update`, `unlock`, `unlock-key`, and `swarmr swarm …`,
-//! which is the same in Docker's words.
+//! `swarmr init`, `join`, `leave`, `join-token`, `update`, `unlock` and `unlock-key`, and their
+//! Docker-compatible aliases under `swarmr swarm …`.
 
 pub(crate) mod ca;
 pub(crate) mod init;
@@ -20,32 +20,33 @@ use super::failure::Failure;
 use crate::api::client::target;
 use crate::api::wire::Swarm;
 
-/// Entering or leaving a cluster takes a few round trips and an fsync on each side.
+/// Deadline for joining or leaving a cluster, which takes a few round trips and an fsync on each
+/// side.
 pub(crate) const LIFECYCLE_DEADLINE: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum SwarmCommand {
-    /// Make a cluster of this node
+    /// Initialize a cluster on this node
     Init(Box<init::InitArgs>),
-    /// Join a cluster as a worker or a manager, by which token it is
+    /// Join a cluster as a worker or a manager, depending on the token
     Join(join::JoinArgs),
-    /// Show or replace the token that lets nodes join
+    /// Show or rotate a join token
     JoinToken(token::TokenArgs),
     /// Leave the cluster
     Leave(LeaveArgs),
-    /// Change settings of the cluster
+    /// Update the cluster's settings
     Update(update::UpdateArgs),
-    /// Give a manager that waits for its key that key, from the terminal or standard input
+    /// Unlock a locked manager; reads the unlock key from the terminal or standard input
     Unlock,
-    /// Show or replace the key that locked managers want when they start
+    /// Show or rotate the unlock key
     UnlockKey(lock::UnlockKeyArgs),
-    /// Show or replace the root of the cluster's certificates
+    /// Show or rotate the root CA
     Ca(ca::CaArgs),
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct LeaveArgs {
-    /// Leave although this is a manager, or the last one
+    /// Leave even if this node is a manager, including the last one
     #[arg(short, long)]
     force: bool,
 }

@@ -11,7 +11,7 @@ use crate::cli::failure::{Exit, Failure};
 
 #[derive(Debug, Args)]
 pub(crate) struct RecoverArgs {
-    /// The other managers are gone for good, or may forget what they did without this one
+    /// Confirm that the other managers are lost, or that changes only they have may be discarded
     #[arg(long)]
     yes: bool,
 }
@@ -46,7 +46,8 @@ pub(crate) async fn run(context: &Context, args: &RecoverArgs) -> Result<(), Fai
     ))
 }
 
-/// Why nothing was done without `--yes`. Whether there is a quorum is looked at again before anything is.
+/// Returns the error for a run without `--yes`. The daemon checks the quorum again before it
+/// recovers.
 fn unasked(has_quorum: bool, others: &[String]) -> Failure {
     if has_quorum {
         return Failure::new(

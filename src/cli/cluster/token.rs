@@ -12,27 +12,27 @@ use crate::spec::Role;
 
 #[derive(Debug, Args)]
 pub(crate) struct TokenArgs {
-    /// Which role the token gives
+    /// Role that the token grants
     #[arg(value_name = "worker|manager", value_parser = values::role())]
     role: Role,
-    /// Replace the token: the old one lets nobody join from then on
+    /// Rotate the token; the old one stops working
     #[arg(long)]
     rotate: bool,
-    /// Print the token only
+    /// Only print the token
     #[arg(short, long)]
     quiet: bool,
 }
 
-/// What a new node must be told.
+/// The token and address that a new node needs to join.
 pub(super) struct Joining {
     role: Role,
     token: String,
-    /// Where a manager is reached.
+    /// The address of a manager.
     pub(super) addr: String,
 }
 
 impl Joining {
-    /// What is to be run on the node.
+    /// Returns the command to run on the new node.
     pub(super) fn command(&self) -> String {
         command(&self.token, &self.addr)
     }
@@ -81,7 +81,7 @@ pub(crate) async fn run(context: &Context, args: TokenArgs) -> Result<(), Failur
     context.print(&joining.instructions())
 }
 
-/// What a node that is to join must be told by this manager.
+/// Returns the token and address for joining through this manager.
 pub(super) async fn joining(
     context: &Context,
     swarm: &Swarm,

@@ -1,4 +1,4 @@
-//! `swarmr token …`: join tokens for a time, or for so many nodes.
+//! `swarmr token …`: join tokens with an expiry or a limited number of uses.
 
 use clap::{Args, Subcommand};
 
@@ -33,28 +33,28 @@ const COLUMNS: Columns = Columns {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum TokenCommand {
-    /// Make a token that lets nodes join for a time, or so many of them
+    /// Create a join token with an expiry or a limited number of uses
     Create(CreateArgs),
-    /// List them
+    /// List join tokens
     #[command(visible_alias = "list")]
     Ls(ListArgs),
-    /// Take some back: they let nobody in from then on
+    /// Revoke one or more join tokens
     #[command(visible_alias = "remove")]
     Rm(RemoveArgs),
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct CreateArgs {
-    /// What nodes that come with it are: worker or manager
+    /// Role of the nodes that join with the token: worker or manager
     #[arg(long, value_parser = values::role())]
     role: Role,
-    /// For how long it lets nodes in, such as 1h or 7d; 0 for ever
+    /// Validity period, such as 1h or 7d; 0 never expires
     #[arg(long, value_name = "DURATION", value_parser = expiry, default_value = "24h")]
     expires: Nanos,
-    /// How many nodes it lets in [default: any number]
+    /// Maximum number of nodes that can join with the token [default: unlimited]
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
     uses: Option<u32>,
-    /// What it is for
+    /// Description of the token's purpose
     #[arg(
         long,
         value_name = "TEXT",
@@ -62,14 +62,14 @@ pub(crate) struct CreateArgs {
         hide_default_value = true
     )]
     label: String,
-    /// Print the token only
+    /// Only print the token
     #[arg(short, long)]
     quiet: bool,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct RemoveArgs {
-    /// Ids or labels
+    /// Token IDs or labels
     #[arg(value_name = "TOKEN", required = true)]
     tokens: Vec<String>,
 }

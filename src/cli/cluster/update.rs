@@ -10,13 +10,13 @@ use crate::cli::failure::Failure;
 
 #[derive(Debug, Args)]
 pub(crate) struct UpdateArgs {
-    /// Whether managers want a key when they start, which "swarmr unlock-key" shows
+    /// Require a key to start a manager; "swarmr unlock-key" shows it
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     autolock: Option<bool>,
-    /// Whether managers with a newer swarmr can go back to the former one, without what is new
+    /// Keep new features disabled, so that upgraded managers can still be downgraded
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     hold_level: Option<bool>,
-    /// Whether tasks can connect to the addresses of their own node
+    /// Allow tasks to connect to the addresses of their own node
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     task_host_access: Option<bool>,
     #[command(flatten)]

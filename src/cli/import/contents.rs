@@ -1,4 +1,4 @@
-//! What is in secrets: from files, or from whoever sits at the terminal.
+//! The contents of imported secrets, read from files or prompted for on the terminal.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -13,7 +13,7 @@ use crate::cli::failure::{Exit, Failure};
 use crate::import::Swarm;
 use crate::spec::secret::SecretPayload;
 
-/// By the names of secrets.
+/// Secret contents by secret name.
 #[derive(Debug, Default)]
 pub(super) struct Contents(BTreeMap<String, SecretPayload>);
 
@@ -60,7 +60,7 @@ impl Contents {
         self.0.get(name)
     }
 
-    /// Asks for those that are missing, if there is somebody to ask. Whether there is more now.
+    /// Prompts for the missing secrets if there is a terminal. Returns whether any were entered.
     pub(super) async fn ask(
         &mut self,
         context: &Context,
@@ -83,7 +83,7 @@ impl Contents {
     }
 }
 
-/// A line from the terminal, which does not show it meanwhile, also when it is interrupted.
+/// Reads a line from the terminal with echo off. Restores echo even after an interrupt.
 async fn unseen_line() -> Result<String, Failure> {
     let shows = |word: &str| {
         let mut stty = Command::new("stty");
@@ -97,11 +97,11 @@ async fn unseen_line() -> Result<String, Failure> {
         );
     }
     let (sender, line) = oneshot::channel();
-    // A thread that waits for the terminal holds up nobody: it ends with the process.
+    // Use a detached thread, so that the blocking read cannot delay process exit.
     std::thread::spawn(move || {
         let mut line = String::new();
         let read = io::stdin().read_line(&mut line).map(|_| line);
-        // Nobody listens any more after an interrupt.
+        // The receiver is gone after an interrupt.
         drop(sender.send(read));
     });
     let read = tokio::select! {

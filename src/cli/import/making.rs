@@ -1,4 +1,4 @@
-//! Makes what the plan says.
+//! Creates the objects in an import plan.
 
 use std::collections::BTreeMap;
 
@@ -14,16 +14,17 @@ use crate::cli::progress::{self, Operation, ProgressFlags};
 use crate::import::{Fate, Item, Kind, Plan};
 use crate::spec::Nanos;
 
-/// What everything that is made is made with.
+/// The inputs for executing an import plan.
 pub(super) struct Job<'a> {
     pub(super) context: &'a Context,
     pub(super) contents: &'a Contents,
-    /// For each service.
+    /// How long to wait for each service to converge.
     pub(super) timeout: Option<Nanos>,
 }
 
 impl Job<'_> {
-    /// Makes everything, of services those that are `wanted`, and waits for these.
+    /// Creates the plan's objects, skipping services that are not `wanted`, and waits for the new
+    /// services to converge.
     pub(super) async fn make(
         &self,
         plan: &Plan,
@@ -50,7 +51,7 @@ impl Job<'_> {
         Failure::join(failures)
     }
 
-    /// Makes one service and gives its id.
+    /// Creates one service and returns its ID.
     pub(super) async fn service(&self, item: &Item, body: &Value) -> Result<String, Failure> {
         super::volumes::bind(self.context, item).await?;
         let mut body = body.clone();
@@ -80,7 +81,7 @@ impl Job<'_> {
         Ok(created.id)
     }
 
-    /// Waits until all of a service's tasks run, and are healthy where they can tell.
+    /// Waits until all tasks of a service are running, and healthy if they have a health check.
     pub(super) async fn wait(&self, name: &str, id: &str) -> Result<(), Failure> {
         let flags = ProgressFlags::unseen(self.timeout);
         match progress::wait(self.context, id, Operation::create(), &flags).await {
@@ -120,7 +121,7 @@ impl Job<'_> {
         Ok(())
     }
 
-    /// The ids of all secrets or configs, by name.
+    /// Returns the IDs of all secrets or configs, by name.
     async fn ids(&self, kind: Kind) -> Result<BTreeMap<String, String>, Failure> {
         let files: Vec<Value> = self.context.get(&[kind.path()], &[]).await?;
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();

@@ -1,6 +1,7 @@
-//! `swarmr import`: what runs in Docker's Swarm comes here.
+//! `swarmr import`: migrates services from Docker Swarm.
 //!
-//! `crate::import` decides; here it is read, asked for, and done.
+//! `crate::import` computes the plan. This module reads the input, prompts for secrets and executes
+//! the plan.
 
 mod contents;
 mod making;
@@ -25,34 +26,34 @@ use source::SourceFlags;
 pub(crate) struct ImportArgs {
     #[command(flatten)]
     source: SourceFlags,
-    /// Show what would be done, without doing it
+    /// Show the plan without changing anything
     #[arg(long)]
     dry_run: bool,
-    /// The content of a secret, which Docker never tells
+    /// Read a secret's content from a file; Docker's API does not return it
     #[arg(long, value_name = "NAME=FILE", value_parser = parse::key_value)]
     secret: Vec<(String, String)>,
-    /// A folder with files that are called as the secrets
+    /// Directory with one file per secret, named after the secret
     #[arg(long, value_name = "DIR")]
     secrets_dir: Option<std::path::PathBuf>,
-    /// Give networks the subnets that they have, also where Docker chose them
+    /// Keep the subnets of all networks, including those that Docker assigned
     #[arg(long)]
     keep_subnets: bool,
-    /// Make jobs too, which runs them
+    /// Also import jobs, which runs them
     #[arg(long)]
     jobs: bool,
-    /// Move a service, or all of a stack, while both run on the same machines: it starts here, and stops there
+    /// Move a service or stack on shared hosts: start it in swarmr and stop it in Docker Swarm
     #[arg(long = "move", value_name = "SERVICE|STACK")]
     moves: Vec<String>,
-    /// Take a service that was moved, or a stack, back: it is removed here, and starts there
+    /// Move a service or stack back: remove it from swarmr and start it in Docker Swarm
     #[arg(long, value_name = "SERVICE|STACK")]
     undo: Vec<String>,
-    /// Remove from Docker's Swarm the services that were moved; there is no way back then
+    /// Remove the moved services from Docker Swarm; this cannot be undone
     #[arg(long)]
     finish: bool,
-    /// Write what Docker's Swarm has into a file, to plan with --from-file elsewhere
+    /// Save the state of Docker Swarm to a file, for use with --from-file
     #[arg(long, value_name = "FILE")]
     save: Option<std::path::PathBuf>,
-    /// Wait for so long at most until a service is what it should be
+    /// Maximum time to wait for each service to converge
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     timeout: Option<Nanos>,
 }
@@ -108,7 +109,7 @@ pub(crate) async fn run(context: &Context, args: ImportArgs) -> Result<(), Failu
         ));
     }
     if !args.moves.is_empty() {
-        // What belongs together would be parted.
+        // Fail early, because a partial move would separate services that belong together.
         lacking(&plan)?;
     }
     let moves = import::moves(&old, &movable(&plan, &wishes.moved), plan.is_alongside);
@@ -132,7 +133,8 @@ pub(crate) async fn run(context: &Context, args: ImportArgs) -> Result<(), Failu
     lacking(&plan)
 }
 
-/// Those that are to be moved and can be: they are made here now, or were by an import that ended early.
+/// Returns the requested services that can be moved: those that this plan creates, and those that
+/// an interrupted import already created.
 fn movable(plan: &Plan, moved: &BTreeSet<String>) -> BTreeSet<String> {
     use import::{Fate, Kind};
     let can_be = |it: &&import::Item| {
@@ -144,7 +146,7 @@ fn movable(plan: &Plan, moved: &BTreeSet<String>) -> BTreeSet<String> {
     found.map(|it| it.name.clone()).collect()
 }
 
-/// All else is done by then; what is left out for want of a content is a failure of the command.
+/// Fails if the plan skips services because the contents of their secrets are missing.
 fn lacking(plan: &Plan) -> Result<(), Failure> {
     let lacking: Vec<&str> = plan.lacking().into_iter().collect();
     let Some(first) = lacking.first() else {

@@ -1,4 +1,4 @@
-//! Moves services between Docker's Swarm and swarmr on the same machines, one after the other.
+//! Moves services, one at a time, between Docker Swarm and swarmr on the same hosts.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,16 +15,17 @@ use crate::import::{Fate, Kind, Move, Plan, Swarm, Task, constrained_to, parked,
 use crate::spec::Nanos;
 
 const POLL_PERIOD: Duration = Duration::from_millis(200);
-/// For the tasks of a service to stop or to start: longer than any usual grace period.
+/// Default timeout for a service's tasks to stop or start. It exceeds any common grace period.
 const PATIENCE: Duration = Duration::from_secs(10 * 60);
-/// For every node to have taken a port that Docker gives back.
+/// Timeout for all nodes to bind a port that Docker has released.
 const PORT_PATIENCE: Duration = Duration::from_secs(30);
-/// For every node to answer, and to mend.
+/// Deadline for all nodes to check and repair their networks.
 const DOCTOR_DEADLINE: Duration = Duration::from_secs(90);
-/// A change is made anew when another comes between.
+/// Maximum attempts at an update that conflicts with concurrent updates.
 const ATTEMPTS: usize = 8;
 
-/// Moves each of them. The first that fails ends it: what is not moved goes on where it is.
+/// Moves the services in order and stops at the first failure. The rest keep running in Docker
+/// Swarm.
 pub(super) async fn go(
     job: &Job<'_>,
     old: &Context,
@@ -61,7 +62,7 @@ async fn one(job: &Job<'_>, old: &Context, plan: &Plan, step: &Move) -> Result<(
     }
 }
 
-/// Makes the service here, unless an earlier import did, and waits until it runs.
+/// Creates the service in swarmr, unless an earlier import did, and waits until it runs.
 async fn start(job: &Job<'_>, plan: &Plan, name: &str) -> Result<(), Failure> {
     let mut items = plan.items.iter();
     let item = items.find(|it| it.kind == Kind::Service && it.name == name);
@@ -75,7 +76,7 @@ async fn start(job: &Job<'_>, plan: &Plan, name: &str) -> Result<(), Failure> {
     job.wait(name, &id).await
 }
 
-/// Leaves a service of Docker's Swarm without tasks.
+/// Stops all tasks of a Docker Swarm service and waits for them to exit.
 async fn stop(old: &Context, name: &str, patience: Duration) -> Result<(), Failure> {
     let id = change(old, name, parked).await?;
     until(old, &id, patience, "have not stopped", |tasks| {
@@ -84,7 +85,7 @@ async fn stop(old: &Context, name: &str, patience: Duration) -> Result<(), Failu
     .await
 }
 
-/// Changes the spec of a service of Docker's Swarm, if `edit` has another for it. Gives its id.
+/// Updates a Docker Swarm service if `edit` returns a new spec. Returns the service's ID.
 async fn change(
     old: &Context,
     name: &str,
@@ -112,7 +113,7 @@ fn id_of(service: &Value) -> &str {
     service["ID"].as_str().unwrap_or_default()
 }
 
-/// Waits until the tasks of a service are what they should be.
+/// Polls until the service's tasks satisfy `fit`.
 async fn until(
     context: &Context,
     service: &str,
@@ -122,7 +123,7 @@ async fn until(
 ) -> Result<(), Failure> {
     let started = Instant::now();
     loop {
-        // A service that is gone cannot be asked for by a filter.
+        // Filter locally, because the API rejects a filter that names a removed service.
         let mut tasks: Vec<Task> = context.get(&["tasks"], &[]).await?;
         tasks.retain(|task| task.service_id == service);
         if fit(&tasks) {
@@ -136,7 +137,7 @@ async fn until(
     }
 }
 
-/// Waits until all nodes have what Docker gave back, and lets them look at once.
+/// Triggers network repairs until all nodes have bound the ports that Docker released.
 async fn take_ports(context: &Context, ports: &[u16]) -> Result<(), Failure> {
     let path = target(&["swarmr", "v1", "network", "doctor"], &[("mend", "true")]);
     let client = context.client.with_deadline(DOCTOR_DEADLINE);
@@ -162,7 +163,7 @@ async fn take_ports(context: &Context, ports: &[u16]) -> Result<(), Failure> {
     }
 }
 
-/// Removes services here and gives those of Docker's Swarm their tasks again.
+/// Removes the services from swarmr and restarts their tasks in Docker Swarm.
 pub(super) async fn undo(
     context: &Context,
     old: &Context,
@@ -189,7 +190,8 @@ pub(super) async fn undo(
         if dry_run {
             continue;
         }
-        // Before the removal, after which nothing would tell an interrupted undo where the data is.
+        // Add the constraint first. After the removal, an interrupted undo could not find out which
+        // node has the data.
         if let Some(node) = &node {
             change(old, name, |spec| Some(constrained_to(spec.clone(), node))).await?;
         }
@@ -222,7 +224,7 @@ pub(super) async fn undo(
     Ok(())
 }
 
-/// Removes from Docker's Swarm what was moved.
+/// Removes the moved services from Docker Swarm.
 pub(super) async fn finish(
     context: &Context,
     old: &Context,

@@ -1,4 +1,4 @@
-//! Where Docker's Swarm is read from: its socket, or a file that was saved.
+//! The source of an import: a Docker Swarm manager's socket, or a saved file.
 
 use std::fs::{self, OpenOptions};
 use std::io::Write as _;
@@ -18,7 +18,7 @@ use crate::import::Swarm;
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 pub(super) struct SourceFlags {
-    /// The socket of a manager of Docker's Swarm
+    /// Import from the socket of a Docker Swarm manager
     #[arg(
         long,
         value_name = "unix://PATH",
@@ -27,12 +27,12 @@ pub(super) struct SourceFlags {
         value_parser = socket_path
     )]
     from_docker_swarm: Option<PathBuf>,
-    /// What --save wrote
+    /// Import from a file written by --save
     #[arg(long, value_name = "FILE")]
     from_file: Option<PathBuf>,
 }
 
-/// A swarm that can be read, and changed if it is a live one.
+/// A swarm to import from. Only a live one can be modified.
 #[derive(Debug)]
 pub(super) enum Source {
     Live(Context),
@@ -69,7 +69,7 @@ impl Source {
         }
     }
 
-    /// The live swarm, for what changes it.
+    /// Returns the live swarm, or a usage error that names `flag` if the source is a file.
     pub(super) fn live(&self, flag: &str) -> Result<&Context, Failure> {
         match self {
             Self::Live(old) => Ok(old),
@@ -108,7 +108,7 @@ async fn docker(old: &Context) -> Result<Swarm, Failure> {
     Ok(swarm)
 }
 
-/// The cluster that things are imported into.
+/// Reads the objects of the destination cluster.
 pub(super) async fn cluster(context: &Context) -> Result<Swarm, ClientError> {
     read(context).await
 }
@@ -129,7 +129,7 @@ async fn list<T: DeserializeOwned>(context: &Context, kind: &str) -> Result<Vec<
     context.client.get(&target(&[kind], &[])).await
 }
 
-/// For its owner alone: there may be passwords among the variables of services.
+/// Saves the swarm with mode 0600, because environment variables may contain passwords.
 pub(super) fn save(swarm: &Swarm, file: &Path) -> Result<(), Failure> {
     let text =
         serde_json::to_string_pretty(swarm).map_err(|error| Failure::error(error.to_string()))?;

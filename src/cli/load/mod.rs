@@ -1,4 +1,4 @@
-//! What the cluster uses: `swarmr top`, `service stats`, `node stats`.
+//! Resource usage: `swarmr top`, `service stats` and `node stats`.
 
 mod spark;
 mod stats;
@@ -21,9 +21,9 @@ use crate::api::wire::load::LoadReport;
 use crate::words::load::{IDLE_CORES, most};
 
 const PATH: [&str; 3] = ["swarmr", "v1", "load"];
-/// Nodes measure every 5 s, each at its own moment.
+/// Refresh interval. Nodes take a sample every 5 s, and are not synchronized with each other.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
-/// Looks that are remembered, for the bars.
+/// Number of samples kept for the sparklines.
 const LOOKS: usize = 20;
 
 #[derive(Debug, Args)]
@@ -31,7 +31,7 @@ const LOOKS: usize = 20;
     after_help = "On a terminal it goes on until it is interrupted; elsewhere it prints one table."
 )]
 pub(crate) struct TopArgs {
-    /// Show tasks, as it does by itself
+    /// Show tasks (the default)
     #[arg(long, group = "kind")]
     tasks: bool,
     /// Show services
@@ -40,10 +40,10 @@ pub(crate) struct TopArgs {
     /// Show nodes
     #[arg(long, group = "kind")]
     nodes: bool,
-    /// Who uses most of this comes first
+    /// Metric to sort by, highest first
     #[arg(long, value_name = "FIGURE", value_enum, default_value = "cpu")]
     sort: Figure,
-    /// Print everything that is known, once, as JSON
+    /// Print all metrics once, as JSON
     #[arg(long)]
     json: bool,
 }
@@ -95,7 +95,7 @@ fn missing(report: &LoadReport) -> impl Iterator<Item = String> {
     })
 }
 
-/// Looks again and again; managers that do not answer for a moment end nothing.
+/// Refreshes the table forever. A failed request is displayed and does not end the loop.
 async fn watch(context: &Context, args: &TopArgs, mut report: LoadReport) -> Result<(), Failure> {
     let (mut history, mut trouble) = (History::default(), None);
     loop {
@@ -109,7 +109,7 @@ async fn watch(context: &Context, args: &TopArgs, mut report: LoadReport) -> Res
     }
 }
 
-/// The table, below what is wrong with it.
+/// Renders the table, with any errors above it.
 fn picture(
     args: &TopArgs,
     report: &LoadReport,
@@ -132,7 +132,7 @@ fn picture(
     text + &aligned(args.kind(), &rows, &bars)
 }
 
-/// How many cores each row has used at the last looks.
+/// Recent CPU samples of each row, in cores.
 #[derive(Debug, Default)]
 struct History(BTreeMap<String, VecDeque<Option<f64>>>);
 
@@ -155,18 +155,18 @@ impl History {
     }
 }
 
-/// Bars of which the highest is what was used most, or `least` if that was less.
+/// Renders a sparkline scaled to the largest value, or to `least` if that is greater.
 fn bars(figures: &[Option<f64>], least: f64) -> String {
     let highest = most(figures).unwrap_or(0.0);
     spark::bars(figures, highest.max(least))
 }
 
-/// A terminal that shows something else until this is dropped.
+/// A guard that keeps the terminal on its alternate screen until it is dropped.
 #[derive(Debug)]
 struct Screen<'a>(&'a Context);
 
 impl<'a> Screen<'a> {
-    /// Another screen, without a cursor.
+    /// Switches to the alternate screen and hides the cursor.
     fn open(context: &'a Context) -> Result<Self, Failure> {
         context.print("\x1b[?1049h\x1b[?25l")?;
         Ok(Self(context))
@@ -175,12 +175,12 @@ impl<'a> Screen<'a> {
 
 impl Drop for Screen<'_> {
     fn drop(&mut self) {
-        // The terminal may have gone.
+        // The terminal may have been closed.
         drop(self.0.print("\x1b[?25h\x1b[?1049l"));
     }
 }
 
-/// As much of a text as a terminal of so many lines and columns has room for, in the place of what it showed.
+/// Returns output that clears the screen and draws `text`, clipped to `size` (lines, columns).
 fn frame(text: &str, size: Option<(u16, u16)>) -> String {
     let (lines, columns) = size.unwrap_or((24, 80));
     let lines = text.lines().take(lines.into());

@@ -1,12 +1,12 @@
-//! A line of small bars. Pure.
+//! Sparklines. Pure.
 
 use crate::words::load::mean;
 
 const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 const WIDTH: usize = 40;
 
-/// Figures as bars of which the highest is `full`, in 40 places at most: several figures that share a place are
-/// averaged. One that is missing leaves its place empty.
+/// Renders values as at most 40 bars, where `full` is the value of a full bar. Values that share a
+/// bar are averaged, and missing values leave a blank.
 pub(super) fn bars(figures: &[Option<f64>], full: f64) -> String {
     let together = figures.len().div_ceil(WIDTH).max(1);
     let bar = |figures: &[Option<f64>]| match mean(figures) {
@@ -14,7 +14,7 @@ pub(super) fn bars(figures: &[Option<f64>], full: f64) -> String {
         Some(figure) => {
             let share = (figure / full).clamp(0.0, 1.0);
             let highest = BARS.len() - 1;
-            // Not a number where both are 0, which is cast to the lowest.
+            // `share` is NaN if both values are 0, which casts to the lowest bar.
             BARS[((share * highest as f64).round() as usize).min(highest)]
         }
     };

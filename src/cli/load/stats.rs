@@ -1,4 +1,4 @@
-//! `swarmr service stats` and `swarmr node stats`: what one of them uses and has used.
+//! `swarmr service stats` and `swarmr node stats`: current and past resource usage.
 
 use clap::Args;
 
@@ -13,7 +13,7 @@ use crate::words::load::{REMEMBERED, mean, most};
 
 #[derive(Debug, Args)]
 pub(crate) struct ServiceStatsArgs {
-    /// Id or name
+    /// Service ID or name
     #[arg(value_name = "SERVICE")]
     service: String,
     #[command(flatten)]
@@ -22,7 +22,7 @@ pub(crate) struct ServiceStatsArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct NodeStatsArgs {
-    /// Id, name, or "self"
+    /// Node ID, name, or "self"
     #[arg(value_name = "NODE", default_value = "self")]
     node: String,
     #[command(flatten)]
@@ -31,10 +31,10 @@ pub(crate) struct NodeStatsArgs {
 
 #[derive(Debug, Args)]
 struct StatsArgs {
-    /// How far to look back: a length such as 10m, or a time; a day at most
+    /// Start of the history: a duration such as 10m, or a time; at most one day ago
     #[arg(long, value_name = "TIME", default_value = "1h")]
     since: String,
-    /// Print it as JSON, with every step
+    /// Print as JSON, including every sample
     #[arg(long)]
     json: bool,
 }
@@ -60,7 +60,7 @@ async fn show(context: &Context, subject: (&str, &str), args: &StatsArgs) -> Res
 }
 
 fn screen(report: &LoadReport, with_bars: bool) -> String {
-    // A node is asked for, or a service; one without tasks uses nothing.
+    // The report covers one node or one service. A service without tasks has no usage.
     let node = report.nodes.first().map(|node| &node.load.usage);
     let now = node.or_else(|| report.services.first().map(|service| &service.usage));
     let steps = report.history.as_ref().map(|history| &history.steps[..]);

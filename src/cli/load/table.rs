@@ -1,4 +1,4 @@
-//! What is used, as tables. Pure.
+//! Tables of resource usage. Pure.
 
 use clap::ValueEnum;
 
@@ -6,7 +6,7 @@ use crate::api::wire::load::{LoadReport, NodeUsage, ServiceUsage, TaskUsage, Usa
 use crate::cli::output::{natural, table};
 use crate::words::load::{bytes, number, unknown};
 
-/// What the rows are.
+/// The kind of object that a table lists.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     Nodes,
@@ -14,7 +14,7 @@ pub(super) enum Kind {
     Tasks,
 }
 
-/// Who uses most of this comes first.
+/// The metric that rows are sorted by, highest first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Figure {
     Cpu,
@@ -27,15 +27,15 @@ pub(crate) enum Figure {
 #[derive(Debug)]
 pub(super) struct Row<'a> {
     pub(super) name: &'a str,
-    /// What else there is to say of one of its kind.
+    /// The second column: a node's disk usage, a service's task count or a task's node.
     about: String,
     pub(super) usage: &'a Usage,
-    /// What there is, or what it may use.
+    /// A node's capacity, or a task's limit.
     cores_most: Option<f64>,
     memory_most_bytes: Option<u64>,
 }
 
-/// The rows of a table, in its order.
+/// Returns the rows of a table, sorted by the given metric.
 pub(super) fn rows(report: &LoadReport, kind: Kind, by: Figure) -> Vec<Row<'_>> {
     let mut rows: Vec<Row<'_>> = match kind {
         Kind::Nodes => report.nodes.iter().map(of_node).collect(),
@@ -50,7 +50,7 @@ pub(super) fn rows(report: &LoadReport, kind: Kind, by: Figure) -> Vec<Row<'_>> 
     rows
 }
 
-/// The heading and a line for each row, which ends with its one of `last` where there are any.
+/// Renders the heading and the rows. `last` holds an optional extra cell for each row.
 pub(super) fn aligned(kind: Kind, rows: &[Row<'_>], last: &[String]) -> String {
     let (name, about) = match kind {
         Kind::Nodes => ("NODE", "DISK"),
@@ -94,7 +94,7 @@ fn line(row: &Row<'_>) -> String {
 
 fn of_node(node: &NodeUsage) -> Row<'_> {
     let load = &node.load;
-    // The one that fills up first.
+    // Show the disk with the least free space.
     let disks = [load.engine_disk, load.state_disk].into_iter().flatten();
     let disk = disks.min_by_key(|disk| disk.total_bytes.saturating_sub(disk.used_bytes));
     Row {

@@ -17,52 +17,52 @@ pub(crate) struct CreateArgs {
     /// "overlay" spans the cluster; other drivers create it on this node, or on each with --scope swarm
     #[arg(short, long, default_value = "bridge")]
     driver: String,
-    /// Let containers that are no tasks join it
+    /// Allow standalone containers to attach
     #[arg(long)]
     attachable: bool,
-    /// Make it the network of the routing mesh
+    /// Create the ingress network of the routing mesh
     #[arg(long)]
     ingress: bool,
-    /// No way out of it
+    /// Block external access from the network
     #[arg(long)]
     internal: bool,
-    /// "swarm" or "local" [default: the driver's]
+    /// Scope of the network: "swarm" or "local" [default: the driver's]
     #[arg(long, default_value = "", hide_default_value = true)]
     scope: String,
-    /// Subnet [default: from the address pools]
+    /// Subnet in CIDR notation [default: allocated from the address pools]
     #[arg(long, value_name = "SUBNET")]
     subnet: Vec<String>,
     /// Gateway of a subnet
     #[arg(long, value_name = "ADDRESS")]
     gateway: Vec<String>,
-    /// Part of a subnet that containers get addresses from
+    /// Range within a subnet to allocate container addresses from
     #[arg(long, value_name = "SUBNET")]
     ip_range: Vec<String>,
-    /// Address that is used by something else
+    /// Reserve an address that is used by something else
     #[arg(long, value_name = "NAME=ADDRESS", value_parser = parse::driver_opt)]
     aux_address: Vec<(String, String)>,
-    /// Whether it has IPv4 addresses
+    /// Enable or disable IPv4
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     ipv4: Option<bool>,
-    /// Whether it has IPv6 addresses
+    /// Enable or disable IPv6
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     ipv6: Option<bool>,
-    /// What gives out addresses
+    /// IP address management (IPAM) driver
     #[arg(long, value_name = "DRIVER", default_value = "default")]
     ipam_driver: String,
-    /// Option of the driver that gives out addresses
+    /// Set an IPAM driver option
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse::driver_opt)]
     ipam_opt: Vec<(String, String)>,
-    /// Option of the driver
+    /// Set a network driver option
     #[arg(short, long, value_name = "KEY=VALUE", value_parser = parse::driver_opt)]
     opt: Vec<(String, String)>,
-    /// Make a configuration, not a network
+    /// Create a configuration-only network
     #[arg(long)]
     config_only: bool,
-    /// The configuration to take
+    /// Network to copy the configuration from
     #[arg(long, value_name = "NETWORK")]
     config_from: Option<String>,
-    /// Label
+    /// Set a label
     #[arg(long, value_name = "KEY[=VALUE]", value_parser = parse::key_value)]
     label: Vec<(String, String)>,
 }
@@ -97,7 +97,8 @@ fn request(args: CreateArgs) -> Result<NetworkCreate, Failure> {
     })
 }
 
-/// One entry per subnet; gateways, ranges and other addresses go to the subnet that holds them.
+/// Builds one IPAM entry per subnet, and assigns each gateway, range and auxiliary address to the
+/// subnet that contains it.
 fn ipam(args: &CreateArgs) -> Result<NetworkIpam, Failure> {
     let mut config: Vec<IpamConfig> = args
         .subnet
@@ -150,7 +151,8 @@ fn ipam(args: &CreateArgs) -> Result<NetworkIpam, Failure> {
     })
 }
 
-/// Whether a subnet in text holds an address in text. IPv6 is the daemon's to judge.
+/// Returns whether `subnet` contains `address`. For IPv6 it only compares the address family, and
+/// leaves validation to the daemon.
 fn holds(subnet: &str, address: &str) -> bool {
     use crate::spec::network::Subnet;
     match (subnet.parse::<Subnet>(), address.parse()) {

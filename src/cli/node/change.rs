@@ -9,26 +9,27 @@ use crate::cli::failure::{Exit, Failure};
 use crate::cli::values;
 use crate::spec::{Availability, Nanos, NodeSpec, Role, parse};
 
-/// A node's version moves with its state, so that a change may have to be made anew.
+/// Maximum attempts at an update. Status changes also advance a node's version, so conflicts are
+/// expected.
 const ATTEMPTS: usize = 8;
 
 #[derive(Debug, Args)]
 pub(crate) struct UpdateArgs {
-    /// Id, name, or "self"
+    /// Node ID, name, or "self"
     node: String,
-    /// Whether the node takes tasks
+    /// Availability of the node
     #[arg(long, value_parser = values::availability())]
     availability: Option<Availability>,
-    /// Whether the node takes part in deciding
+    /// Role of the node
     #[arg(long, value_parser = values::role())]
     role: Option<Role>,
-    /// Add or change a label
+    /// Add or update a label
     #[arg(long, value_name = "KEY[=VALUE]", value_parser = parse::key_value)]
     label_add: Vec<(String, String)>,
     /// Remove a label
     #[arg(long, value_name = "KEY")]
     label_rm: Vec<String>,
-    /// With --availability drain: stop everything at once
+    /// With --availability drain, stop all tasks immediately
     #[arg(short, long)]
     force: bool,
 }
@@ -110,7 +111,7 @@ async fn set_role(
     Failure::join(failures)
 }
 
-/// `limit` is for how long tasks may take to leave a node that is drained.
+/// Sets a node's availability. `limit` is the drain timeout.
 pub(super) async fn set_availability(
     context: &Context,
     node: &str,
@@ -130,8 +131,8 @@ pub(super) async fn set_availability(
     .map(|_| ())
 }
 
-/// Reads a node's spec, changes it, writes it back; again where somebody else was quicker. Tells
-/// whether anything was to be changed. `query` says more than the spec can.
+/// Reads a node's spec, applies `change` and writes it back, retrying on version conflicts. Returns
+/// whether an update was sent. `query` carries options that are not part of the spec.
 async fn edit(
     context: &Context,
     name: &str,

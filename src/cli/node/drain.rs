@@ -15,7 +15,7 @@ use crate::cli::volume;
 use crate::spec::{Availability, Nanos, parse};
 
 const POLL_PERIOD: Duration = Duration::from_millis(500);
-/// For how many reads in a row the daemon may not answer: a new leader is found in far less.
+/// Consecutive failed polls that are tolerated. A leader election takes far less time.
 const PATIENCE: u32 = 60;
 
 #[derive(Debug, Args)]
@@ -26,22 +26,22 @@ const PATIENCE: u32 = 60;
     --move-volumes."
 )]
 pub(crate) struct DrainArgs {
-    /// Ids, names, or "self"
+    /// Node IDs, names, or "self"
     #[arg(value_name = "NODE", required = true)]
     nodes: Vec<String>,
-    /// Stop what is left after so long, whether it has another place or not
+    /// Stop the remaining tasks after this time, even if they cannot be rescheduled
     #[arg(long, value_name = "DURATION", value_parser = parse::duration, conflicts_with = "force")]
     timeout: Option<Nanos>,
-    /// Stop everything at once
+    /// Stop all tasks immediately
     #[arg(short, long)]
     force: bool,
-    /// Show progress until nothing is left on the nodes
+    /// Wait and show progress until the nodes are empty
     #[arg(short, long)]
     wait: bool,
     /// First move the node's bound volumes, and their tasks, to other nodes
     #[arg(long)]
     move_volumes: bool,
-    /// Do not show progress
+    /// Suppress progress output
     #[arg(short, long)]
     quiet: bool,
 }
@@ -140,12 +140,12 @@ pub(super) async fn set(
     Failure::join(failures)
 }
 
-/// Follows a drain until nothing is left on the node. A task that has no other place is waited for:
-/// room may come, and a deadline ends it.
+/// Shows the progress of a drain until the node is empty. Keeps waiting for tasks that cannot be
+/// rescheduled, because capacity may become available or the drain's deadline may stop them.
 async fn wait(context: &Context, name: &str, quiet: bool) -> Result<(), Failure> {
     let name = context.node_name(name).await?;
     let mut painter = Painter::new(quiet);
-    // From here on an interrupt is told of, not died of.
+    // From here on, SIGINT produces a message instead of killing the process.
     let mut interrupt = signal(SignalKind::interrupt())
         .map_err(|error| Failure::error(format!("cannot listen for signals: {error}")))?;
     let mut silent = 0;
@@ -170,7 +170,7 @@ async fn wait(context: &Context, name: &str, quiet: bool) -> Result<(), Failure>
                     return Err(failure);
                 }
             }
-            // A leader may just be elected: this only reads, so it may be done again.
+            // A leader election may be in progress. The poll is read-only, so retrying is safe.
             Err(failure)
                 if matches!(failure.exit, Exit::Unreachable | Exit::TimedOut)
                     && silent < PATIENCE =>
@@ -195,7 +195,7 @@ async fn wait(context: &Context, name: &str, quiet: bool) -> Result<(), Failure>
     }
 }
 
-/// What there is to say of a drain: how many tasks are left, and of each why.
+/// Returns the progress lines of a drain: the number of remaining tasks, and why each remains.
 fn lines(node: &str, drain: &Drain) -> Vec<Line> {
     let blocked = drain.tasks.iter().filter(|task| task.blocked).count();
     let left = drain.tasks.len();

@@ -24,7 +24,7 @@ const COLUMNS: Columns = Columns {
     ],
 };
 
-/// The same while nodes run different versions of swarmr.
+/// The columns used while nodes run different versions of swarmr.
 const WHILE_VERSIONS_DIFFER: Columns = Columns {
     default: "{{.ID}} {{if .Self}}*{{else}} {{end}}\t{{.Hostname}}\t{{.Status}}\t\
         {{.Availability}}\t{{.ManagerStatus}}\t{{.EngineVersion}}\t{{.SwarmrVersion}}",
@@ -33,7 +33,7 @@ const WHILE_VERSIONS_DIFFER: Columns = Columns {
 
 pub(super) async fn run(context: &Context, args: &ListArgs) -> Result<(), Failure> {
     let nodes: Vec<Node> = context.list(&["nodes"], &args.filters).await?;
-    // Ids alone need no second question.
+    // Printing only IDs needs no second request.
     let (here, trust_root) = if args.quiet && args.format.is_none() {
         (String::new(), None)
     } else {
@@ -51,7 +51,7 @@ pub(super) async fn run(context: &Context, args: &ListArgs) -> Result<(), Failur
     Ok(())
 }
 
-/// What there is to say of nodes that answer: too long for a table.
+/// Returns the status messages of ready nodes, which are too long for the table.
 fn remarks(nodes: &[Node]) -> Vec<String> {
     let ready = nodes
         .iter()
@@ -72,7 +72,7 @@ fn columns(nodes: &[Node]) -> Columns {
     }
 }
 
-/// Of swarmr.
+/// Returns the node's swarmr version.
 fn version(node: &Node) -> &str {
     let release = node.swarmr.as_ref().and_then(|it| it.release.as_ref());
     release.map_or("older", |release| release.version.as_str())
@@ -121,8 +121,8 @@ fn row(node: &Node, here: &str, trust_root: Option<&str>) -> Data {
     ])
 }
 
-/// Whether it answers, or is away on purpose. With a word on a certificate that is not renewed: the node is well until
-/// it expires.
+/// Returns the STATUS cell, which distinguishes a planned shutdown from a failure. It also flags a
+/// failed certificate renewal, because the node stays ready until the certificate expires.
 fn status(node: &Node) -> String {
     let is_shut_down = node.swarmr.as_ref().is_some_and(|it| it.shutdown);
     let state = match word(&node.status.state).as_str() {

@@ -18,50 +18,50 @@ use crate::spec::Availability;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum NodeCommand {
-    /// List the nodes
+    /// List nodes
     #[command(visible_alias = "list")]
     Ls(ListArgs),
-    /// Show nodes in detail
+    /// Show detailed information on one or more nodes
     Inspect(InspectArgs),
-    /// List what runs on nodes
+    /// List the tasks on one or more nodes
     Ps(PsArgs),
-    /// Show what a node uses and has used, and its tasks
+    /// Show a node's current and past resource usage, and its tasks
     Stats(NodeStatsArgs),
-    /// Change a node's role, availability or labels
+    /// Update a node's role, availability or labels
     Update(change::UpdateArgs),
-    /// Move what runs on nodes elsewhere, and put nothing more on them
+    /// Move tasks off one or more nodes, and schedule no new tasks on them
     Drain(drain::DrainArgs),
-    /// Put nothing more on nodes; what runs there stays
+    /// Schedule no new tasks on one or more nodes; existing tasks keep running
     Pause(NamesArgs),
-    /// Put tasks on nodes again; what has not left them stays
+    /// Resume scheduling on one or more nodes; tasks that have not been drained stay
     Activate(NamesArgs),
-    /// Make workers managers
+    /// Promote one or more workers to manager
     Promote(NamesArgs),
-    /// Make managers workers
+    /// Demote one or more managers to worker
     Demote(NamesArgs),
-    /// Let a manager lead
+    /// Transfer leadership to a manager
     Lead(LeadArgs),
-    /// Remove nodes that are down
+    /// Remove one or more nodes that are down
     #[command(visible_alias = "remove")]
     Rm(RemoveArgs),
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct InspectArgs {
-    /// Ids, names, or "self"
+    /// Node IDs, names, or "self"
     #[arg(value_name = "NODE", required = true)]
     nodes: Vec<String>,
-    /// json, or a Go template
+    /// Output format: json, or a Go template
     #[arg(short, long, value_name = "FORMAT", conflicts_with = "pretty")]
     format: Option<String>,
-    /// Show it for people
+    /// Print in a human-readable format
     #[arg(long)]
     pretty: bool,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct PsArgs {
-    /// Ids, names, or "self"
+    /// Node IDs, names, or "self"
     #[arg(value_name = "NODE", default_value = "self")]
     nodes: Vec<String>,
     #[command(flatten)]
@@ -70,24 +70,24 @@ pub(crate) struct PsArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct NamesArgs {
-    /// Ids or names
+    /// Node IDs or names
     #[arg(value_name = "NODE", required = true)]
     nodes: Vec<String>,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct LeadArgs {
-    /// Id, name, or "self"
+    /// Node ID, name, or "self"
     #[arg(value_name = "NODE")]
     node: String,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct RemoveArgs {
-    /// Ids or names
+    /// Node IDs or names
     #[arg(value_name = "NODE", required = true)]
     nodes: Vec<String>,
-    /// Remove a node that is not down, too
+    /// Remove a node even if it is not down
     #[arg(short, long)]
     force: bool,
 }
@@ -151,7 +151,7 @@ async fn remove(context: &Context, args: RemoveArgs) -> Result<(), Failure> {
     let query: &[(&str, &str)] = if args.force { &[("force", "1")] } else { &[] };
     let mut failures = Vec::new();
     for node in &args.nodes {
-        // The removal reports any error that this query could.
+        // Errors are ignored here, because the removal below reports the same ones.
         let volumes = super::volume::bound_to(context, node)
             .await
             .unwrap_or_default();

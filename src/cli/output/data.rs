@@ -1,4 +1,4 @@
-//! JSON whose keys keep their order: what `inspect` prints and templates look into.
+//! A JSON value that preserves key order, for `inspect` output and templates.
 
 use std::fmt;
 
@@ -18,12 +18,12 @@ pub(crate) enum Data {
     Number(Number),
     Text(String),
     List(Vec<Self>),
-    /// In the order in which the keys were written.
+    /// Entries in insertion order.
     Map(Vec<(String, Self)>),
 }
 
 impl Data {
-    /// The value of a key; `None` where this is no map or has no such key.
+    /// Returns the value of `key`, or `None` if this is not a map or lacks the key.
     pub(crate) fn get(&self, key: &str) -> Option<&Self> {
         match self {
             Self::Map(entries) => entries
@@ -34,7 +34,7 @@ impl Data {
         }
     }
 
-    /// Over several lines, indented by four spaces, as Docker's `inspect` prints it.
+    /// Formats the value with four-space indentation, as `docker inspect` does.
     pub(crate) fn to_pretty_json(&self) -> String {
         let mut bytes = Vec::new();
         let formatter = serde_json::ser::PrettyFormatter::with_indent(b"    ");

@@ -1,29 +1,29 @@
-//! `--format` of lists: `table`, `table TEMPLATE`, `json`, `TEMPLATE`.
+//! The `--format` option of list commands: `table`, `table TEMPLATE`, `json` or `TEMPLATE`.
 
 use super::data::Data;
 use super::table;
 use super::template::{Template, TemplateError};
 
-/// A kind of list: which columns it has and which of them it shows by itself.
+/// The available and default columns of a list.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Columns {
-    /// What `table` alone means, with tabs between the cells.
+    /// The template for a plain `table`, with tabs between the cells.
     pub(crate) default: &'static str,
-    /// What `-q` means.
+    /// The template for `-q`.
     pub(crate) quiet: &'static str,
     /// The heading of each field.
     pub(crate) headings: &'static [(&'static str, &'static str)],
 }
 
-/// How a list is to be printed.
+/// The output options of a list command.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Wanted<'a> {
-    /// As given; `None` for the default.
+    /// The value of `--format`, or `None` for the default.
     pub(crate) format: Option<&'a str>,
     pub(crate) quiet: bool,
 }
 
-/// Rows, each a map of fields, into text.
+/// Renders rows, each a map of fields, in the requested format.
 pub(crate) fn list(
     columns: Columns,
     rows: &[Data],
@@ -65,7 +65,7 @@ fn aligned(columns: Columns, template: &str, rows: &[Data]) -> Result<String, Te
     Ok(table::align(&all))
 }
 
-/// A row out of fields, in alphabetical order, as Docker's `--format json` has them.
+/// Builds a row with its fields sorted by name, as in Docker's `--format json`.
 pub(crate) fn row<const N: usize>(fields: [(&str, Data); N]) -> Data {
     let mut fields: Vec<(String, Data)> = fields
         .into_iter()

@@ -1,16 +1,16 @@
-//! Both outputs of a container in one stream, as Docker frames them.
+//! Docker's stream format, which multiplexes a container's stdout and stderr.
 
 use bytes::BytesMut;
 
 use crate::api::client::ClientError;
 use crate::cli::failure::{Exit, Failure};
 
-/// Stream, three zeros, length.
+/// Size of a frame header: the stream number, three zero bytes and a big-endian length.
 const HEADER_BYTES: usize = 8;
-/// No line is longer; a length above it means that the stream is not what it says.
+/// Maximum frame size. No line is longer, so a larger length means that the stream is malformed.
 const MAX_FRAME_BYTES: usize = 64 << 20;
 
-/// Takes one whole frame off the buffer: which output it belongs to, and its bytes.
+/// Removes one complete frame from the buffer, and returns its stream number and payload.
 pub(crate) fn next_frame(buffer: &mut BytesMut) -> Result<Option<(u8, BytesMut)>, ClientError> {
     let Some(header) = buffer.get(..HEADER_BYTES) else {
         return Ok(None);
@@ -31,7 +31,7 @@ pub(crate) fn next_frame(buffer: &mut BytesMut) -> Result<Option<(u8, BytesMut)>
     Ok(Some((kind, frame.split_off(HEADER_BYTES))))
 }
 
-/// Writes what came of one output to the same one of ours.
+/// Writes a frame's payload to this process's stdout or stderr, according to its stream number.
 pub(crate) fn write(kind: u8, bytes: &[u8]) -> Result<(), Failure> {
     use std::io::Write as _;
     let written = match kind {

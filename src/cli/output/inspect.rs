@@ -1,9 +1,9 @@
-//! What `inspect` prints: the objects as the daemon sent them, or a template over each.
+//! The output of `inspect`: the objects as the daemon sent them, or a template applied to each.
 
 use super::data::Data;
 use super::template::{Template, TemplateError};
 
-/// All objects as one JSON array, or the template's text for each on a line of its own.
+/// Renders all objects as one JSON array, or applies `format` to each and prints one per line.
 pub(crate) fn objects(
     objects: &[Data],
     go_type: &str,

@@ -1,4 +1,4 @@
-//! How commands show what they got: tables, JSON, templates, ages, sizes.
+//! Output formatting for commands: tables, JSON, templates, ages and sizes.
 
 pub(crate) mod data;
 pub(crate) mod format;
@@ -11,12 +11,12 @@ pub(crate) mod template;
 use std::borrow::Cow;
 use std::fmt;
 
-// The page tells things in the same words.
+// These are shared with the web UI.
 pub(crate) use crate::words::{
     age, capitalised, familiar_image, natural, ports, short_id, size, word,
 };
 
-/// A text written piece by piece.
+/// Builds a string with a closure that uses `write!`.
 pub(crate) fn text(write: impl FnOnce(&mut String) -> fmt::Result) -> String {
     let mut text = String::new();
     match write(&mut text) {
@@ -25,7 +25,8 @@ pub(crate) fn text(write: impl FnOnce(&mut String) -> fmt::Result) -> String {
     }
 }
 
-/// Talk as a terminal can take it: what it quotes may have been written by anybody, and is not to command the terminal.
+/// Escapes control characters other than newline and tab, so that untrusted text in a message
+/// cannot inject terminal escape sequences.
 pub(crate) fn harmless(text: &str) -> Cow<'_, str> {
     let commands = |char: char| char.is_control() && !matches!(char, '\n' | '\t');
     if !text.contains(commands) {

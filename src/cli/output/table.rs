@@ -1,10 +1,9 @@
-//! Columns: cells divided by tabs, padded so that they stand below each other.
+//! Aligns tab-separated cells into columns.
 
 const MIN_WIDTH: usize = 10;
 const PADDING: usize = 3;
 
-/// Lines of cells divided by tabs into aligned text, one line each. The last cell of a line is
-/// not padded.
+/// Aligns lines of tab-separated cells. The last cell of a line is not padded.
 pub(crate) fn align(lines: &[String]) -> String {
     let rows: Vec<Vec<&str>> = lines
         .iter()
@@ -14,7 +13,7 @@ pub(crate) fn align(lines: &[String]) -> String {
     let widths: Vec<usize> = (0..columns)
         .map(|column| {
             rows.iter()
-                // A line's last cell asks for no width of its own.
+                // A line's last cell does not affect the column's width.
                 .filter(|row| row.len() > column + 1)
                 .map(|row| row[column].chars().count() + PADDING)
                 .max()

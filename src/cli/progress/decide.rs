@@ -1,4 +1,4 @@
-//! What a waiting command shows and when it is done. Pure: no clock, no I/O.
+//! Decides what a waiting command displays and when it finishes. Pure: no clock, no I/O.
 
 mod tasks;
 
@@ -10,32 +10,33 @@ use tasks::{
     has_failed, is_ordinary_wait, is_stuck, newest_by_slot, position, position_of_running, progress,
 };
 
-/// Above this many tasks there is one line for all of them.
+/// With more tasks than this, the display shows a summary instead of one line per task.
 const MAX_TASK_LINES: u64 = 20;
 
-/// One look at a service.
+/// The state of a service at one poll.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Snapshot {
     pub(super) name: String,
     pub(super) goal: Goal,
-    /// The update that our change began, if it began one.
+    /// The update that this command started, if any.
     pub(super) update: Option<Update>,
-    /// The message of an earlier update that is paused. `tasks` then has those of all specs.
+    /// The message of an earlier update that is paused. If set, `tasks` includes tasks of all
+    /// specs.
     pub(super) paused_before: Option<String>,
-    /// Set if no further task will come to run.
+    /// Set if no further task will start.
     pub(super) settled: Option<Settled>,
-    /// How long it must stay converged.
+    /// How long the service must stay converged.
     pub(super) monitor: Duration,
-    /// The run of a job that is waited for, as far as the daemon tells of it.
+    /// The job run being waited for, if the daemon reports it.
     pub(super) run: Option<RunView>,
-    /// Tasks of the newest spec that are on nodes that answer, or on none yet.
+    /// Tasks of the newest spec that are on live nodes or not yet scheduled.
     pub(super) tasks: Vec<TaskView>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Goal {
     Replicas(u64),
-    /// One task for each node that the planner chose.
+    /// One task on each node that the planner selected.
     EveryNode,
     Completions(u64),
     CompletionOnEveryNode,
@@ -43,35 +44,35 @@ pub(super) enum Goal {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Update {
-    /// As the API spells it: `updating`, `rollback_completed`, …
+    /// The state as the API names it: `updating`, `rollback_completed`, …
     pub(super) state: String,
-    /// A step of it is done, and the next waits for a promotion.
+    /// Whether a step has finished and the next one awaits promotion.
     pub(super) awaits_promotion: bool,
     pub(super) message: String,
 }
 
-/// A job's run.
+/// One run of a job.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct RunView {
     pub(super) number: u64,
-    /// As the API spells it: `running`, `completed`, …
+    /// The state as the API names it: `running`, `completed`, …
     pub(super) state: String,
-    /// Tasks that are not tried again.
+    /// Number of failed tasks that will not be retried.
     pub(super) failed: u64,
-    /// How one of them failed.
+    /// The error of one of the failed tasks.
     pub(super) message: String,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct TaskView {
-    /// The number of the replica, or the id of the node.
+    /// The slot number, or the node ID for a global service.
     pub(super) slot: String,
     pub(super) desired: String,
     pub(super) state: String,
     pub(super) error: String,
 }
 
-/// What to show, and whether to go on.
+/// The lines to display, and whether to keep waiting.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct View {
     pub(super) lines: Vec<Line>,
@@ -80,10 +81,10 @@ pub(super) struct View {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Line {
-    /// Lines of the same id replace each other.
+    /// Identifies the line. A line replaces an earlier one with the same ID.
     pub(crate) id: String,
     pub(crate) text: String,
-    /// How far, of how much.
+    /// Progress as (completed, total).
     pub(crate) bar: Option<(u64, u64)>,
 }
 
@@ -91,25 +92,25 @@ pub(crate) struct Line {
 pub(super) enum Verdict {
     Waiting,
     Converged,
-    /// Each with the daemon's reason.
+    /// This and the next three variants carry the daemon's message.
     AwaitsPromotion(String),
     Paused(String),
     RolledBack(String),
     RollbackPaused(String),
-    /// A job's run ended, but not as it should have.
+    /// A job run failed or was replaced.
     RunEnded(String),
-    /// A task has failed and is not restarted; with its error.
+    /// A task failed and will not be restarted. Carries its error.
     TaskFailed(String),
 }
 
-/// What is remembered from look to look.
+/// State that is kept between polls.
 #[derive(Debug)]
 pub(super) struct Tracker {
     wants_rollback: bool,
-    /// Since when the goal is reached, on the caller's clock.
+    /// When the goal was reached, on the caller's clock.
     converged_since: Option<Duration>,
     detected_failure: bool,
-    /// The place of each slot among the lines, in the order in which they were seen.
+    /// The line number of each slot, assigned in the order in which slots first appear.
     places: BTreeMap<String, usize>,
     unplaced: Option<String>,
 }
@@ -125,12 +126,12 @@ impl Tracker {
         }
     }
 
-    /// Why tasks wait for a node, as of the last look.
+    /// Returns why tasks were unschedulable at the last poll, if any were.
     pub(super) fn unplaced(&self) -> Option<&str> {
         self.unplaced.as_deref()
     }
 
-    /// Judges one look, `now` after the wait began.
+    /// Evaluates one snapshot. `now` is the time since the wait began.
     pub(super) fn look(&mut self, snapshot: &Snapshot, now: Duration) -> View {
         let state = snapshot.update.as_ref().map_or("", |update| &update.state);
         let message = || {
@@ -192,7 +193,7 @@ impl Tracker {
                     true if state == "rollback_completed" && !self.wants_rollback => {
                         Verdict::RolledBack(message())
                     }
-                    // The tasks are as they should be, but the daemon has not finished watching.
+                    // The tasks have converged, but the daemon's monitoring period has not ended.
                     true if matches!(state, "updating" | "rollback_started") => Verdict::Waiting,
                     true => Verdict::Converged,
                 }
@@ -201,7 +202,7 @@ impl Tracker {
         View { lines, verdict }
     }
 
-    /// Whether the goal is reached and has been for the monitor time; says so in a line.
+    /// Returns whether the goal has held for the whole monitoring period, and adds a status line.
     fn judge_convergence(
         &mut self,
         snapshot: &Snapshot,
@@ -237,7 +238,7 @@ impl Tracker {
         rolls_back: bool,
     ) -> Vec<Line> {
         let Some(wanted) = wanted.filter(|wanted| *wanted <= MAX_TASK_LINES) else {
-            // Too many to show each, so only what goes wrong.
+            // There are too many tasks to list, so show only their errors.
             let mut reasons: BTreeMap<&str, u64> = BTreeMap::new();
             for task in tasks
                 .values()
@@ -259,7 +260,7 @@ impl Tracker {
             .iter()
             .map(|(slot, place)| (*place, tasks.get(slot.as_str()).copied()))
             .collect();
-        // Slots that no task was seen for yet have their line already.
+        // Reserve a line for each slot that has no task yet.
         for place in self.places.len() + 1..=usize::try_from(wanted).unwrap_or(0) {
             places.push((place, None));
         }
@@ -282,11 +283,11 @@ impl Line {
     }
 }
 
-/// Whether a run has ended, and how.
+/// Returns whether a job run has finished, and with what result.
 fn judge_run(run: &RunView, goal: Goal, reached: u64, lines: &mut Vec<Line>) -> Verdict {
     let number = run.number;
     let verdict = match run.state.as_str() {
-        // A job that has just been scaled has ended only when that is done too.
+        // A job that was just scaled up is done only when the additional tasks complete.
         "completed" => match goal {
             Goal::Completions(total) if reached < total => Verdict::Waiting,
             _ => Verdict::Converged,

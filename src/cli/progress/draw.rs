@@ -1,4 +1,4 @@
-//! Paints progress on standard error: bars that move on a terminal, lines as they change elsewhere.
+//! Draws progress on standard error: animated bars on a terminal, otherwise one line per change.
 
 use std::collections::BTreeMap;
 use std::io::{IsTerminal as _, Write as _};
@@ -6,18 +6,18 @@ use std::io::{IsTerminal as _, Write as _};
 use super::decide::Line;
 
 const BAR_WIDTH: u64 = 50;
-/// Longer lines would wrap, and the next painting would start in the wrong place.
+/// Maximum line width. Longer lines would wrap and misalign the next redraw.
 const LINE_WIDTH: usize = 79;
-/// The longest state, so that bars stand below each other.
+/// Length of the longest state name, used to align the bars.
 const STATE_WIDTH: usize = 9;
 
-/// Paints the lines of each look over those of the last.
+/// Redraws the progress lines in place after each poll.
 #[derive(Debug)]
 pub(crate) struct Painter {
     mode: Mode,
-    /// Lines on the screen.
+    /// Number of lines on the screen.
     painted: usize,
-    /// What was said of each id, where nothing can be painted over.
+    /// The last text printed for each line ID, when the output is not a terminal.
     said: BTreeMap<String, String>,
 }
 
@@ -47,7 +47,7 @@ impl Painter {
             Mode::Live => self.live(lines),
             Mode::Plain => self.plain(lines),
         };
-        // Nobody need listen to talk.
+        // Progress is informational, so write errors are ignored.
         let mut err = std::io::stderr().lock();
         drop(err.write_all(text.as_bytes()).and_then(|()| err.flush()));
     }
@@ -60,7 +60,7 @@ impl Painter {
         for line in lines {
             text.push_str(&format!("\r\x1b[K{}\n", cut(&written(line))));
         }
-        // Lines that are gone are wiped; the cursor ends below the last that is there.
+        // Erase the leftover lines, and leave the cursor below the last current line.
         let gone = self.painted.saturating_sub(lines.len());
         if gone > 0 {
             text.push_str(&"\r\x1b[K\n".repeat(gone));
@@ -70,14 +70,14 @@ impl Painter {
         text
     }
 
-    /// Only what changed, and no state of a single task that goes its way.
+    /// Returns only the lines that changed, omitting tasks that are progressing normally.
     fn plain(&mut self, lines: &[Line]) -> String {
         let mut text = String::new();
         for line in lines {
             if line.bar.is_some() || line.text.is_empty() {
                 continue;
             }
-            // A countdown is told once.
+            // Print a countdown only once.
             let told = line.text.split(|next: char| next.is_ascii_digit()).next();
             let told = if line.id == "verify" {
                 told.unwrap_or_default().to_owned()

@@ -1,7 +1,7 @@
-//! Waits until a service is what it should be, and shows how it gets there.
+//! Waits for a service to converge and displays its progress.
 //!
-//! `decide` is pure: snapshots and the time in, lines and a verdict out. This file polls the
-//! daemon and `draw` paints.
+//! This module polls the daemon. `decide` turns snapshots and the time into lines and a verdict
+//! without I/O, and `draw` displays the lines.
 
 mod decide;
 mod draw;
@@ -25,24 +25,24 @@ pub(crate) use draw::Painter;
 use decide::{Goal, RunView, Snapshot, TaskView, Tracker, Update, Verdict};
 
 const POLL_PERIOD: Duration = Duration::from_millis(200);
-/// For how long reads may fail in a row: a new leader is found in far less.
+/// How long polls may fail consecutively. A leader election takes far less time.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct ProgressFlags {
-    /// Return at once, without waiting until the service is what it should be
+    /// Exit immediately instead of waiting for the service to converge
     #[arg(short, long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     detach: Option<bool>,
-    /// Do not show progress
+    /// Suppress progress output
     #[arg(short, long)]
     quiet: bool,
-    /// Wait for so long at most
+    /// Maximum time to wait for the service to converge
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     wait_timeout: Option<Nanos>,
 }
 
 impl ProgressFlags {
-    /// For a command that always waits.
+    /// Returns the flags for a command that always waits.
     pub(crate) const fn waiting(quiet: bool) -> Self {
         Self {
             detach: None,
@@ -51,7 +51,7 @@ impl ProgressFlags {
         }
     }
 
-    /// For who waits for many services at once and tells of them itself.
+    /// Returns the flags for a caller that waits for several services and reports progress itself.
     pub(crate) const fn unseen(wait_timeout: Option<Nanos>) -> Self {
         Self {
             detach: None,
@@ -61,14 +61,14 @@ impl ProgressFlags {
     }
 }
 
-/// What is waited for.
+/// The operation being waited for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Operation {
-    /// A rollback is what was asked for.
+    /// Whether the user requested a rollback.
     wants_rollback: bool,
-    /// When the update began that was there before.
+    /// The start time of the update that preceded this operation.
     before: Option<String>,
-    /// The run of a job; its newest where none is named.
+    /// The job run to wait for, or `None` for the latest.
     run: Option<u64>,
 }
 
@@ -81,7 +81,7 @@ impl Operation {
         }
     }
 
-    /// One run of a job.
+    /// Waits for one run of a job.
     pub(crate) const fn run(number: u64) -> Self {
         Self {
             wants_rollback: false,
@@ -90,7 +90,8 @@ impl Operation {
         }
     }
 
-    /// `before` is the update status from before the change: it says nothing of this one.
+    /// Waits for an update. `before` is the previous update's status, which must not be mistaken
+    /// for this one's.
     pub(crate) fn update(before: Option<UpdateStatus>) -> Self {
         Self {
             wants_rollback: false,
@@ -107,7 +108,7 @@ impl Operation {
     }
 }
 
-/// Tells one update from another.
+/// Returns an update's start time, which identifies it.
 fn began(update: &UpdateStatus) -> String {
     update
         .started_at
@@ -115,7 +116,7 @@ fn began(update: &UpdateStatus) -> String {
         .unwrap_or_default()
 }
 
-/// Waits until the service has converged and stayed so for its monitor time.
+/// Waits until the service has converged and stayed converged for its monitoring period.
 pub(crate) async fn wait(
     context: &Context,
     service: &str,
@@ -137,7 +138,7 @@ pub(crate) async fn wait(
     let deadline = flags
         .wait_timeout
         .map(|length| Instant::now() + length.to_std());
-    // From here on an interrupt is told of, not died of.
+    // From here on, SIGINT produces a message instead of killing the process.
     let mut interrupt = signal(SignalKind::interrupt())
         .map_err(|error| Failure::error(format!("cannot listen for signals: {error}")))?;
     loop {
@@ -171,16 +172,16 @@ struct Follower<'a> {
     tracker: Tracker,
     painter: Painter,
     started: Instant,
-    /// When the daemon answered last.
+    /// When the daemon last responded.
     answered: Instant,
 }
 
 impl Follower<'_> {
-    /// Looks once; `Some` when there is nothing more to wait for.
+    /// Polls once. Returns `Some` with the outcome when the wait is over.
     async fn step(&mut self) -> Result<Option<Result<(), Failure>>, Failure> {
         let (service, snapshot) = match self.snapshot().await {
             Ok(seen) => seen,
-            // A leader may just be elected: this only reads, so it may be done again.
+            // A leader election may be in progress. The poll is read-only, so retrying is safe.
             Err(failure) if self.may_recover(&failure) => return Ok(None),
             Err(failure) => return Err(failure),
         };
@@ -188,14 +189,14 @@ impl Follower<'_> {
         if let Some(schedule) = service.spec.schedule()
             && self.operation.run.is_none()
         {
-            // Nothing runs before its time.
+            // A scheduled job starts no tasks until its next run is due.
             self.context.say(&next_run(schedule, &service));
             return Ok(Some(Ok(())));
         }
         let view = self.tracker.look(&snapshot, self.started.elapsed());
         self.painter.paint(&view.lines);
         if matches!(view.verdict, Verdict::Converged) {
-            // Tasks that run an image which they could not refresh; shown even with --quiet.
+            // Warn about images that could not be refreshed, even with --quiet.
             let errors = snapshot.tasks.iter().filter(|task| task.state == "running");
             let errors: BTreeSet<&str> = errors.map(|task| task.error.as_str()).collect();
             for warning in errors.iter().filter(|error| error.starts_with("warning: ")) {
@@ -205,7 +206,7 @@ impl Follower<'_> {
         Ok(match view.verdict {
             Verdict::Waiting => None,
             Verdict::Converged => Some(Ok(())),
-            // What was asked for so far is done; the rest is somebody's decision.
+            // The requested step succeeded. The user decides whether to promote the update.
             Verdict::AwaitsPromotion(message) => {
                 self.context.say(&format!("service {message}"));
                 Some(Ok(()))
@@ -290,7 +291,7 @@ impl Follower<'_> {
     }
 }
 
-/// When a schedule starts its next run.
+/// Describes when a schedule's next run is due.
 fn next_run(schedule: &Schedule, service: &Service) -> String {
     let next = service.job_status.as_ref().and_then(|it| it.next_execution);
     match (schedule.clock(), next) {
@@ -300,7 +301,7 @@ fn next_run(schedule: &Schedule, service: &Service) -> String {
     }
 }
 
-/// The run of a job that is waited for.
+/// Returns the job run being waited for.
 fn run_view(service: &Service, number: Option<u64>) -> Option<RunView> {
     let status = service.job_status.as_ref()?;
     let number = number.unwrap_or(status.job_iteration.index);
@@ -313,13 +314,14 @@ fn run_view(service: &Service, number: Option<u64>) -> Option<RunView> {
     })
 }
 
-/// An update that began before this operation and is paused, so that old tasks stay.
+/// Returns an update that began before this operation and is paused, which keeps old tasks in
+/// place.
 fn paused_before<'a>(service: &'a Service, operation: &Operation) -> Option<&'a UpdateStatus> {
     let update = service.update_status.as_ref()?;
     (update.state.is_paused() && operation.before == Some(began(update))).then_some(update)
 }
 
-/// What matters of three answers. An update that began before ours is left out.
+/// Builds a snapshot from the three API responses, ignoring any update that predates the operation.
 fn snapshot(service: &Service, tasks: &[Task], nodes: &[Node], operation: &Operation) -> Snapshot {
     let before = operation.before.as_deref();
     let spec = &service.spec;
@@ -332,7 +334,7 @@ fn snapshot(service: &Service, tasks: &[Task], nodes: &[Node], operation: &Opera
         task.node_id
             .is_none_or(|node| active.contains(&node.to_string()))
     };
-    // A replica that is kept on a node that is down does not run, and its error says why.
+    // A replica that is kept on a down node is not running, and its error explains why.
     let is_kept = |task: &Task| {
         !spec.is_global() && word(&task.desired_state) == "running" && !task.status.err.is_empty()
     };

@@ -1,4 +1,4 @@
-//! `swarmr service exec`: a command in the container of a task, wherever that is.
+//! `swarmr service exec`: runs a command in a task's container on any node.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::frames::{next_frame, write};
 use crate::cli::terminal;
 
-/// A terminal can be given its size only once the command runs.
+/// Attempts to resize the terminal, which fails until the command is running.
 const RESIZE_TRIES: u32 = 10;
 const RESIZE_PAUSE: Duration = Duration::from_millis(20);
 
@@ -27,31 +27,31 @@ pub(crate) struct ExecArgs {
     /// Keep standard input open
     #[arg(short, long)]
     interactive: bool,
-    /// Give the command a terminal
+    /// Allocate a pseudo-TTY
     #[arg(short, long)]
     tty: bool,
-    /// Do not wait for the command
+    /// Run the command in the background
     #[arg(short, long, conflicts_with_all = ["interactive", "tty"])]
     detach: bool,
-    /// Run it as that user: NAME or UID, with :GROUP or :GID
+    /// User to run as: NAME or UID, optionally with :GROUP or :GID
     #[arg(short, long, value_name = "USER", default_value = "")]
     user: String,
-    /// Run it in that folder of the container
+    /// Working directory inside the container
     #[arg(short, long, value_name = "DIR", default_value = "")]
     workdir: String,
-    /// Set an environment variable; NAME alone takes its value from here
+    /// Set an environment variable; NAME alone uses the local value
     #[arg(short, long, value_name = "NAME[=VALUE]")]
     env: Vec<String>,
-    /// Give it all rights on its node
+    /// Give extended privileges to the command
     #[arg(long)]
     privileged: bool,
-    /// Keys that leave the command running
+    /// Key sequence for detaching from the command
     #[arg(long, value_name = "KEYS", default_value = "")]
     detach_keys: String,
-    /// One of the service's tasks
+    /// Service or task to run the command in
     #[arg(value_name = place::NAME)]
     task: String,
-    /// The command and what it is given
+    /// Command and its arguments
     #[arg(
         value_name = "COMMAND",
         required = true,
@@ -96,7 +96,7 @@ pub(super) async fn run(context: &Context, args: ExecArgs) -> Result<(), Failure
     let ended: Ended = context.get(&["exec", &made.id, "json"], &[]).await?;
     match ended.exit_code {
         Some(0) => Ok(()),
-        // Its user left it with the keys for that.
+        // The user detached with the detach keys.
         _ if ended.running => Ok(()),
         code => {
             let code = code.and_then(|code| u8::try_from(code).ok());
@@ -105,7 +105,7 @@ pub(super) async fn run(context: &Context, args: ExecArgs) -> Result<(), Failure
     }
 }
 
-/// What the engine is to run.
+/// Builds the body of the engine's exec request.
 fn wanted(args: &ExecArgs) -> Result<serde_json::Value, Failure> {
     let environment = |name: &str| std::env::var(name).ok();
     let env = args.env.iter().map(|entry| env_entry(entry, &environment));
@@ -124,7 +124,7 @@ fn wanted(args: &ExecArgs) -> Result<serde_json::Value, Failure> {
     }))
 }
 
-/// Carries what is typed and what is said, until the command has ended.
+/// Relays input and output until the command exits.
 async fn converse(
     context: &Context,
     args: &ExecArgs,
@@ -140,7 +140,7 @@ async fn converse(
             send(args.interactive, to),
             follow_size(context, args.tty, exec)
         );
-        // The command's own end is what ends this.
+        // Only the end of the command's output ends the session.
         std::future::pending::<()>().await;
     };
     tokio::select! {
@@ -149,7 +149,8 @@ async fn converse(
     }
 }
 
-/// Sends standard input, if it is wanted, and its end. Whoever does not listen any more says so by ending.
+/// Forwards standard input if `interactive` is set, then sends EOF. Write errors are ignored,
+/// because a command that stops reading reports that by exiting.
 async fn send(interactive: bool, mut to: WriteHalf<Upgraded>) {
     let mut input = interactive.then(terminal::input);
     while let Some(input) = &mut input
@@ -162,7 +163,7 @@ async fn send(interactive: bool, mut to: WriteHalf<Upgraded>) {
     drop(to.shutdown().await);
 }
 
-/// Writes what the command says until it says no more.
+/// Copies the command's output until EOF.
 async fn hear(tty: bool, mut from: ReadHalf<Upgraded>) -> Result<(), Failure> {
     let mut buffer = BytesMut::new();
     loop {
@@ -182,7 +183,7 @@ async fn hear(tty: bool, mut from: ReadHalf<Upgraded>) -> Result<(), Failure> {
     }
 }
 
-/// Keeps the command's terminal as large as ours.
+/// Keeps the command's terminal the same size as the local one.
 async fn follow_size(context: &Context, tty: bool, exec: &str) {
     if !tty {
         return;

@@ -1,4 +1,4 @@
-//! The flags that `service create` and `service update` share, and what they do to a spec.
+//! The flags that `service create` and `service update` share, and their effect on a spec.
 
 mod policies;
 mod process;
@@ -15,16 +15,16 @@ use crate::cli::{login, values};
 use crate::spec::service::{EndpointMode, LogDriver, Placement, ResourceRequirements, Resources};
 use crate::spec::{Mode, ServiceSpec, parse};
 
-/// Flags with one value each. What is not given is left as it is.
+/// Single-valued flags. An omitted flag leaves its setting unchanged.
 #[derive(Debug, Clone, Default, Args)]
 pub(super) struct CommonFlags {
-    /// Tasks of a replicated service
+    /// Number of tasks of a replicated service
     #[arg(long, value_name = "COUNT", value_parser = parse::count)]
     pub(super) replicas: Option<u64>,
-    /// Tasks of a job that run at once
+    /// Number of job tasks to run concurrently
     #[arg(long, value_name = "COUNT", value_parser = parse::count)]
     pub(super) max_concurrent: Option<u64>,
-    /// Tasks on one node at most; 0 is no limit
+    /// Maximum number of tasks per node; 0 for no limit
     #[arg(long, value_name = "COUNT", value_parser = parse::count)]
     replicas_max_per_node: Option<u64>,
     #[command(flatten)]
@@ -37,17 +37,17 @@ pub(super) struct CommonFlags {
     policies: PolicyFlags,
     #[command(flatten)]
     pub(super) extension: ExtensionFlags,
-    /// How the service's name resolves
+    /// Resolve the service's name to a virtual IP (vip) or to its tasks' addresses (dnsrr)
     #[arg(long, value_parser = values::endpoint_mode())]
     endpoint_mode: Option<EndpointMode>,
-    /// Log driver
+    /// Logging driver
     #[arg(long, value_name = "DRIVER")]
     log_driver: Option<String>,
-    /// Option of the log driver
+    /// Logging driver option
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse::driver_opt)]
     log_opt: Vec<(String, String)>,
-    /// Send this user's login at the image's registry along, as "docker login" keeps it: nodes need
-    /// none of their own
+    /// Send your registry credentials from "docker login" to the cluster, so that nodes need none
+    /// of their own
     #[arg(long)]
     pub(super) with_registry_auth: bool,
     /// Do not pin the image to a digest: each node pulls the tag for every new task
@@ -57,25 +57,25 @@ pub(super) struct CommonFlags {
 
 #[derive(Debug, Clone, Default, Args)]
 struct ResourceFlags {
-    /// CPUs that a task may use
+    /// Limit the CPUs of each task
     #[arg(long, value_name = "CPUS", value_parser = parse::cpus)]
     limit_cpu: Option<i64>,
-    /// Memory that a task may use
+    /// Limit the memory of each task
     #[arg(long, value_name = "BYTES", value_parser = parse::bytes)]
     limit_memory: Option<i64>,
-    /// Processes that a task may have; 0 is no limit
+    /// Limit the number of processes of each task; 0 for no limit
     #[arg(long, value_name = "COUNT")]
     limit_pids: Option<i64>,
-    /// CPUs that a node must have left for a task
+    /// Reserve CPUs for each task
     #[arg(long, value_name = "CPUS", value_parser = parse::cpus)]
     reserve_cpu: Option<i64>,
-    /// Memory that a node must have left for a task
+    /// Reserve memory for each task
     #[arg(long, value_name = "BYTES", value_parser = parse::bytes)]
     reserve_memory: Option<i64>,
-    /// What may be swapped out beyond the limit of memory; -1 is any amount
+    /// Swap allowed in addition to the memory limit; -1 for unlimited
     #[arg(long, value_name = "BYTES", value_parser = swap, allow_negative_numbers = true)]
     memory_swap: Option<i64>,
-    /// How readily memory is swapped out, 0 to 100; -1 is the node's own setting
+    /// Memory swappiness, 0 to 100; -1 uses the node's setting
     #[arg(long, value_name = "SHARE", allow_negative_numbers = true)]
     memory_swappiness: Option<i64>,
 }
@@ -88,7 +88,8 @@ fn swap(text: &str) -> Result<i64, parse::ParseError> {
 }
 
 impl CommonFlags {
-    /// The same context, whose requests carry the login for the image of `spec` if that is wanted.
+    /// Returns a context whose requests carry the registry credentials for the image of `spec`, if
+    /// `--with-registry-auth` is set.
     pub(super) async fn logged_in(
         &self,
         context: &Context,
@@ -101,7 +102,7 @@ impl CommonFlags {
         Ok(context.with_login(&login))
     }
 
-    /// Puts what was given into `spec`.
+    /// Applies the given flags to `spec`.
     pub(super) fn apply(&self, spec: &mut ServiceSpec) -> Result<(), Failure> {
         self.apply_counts(spec)?;
         self.resources.apply(spec);
@@ -160,12 +161,12 @@ impl CommonFlags {
     }
 }
 
-/// The placement of a spec, made if it has none.
+/// Returns the spec's placement, inserting the default if it has none.
 pub(super) fn placement(spec: &mut ServiceSpec) -> &mut Placement {
     spec.task_template.placement.get_or_insert_default()
 }
 
-/// The reservations of a spec, made if it has none.
+/// Returns the spec's reservations, inserting the default if it has none.
 pub(super) fn reservations(spec: &mut ServiceSpec) -> &mut Resources {
     requirements(spec).reservations.get_or_insert_default()
 }
@@ -202,7 +203,7 @@ fn set<T>(place: &mut T, value: Option<T>) {
     }
 }
 
-/// A command in words.
+/// A command line, split into words.
 #[derive(Debug, Clone)]
 pub(super) struct Words(pub(super) Vec<String>);
 

@@ -1,4 +1,4 @@
-//! `swarmr service port-forward`: ports of this machine that lead to a task, wherever it is.
+//! `swarmr service port-forward`: forwards local ports to a task on any node.
 
 use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
@@ -15,20 +15,20 @@ use crate::api::client::{Upgraded, target};
 use crate::cli::context::Context;
 use crate::cli::failure::{Exit, Failure};
 
-/// Connections at once; more wait.
+/// Maximum number of concurrent connections. Further ones wait to be accepted.
 const AT_ONCE: usize = 100;
 
 #[derive(Debug, Args)]
 #[command(after_help = place::HELP)]
 pub(crate) struct ForwardArgs {
-    /// Listen on this address of this machine
+    /// Local address to listen on
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1")]
     address: IpAddr,
-    /// One of the service's tasks
+    /// Service or task to forward to
     #[arg(value_name = place::NAME)]
     task: String,
-    /// Port of the container, and which one leads to it here: the same, unless said otherwise; none or 0 is any
-    /// that is free
+    /// Container port to forward to; LOCAL defaults to the same port, and an empty LOCAL or 0 picks
+    /// a free one
     #[arg(value_name = "[LOCAL:]PORT", required = true)]
     ports: Vec<Ports>,
 }
@@ -58,7 +58,8 @@ impl FromStr for Ports {
     }
 }
 
-/// Where connections go; another task of the service takes the place of one that has gone.
+/// The task that connections are forwarded to. If it goes away, another task of the service
+/// replaces it.
 #[derive(Debug)]
 struct Goal {
     context: Context,
@@ -99,7 +100,7 @@ pub(super) async fn run(context: &Context, args: ForwardArgs) -> Result<(), Fail
     try_join_all(listening).await.map(drop)
 }
 
-/// Takes connections until the process ends, and they with it.
+/// Accepts and forwards connections until the process exits.
 async fn listen(
     listener: &TcpListener,
     port: u16,
@@ -123,7 +124,7 @@ async fn listen(
 impl Goal {
     async fn carry(&self, mut client: TcpStream, port: u16) -> Result<(), Failure> {
         let mut there = self.connect(port).await?;
-        // Either side may break off at any time.
+        // Either side may disconnect at any time.
         drop(tokio::io::copy_bidirectional(&mut client, &mut there).await);
         Ok(())
     }
@@ -131,7 +132,7 @@ impl Goal {
     async fn connect(&self, port: u16) -> Result<Upgraded, Failure> {
         let place = self.place.lock().await.clone();
         match self.connect_to(&place, port).await {
-            // It was stopped, removed or lost with its node.
+            // The task was stopped or removed, or its node is unreachable.
             Err(failure)
                 if matches!(
                     failure.exit,

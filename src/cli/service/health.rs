@@ -8,25 +8,25 @@ use crate::spec::{Nanos, parse};
 
 #[derive(Debug, Clone, Default, Args)]
 pub(super) struct HealthFlags {
-    /// Command that tells whether a task is healthy; empty for the image's
+    /// Command to run to check health; empty uses the image's
     #[arg(long, value_name = "COMMAND")]
     health_cmd: Option<String>,
-    /// Time between two checks
+    /// Time between checks
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     health_interval: Option<Nanos>,
-    /// Time that one check may take
+    /// Maximum time for one check
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     health_timeout: Option<Nanos>,
-    /// Failures in a row that make a task unhealthy
+    /// Consecutive failures that mark a task unhealthy
     #[arg(long, value_name = "COUNT")]
     health_retries: Option<i64>,
-    /// Time after the start in which failures do not count
+    /// Time after the start during which failures do not count
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     health_start_period: Option<Nanos>,
-    /// Time between two checks while it starts
+    /// Time between checks during the start period
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     health_start_interval: Option<Nanos>,
-    /// Do not check at all, whatever the image says
+    /// Disable the health check, including the image's
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     no_healthcheck: Option<bool>,
 }

@@ -24,12 +24,12 @@ const COLUMNS: Columns = Columns {
 
 #[derive(Debug, Args)]
 pub(crate) struct HistoryArgs {
-    /// Id or name
+    /// Service ID or name
     service: String,
-    /// json, or a Go template
+    /// Output format: json, or a Go template
     #[arg(long, value_name = "FORMAT")]
     format: Option<String>,
-    /// Show the numbers only
+    /// Only print revision numbers
     #[arg(short, long)]
     quiet: bool,
 }

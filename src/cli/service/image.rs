@@ -4,8 +4,8 @@ use crate::cli::context::Context;
 use crate::deploy;
 use crate::spec::ServiceSpec;
 
-/// Adds the digest and the platforms of its image to a spec. If the tag cannot be resolved, it stays as
-/// it is, with a warning.
+/// Pins the spec's image to a digest and adds its platforms. If the tag cannot be resolved, prints
+/// a warning and leaves the image unchanged.
 pub(super) async fn pin(context: &Context, spec: &mut ServiceSpec) {
     if let Err(why) = deploy::pin(&context.client, spec, |text| context.say(text)).await {
         context.say(&deploy::unpinned_warning(&why));

@@ -14,39 +14,39 @@ use crate::cli::output::short_id;
 use crate::cli::task_table::Names;
 use crate::spec::{Timestamp, parse};
 
-/// What the daemon itself has to say: why the log is not whole.
+/// The stream number of errors from the daemon, which explain why the log is incomplete.
 const FROM_DAEMON: u8 = 3;
 
 #[derive(Debug, Args)]
 pub(crate) struct LogsArgs {
-    /// Id or name of a service, or id of a task
+    /// Service ID or name, or task ID
     #[arg(value_name = "SERVICE|TASK")]
     name: String,
-    /// Show further details of each line
+    /// Show extra details of each log line
     #[arg(long)]
     details: bool,
-    /// Go on showing what is written
+    /// Follow log output
     #[arg(short, long)]
     follow: bool,
-    /// Show ids instead of names
+    /// Do not map IDs to names
     #[arg(long)]
     no_resolve: bool,
-    /// Leave the tasks' ids out
+    /// Do not include task IDs
     #[arg(long)]
     no_task_ids: bool,
-    /// Show ids whole
+    /// Do not truncate IDs
     #[arg(long)]
     no_trunc: bool,
-    /// Show the lines as they are
+    /// Print log lines without a prefix
     #[arg(long)]
     raw: bool,
-    /// Only what was written since an instant, or for so long: 2026-11-23T02:30:00Z, 10m
+    /// Show logs since a time (2026-11-23T02:30:00Z) or a duration ago (10m)
     #[arg(long, value_name = "INSTANT|DURATION")]
     since: Option<String>,
-    /// Only the last lines of each task
+    /// Number of lines to show from the end of each task's log
     #[arg(short = 'n', long, value_name = "COUNT", default_value = "all")]
     tail: String,
-    /// Show when each line was written
+    /// Show timestamps
     #[arg(short, long)]
     timestamps: bool,
 }
@@ -78,7 +78,7 @@ pub(super) async fn run(context: &Context, args: LogsArgs) -> Result<(), Failure
     }
 }
 
-/// `services/ID`, or `tasks/ID` where there is no such service.
+/// Resolves a name to `services/ID`, or to `tasks/ID` if there is no such service.
 async fn find(context: &Context, name: &str) -> Result<(String, String), Failure> {
     match context.get::<Service>(&["services", name], &[]).await {
         Ok(service) => Ok(("services".to_owned(), service.id.to_string())),
@@ -111,7 +111,7 @@ fn query(args: &LogsArgs, now: Timestamp) -> Result<Vec<(&'static str, String)>,
         ("stdout", yes()),
         ("stderr", yes()),
         ("tail", args.tail.clone()),
-        // Where a line comes from stands in its details.
+        // The details identify each line's task and node.
         ("details", yes()),
     ];
     if args.follow {
@@ -126,7 +126,7 @@ fn query(args: &LogsArgs, now: Timestamp) -> Result<Vec<(&'static str, String)>,
     Ok(query)
 }
 
-/// Seconds since 1970 with nine decimal places, from an instant or a length of time.
+/// Converts a time, or a duration before `now`, to Unix seconds with nine decimal places.
 fn instant(text: &str, now: Timestamp) -> Result<String, Failure> {
     let at = if let Ok(length) = parse::duration(text) {
         now + crate::spec::Nanos(-length.0)
@@ -155,7 +155,7 @@ async fn show_frames(
         while let Some((kind, payload)) = next_frame(&mut buffer)? {
             let line = String::from_utf8_lossy(&payload);
             if kind == FROM_DAEMON {
-                // All that there is was shown by now.
+                // All available lines have already been printed.
                 return Err(Failure::error(line.trim_end()));
             }
             let shown = if args.raw {
@@ -172,7 +172,7 @@ async fn show_frames(
     }
 }
 
-/// What tasks are called in front of their lines.
+/// The task and node names that prefix log lines.
 #[derive(Default)]
 struct Labels {
     names: Names,
@@ -195,7 +195,7 @@ impl Labels {
         })
     }
 
-    /// `web.1.abc@host    | the line`.
+    /// Formats a line as `web.1.abc@host    | the line`.
     fn line(&self, line: &str, args: &LogsArgs) -> String {
         let (timestamp, details, message) = split(line, args.timestamps);
         let detail = |key: &str| {
@@ -233,7 +233,7 @@ impl Labels {
 
 type Details = Vec<(String, String)>;
 
-/// `[timestamp ]details message`.
+/// Splits a line of the form `[timestamp ]details message`.
 fn split(line: &str, timestamps: bool) -> (&str, Details, &str) {
     let (timestamp, rest) = match timestamps {
         true => line.split_once(' ').unwrap_or(("", line)),

@@ -1,12 +1,13 @@
-//! What `--X-rm` and `--X-add` do to the lists of a spec. Pure. Removing comes first, so that what
-//! is removed and added by one command is replaced.
+//! Applies `--X-rm` and `--X-add` flags to the lists of a spec. Pure.
+//!
+//! Removals come first, so a command that removes and adds the same item replaces it.
 
 use crate::spec::ServiceSpec;
 use crate::spec::parse::{PortAsked, PortToRemove};
 use crate::spec::service::PortConfig;
 
-/// Takes out every item whose key is in `remove`, then puts in each of `add`, which replaces an
-/// item of the same key where it stands.
+/// Removes the items whose key is in `remove`, then inserts those in `add`. An added item replaces
+/// an existing one with the same key in place.
 pub(super) fn by_key<T: Clone, K: PartialEq>(
     items: &mut Vec<T>,
     remove: &[K],
@@ -22,14 +23,15 @@ pub(super) fn by_key<T: Clone, K: PartialEq>(
     }
 }
 
-/// The name of `NAME=VALUE`.
+/// Returns the name in `NAME=VALUE`.
 pub(super) fn env_name(entry: &str) -> String {
     entry.split('=').next().unwrap_or(entry).to_owned()
 }
 
-/// Ports are removed by target, protocol and, where it is named, mode; a new one that publishes
-/// the same port replaces the old one, or adds its address where both have addresses and are alike
-/// else.
+/// Removes ports by target, protocol and (if given) mode, then adds the new ones.
+///
+/// A new port replaces an existing one with the same published port. If both have host addresses
+/// and are otherwise equal, the new address is added instead.
 pub(super) fn ports(spec: &mut ServiceSpec, remove: &[PortToRemove], add: &[PortAsked]) {
     let endpoint = spec.endpoint_spec.get_or_insert_default();
     endpoint.ports.retain(|port| {
@@ -72,8 +74,8 @@ fn forget_removed(spec: &mut ServiceSpec) {
     }
 }
 
-/// Adding a capability that was dropped only ends the dropping, and the other way round; adding
-/// wins where one command does both.
+/// Merges capabilities. Adding a dropped capability only cancels the drop, and vice versa. If one
+/// command both adds and drops a capability, adding wins.
 pub(super) fn capabilities(
     added: &mut Vec<String>,
     dropped: &mut Vec<String>,

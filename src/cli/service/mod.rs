@@ -38,63 +38,63 @@ pub(crate) use list::table;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ServiceCommand {
-    /// Make a service
+    /// Create a service
     Create(Box<create::CreateArgs>),
-    /// List the services
+    /// List services
     #[command(visible_alias = "list")]
     Ls(ListArgs),
-    /// List the tasks of services
+    /// List the tasks of one or more services
     Ps(PsArgs),
-    /// Show services in detail
+    /// Show detailed information on one or more services
     Inspect(InspectArgs),
-    /// Change a service
+    /// Update a service
     Update(Box<update::UpdateArgs>),
-    /// Show why tasks of services wait, node by node, and what would let them run
+    /// Explain for each node why tasks are pending, and what would let them run
     Explain(planning::ExplainArgs),
-    /// Show what an update would do, step by step, without doing it
+    /// Show the steps of an update without applying it
     Plan(Box<update::UpdateArgs>),
-    /// Return a service to what it was before its last update, or to some revision
+    /// Revert a service to its previous spec, or to a given revision
     Rollback(update::RollbackArgs),
-    /// List what a service has been
+    /// List the revisions of a service
     History(history::HistoryArgs),
-    /// Let an update take its next step
+    /// Advance an update to its next step
     Promote(steer::PromoteArgs),
-    /// Let an update rest
+    /// Pause an update
     Pause(steer::NamesArgs),
-    /// Let a paused update go on
+    /// Resume a paused update
     Resume(steer::SteerArgs),
-    /// Replace all tasks, by the update policy
+    /// Replace all tasks, following the update policy
     Restart(steer::SteerArgs),
-    /// Stop all tasks and keep everything else
+    /// Stop all tasks without removing the service
     Stop(steer::NamesArgs),
     /// Start a stopped service
     Start(steer::SteerArgs),
-    /// Set how many tasks services have
+    /// Set the number of tasks of one or more services
     Scale(scale::ScaleArgs),
     /// Run a job now
     RunNow(run_now::RunNowArgs),
     /// List the runs of a job
     Runs(runs::RunsArgs),
-    /// Move tasks from the fullest nodes to the emptiest, until services are even
+    /// Move tasks from the fullest nodes to the emptiest until they are evenly spread
     Rebalance(RebalanceArgs),
-    /// Show what a service uses and has used
+    /// Show a service's current and past resource usage
     Stats(ServiceStatsArgs),
-    /// Show what the tasks of a service write
+    /// Fetch the logs of a service or task
     Logs(logs::LogsArgs),
-    /// Run a command in a task's container, on whichever node it is
+    /// Run a command in a task's container on any node
     Exec(exec::ExecArgs),
-    /// Copy files and folders into a task's container or out of it
+    /// Copy files and directories to or from a task's container
     Cp(copy::CopyArgs),
-    /// Reach a task's ports at ports of this machine
+    /// Forward local ports to a task
     PortForward(forward::ForwardArgs),
-    /// Remove services
+    /// Remove one or more services
     #[command(visible_alias = "remove")]
     Rm(RemoveArgs),
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct PsArgs {
-    /// Ids or names
+    /// Service IDs or names
     #[arg(value_name = "SERVICE", required = true)]
     services: Vec<String>,
     #[command(flatten)]
@@ -103,23 +103,23 @@ pub(crate) struct PsArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct InspectArgs {
-    /// Ids or names
+    /// Service IDs or names
     #[arg(value_name = "SERVICE", required = true)]
     services: Vec<String>,
-    /// json, or a Go template
+    /// Output format: json, or a Go template
     #[arg(short, long, value_name = "FORMAT", conflicts_with = "pretty")]
     format: Option<String>,
-    /// Show it for people
+    /// Print in a human-readable format
     #[arg(long)]
     pretty: bool,
-    /// Show what it was at that revision
+    /// Show the service as of this revision
     #[arg(long, value_name = "REVISION")]
     revision: Option<u64>,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct RemoveArgs {
-    /// Ids or names
+    /// Service IDs or names
     #[arg(value_name = "SERVICE", required = true)]
     services: Vec<String>,
 }
@@ -130,10 +130,10 @@ pub(crate) struct RemoveArgs {
     serve. The command does not wait for them."
 )]
 pub(crate) struct RebalanceArgs {
-    /// Ids or names
+    /// Service IDs or names
     #[arg(value_name = "SERVICE", required_unless_present = "all")]
     services: Vec<String>,
-    /// Every replicated service
+    /// Rebalance all replicated services
     #[arg(short, long, conflicts_with = "services")]
     all: bool,
 }

@@ -1,4 +1,4 @@
-//! Which task `SERVICE[.SLOT]` means, and where its container is reached.
+//! Resolves `SERVICE[.SLOT]` to a task and its container.
 
 use crate::api::wire::{Node, Service, Task};
 use crate::cli::context::{Context, filters};
@@ -6,7 +6,7 @@ use crate::cli::failure::{Exit, Failure};
 use crate::cli::output::word;
 use crate::spec::TaskId;
 
-/// How commands call what they are about.
+/// The name of the argument in usage texts.
 pub(super) const NAME: &str = "SERVICE[.SLOT]";
 pub(super) const HELP: &str = "A service means one of its tasks that runs and is healthy. A task of its own is \
     SERVICE.SLOT, SERVICE.NODE for a global service, or a task's id; it need not be healthy.";
@@ -14,21 +14,21 @@ pub(super) const HELP: &str = "A service means one of its tasks that runs and is
 /// A task that has a container.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Place {
-    /// `web.1`
+    /// The task's name, such as `web.1`.
     pub(super) name: String,
     pub(super) container: String,
 }
 
-/// Which tasks of a service are meant.
+/// Selects among a service's tasks.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Which {
     Healthy,
-    /// In this slot, or on this node.
+    /// The task in this slot, or on this node.
     In(String),
     Task(TaskId),
 }
 
-/// Looks for the task and its container.
+/// Finds the task that `reference` names, and its container.
 pub(super) async fn find(context: &Context, reference: &str) -> Result<Place, Failure> {
     let (service, which) = read(context, reference).await?;
     let wanted = [("service".to_owned(), service.id.to_string())];
@@ -50,7 +50,7 @@ async fn read(context: &Context, reference: &str) -> Result<(Service, Which), Fa
     if let Some(service) = service(reference).await? {
         return Ok((service, Which::Healthy));
     }
-    // A container's name ends with its task's id.
+    // A container's name ends with its task's ID.
     let last = reference.rsplit('.').next().unwrap_or(reference);
     if let Ok(id) = last.parse::<TaskId>() {
         let task: Task = context.get(&["tasks", last], &[]).await?;
@@ -69,7 +69,7 @@ async fn read(context: &Context, reference: &str) -> Result<(Service, Which), Fa
     ))
 }
 
-/// The best of a service's tasks: those that run come first, then the newest.
+/// Picks the best matching task: running tasks first, then the newest.
 fn choose(
     service: &str,
     which: &Which,
@@ -121,12 +121,12 @@ fn choose(
     }
 }
 
-/// Whether it runs and is healthy, where it has a health check.
+/// Returns whether the task is running. With a health check, that implies that it is healthy.
 fn is_well(task: &Task) -> bool {
     word(&task.status.state) == "running"
 }
 
-/// Why a task cannot be reached, in the words of its own state.
+/// Returns an error that explains from the task's status why it cannot be reached.
 fn not_there(service: &str, name: &str, task: &Task) -> Failure {
     let state = word(&task.status.state);
     let why = match task.status.err.as_str() {

@@ -11,10 +11,10 @@ use crate::words::planning::{explained, rehearsed};
 
 #[derive(Debug, Args)]
 pub(crate) struct ExplainArgs {
-    /// Ids or names
+    /// Service IDs or names
     #[arg(value_name = "SERVICE", required = true)]
     services: Vec<String>,
-    /// Print it as JSON
+    /// Print as JSON
     #[arg(long)]
     json: bool,
 }
@@ -32,14 +32,14 @@ pub(super) async fn explain(context: &Context, args: &ExplainArgs) -> Result<(),
     Ok(())
 }
 
-/// What `service create` would do, printed.
+/// Prints a dry run of `service create`.
 pub(super) async fn rehearse_create(context: &Context, spec: &ServiceSpec) -> Result<(), Failure> {
     let target = target(&["swarmr", "v1", "services", "plan"], &[]);
     let rehearsal: Rehearsal = context.client.post(&target, spec).await?;
     context.print(&rehearsed(&rehearsal))
 }
 
-/// What an update of a service would do, printed.
+/// Prints a dry run of a service update.
 pub(super) async fn rehearse_update(
     context: &Context,
     service: &str,

@@ -160,7 +160,7 @@ fn write_update_status(text: &mut String, update: &UpdateStatus, now: Timestamp)
     if let Some(started) = update.started_at {
         writeln!(text, " Started:\t{}", age::ago(started, now))?;
     }
-    // As Docker shows it: a rollback has no time of completion here.
+    // Like Docker, omit the completion time of a rollback.
     if let Some(completed) = update
         .completed_at
         .filter(|_| word(&update.state) == "completed")

@@ -1,4 +1,4 @@
-//! What a spec refers to by name and the API wants by id: configs, secrets, networks.
+//! Resolves the names of configs, secrets and networks to the IDs that the API requires.
 
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -23,7 +23,7 @@ struct NamedSpec {
     name: String,
 }
 
-/// Configs as `ContainerSpec.Configs` wants them.
+/// Resolves references into entries of `ContainerSpec.Configs`.
 pub(super) async fn configs(
     context: &Context,
     references: &[FileReference],
@@ -31,7 +31,7 @@ pub(super) async fn configs(
     resolve(context, "configs", "Config", references).await
 }
 
-/// Secrets as `ContainerSpec.Secrets` wants them.
+/// Resolves references into entries of `ContainerSpec.Secrets`.
 pub(super) async fn secrets(
     context: &Context,
     references: &[FileReference],
@@ -59,7 +59,7 @@ async fn resolve(
         .map(|reference| {
             let object = known
                 .iter()
-                // The filter matches beginnings of names, too.
+                // The filter also matches name prefixes.
                 .find(|object| object.spec.name == reference.source)
                 .ok_or_else(|| {
                     Failure::new(
@@ -90,7 +90,7 @@ fn file_reference(kind: &str, id: &str, reference: &FileReference) -> Value {
     })
 }
 
-/// Where a config or secret is mounted, as stored in a spec.
+/// Returns the mount target of a config or secret reference in a spec.
 pub(super) fn mounted_at(reference: &Value) -> String {
     reference["File"]["Name"]
         .as_str()
@@ -98,7 +98,7 @@ pub(super) fn mounted_at(reference: &Value) -> String {
         .to_owned()
 }
 
-/// What a config or secret is called, as stored in a spec.
+/// Returns the name of a config or secret reference in a spec.
 pub(super) fn name_of(reference: &Value) -> String {
     ["ConfigName", "SecretName"]
         .iter()
@@ -107,7 +107,7 @@ pub(super) fn name_of(reference: &Value) -> String {
         .to_owned()
 }
 
-/// The ids of networks, so that they can be compared with those in a stored spec.
+/// Resolves network names to IDs, for comparison with those in a stored spec.
 pub(super) async fn network_ids(
     context: &Context,
     names: &[String],
@@ -119,7 +119,7 @@ pub(super) async fn network_ids(
     }
     let mut ids = Vec::new();
     for name in names {
-        // Specs store these by name: their ids differ from node to node.
+        // Specs store these networks by name, because their IDs differ between nodes.
         if is_nodes_own(name) {
             ids.push(name.clone());
             continue;
@@ -130,7 +130,7 @@ pub(super) async fn network_ids(
     Ok(ids)
 }
 
-/// The same attachments with ids for names.
+/// Returns the attachments with network names replaced by IDs.
 pub(super) async fn with_ids(
     context: &Context,
     networks: &[NetworkAttachmentConfig],

@@ -11,7 +11,7 @@ use crate::cli::progress::{self, Operation, ProgressFlags};
 
 #[derive(Debug, Args)]
 pub(crate) struct RunNowArgs {
-    /// Id or name of a job
+    /// Job ID or name
     service: String,
     #[command(flatten)]
     progress: ProgressFlags,

@@ -28,12 +28,12 @@ const COLUMNS: Columns = Columns {
 
 #[derive(Debug, Args)]
 pub(crate) struct RunsArgs {
-    /// Id or name of a job
+    /// Job ID or name
     service: String,
-    /// table, "table TEMPLATE", json, or a Go template
+    /// Output format: table, "table TEMPLATE", json, or a Go template
     #[arg(long, value_name = "FORMAT")]
     format: Option<String>,
-    /// Show only the numbers
+    /// Only print run numbers
     #[arg(short, long)]
     quiet: bool,
 }
@@ -51,7 +51,7 @@ pub(super) async fn run(context: &Context, args: RunsArgs) -> Result<(), Failure
     context.print(&table(&service, context.now(), wanted)?)
 }
 
-/// A job's runs, the newest first.
+/// Renders a job's runs, newest first.
 pub(super) fn table(
     service: &Service,
     now: Timestamp,
@@ -102,7 +102,7 @@ fn row(run: &JobRun, spec: &ServiceSpec, now: Timestamp) -> Data {
     ])
 }
 
-/// As the clocks of the schedule's zone show it.
+/// Formats a time in the schedule's time zone.
 pub(super) fn local(spec: &ServiceSpec, at: Timestamp) -> String {
     let clock = spec.schedule().and_then(|schedule| schedule.clock().ok());
     clock.map_or_else(|| at.to_string(), |clock| clock.show(at))

@@ -10,9 +10,9 @@ use crate::cli::progress::{self, Operation, ProgressFlags};
 
 #[derive(Debug, Args)]
 pub(crate) struct PromoteArgs {
-    /// Id or name
+    /// Service ID or name
     service: String,
-    /// Go on to the end, past all other steps
+    /// Skip all remaining steps and complete the update
     #[arg(long)]
     full: bool,
     #[command(flatten)]
@@ -21,7 +21,7 @@ pub(crate) struct PromoteArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct SteerArgs {
-    /// Id or name
+    /// Service ID or name
     service: String,
     #[command(flatten)]
     progress: ProgressFlags,
@@ -29,7 +29,7 @@ pub(crate) struct SteerArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct NamesArgs {
-    /// Ids or names
+    /// Service IDs or names
     #[arg(value_name = "SERVICE", required = true)]
     services: Vec<String>,
 }
@@ -71,7 +71,7 @@ pub(super) async fn start(context: &Context, args: SteerArgs) -> Result<(), Fail
     wait(context, &args.service, operation, &args.progress).await
 }
 
-/// Pauses or stops: there is nothing to wait for that would have to go well.
+/// Pauses or stops each service. Neither action has a result to wait for.
 pub(super) async fn each(context: &Context, args: NamesArgs, verb: &str) -> Result<(), Failure> {
     let mut failures = Vec::new();
     for service in &args.services {
@@ -83,7 +83,7 @@ pub(super) async fn each(context: &Context, args: NamesArgs, verb: &str) -> Resu
     Failure::join(failures)
 }
 
-/// Gives the service as it was before.
+/// Requests an action on a service, and returns the service as it was before.
 pub(super) async fn ask(
     context: &Context,
     name: &str,

@@ -18,29 +18,29 @@ use crate::spec::ServiceSpec;
 use crate::spec::service::{NetworkAttachmentConfig, Platform};
 use lists::Lists;
 
-/// A change is made anew when somebody else's comes between.
+/// Maximum attempts at an update that conflicts with concurrent updates.
 const ATTEMPTS: usize = 8;
 
 #[derive(Debug, Args)]
 pub(crate) struct UpdateArgs {
-    /// Id or name
+    /// Service ID or name
     service: String,
-    /// Image
+    /// New image for the service
     #[arg(long)]
     image: Option<String>,
     /// The platforms of `image`, once it is resolved.
     #[arg(skip)]
     platforms: Vec<Platform>,
-    /// Arguments of the command
+    /// Arguments of the service's command
     #[arg(long, value_name = "COMMAND", value_parser = words, allow_hyphen_values = true)]
     args: Option<Words>,
-    /// Replace all tasks although nothing else changes; picks up a rebuilt local image
+    /// Replace all tasks even if nothing changed; picks up a rebuilt local image
     #[arg(long)]
     force: bool,
-    /// Return to what it was before the last update
+    /// Roll back to the previous spec
     #[arg(long)]
     rollback: bool,
-    /// Show what would happen, step by step, without doing it
+    /// Show the steps of the update without applying it
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -53,16 +53,16 @@ pub(crate) struct UpdateArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct RollbackArgs {
-    /// Id or name
+    /// Service ID or name
     service: String,
-    /// To that revision; "service history" lists them
+    /// Revision to roll back to; "service history" lists them
     #[arg(long, value_name = "REVISION")]
     to_revision: Option<u64>,
     #[command(flatten)]
     progress: ProgressFlags,
 }
 
-/// What flags name and the API knows by id.
+/// The objects that flags refer to by name, resolved to IDs.
 #[derive(Debug, Default)]
 struct Resolved {
     configs: Vec<Value>,
@@ -90,7 +90,7 @@ pub(super) async fn run(context: &Context, args: UpdateArgs) -> Result<(), Failu
     progress::wait(context, &id, operation, &args.progress).await
 }
 
-/// With the login for the image, and with its digest where another one is named.
+/// Adds registry credentials to the context if requested, and pins a new image to its digest.
 async fn settled(
     context: &Context,
     mut args: UpdateArgs,
@@ -111,13 +111,13 @@ async fn settled(
         args.image = Some(spec.task_template.container_spec.image);
     }
     if args.force && args.query().is_empty() {
-        // The daemon may resolve the tag again, and so wait for a registry.
+        // The daemon may resolve the tag again, which waits for a registry.
         context.client = context.client.with_deadline(RESOLVE_DEADLINE);
     }
     Ok((context, args))
 }
 
-/// `service plan`: what the same flags of `service update` would do.
+/// Runs `service plan`, which shows what `service update` would do with the same flags.
 pub(super) async fn plan(context: &Context, args: UpdateArgs) -> Result<(), Failure> {
     let resolved = resolve(context, &args).await?;
     let (context, args) = &settled(context, args).await?;
@@ -177,8 +177,8 @@ async fn roll_back_by_update(context: &Context, args: &UpdateArgs) -> Result<(),
     roll_back(context, args).await
 }
 
-/// Reads a service, changes its spec, writes it back; again where somebody else was quicker.
-/// Gives the service as it was.
+/// Reads a service, applies `change` to its spec and writes it back, retrying on version conflicts.
+/// Returns the service as it was before.
 pub(super) async fn write(
     context: &Context,
     name: &str,
@@ -213,7 +213,8 @@ pub(super) async fn write(
 }
 
 impl UpdateArgs {
-    /// Stops a forced update from resolving the tag, if the flags have settled the image already.
+    /// Returns the query that stops a forced update from resolving the tag, if the flags already
+    /// determine the image.
     fn query(&self) -> &'static [(&'static str, &'static str)] {
         match self.force && (self.image.is_some() || self.common.no_resolve_image) {
             true => &[("keepImage", "true")],

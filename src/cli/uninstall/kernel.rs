@@ -1,5 +1,7 @@
-//! What the data path leaves in the kernel: a table of packet rules, devices, routing rules, and
-//! rules in the filters of the engine and of the host. Each is found by its name, so that nothing else is touched.
+//! Removes the data path's kernel state: the nftables table, network devices, routing rules, and
+//! rules in the engine's and the host's iptables chains.
+//!
+//! Each object is matched by name, so that nothing else is touched.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -7,10 +9,10 @@ use std::process::{Command, Stdio};
 use crate::cli::failure::Failure;
 
 const TABLE: &str = "swarmr";
-/// Tunnels first: a bridge goes when nothing hangs on it.
+/// Tunnels come first, so that nothing is attached to a bridge when it is removed.
 const DEVICE_PREFIXES: [&str; 2] = ["swx-", "swr-"];
 
-/// Removes all of it; one outcome for each kind, with what was removed.
+/// Removes all kernel state. Returns one result per kind, with a description of what was removed.
 pub(super) fn clean() -> Vec<Result<String, Failure>> {
     vec![tables(), routing_rules(), filter_rules(), devices()]
 }
@@ -30,7 +32,7 @@ fn tables() -> Result<String, Failure> {
     })
 }
 
-/// The families that have a table of ours.
+/// Returns the address families that have a swarmr table.
 fn own_tables(listing: &str) -> Vec<String> {
     listing
         .lines()
@@ -53,7 +55,7 @@ fn routing_rules() -> Result<String, Failure> {
     Ok(String::new())
 }
 
-/// The preferences of rules for what comes in from our bridges.
+/// Returns the priorities of the rules that match traffic from swarmr's bridges.
 fn own_routing_rules(listing: &str) -> Vec<String> {
     listing
         .lines()
@@ -73,7 +75,7 @@ fn filter_rules() -> Result<String, Failure> {
     Ok(String::new())
 }
 
-/// The arguments that delete each rule of ours.
+/// Returns the iptables arguments that delete each of swarmr's rules.
 fn own_filter_rules(listing: &str) -> Vec<Vec<String>> {
     listing
         .lines()
@@ -113,7 +115,7 @@ fn own_devices(names: &[String]) -> Vec<&str> {
         .collect()
 }
 
-/// What a program prints; `None` where it is not there or fails.
+/// Returns a program's standard output, or `None` if it is missing or fails.
 fn output(program: &str, arguments: &[&str]) -> Option<String> {
     let output = Command::new(program)
         .args(arguments)
@@ -126,7 +128,7 @@ fn output(program: &str, arguments: &[&str]) -> Option<String> {
         .then(|| String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-/// Runs a program that must succeed.
+/// Runs a program, and fails with its standard error if it does not succeed.
 pub(super) fn succeed(command: &mut Command) -> Result<(), Failure> {
     let name = command.get_program().to_string_lossy().into_owned();
     let output = command

@@ -1,4 +1,4 @@
-//! `swarmr ca --rotate --emergency`: what it costs, and how nodes come back that did not answer.
+//! `swarmr ca --rotate --emergency`: explains the consequences, and how unreachable nodes rejoin.
 
 use crate::api::wire::Node;
 use crate::api::wire::client::Client;
@@ -7,7 +7,7 @@ use crate::cli::context::Context;
 use crate::cli::failure::{Exit, Failure};
 use crate::spec::Role;
 
-/// Says what it costs, and goes on only where that is known already.
+/// Prints the consequences, and fails unless the user has confirmed them with `--yes`.
 pub(super) async fn consider(context: &Context, is_considered: bool) -> Result<(), Failure> {
     if context.client.is_remote() {
         return Err(Failure::usage(
@@ -61,7 +61,7 @@ fn costs(nodes: &[Node], clients: &[Client]) -> String {
     costs.join("\n  - ")
 }
 
-/// Names nodes that were cut off, with what is to be run on them.
+/// Lists the nodes that the rotation cut off, and the command to run on each.
 pub(super) async fn tell_how_to_return(context: &Context) -> Result<(), Failure> {
     let nodes: Vec<Node> = context.get(&["nodes"], &[]).await?;
     let is_cut_off = |node: &&Node| {

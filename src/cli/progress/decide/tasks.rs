@@ -1,10 +1,10 @@
-//! How far tasks are, by Docker's order of states.
+//! Measures the progress of tasks, using Docker's order of task states.
 
 use std::collections::BTreeMap;
 
 use super::{Goal, TaskView};
 
-/// How much of the goal is reached, and of how much; `None` while that is not known.
+/// Returns the number of tasks that have reached the goal, and the total if it is known.
 pub(super) fn progress(goal: Goal, tasks: &BTreeMap<&str, &TaskView>) -> (u64, Option<u64>) {
     let count = |state: &str| {
         let tasks = tasks.values();
@@ -25,8 +25,8 @@ fn is_wanted(task: &TaskView) -> bool {
     position(&task.desired) <= position_of_running()
 }
 
-/// The task of each slot that tells most: the one that is wanted, and of several the one that has
-/// got least far.
+/// Selects one task per slot: the one that should be running and, among several, the least
+/// advanced.
 pub(super) fn newest_by_slot(tasks: &[TaskView]) -> BTreeMap<&str, &TaskView> {
     let mut chosen: BTreeMap<&str, &TaskView> = BTreeMap::new();
     for task in tasks {
@@ -57,7 +57,7 @@ const STATES: [&str; 15] = [
     "orphaned",
 ];
 
-/// Where a state stands in Docker's order, from 1.
+/// Returns a state's 1-based position in Docker's order, or 0 for an unknown state.
 pub(super) fn position(state: &str) -> u64 {
     STATES
         .iter()
@@ -65,7 +65,7 @@ pub(super) fn position(state: &str) -> u64 {
         .map_or(0, |place| place as u64 + 1)
 }
 
-/// Waits that belong to every update and end by themselves.
+/// Returns whether the wait is a normal part of an update and ends without intervention.
 pub(super) fn is_ordinary_wait(reason: &str) -> bool {
     [
         "waiting for task",
@@ -80,12 +80,12 @@ pub(super) fn has_failed(task: &TaskView) -> bool {
     matches!(task.state.as_str(), "failed" | "rejected")
 }
 
-/// Whether it keeps failing or has no node.
+/// Returns whether the task keeps failing or cannot be scheduled.
 pub(super) fn is_stuck(task: &TaskView) -> bool {
     is_wanted(task) && (task.error.starts_with("restarting at") || lacks_node(task))
 }
 
-/// Whether it waits for a node, which includes the node of its volume.
+/// Returns whether the task is waiting for a node, including the node that holds its volume.
 pub(super) fn lacks_node(task: &TaskView) -> bool {
     let reasons = ["no suitable node", "volume ", "its node is down"];
     reasons.iter().any(|reason| task.error.starts_with(reason))

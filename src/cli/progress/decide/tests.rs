@@ -1,4 +1,4 @@
-//! Looks at services, and what is shown and decided.
+//! Tests of the lines and verdicts that service snapshots produce.
 
 use super::*;
 

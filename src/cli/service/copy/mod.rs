@@ -1,4 +1,4 @@
-//! `swarmr service cp`: files and folders into the container of a task, and out of it.
+//! `swarmr service cp`: copies files and directories to or from a task's container.
 
 mod pack;
 mod pipe;
@@ -21,12 +21,12 @@ use crate::api::client::target;
 use crate::cli::context::Context;
 use crate::cli::failure::{Exit, Failure};
 
-/// The header in which an engine says what a path is.
+/// The response header in which the engine describes a path.
 const STAT: &str = "x-docker-container-path-stat";
-/// Bits of a mode as Go writes it.
+/// Type bits of Go's `os.FileMode`.
 const GO_FOLDER: u32 = 1 << 31;
 const GO_LINK: u32 = 1 << 27;
-/// Links that may lead to one another.
+/// Maximum length of a chain of symbolic links.
 const LINKS_MAX: usize = 16;
 const CHUNK_BYTES: usize = 1 << 18;
 
@@ -38,19 +38,19 @@ const CHUNK_BYTES: usize = 1 << 18;
         a folder already; FOLDER/. copies only what is in it."
 )]
 pub(crate) struct CopyArgs {
-    /// Keep who owns the files, by number
+    /// Preserve numeric user and group IDs
     #[arg(short, long)]
     archive: bool,
-    /// Copy what a link leads to instead of the link, if the source is one
+    /// Follow the source if it is a symbolic link
     #[arg(short = 'L', long)]
     follow_link: bool,
-    /// What to copy
+    /// Path to copy from
     source: String,
-    /// Where to
+    /// Path to copy to
     destination: String,
 }
 
-/// One side of a copy.
+/// The source or destination of a copy.
 #[derive(Debug, PartialEq, Eq)]
 enum Side {
     Here(String),
@@ -59,7 +59,7 @@ enum Side {
 }
 
 impl Side {
-    /// `TASK:PATH`, unless what stands before the colon is a path itself.
+    /// Parses `TASK:PATH`, unless the text before the colon looks like a local path.
     fn read(text: &str) -> Self {
         match text.split_once(':') {
             _ if text == "-" => Self::Pipe,
@@ -99,7 +99,7 @@ pub(super) async fn run(context: &Context, args: CopyArgs) -> Result<(), Failure
     }
 }
 
-/// What a path in a container is.
+/// The metadata of a path in a container.
 #[derive(Debug, Deserialize)]
 struct Stat {
     #[serde(default)]
@@ -108,7 +108,7 @@ struct Stat {
     link: String,
 }
 
-/// What is there; `None` where nothing is.
+/// Returns the metadata of a path in a container, or `None` if it does not exist.
 async fn look(context: &Context, place: &Place, path: &str) -> Result<Option<Stat>, Failure> {
     let asked = target(
         &["containers", &place.container, "archive"],
@@ -126,7 +126,7 @@ async fn look(context: &Context, place: &Place, path: &str) -> Result<Option<Sta
     stat.map(Some).ok_or_else(unclear)
 }
 
-/// The same of what links lead to in the end, and where that is.
+/// Follows symbolic links, and returns the final path and its metadata.
 async fn look_behind_links(
     context: &Context,
     place: &Place,
@@ -152,7 +152,7 @@ fn kind(stat: Option<&Stat>) -> Kind {
     }
 }
 
-/// Writes a path of a container to standard output, as a tar file.
+/// Writes a container path to standard output as a tar archive.
 async fn print(context: &Context, place: &Place, path: &str) -> Result<(), Failure> {
     let asked = target(
         &["containers", &place.container, "archive"],
@@ -257,7 +257,7 @@ async fn send(
     }
     let there = kind(stat.as_ref());
     let settled = settle(&source, &to, there).map_err(Failure::usage)?;
-    // What goes into a folder that is there leaves the folder itself as it is.
+    // Copying contents into an existing directory leaves the directory's own metadata unchanged.
     let (folder, root) = match settled == to && there == Kind::Folder {
         true => (settled, None),
         false => {
@@ -275,13 +275,13 @@ async fn send(
         .await
         .map_err(|error| Failure::error(error.to_string()))?;
     match packed {
-        // Whoever takes it has given up, and says why.
+        // A broken pipe means that the upload failed, and its error is the useful one.
         Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => Err(missing(error)),
         _ => sent,
     }
 }
 
-/// Has a tar file unpacked in a folder of a container.
+/// Uploads a tar archive, which the engine extracts into a directory of the container.
 async fn put(
     context: &Context,
     args: &CopyArgs,

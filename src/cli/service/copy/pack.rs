@@ -1,4 +1,4 @@
-//! Files and folders of this machine as a tar file.
+//! Packs local files and directories into a tar archive.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write};
@@ -9,8 +9,8 @@ use tar::{Builder, Header};
 
 use super::pipe::Writer;
 
-/// Writes `source` and all below it. It is called `root` there; without one, only what is in it is written.
-/// Everything belongs to the container's root unless `owners` are kept.
+/// Archives `source` recursively under the name `root`, or only its contents if `root` is `None`.
+/// Entries are owned by root unless `owners` is set.
 pub(super) fn pack(source: &Path, root: Option<&str>, owners: bool, to: Writer) -> io::Result<()> {
     to.run(|to| {
         let mut tar = Builder::new(to);
@@ -30,7 +30,7 @@ pub(super) fn pack(source: &Path, root: Option<&str>, owners: bool, to: Writer) 
     })
 }
 
-/// What is in a folder, with its names in the tar file.
+/// Lists a directory's entries, with their names in the archive.
 fn content(folder: &Path, name: &Path) -> io::Result<Vec<(PathBuf, PathBuf)>> {
     let entries = fs::read_dir(folder)?;
     let named =
@@ -38,7 +38,7 @@ fn content(folder: &Path, name: &Path) -> io::Result<Vec<(PathBuf, PathBuf)>> {
     named.collect()
 }
 
-/// Writes one of them; says whether it is a folder.
+/// Appends one entry, and returns whether it is a directory.
 fn add(
     tar: &mut Builder<&mut dyn Write>,
     path: &Path,
@@ -48,7 +48,7 @@ fn add(
     let found = fs::symlink_metadata(path)?;
     let kind = found.file_type();
     if kind.is_socket() {
-        // It would lead to nobody there.
+        // Skip sockets: nothing would listen on the copy.
         return Ok(false);
     }
     let mut header = Header::new_gnu();
@@ -60,7 +60,7 @@ fn add(
     if kind.is_symlink() {
         tar.append_link(&mut header, name, fs::read_link(path)?)?;
     } else if kind.is_file() {
-        // As many bytes as its header says, also of a file that is being written.
+        // Write exactly the size in the header, even if the file changes meanwhile.
         let whole = File::open(path)?.chain(io::repeat(0)).take(found.len());
         tar.append_data(&mut header, name, whole)?;
     } else {

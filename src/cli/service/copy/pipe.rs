@@ -1,4 +1,4 @@
-//! What tar files go through on their way between a connection and a thread that reads or writes files.
+//! Channels that carry a tar archive between an async connection and a thread that does file I/O.
 
 use std::io::{self, BufWriter, Read, Write};
 
@@ -6,11 +6,11 @@ use bytes::{Buf as _, Bytes};
 use futures::{Stream, stream};
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 
-/// Pieces on their way.
+/// Capacity of a channel, in chunks.
 const QUEUED: usize = 4;
 const PIECE_BYTES: usize = 1 << 18;
 
-/// Reads on a thread what is sent here. That nothing more is sent is the end.
+/// Returns a sender and a blocking reader of what it sends. Dropping the sender signals EOF.
 pub(super) fn reader() -> (Sender<Bytes>, impl Read + Send + 'static) {
     let (sender, receiver) = channel(QUEUED);
     let piece = Bytes::new();
@@ -36,7 +36,7 @@ impl Read for Reader {
     }
 }
 
-/// Gives on here what is written on a thread, in large pieces.
+/// Returns a blocking writer and a stream that yields its output in large chunks.
 pub(super) fn writer() -> (
     Writer,
     impl Stream<Item = io::Result<Bytes>> + Send + 'static,
@@ -46,11 +46,12 @@ pub(super) fn writer() -> (
     (Writer(sender), pieces)
 }
 
-/// Where a tar file is written to.
+/// The blocking end of the channel that a tar archive is written to.
 pub(super) struct Writer(Sender<io::Result<Bytes>>);
 
 impl Writer {
-    /// Has all of it written by `write`. What is not written to its end is not taken for whole.
+    /// Runs `write` to produce the archive. If it fails, the stream yields an error, so that a
+    /// truncated archive is not mistaken for a complete one.
     pub(super) fn run(
         self,
         write: impl FnOnce(&mut dyn Write) -> io::Result<()>,
@@ -59,7 +60,7 @@ impl Writer {
         let written = write(&mut buffered).and_then(|()| buffered.flush());
         if written.is_err() {
             let broken = Err(io::ErrorKind::BrokenPipe.into());
-            // Nobody may be listening any more.
+            // The receiver may already be gone.
             drop(self.0.blocking_send(broken));
         }
         written

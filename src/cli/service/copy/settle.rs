@@ -1,25 +1,25 @@
-//! Where a copy comes to be: the rules of `cp -a`, as Docker's client has them. Pure.
+//! Resolves the destination of a copy by the rules of `cp -a`, as Docker's client does. Pure.
 
-/// What is at a path.
+/// The type of file at a path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     Missing,
-    /// Or a link, or a device.
+    /// Anything other than a directory, including links and devices.
     File,
     Folder,
 }
 
-/// What is copied.
+/// The source of a copy.
 #[derive(Debug)]
 pub(super) struct Source {
     pub(super) kind: Kind,
-    /// Of a folder, only what is in it: `FOLDER/.`.
+    /// Whether only the directory's contents are copied, as in `FOLDER/.`.
     pub(super) only_content: bool,
-    /// The last part of its path.
+    /// The last component of the path.
     pub(super) name: String,
 }
 
-/// The path at which the source will be, or why it cannot be copied to `to`.
+/// Returns the final path of the copy, or why the source cannot be copied to `to`.
 pub(super) fn settle(source: &Source, to: &str, there: Kind) -> Result<String, String> {
     match (source.kind, there) {
         (Kind::Folder, Kind::File) => {
@@ -33,7 +33,7 @@ pub(super) fn settle(source: &Source, to: &str, there: Kind) -> Result<String, S
     }
 }
 
-/// The last part of a path; empty for the root.
+/// Returns the last component of a path, which is empty for the root.
 pub(super) fn base_name(path: &str) -> String {
     let path = path.trim_end_matches("/.").trim_end_matches('/');
     path.rsplit('/').next().unwrap_or_default().to_owned()

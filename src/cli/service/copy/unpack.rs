@@ -1,5 +1,7 @@
-//! A tar file as files and folders of this machine. What is in it comes from a container, which may mean harm:
-//! nothing is written anywhere but at or below the place that the user named.
+//! Extracts a tar archive to the local file system.
+//!
+//! The archive comes from a container and is untrusted, so nothing is written outside the
+//! destination that the user specified.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read};
@@ -8,11 +10,11 @@ use std::path::{Component, Path, PathBuf};
 
 use tar::{Archive, Entry, EntryType};
 
-/// Permissions that mean the same here. Who may act as a file's owner is not for containers to say.
+/// The permission bits that are kept. A container must not be able to set setuid or setgid here.
 const PERMISSIONS: u32 = 0o777;
 
-/// Puts what is called `root` in the tar file at `to`, and what is below it below. Gives the paths of what was
-/// left out: devices and the like.
+/// Extracts the archive's `root` entry to `to`, with everything below it. Returns the paths of
+/// skipped entries, such as devices.
 pub(super) fn unpack(
     tar: impl Read,
     root: &str,
@@ -41,7 +43,8 @@ pub(super) fn unpack(
                 }
             }
             EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
-                // Somebody may have named a device or a link here, which is written to and not replaced.
+                // The destination may be a device or a symbolic link. Write to it instead of
+                // replacing it.
                 match at == to && fs::symlink_metadata(to).is_ok() {
                     true => fill(&mut entry, to)?,
                     false => drop(entry.unpack(&at)?),
@@ -52,7 +55,7 @@ pub(super) fn unpack(
             _ => left_out.push(path.display().to_string()),
         }
     }
-    // At the end, for nothing can be put into a folder that may not be written.
+    // Set directory permissions last, because files cannot be created in a read-only directory.
     for (folder, mode) in folders.into_iter().rev() {
         fs::set_permissions(folder, Permissions::from_mode(mode))?;
     }
@@ -63,7 +66,7 @@ fn fill(entry: &mut Entry<impl Read>, file: &Path) -> io::Result<()> {
     io::copy(entry, &mut File::create(file)?).map(drop)
 }
 
-/// One more name of a file that was unpacked before.
+/// Creates a hard link to a file that was already extracted.
 fn link(entry: &Entry<impl Read>, root: &str, to: &Path, at: &Path) -> io::Result<()> {
     let original = entry.link_name()?.unwrap_or_default();
     let original = to.join(below(&original, root)?);
@@ -74,7 +77,7 @@ fn link(entry: &Entry<impl Read>, root: &str, to: &Path, at: &Path) -> io::Resul
     fs::hard_link(original, at)
 }
 
-/// A path of the tar file from its root on.
+/// Returns an archive path relative to `root`. Fails if it is outside `root`.
 fn below(path: &Path, root: &str) -> io::Result<PathBuf> {
     let refused = || io::Error::other(format!("it holds the path {}", path.display()));
     let mut parts = Vec::new();
@@ -92,7 +95,7 @@ fn below(path: &Path, root: &str) -> io::Result<PathBuf> {
     }
 }
 
-/// Refuses what a link would lead away from `to`.
+/// Rejects a path that escapes `to` through a symbolic link.
 fn check_inside(to: &Path, path: &Path) -> io::Result<()> {
     let folder = path.parent().unwrap_or(to).canonicalize()?;
     match folder.starts_with(to.canonicalize()?) {
@@ -112,7 +115,7 @@ mod tests {
     use super::super::{pack, pipe};
     use super::*;
 
-    /// A tar file of these: name, kind, and content or what a link leads to.
+    /// Builds an archive from entries of (name, type, content or link target).
     fn tar(entries: &[(&str, EntryType, &str)]) -> Vec<u8> {
         let mut tar = Builder::new(Vec::new());
         for (name, kind, content) in entries {
@@ -120,7 +123,7 @@ mod tests {
             header.set_entry_type(*kind);
             header.set_mode(0o644);
             header.set_size(0);
-            // The builder would refuse what a container may send.
+            // Set the name directly, because the builder rejects paths that a container could send.
             header.as_old_mut().name[..name.len()].copy_from_slice(name.as_bytes());
             if matches!(kind, EntryType::Link | EntryType::Symlink) {
                 header.set_link_name_literal(content).unwrap();

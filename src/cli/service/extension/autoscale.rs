@@ -7,19 +7,20 @@ use crate::spec::{ServiceSpec, parse};
 
 #[derive(Debug, Clone, Default, Args)]
 pub(super) struct AutoscaleFlags {
-    /// Number of tasks that follows their work: min=2,max=20,cpu=60%,memory=70%,requests=100/s,
-    /// scale-down-after=5m, and metric=queue:30 as told at metrics=:9090/metrics; min=0 lets it sleep
-    /// while nobody calls it; what is not given stays, cpu=off ends one of them, "off" all of it
+    /// Scale replicas with load: min=2,max=20,cpu=60%,memory=70%,requests=100/s,
+    /// scale-down-after=5m, or metric=queue:30 scraped from metrics=:9090/metrics; min=0 scales to
+    /// zero when idle; omitted settings are kept, cpu=off removes one target, and "off" disables
+    /// autoscaling
     #[arg(long, value_name = "SETTINGS")]
     autoscale: Option<String>,
-    /// Other bounds from a time on: "0 8 * * mon-fri min=10 zone=Europe/Rome"; these take the place of
-    /// all there were, "none" ends them
+    /// Change the replica bounds on a schedule: "0 8 * * mon-fri min=10 zone=Europe/Rome"; replaces
+    /// all existing schedules, and "none" removes them
     #[arg(long, value_name = "CRON BOUNDS")]
     autoscale_schedule: Vec<String>,
 }
 
 impl AutoscaleFlags {
-    /// Puts what was given in place of what there was.
+    /// Applies the given flags to `spec`.
     pub(super) fn apply(&self, spec: &mut ServiceSpec) -> Result<(), Failure> {
         if self.autoscale.is_none() && self.autoscale_schedule.is_empty() {
             return Ok(());

@@ -7,20 +7,20 @@ use crate::spec::extension::Connections;
 
 #[derive(Debug, Clone, Default, Args)]
 pub(super) struct ConnectionFlags {
-    /// Whether a caller comes to the same task each time, while none comes or goes
+    /// Send each client to the same task, as long as the set of tasks does not change
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     sticky: Option<bool>,
-    /// Whether connections stay on the node that they are made at, while a task there serves
+    /// Keep connections on the node where they originate, if a task there is serving
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     prefer_local: Option<bool>,
-    /// Label of nodes that says how many times the connections (1 to 100) their tasks get; "none"
-    /// treats all alike
+    /// Node label that holds the load-balancing weight (1 to 100) of the node's tasks; "none"
+    /// weights all equally
     #[arg(long, value_name = "LABEL")]
     weight_label: Option<String>,
 }
 
 impl ConnectionFlags {
-    /// Puts what was given in place of what there was.
+    /// Applies the given flags to `spec`.
     pub(super) fn apply(&self, spec: &mut ServiceSpec) {
         let given = self.sticky.is_some() || self.prefer_local.is_some();
         if !given && self.weight_label.is_none() {

@@ -8,15 +8,15 @@ use crate::spec::parse::{self, ParseError};
 
 #[derive(Debug, Clone, Default, Args)]
 pub(super) struct DeviceFlags {
-    /// Device node for each task, which its node must have; "none" takes all away
+    /// Add a host device to each task; the node must have it; "none" removes all
     #[arg(long, value_name = "PATH[:TARGET[:PERMISSIONS]]", value_parser = device)]
     device: Vec<Given<DeviceMapping>>,
-    /// GPUs for each task: a number, all, or device=ID[,ID]; "none" takes them away
+    /// GPUs for each task: a number, all, or device=ID[,ID]; "none" removes them
     #[arg(long, value_name = "GPUS", value_parser = gpus)]
     gpus: Option<Given<DeviceRequest>>,
 }
 
-/// What a flag gives, or that it gives nothing from now on.
+/// A flag's value, or `none`, which clears the setting.
 #[derive(Debug, Clone)]
 enum Given<T> {
     None,
@@ -38,7 +38,7 @@ fn gpus(text: &str) -> Result<Given<DeviceRequest>, ParseError> {
 }
 
 impl DeviceFlags {
-    /// Puts what was given in place of what there was.
+    /// Applies the given flags to `spec`.
     pub(super) fn apply(&self, spec: &mut ServiceSpec) {
         if !self.device.is_empty() {
             let devices = self.device.iter().filter_map(|given| match given {

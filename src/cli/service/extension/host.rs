@@ -1,4 +1,4 @@
-//! How far containers are kept from their node: the flags of `docker run` that its services lack.
+//! Isolation and resource flags that `docker run` has and `docker service` lacks.
 
 use clap::Args;
 
@@ -7,10 +7,11 @@ use crate::spec::ServiceSpec;
 use crate::spec::extension::{DeviceRate, DeviceWeight, HostConfig};
 use crate::spec::parse::{self, ParseError};
 
-/// Each sets its part and leaves the others. An empty text, 0, `false` or "none" is the default.
+/// Each flag sets one field and keeps the others. An empty string, 0, `false` or "none" restores
+/// the default.
 #[derive(Debug, Clone, Default, Args)]
 pub(super) struct HostFlags {
-    /// Let containers do all that root on their node may
+    /// Give containers full root privileges on their node
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     privileged: Option<bool>,
     /// Size of /dev/shm
@@ -31,25 +32,25 @@ pub(super) struct HostFlags {
     /// Cgroup namespace: private or host
     #[arg(long, value_name = "MODE")]
     cgroupns: Option<String>,
-    /// Control group that the containers' are below
+    /// Parent cgroup of the containers
     #[arg(long, value_name = "PATH")]
     cgroup_parent: Option<String>,
-    /// Runtime of the engine
+    /// Container runtime to use
     #[arg(long, value_name = "NAME")]
     runtime: Option<String>,
-    /// Security option, such as no-new-privileges or seccomp=FILE; "none" takes all away
+    /// Security option, such as no-new-privileges or seccomp=FILE; "none" removes all
     #[arg(long, value_name = "OPTION", value_parser = security_option)]
     security_opt: Vec<String>,
-    /// Option of the storage driver; "none" takes all away
+    /// Storage driver option; "none" removes all
     #[arg(long, value_name = "KEY=VALUE")]
     storage_opt: Vec<String>,
-    /// Annotation for the runtime; "none" takes all away
+    /// Annotation passed to the runtime; "none" removes all
     #[arg(long, value_name = "KEY=VALUE")]
     annotation: Vec<String>,
-    /// Devices that may be used, such as "c 13:* rwm"; "none" takes all away
+    /// Rule for the cgroup's allowed devices, such as "c 13:* rwm"; "none" removes all
     #[arg(long, value_name = "RULE")]
     device_cgroup_rule: Vec<String>,
-    /// Never kill it for memory
+    /// Disable the OOM killer
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     oom_kill_disable: Option<bool>,
     #[command(flatten)]
@@ -58,48 +59,48 @@ pub(super) struct HostFlags {
 
 #[derive(Debug, Clone, Default, Args)]
 struct ShareFlags {
-    /// Share of the processors when they are short; everybody has 1024
+    /// CPU shares, a relative weight under contention; the engine's default is 1024
     #[arg(long, value_name = "SHARES")]
     cpu_shares: Option<i64>,
-    /// Period of the quota, in µs or with a unit
+    /// CPU CFS period, in µs or with a unit
     #[arg(long, value_name = "TIME", value_parser = parse::microseconds)]
     cpu_period: Option<i64>,
-    /// Processor time in each period, in µs or with a unit
+    /// CPU CFS quota per period, in µs or with a unit
     #[arg(long, value_name = "TIME", value_parser = parse::microseconds)]
     cpu_quota: Option<i64>,
-    /// Period of the real-time quota, in µs or with a unit
+    /// CPU real-time period, in µs or with a unit
     #[arg(long, value_name = "TIME", value_parser = parse::microseconds)]
     cpu_rt_period: Option<i64>,
-    /// Real-time in each period, in µs or with a unit
+    /// CPU real-time runtime per period, in µs or with a unit
     #[arg(long, value_name = "TIME", value_parser = parse::microseconds)]
     cpu_rt_runtime: Option<i64>,
-    /// Processors that may be used, such as 0-2,7
+    /// CPUs that tasks may run on, such as 0-2,7
     #[arg(long, value_name = "LIST")]
     cpuset_cpus: Option<String>,
-    /// Memory nodes that may be used, such as 0,1
+    /// Memory nodes that tasks may use, such as 0,1
     #[arg(long, value_name = "LIST")]
     cpuset_mems: Option<String>,
-    /// Share of block devices, 10 to 1000
+    /// Relative block I/O weight, 10 to 1000
     #[arg(long, value_name = "WEIGHT")]
     blkio_weight: Option<u16>,
-    /// Share of one block device
+    /// Relative block I/O weight for one device
     #[arg(long, value_name = "PATH:WEIGHT", value_parser = weight)]
     blkio_weight_device: Vec<DeviceWeight>,
-    /// Bytes a second from a block device
+    /// Limit the read rate from a device, in bytes per second
     #[arg(long, value_name = "PATH:BYTES", value_parser = rate)]
     device_read_bps: Vec<DeviceRate>,
-    /// Bytes a second to a block device
+    /// Limit the write rate to a device, in bytes per second
     #[arg(long, value_name = "PATH:BYTES", value_parser = rate)]
     device_write_bps: Vec<DeviceRate>,
-    /// Operations a second that read a block device
+    /// Limit the read rate from a device, in operations per second
     #[arg(long, value_name = "PATH:COUNT", value_parser = rate)]
     device_read_iops: Vec<DeviceRate>,
-    /// Operations a second that write to a block device
+    /// Limit the write rate to a device, in operations per second
     #[arg(long, value_name = "PATH:COUNT", value_parser = rate)]
     device_write_iops: Vec<DeviceRate>,
 }
 
-/// The engine is given what stands in a profile, not its name.
+/// Inlines a seccomp profile, because the engine expects its content and not a file name.
 fn security_option(text: &str) -> Result<String, String> {
     let Some(file) = parse::seccomp_file(text) else {
         return Ok(text.to_owned());
@@ -125,7 +126,7 @@ fn weight(text: &str) -> Result<DeviceWeight, ParseError> {
 }
 
 impl HostFlags {
-    /// Puts what was given in place of what there was.
+    /// Applies the given flags to `spec`.
     pub(super) fn apply(&self, spec: &mut ServiceSpec) {
         let before = spec.extension().host_config;
         let mut host = before.clone().unwrap_or_default();

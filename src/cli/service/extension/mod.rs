@@ -1,4 +1,4 @@
-//! Flags of `service create` and `service update` that Docker's do not have, by subject.
+//! Flags of `service create` and `service update` that Docker does not have, grouped by subject.
 
 mod autoscale;
 mod balance;
@@ -41,7 +41,7 @@ pub(super) struct ExtensionFlags {
 }
 
 impl ExtensionFlags {
-    /// Puts what was given into `spec`.
+    /// Applies the given flags to `spec`.
     pub(super) fn apply(&self, spec: &mut ServiceSpec) -> Result<(), Failure> {
         self.devices.apply(spec);
         self.host.apply(spec);

@@ -9,17 +9,18 @@ use crate::spec::parse::{self, ParseError};
 
 #[derive(Debug, Clone, Default, Args)]
 pub(super) struct PlacementFlags {
-    /// Which of the nodes that fit is taken: the emptiest, or the fullest
+    /// Placement strategy: spread prefers the emptiest eligible node, binpack the fullest
     #[arg(long, value_parser = values::strategy())]
     strategy: Option<Strategy>,
-    /// Services to be near to, by their labels; "none" takes all such rules away
+    /// Place tasks near the services with this label; "none" removes all rules
     #[arg(
         long,
         value_name = "LABEL=VALUE[,topology=KEY][,preferred]",
         value_parser = rule
     )]
     affinity: Vec<Given>,
-    /// Services to be apart from, perhaps itself; "none" takes all such rules away
+    /// Place tasks away from the services with this label, which may include this one; "none"
+    /// removes all rules
     #[arg(
         long,
         value_name = "LABEL=VALUE[,topology=KEY][,preferred]",
@@ -63,7 +64,7 @@ fn rules(given: &[Given]) -> Vec<AffinityRule> {
 }
 
 impl PlacementFlags {
-    /// Puts what was given in place of what there was.
+    /// Applies the given flags to `spec`.
     pub(super) fn apply(&self, spec: &mut ServiceSpec) {
         if let Some(strategy) = self.strategy {
             spec.swarmr.get_or_insert_default().strategy = strategy;

@@ -1,4 +1,4 @@
-//! Flags of restarts that Docker's do not have.
+//! Restart backoff flags, which Docker does not have.
 
 use clap::Args;
 
@@ -6,15 +6,14 @@ use crate::spec::{Nanos, ServiceSpec, parse};
 
 #[derive(Debug, Clone, Default, Args)]
 pub(super) struct RestartFlags {
-    /// The longest that a restart waits, however often it was needed [default: 5m]
+    /// Maximum delay between restarts [default: 5m]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     restart_max_delay: Option<Nanos>,
-    /// How many times longer each restart in a row waits than the one before [default: 2, and 1
-    /// with --restart-max-attempts]
+    /// Factor by which the delay grows with each consecutive restart [default: 2, or 1 with
+    /// --restart-max-attempts]
     #[arg(long, value_name = "FACTOR")]
     restart_backoff: Option<f64>,
-    /// After running for so long a task's next restart waits for the first delay again
-    /// [default: 10m]
+    /// Reset the restart delay after a task has run for this long [default: 10m]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     restart_reset: Option<Nanos>,
 }

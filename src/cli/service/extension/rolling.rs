@@ -1,4 +1,4 @@
-//! Flags of updates and rollbacks that Docker's do not have.
+//! Update and rollback flags that Docker does not have.
 
 use clap::Args;
 
@@ -7,20 +7,21 @@ use crate::spec::{Nanos, ServiceSpec, parse};
 
 #[derive(Debug, Clone, Default, Args)]
 pub(super) struct RollingFlags {
-    /// How long a new task may take to run before it counts as failed [default: 10m]; 0 is for ever
+    /// Time for a new task to start running before it counts as failed; 0 for no limit [default:
+    /// 10m]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     update_progress_deadline: Option<Nanos>,
-    /// The same for rollbacks
+    /// Progress deadline for the tasks of a rollback
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     rollback_progress_deadline: Option<Nanos>,
-    /// Shares or numbers of tasks after which an update waits for "service promote", or, with a
-    /// time, goes on by itself: 10%,50%:5m,100%; "none" removes them
+    /// Percentages or task counts at which an update waits for "service promote", or for the given
+    /// time: 10%,50%:5m,100%; "none" removes the steps
     #[arg(long, value_name = "STEP,…", value_parser = steps)]
     update_steps: Option<Steps>,
-    /// After which time steps go on by themselves that say nothing else; 0 is never
+    /// Promote steps without a time of their own after this delay; 0 for never
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     update_step_delay: Option<Nanos>,
-    /// Revisions that are remembered [default: 10]
+    /// Number of revisions to keep [default: 10]
     #[arg(long, value_name = "COUNT")]
     revisions_limit: Option<u64>,
 }

@@ -1,4 +1,4 @@
-//! Flags of a job's schedule.
+//! Flags that set a job's schedule.
 
 use clap::Args;
 
@@ -9,25 +9,26 @@ use crate::spec::{Nanos, Schedule, ServiceSpec, parse};
 
 #[derive(Debug, Clone, Default, Args)]
 pub(in crate::cli::service) struct ScheduleFlags {
-    /// Run a job by the clock: "*/5 8-18 * * mon-fri", @daily; "" for no schedule
+    /// Run the job on a cron schedule, such as "*/5 8-18 * * mon-fri" or @daily; "" removes the
+    /// schedule
     #[arg(long, value_name = "CRON")]
     pub(in crate::cli::service) schedule: Option<String>,
     /// Time zone of the schedule, such as Europe/Rome [default: UTC]
     #[arg(long, value_name = "ZONE")]
     timezone: Option<String>,
-    /// What happens when a run is due while another goes on [default: forbid]
+    /// Action when a run is due while another is active [default: forbid]
     #[arg(long, value_parser = values::concurrency())]
     concurrency: Option<Concurrency>,
-    /// How late a run may start if no manager led at its time [default: 10m]
+    /// How late a run may start if there was no leader when it was due [default: 10m]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     missed_window: Option<Nanos>,
-    /// Runs that are remembered [default: 10]
+    /// Number of runs to keep in the history [default: 10]
     #[arg(long, value_name = "COUNT")]
     history_runs: Option<u64>,
-    /// Start no runs by the schedule until --resume
+    /// Suspend the schedule until --resume
     #[arg(long, conflicts_with = "resume")]
     suspend: bool,
-    /// Start runs by the schedule again; what was due meanwhile is not made up for
+    /// Resume the schedule; runs that were due while it was suspended are skipped
     #[arg(long)]
     resume: bool,
 }
@@ -43,7 +44,7 @@ impl ScheduleFlags {
             || self.resume
     }
 
-    /// Puts what was given into `spec`.
+    /// Applies the given flags to `spec`.
     pub(super) fn apply(&self, spec: &mut ServiceSpec) -> Result<(), Failure> {
         if !self.any() {
             return Ok(());

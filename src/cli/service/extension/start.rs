@@ -9,21 +9,21 @@ use crate::spec::parse::ParseError;
 
 #[derive(Debug, Clone, Default, Args)]
 pub(super) struct StartFlags {
-    /// Start tasks only once another service is started, healthy or completed; with ",update"
-    /// updates wait too; "none" takes all away
+    /// Start tasks only after another service is started, healthy or completed; with ",update",
+    /// updates also wait; "none" removes all
     #[arg(long, value_name = "SERVICE[:CONDITION][,update]", value_parser = dependency)]
     depends_on: Vec<Given<Dependency>>,
-    /// Container that runs to its end before each task's own; several run in the order given;
-    /// "none" takes all away
+    /// Container that runs to completion before each task starts; several run in order; "none"
+    /// removes all
     #[arg(long, value_name = "NAME=IMAGE[,ARGUMENT...]", value_parser = init_container)]
     init_container: Vec<Given<InitContainer>>,
-    /// Whether never two tasks of a slot run at once, whatever fails: a node that hears no leader
-    /// for 10 s stops them, and others start 15 s after theirs was lost
+    /// Never run two tasks of a slot at once, even during failures: a node stops its tasks after 10
+    /// s without a leader, and replacements start 15 s after the node is lost
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     strict_single: Option<bool>,
 }
 
-/// What a flag gives, or that it gives nothing from now on.
+/// A flag's value, or `none`, which clears the setting.
 #[derive(Debug, Clone)]
 enum Given<T> {
     None,
@@ -55,7 +55,7 @@ fn init_container(text: &str) -> Result<Given<InitContainer>, ParseError> {
 }
 
 impl StartFlags {
-    /// Puts what was given in place of what there was.
+    /// Applies the given flags to `spec`.
     pub(super) fn apply(&self, spec: &mut ServiceSpec) {
         if !self.depends_on.is_empty() {
             spec.swarmr.get_or_insert_default().depends_on = Given::all(&self.depends_on);

@@ -1,4 +1,4 @@
-//! How tasks are restarted, updated and rolled back.
+//! Flags for the restart, update and rollback policies.
 
 use clap::Args;
 
@@ -10,52 +10,52 @@ use crate::spec::{FailureAction, Mode, Nanos, ServiceSpec, UpdateOrder, UpdatePo
 
 #[derive(Debug, Clone, Default, Args)]
 pub(super) struct PolicyFlags {
-    /// When a task is restarted
+    /// Condition under which a task is restarted
     #[arg(long, value_parser = values::restart_condition())]
     restart_condition: Option<RestartCondition>,
-    /// Time before a restart
+    /// Delay before a restart
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     restart_delay: Option<Nanos>,
-    /// Restarts at most; 0 is no limit
+    /// Maximum number of restarts; 0 for no limit
     #[arg(long, value_name = "COUNT", value_parser = parse::count)]
     restart_max_attempts: Option<u64>,
-    /// Only restarts in this time count; 0 is for ever
+    /// Window in which restarts are counted; 0 for no limit
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     restart_window: Option<Nanos>,
-    /// Tasks that are updated at once; 0 is all
+    /// Maximum number of tasks updated simultaneously; 0 for all at once
     #[arg(long, value_name = "COUNT", value_parser = parse::count)]
     update_parallelism: Option<u64>,
-    /// Time between two batches
+    /// Delay between update batches
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     update_delay: Option<Nanos>,
-    /// Time for which a new task is watched for failure
+    /// Time to monitor each updated task for failure
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     update_monitor: Option<Nanos>,
-    /// What to do when an update fails
+    /// Action on update failure
     #[arg(long, value_parser = values::update_failure_action())]
     update_failure_action: Option<FailureAction>,
-    /// Share of tasks that may fail
+    /// Fraction of tasks that may fail during an update
     #[arg(long, value_name = "RATIO", value_parser = parse::ratio)]
     update_max_failure_ratio: Option<f32>,
-    /// Which of the old and the new task goes first
+    /// Order of stopping the old task and starting the new one in an update
     #[arg(long, value_parser = values::update_order())]
     update_order: Option<UpdateOrder>,
-    /// Tasks that are rolled back at once; 0 is all
+    /// Maximum number of tasks rolled back simultaneously; 0 for all at once
     #[arg(long, value_name = "COUNT", value_parser = parse::count)]
     rollback_parallelism: Option<u64>,
-    /// Time between two batches of a rollback
+    /// Delay between rollback batches
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     rollback_delay: Option<Nanos>,
-    /// Time for which a task is watched after a rollback
+    /// Time to monitor each rolled back task for failure
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     rollback_monitor: Option<Nanos>,
-    /// What to do when a rollback fails
+    /// Action on rollback failure
     #[arg(long, value_parser = values::rollback_failure_action())]
     rollback_failure_action: Option<FailureAction>,
-    /// Share of tasks that may fail in a rollback
+    /// Fraction of tasks that may fail during a rollback
     #[arg(long, value_name = "RATIO", value_parser = parse::ratio)]
     rollback_max_failure_ratio: Option<f32>,
-    /// Which of the two tasks goes first in a rollback
+    /// Order of stopping the old task and starting the new one in a rollback
     #[arg(long, value_parser = values::update_order())]
     rollback_order: Option<UpdateOrder>,
 }
@@ -67,7 +67,7 @@ impl PolicyFlags {
             || self.restart_max_attempts.is_some()
             || self.restart_window.is_some()
         {
-            // As Docker's client writes it, with its defaults.
+            // Write out the defaults, as Docker's client does.
             let policy = spec
                 .task_template
                 .restart_policy
@@ -110,7 +110,7 @@ impl PolicyFlags {
     }
 }
 
-/// `--update-*` or `--rollback-*`.
+/// The values of either the `--update-*` or the `--rollback-*` flags.
 struct Rolling {
     parallelism: Option<u64>,
     delay: Option<Nanos>,
@@ -130,8 +130,8 @@ impl Rolling {
             || self.order.is_some()
     }
 
-    /// Docker's defaults are written out with the first flag given, for a parallelism that is
-    /// left out would mean "all at once".
+    /// Applies the flags. A new config starts from Docker's defaults, because an omitted
+    /// parallelism would mean "all at once".
     fn apply(self, config: &mut Option<UpdateConfig>) {
         if !self.any() {
             return;

@@ -1,4 +1,4 @@
-//! What runs in a task's container, and as whom.
+//! Flags that configure the process in a task's container.
 
 use clap::Args;
 use serde_json::json;
@@ -8,40 +8,40 @@ use crate::spec::{Nanos, ServiceSpec, parse};
 
 #[derive(Debug, Clone, Default, Args)]
 pub(super) struct ProcessFlags {
-    /// Host name of the containers
+    /// Container hostname
     #[arg(long, value_name = "NAME")]
     hostname: Option<String>,
-    /// Command that replaces the image's entry point
+    /// Override the image's entrypoint
     #[arg(long, value_name = "COMMAND", value_parser = words)]
     entrypoint: Option<Words>,
-    /// User: NAME or UID, and [:GROUP]
+    /// User to run as: NAME or UID, optionally with :GROUP
     #[arg(short, long, value_name = "USER")]
     user: Option<String>,
-    /// Directory to start in
+    /// Working directory inside the container
     #[arg(short, long, value_name = "DIR")]
     workdir: Option<String>,
-    /// Give it a terminal
+    /// Allocate a pseudo-TTY
     #[arg(short, long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     tty: Option<bool>,
-    /// Mount its root read-only
+    /// Mount the container's root file system read-only
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     read_only: Option<bool>,
-    /// Run an init process in it
+    /// Run an init process inside the container
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     init: Option<bool>,
-    /// Signal that ends it
+    /// Signal to stop the container
     #[arg(long, value_name = "SIGNAL")]
     stop_signal: Option<String>,
-    /// Time between the signal that ends it and SIGKILL
+    /// Time to wait after the stop signal before sending SIGKILL
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     stop_grace_period: Option<Nanos>,
-    /// How soon the kernel kills it for memory, -1000 to 1000
+    /// Adjust the OOM killer's score, -1000 to 1000
     #[arg(long, value_name = "SCORE", allow_negative_numbers = true)]
     oom_score_adj: Option<i64>,
-    /// Isolation (Windows)
+    /// Container isolation mode (Windows only)
     #[arg(long, value_parser = ["default", "process", "hyperv"])]
     isolation: Option<String>,
-    /// Credentials (Windows): config://, file:// or registry://
+    /// Credential spec (Windows only): config://, file:// or registry://
     #[arg(long, value_name = "SPEC", value_parser = credential_spec)]
     credential_spec: Option<CredentialSpec>,
 }

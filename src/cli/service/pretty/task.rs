@@ -1,4 +1,5 @@
-//! What each of a service's tasks is: where it may be, its container, what it takes up, its health check.
+//! The task sections of `service inspect --pretty`: placement, container, resources and health
+//! check.
 
 use std::fmt::{Result, Write as _};
 
@@ -31,7 +32,7 @@ pub(super) fn write_placement(text: &mut String, placement: &Placement) -> Resul
 pub(super) fn write_container(text: &mut String, container: &ContainerSpec) -> Result {
     writeln!(text, "ContainerSpec:")?;
     writeln!(text, " Image:\t\t{}", container.image)?;
-    // Docker ends each word of a list with a space.
+    // Docker prints a space after every word of a list.
     let words =
         |words: &[String]| -> String { words.iter().map(|word| format!("{word} ")).collect() };
     let values = [

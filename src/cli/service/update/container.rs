@@ -1,4 +1,4 @@
-//! Flags of `service update` that add to its containers' lists and remove from them.
+//! The `service update` flags that add to and remove from the lists of the container spec.
 
 use clap::Args;
 use serde_json::Value;
@@ -11,79 +11,79 @@ use crate::spec::parse::{self, FileReference};
 
 #[derive(Debug, Default, Args)]
 pub(super) struct ContainerLists {
-    /// Add a line to /etc/hosts
+    /// Add an entry to /etc/hosts
     #[arg(long, value_name = "NAME:ADDRESS", value_parser = parse::host)]
     host_add: Vec<String>,
-    /// Remove a line from /etc/hosts
+    /// Remove an entry from /etc/hosts
     #[arg(long, value_name = "NAME[:ADDRESS]")]
     host_rm: Vec<String>,
-    /// Add a name server
+    /// Add a DNS server
     #[arg(long, value_name = "ADDRESS")]
     dns_add: Vec<String>,
-    /// Remove a name server
+    /// Remove a DNS server
     #[arg(long, value_name = "ADDRESS")]
     dns_rm: Vec<String>,
-    /// Add a domain to search
+    /// Add a DNS search domain
     #[arg(long, value_name = "DOMAIN")]
     dns_search_add: Vec<String>,
-    /// Remove a domain to search
+    /// Remove a DNS search domain
     #[arg(long, value_name = "DOMAIN")]
     dns_search_rm: Vec<String>,
-    /// Add an option of the resolver
+    /// Add a DNS option
     #[arg(long, value_name = "OPTION")]
     dns_option_add: Vec<String>,
-    /// Remove an option of the resolver
+    /// Remove a DNS option
     #[arg(long, value_name = "OPTION")]
     dns_option_rm: Vec<String>,
-    /// Add or change an environment variable
+    /// Add or update an environment variable
     #[arg(long, value_name = "NAME[=VALUE]")]
     env_add: Vec<String>,
     /// Remove an environment variable
     #[arg(long, value_name = "NAME")]
     env_rm: Vec<String>,
-    /// Add or change a mount
+    /// Add or update a mount
     #[arg(long, value_name = "MOUNT", value_parser = parse::mount)]
     mount_add: Vec<Mount>,
-    /// Remove a mount, by its target
+    /// Remove a mount by its target path
     #[arg(long, value_name = "TARGET")]
     mount_rm: Vec<String>,
     /// Set whether a mounted volume binds tasks to its node, without restarting them
     #[arg(long, value_name = "VOLUME=true|false", value_parser = volume_pin)]
     volume_pin: Vec<(String, bool)>,
-    /// Add or change a secret
+    /// Add or update a secret
     #[arg(long, value_name = "SECRET", value_parser = parse::file_reference)]
     pub(super) secret_add: Vec<FileReference>,
     /// Remove a secret
     #[arg(long, value_name = "NAME")]
     secret_rm: Vec<String>,
-    /// Add or change a config
+    /// Add or update a config
     #[arg(long, value_name = "CONFIG", value_parser = parse::file_reference)]
     pub(super) config_add: Vec<FileReference>,
     /// Remove a config
     #[arg(long, value_name = "NAME")]
     config_rm: Vec<String>,
-    /// Add a group of the user
+    /// Add a supplementary group to the container's user
     #[arg(long, value_name = "GROUP")]
     group_add: Vec<String>,
-    /// Remove a group of the user
+    /// Remove a supplementary group from the container's user
     #[arg(long, value_name = "GROUP")]
     group_rm: Vec<String>,
-    /// Add a capability; one that was dropped is only not dropped any more
+    /// Add a Linux capability, or undo an earlier --cap-drop
     #[arg(long, value_name = "CAPABILITY", value_parser = parse::capability)]
     cap_add: Vec<String>,
-    /// Drop a capability; one that was added is only not added any more
+    /// Drop a Linux capability, or undo an earlier --cap-add
     #[arg(long, value_name = "CAPABILITY", value_parser = parse::capability)]
     cap_drop: Vec<String>,
-    /// Add or change a kernel parameter
+    /// Add or update a sysctl
     #[arg(long, value_name = "NAME=VALUE", value_parser = parse::sysctl)]
     sysctl_add: Vec<(String, String)>,
-    /// Remove a kernel parameter
+    /// Remove a sysctl
     #[arg(long, value_name = "NAME")]
     sysctl_rm: Vec<String>,
-    /// Add or change a limit of a process
+    /// Add or update a ulimit
     #[arg(long, value_name = "NAME=SOFT[:HARD]", value_parser = parse::ulimit)]
     ulimit_add: Vec<Ulimit>,
-    /// Remove a limit of a process
+    /// Remove a ulimit
     #[arg(long, value_name = "NAME")]
     ulimit_rm: Vec<String>,
 }
@@ -96,7 +96,7 @@ fn volume_pin(text: &str) -> Result<(String, bool), String> {
         .ok_or_else(|| "expected a volume's name or mount target, then =true or =false".to_owned())
 }
 
-/// `volume` is the source of the mounts as it was written, or the target of one.
+/// Sets the pin option of the named volume mounts whose source or target is `volume`.
 fn set_pin(mounts: &mut [Mount], volume: &str, pin: bool) -> Result<(), Failure> {
     let is_meant = |mount: &Mount| {
         mount.is_named_volume() && (mount.source == volume || mount.target == volume)
@@ -194,7 +194,8 @@ impl ContainerLists {
         }
     }
 
-    /// Whether a line of `/etc/hosts` is named by `NAME` or `NAME:ADDRESS`.
+    /// Returns whether a `--host-rm` value, `NAME` or `NAME:ADDRESS`, matches a line of
+    /// `/etc/hosts`.
     fn removes_host(&self, line: &str) -> bool {
         let (address, names) = line.split_once(' ').unwrap_or((line, ""));
         self.host_rm.iter().any(|gone| {

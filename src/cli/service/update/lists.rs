@@ -1,4 +1,4 @@
-//! Flags of `service update` that add to a service's lists and remove from them.
+//! The `service update` flags that add to and remove from the lists of the service spec.
 
 use clap::Args;
 
@@ -13,34 +13,34 @@ use crate::spec::service::{Labels, NetworkAttachmentConfig, PlacementPreference}
 
 #[derive(Debug, Default, Args)]
 pub(super) struct Lists {
-    /// Add or change a label of the service
+    /// Add or update a service label
     #[arg(long, value_name = "KEY[=VALUE]", value_parser = parse::key_value)]
     label_add: Vec<(String, String)>,
-    /// Remove a label of the service
+    /// Remove a service label
     #[arg(long, value_name = "KEY")]
     label_rm: Vec<String>,
-    /// Add or change a label of its containers
+    /// Add or update a container label
     #[arg(long, value_name = "KEY[=VALUE]", value_parser = parse::key_value)]
     container_label_add: Vec<(String, String)>,
-    /// Remove a label of its containers
+    /// Remove a container label
     #[arg(long, value_name = "KEY")]
     container_label_rm: Vec<String>,
-    /// Add a constraint
+    /// Add a placement constraint
     #[arg(long, value_name = "CONSTRAINT")]
     constraint_add: Vec<String>,
-    /// Remove a constraint
+    /// Remove a placement constraint
     #[arg(long, value_name = "CONSTRAINT")]
     constraint_rm: Vec<String>,
-    /// Add a preference
+    /// Add a placement preference
     #[arg(long, value_name = "spread=LABEL", value_parser = parse::placement_preference)]
     placement_pref_add: Vec<PlacementPreference>,
-    /// Remove a preference
+    /// Remove a placement preference
     #[arg(long, value_name = "spread=LABEL", value_parser = parse::placement_preference)]
     placement_pref_rm: Vec<PlacementPreference>,
-    /// Add or change a reservation
+    /// Add or update a generic resource reservation
     #[arg(long, value_name = "KIND=COUNT|NAME", value_parser = parse::generic_resource)]
     generic_resource_add: Vec<GenericResource>,
-    /// Remove a reservation
+    /// Remove a generic resource reservation
     #[arg(long, value_name = "KIND")]
     generic_resource_rm: Vec<String>,
     /// Attach to a network
@@ -49,10 +49,10 @@ pub(super) struct Lists {
     /// Detach from a network
     #[arg(long, value_name = "NETWORK")]
     pub(super) network_rm: Vec<String>,
-    /// Publish a port, or a range: 8000-8010:8000-8010/udp
+    /// Publish a port, or a range such as 8000-8010:8000-8010/udp
     #[arg(long, value_name = "PORT", value_parser = parse::port)]
     publish_add: Vec<Ports>,
-    /// Do not publish a port any more, by its target
+    /// Remove a published port by its target port
     #[arg(long, value_name = "TARGET[/PROTOCOL]", value_parser = parse::ports_to_remove)]
     publish_rm: Vec<PortsToRemove>,
     #[command(flatten)]
@@ -93,7 +93,8 @@ impl Lists {
             );
         }
         if !resolved.networks.is_empty() || !resolved.networks_to_remove.is_empty() {
-            // Where an old client put them, they move to where they belong.
+            // Older clients use the deprecated top-level field. Move its networks to the task
+            // template.
             if spec.task_template.networks.is_empty() {
                 spec.task_template.networks = std::mem::take(&mut spec.networks);
             }

@@ -1,4 +1,4 @@
-//! What the flags of `service update` make of a spec.
+//! Tests of how the `service update` flags change a spec.
 
 use clap::Parser;
 use serde_json::json;
@@ -220,8 +220,8 @@ fn each_flag_changes_its_part_of_the_spec_only() {
     for (words, pointer, want) in cases {
         let mut got = updated(words).unwrap_or_else(|failure| panic!("{words}: {failure}"));
         assert_eq!(got.pointer(&pointer), Some(&want), "{words}");
-        // With that part put back, everything else is as before, up to neighbours that the
-        // case names itself.
+        // After restoring the changed field, the spec must equal the original, except for related
+        // fields that the case also changes.
         if let (Some(changed), Some(old)) = (got.pointer_mut(&pointer), before.pointer(&pointer)) {
             old.clone_into(changed);
             if !words.contains("cap-add") {
