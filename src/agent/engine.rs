@@ -1,5 +1,5 @@
-//! Watches the container engine: whether it answers, what happens to the cluster's containers,
-//! and, each time it comes back, which of them there are.
+//! Monitors the container engine: its availability, the events of the cluster's containers, and the
+//! list of those containers after each reconnect.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,28 +15,28 @@ use crate::clock::Clock;
 use crate::spec::{ClusterId, Timestamp};
 use crate::state::node::NodeDescription;
 
-/// Between two comparisons with the engine's own list, in case an event was lost.
+/// Interval between full resyncs with the engine's container list, in case an event was lost.
 const COMPARE_EVERY: Duration = Duration::from_secs(60);
-/// How soon an engine that does not answer is tried again.
+/// Initial and maximum backoff for reconnecting to the engine.
 const RETRY: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
 
-/// Whether the container engine answers.
+/// The availability of the container engine.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EngineState {
     pub up: bool,
-    /// Counts how many times it came up.
+    /// Number of times that the engine has come up.
     pub epoch: u64,
     pub since: Timestamp,
-    /// Why it is not up; empty when it is, and before it was asked.
+    /// Why the engine is down. Empty while it is up, and before the first attempt to connect.
     pub reason: String,
 }
 
-/// What the watcher tells the agent.
+/// A notification from the watcher to the agent.
 #[derive(Debug)]
 pub(super) enum EngineNews {
-    /// The engine answers (again): these containers of the cluster exist.
+    /// The watcher has connected or reconnected. Lists the cluster's containers.
     Back(Vec<ListedContainer>),
-    /// The same while it was there all the time.
+    /// A periodic resync while the engine stayed up. Lists the cluster's containers.
     Compare(Vec<ListedContainer>),
     Event(RuntimeEvent),
 }
@@ -57,7 +57,7 @@ impl Watcher {
             let mut backoff = Backoff::new(RETRY.0, RETRY.1);
             loop {
                 match self.follow().await {
-                    // It was there and went away: it may be back at once.
+                    // The connection closed after working, so the engine may be back immediately.
                     Ok(()) => backoff.reset(),
                     Err(error) => self.down(error.to_string()),
                 }
@@ -73,9 +73,9 @@ impl Watcher {
         }
     }
 
-    /// Follows the engine for as long as it is there.
+    /// Forwards the engine's events until the connection closes.
     async fn follow(&self) -> Result<(), RuntimeError> {
-        // Events first, then the list: nothing can happen unseen in between.
+        // Subscribe to events before listing, so that no change in between is missed.
         let mut events = self.runtime.watch(self.cluster).await?;
         let (machine, containers) =
             tokio::try_join!(self.runtime.describe(), self.runtime.list(self.cluster))?;
@@ -104,11 +104,12 @@ impl Watcher {
         }
     }
 
-    /// Devices come and go while the engine stays.
+    /// Refreshes the node description, because devices can appear or disappear while the engine
+    /// runs.
     fn describe(&self, described: NodeDescription) {
         let mut machine = self.inventory.complete(described);
         self.machine.send_if_modified(|known| {
-            // The engine knows nothing of it.
+            // Keep the fields that do not come from the engine.
             machine.hostname.clone_from(&known.hostname);
             machine.host_network.clone_from(&known.host_network);
             machine.tunnel.clone_from(&known.tunnel);
@@ -123,7 +124,7 @@ impl Watcher {
     }
 
     async fn tell(&self, news: EngineNews) {
-        // Nobody listens only when the agent stops, and this task with it.
+        // The receiver is only dropped when the agent stops, which also ends this task.
         let _ = self.news.send(news).await;
     }
 

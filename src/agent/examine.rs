@@ -1,5 +1,5 @@
-//! Compares everything of this node's networks with what is wanted of it, and has it mended: the
-//! engine's networks, what containers are connected to, and the data path.
+//! Detects and repairs drift in this node's networking: the engine's networks, the containers'
+//! attachments, and the data path.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -22,14 +22,14 @@ use crate::spec::engine_network::engine_name;
 use crate::spec::{ClusterId, NetworkId, TaskId};
 use crate::state::assignment::{Assignment, Want};
 
-/// How long mending may take before what is left is told.
+/// How long repairs may take before the remaining drift is reported.
 const MEND_WITHIN: Duration = Duration::from_secs(10);
 /// The limit for all probes together.
 const PROBE_WITHIN: Duration = Duration::from_secs(30);
-/// Between two looks at what is being mended.
+/// Interval between checks during a repair.
 const LOOK_AGAIN: Duration = Duration::from_millis(250);
 
-/// What an examination works with.
+/// The dependencies of a drift check.
 pub(super) struct Examiner {
     pub(super) cluster: ClusterId,
     pub(super) runtime: Arc<dyn Runtime>,
@@ -45,7 +45,7 @@ impl fmt::Debug for Examiner {
     }
 }
 
-/// What one look showed.
+/// The result of one comparison with the desired state.
 #[derive(Default)]
 struct Look {
     drift: Vec<Drift>,
@@ -55,7 +55,7 @@ struct Look {
 }
 
 impl Examiner {
-    /// Looks, and has mended what it finds if it is to.
+    /// Checks for drift, and repairs it if `mend` is set.
     pub(super) async fn examine(&self, mend: bool) -> Examination {
         let first = self.look().await;
         let last = match mend && can_be_mended(&first.drift) {
@@ -99,7 +99,7 @@ impl Examiner {
             .collect()
     }
 
-    /// Has everything made again that is not as wanted; returns how it is then.
+    /// Triggers a repair and waits for it. Returns the last comparison.
     async fn mend(&self) -> Look {
         let end = Instant::now() + MEND_WITHIN;
         self.signals.doubted.notify_one();
@@ -157,8 +157,10 @@ impl Examiner {
     }
 }
 
-/// A container is connected when it is created: to connect it otherwise would be to take it from
-/// whoever uses it now. What the host's own firewall drops, its operator has to let through.
+/// Returns whether the node can repair any of the drift.
+///
+/// Containers are attached when they are created, and reattaching one would disrupt its clients.
+/// Only the operator can change the host's firewall.
 fn can_be_mended(found: &[Drift]) -> bool {
     let left_alone = [Part::Container, Part::HostFirewall].map(|part| part.to_string());
     found.iter().any(|drift| !left_alone.contains(&drift.part))
@@ -178,7 +180,7 @@ fn mended(mended: datapath::Mended) -> Mended {
     }
 }
 
-/// Engine networks that are missing, and those that are left over.
+/// Finds engine networks that are missing or left over.
 fn of_networks(assignment: &Assignment, found: &[EngineNetwork]) -> Vec<Drift> {
     let part = Part::EngineNetwork.to_string();
     let there: BTreeSet<NetworkId> = found.iter().filter_map(|it| it.network).collect();
@@ -207,7 +209,7 @@ fn of_networks(assignment: &Assignment, found: &[EngineNetwork]) -> Vec<Drift> {
     .collect()
 }
 
-/// Containers that are not where their task is said to be.
+/// Finds running containers whose addresses differ from those assigned to their tasks.
 fn of_containers(assignment: &Assignment, found: &[(TaskId, ContainerView)]) -> Vec<Drift> {
     let mut drift = Vec::new();
     for (task, view) in found {
@@ -299,7 +301,7 @@ mod tests {
         assert_eq!(told.len(), others + 1);
         assert!(told[0].what.contains("has 192.0.2.1 on"), "{told:?}");
         assert!(!can_be_mended(&told));
-        // One that is created has no address yet.
+        // A container that is only created has no address yet.
         assert_eq!(found(view(strange, Phase::Created)), []);
     }
 }

@@ -1,8 +1,8 @@
-//! Whether tasks of strict services may run here, and who ends them if not.
+//! The lease that allows this node to run tasks of strict services, and fencing when it expires.
 //!
-//! A node may run them for as long after a leader has answered it as
-//! [`PATIENCE`] says, counted from when it sent what was answered. Then their workers stop them, and the
-//! data plane's process, which outlives this one, kills what is left.
+//! The lease lasts for [`PATIENCE`], counted from when the node sent the last request that a leader
+//! granted. On expiry the task workers stop the containers. The data plane process, which outlives
+//! the daemon, kills any that remain.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -18,36 +18,39 @@ use crate::spec::TaskId;
 use crate::state::assignment::Assignment;
 use crate::state::fence::{ENDED_AFTER, PATIENCE};
 
-/// How late a look at the clock may be: see `state/fence.rs` for what is left for it.
+/// Interval between expiry checks, which bounds how late expiry is noticed. See `state/fence.rs`
+/// for the time budget.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
-/// Whether a task of a strict service may run here.
+/// Whether tasks of strict services may run on this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Permit {
     Granted,
-    /// No leader has answered since this process began: what runs may go on for now.
+    /// No leader has granted a lease since this process started. Running tasks may continue for
+    /// now.
     Awaited,
-    /// No leader has answered for too long.
+    /// The lease has expired.
     Lost,
 }
 
-/// One for each node.
+/// This node's lease, and the containers that depend on it.
 #[derive(Debug)]
 pub(super) struct Fence {
     driver: Arc<dyn NetworkDriver>,
     began: Moment,
-    /// When that was sent which a leader answered last.
+    /// When the most recently granted request was sent.
     answered: watch::Sender<Option<Moment>>,
     permit: watch::Sender<Permit>,
     guarded: Mutex<BTreeMap<TaskId, String>>,
-    /// Fewer containers are to be guarded.
+    /// Signalled when a container no longer needs to be guarded.
     released: Notify,
-    /// One word to the data path at a time, so that the newest comes last.
+    /// Serializes updates to the data path, so that the newest arrives last.
     telling: tokio::sync::Mutex<()>,
 }
 
 impl Fence {
-    /// `facts` are those of tasks that ran here before this process did.
+    /// Creates the fence. `facts` holds the records of tasks that ran here before this process
+    /// started.
     pub(super) fn new(
         driver: Arc<dyn NetworkDriver>,
         assignment: Option<&Assignment>,
@@ -69,7 +72,7 @@ impl Fence {
         })
     }
 
-    /// A leader has answered what was sent then.
+    /// Extends the lease, because a leader granted the request that was sent at `sent`.
     pub(super) fn answered(&self, sent: Moment) {
         self.answered.send_if_modified(|answered| {
             let later = answered.is_none_or(|answered| answered < sent);
@@ -85,7 +88,8 @@ impl Fence {
         self.permit.subscribe()
     }
 
-    /// Has a container ended when the permission is over. It may be started once this has returned `Ok`.
+    /// Registers a container to be killed when the lease expires. The caller may start the
+    /// container once this returns `Ok`.
     pub(super) async fn guard(&self, task: TaskId, container: &str) -> Result<(), NetworkError> {
         let known = self.guarded().insert(task, container.to_owned());
         match known.is_some_and(|known| known == container) {
@@ -96,14 +100,14 @@ impl Fence {
         }
     }
 
-    /// A container has ended.
+    /// Stops guarding a container that has exited.
     pub(super) fn release(&self, task: TaskId) {
         if self.guarded().remove(&task).is_some() {
             self.released.notify_one();
         }
     }
 
-    /// Follows the clock and passes on what leaders say.
+    /// Checks for expiry, and forwards lease renewals to the data plane.
     pub(super) async fn run(self: Arc<Self>, stop: CancellationToken) {
         let mut answers = self.answered.subscribe();
         loop {
@@ -137,7 +141,8 @@ impl Fence {
         next
     }
 
-    /// Until a leader has answered, what the data plane was told by a former process holds.
+    /// Sends the guarded containers and their deadline to the data plane. Until a leader grants a
+    /// lease, the deadline that a previous process set stays in effect.
     async fn tell(&self) -> Result<(), NetworkError> {
         let _one_at_a_time = self.telling.lock().await;
         let Some(answered) = *self.answered.borrow() else {
@@ -151,7 +156,7 @@ impl Fence {
     }
 
     fn guarded(&self) -> MutexGuard<'_, BTreeMap<TaskId, String>> {
-        // Every critical section leaves the table whole.
+        // Every critical section leaves the table consistent, so poisoning can be ignored.
         self.guarded.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,4 +1,4 @@
-//! The secrets and configs of one container: what will be in each file. Pure.
+//! Computes the contents of a container's secret and config files. Pure.
 
 use std::io;
 
@@ -9,7 +9,7 @@ use crate::spec::secret::SecretPayload;
 use crate::spec::template::{Ask, FileTemplateError, TemplateFields, expand_file};
 use crate::state::assignment::AssignedFile;
 
-/// A file as a container is to find it.
+/// A file as it appears in a container.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ContainerFile {
     pub(super) path: String,
@@ -19,10 +19,10 @@ pub(super) struct ContainerFile {
     pub(super) data: SecretPayload,
 }
 
-/// Why a container cannot have its files.
+/// Why a container's files cannot be prepared.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum FileError {
-    /// It comes with the next word of a manager.
+    /// The content will arrive with the next assignment from a manager.
     #[error("waiting for {kind} {name}: a manager has to send it, for nodes keep none on disk")]
     Awaited { kind: &'static str, name: String },
     #[error("{kind} {name} is not there any more: it was removed")]
@@ -45,10 +45,12 @@ impl FileError {
     }
 }
 
-/// What the templates of one container may come to. Every reference to one fills it in again.
+/// Maximum total size of a container's expanded templates. Each reference expands its template
+/// again.
 const FILLED_IN_BYTES_MAX: usize = 64 << 20;
 
-/// The files that `spec` refers to, templates filled in. Its environment is complete already.
+/// Returns the files that `spec` references, with templates expanded. The spec's environment must
+/// already be complete.
 pub(super) fn container_files(
     order: &Order,
     spec: &ContainerSpec,
@@ -106,7 +108,7 @@ fn filled_in(
     let Ok(text) = std::str::from_utf8(data.expose()) else {
         return Err(FileError::NoText { kind, name });
     };
-    // What another file says is taken as it is, a template too: so none can ask for itself.
+    // Included files are not expanded, even if they are templates, which rules out recursion.
     let file = |kind: FileKind, target: &str| {
         let named = |file: &FileReference| file.kind == kind && file.target == target;
         let data = find(order, &spec.files().find(named)?)
@@ -116,7 +118,7 @@ fn filled_in(
         String::from_utf8(data.expose().to_vec()).ok()
     };
     let answer = |ask: Ask<'_>| match ask {
-        // A variable that is not set is empty, as in Docker.
+        // An unset variable is empty, as in Docker.
         Ask::Env(name) => Some(variable(&spec.env, name).unwrap_or_default().to_owned()),
         Ask::Secret(target) => file(FileKind::Secret, target),
         Ask::Config(target) => file(FileKind::Config, target),
@@ -130,7 +132,7 @@ fn filled_in(
         })
 }
 
-/// The last one counts, as for a process.
+/// Looks up an environment variable. The last definition wins, as it does for a process.
 fn variable<'a>(environment: &'a [String], name: &str) -> Option<&'a str> {
     let mut pairs = environment.iter().rev().filter_map(|it| it.split_once('='));
     pairs.find(|(key, _)| *key == name).map(|(_, value)| value)

@@ -1,4 +1,4 @@
-//! What agents keep on their disks, and what engines hand out as images.
+//! Fuzzing entry points for the agent's state files and for image archives.
 
 use super::store::KeptFacts;
 use super::tunnel_keys::TunnelKeys;

@@ -1,44 +1,45 @@
-//! What this node has heard of others without any manager: who is silent, which tasks have died.
+//! Unresponsive nodes and dead tasks, as learned by gossip without any manager.
 //!
-//! It only ever takes endpoints out of the tables that the managers' word put in, so what somebody
-//! says wrongly of others costs a way to them and never opens one.
+//! Gossip can only remove endpoints from the tables that the managers' assignment defines. A false
+//! report can therefore block a route, but never open one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::spec::{NodeId, TaskId};
 use crate::state::assignment::{Assignment, NetworkEndpoint};
 
-/// How a node is missed.
+/// The failure detector's state for an unresponsive node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Silence {
-    /// For a second or so. Its tasks get nothing new, unless there are no others.
+    /// Unresponsive for about a second. Its tasks get no new connections unless there are no other
+    /// backends.
     Suspected,
-    /// It was given up.
+    /// Declared dead.
     Gone,
 }
 
-/// What gossip says of others.
+/// The health of other nodes and their tasks, according to gossip.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Hearsay {
     pub nodes: BTreeMap<NodeId, Silence>,
-    /// Tasks that do not run, by the word of their own nodes.
+    /// Tasks that their own nodes report as not running.
     pub dead: BTreeSet<(NodeId, TaskId)>,
 }
 
-/// Everything that takes a serving endpoint out of this node's tables.
+/// The reasons to remove a serving endpoint from this node's tables.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Out {
-    /// Tasks whose containers do not run. What leads to them is cut.
+    /// Tasks whose containers are not running. Their connections are cut.
     pub dead: BTreeSet<TaskId>,
-    /// Nodes that are silent. What leads to their tasks stays; nothing is added.
+    /// Unresponsive nodes. Existing connections to their tasks are kept, but no new ones are sent.
     pub silent: BTreeMap<NodeId, Silence>,
 }
 
 impl Out {
-    /// `here` are this node's own tasks that have died.
+    /// Combines gossip with `here`, the dead tasks of this node.
     pub(super) fn new(here: BTreeSet<TaskId>, hearsay: &Hearsay, assignment: &Assignment) -> Self {
         let mut silent = hearsay.nodes.clone();
-        // Whatever others say, this node is here.
+        // This node is alive, whatever others report.
         silent.remove(&assignment.node);
         let said = |endpoint: &&NetworkEndpoint| {
             let said = (endpoint.node, endpoint.task);
@@ -46,14 +47,14 @@ impl Out {
         };
         let mut dead = here;
         if !hearsay.dead.is_empty() {
-            // A node speaks of its own tasks only.
+            // Accept a node's reports only about its own tasks.
             dead.extend(endpoints(assignment).filter(said).map(|it| it.task));
         }
         Self { dead, silent }
     }
 }
 
-/// The tasks of this node that others should hear are dead: those in tables somewhere.
+/// Returns this node's dead tasks that should be announced by gossip: those that are endpoints.
 pub fn to_be_told(assignment: &Assignment, dead: &BTreeSet<TaskId>) -> BTreeSet<TaskId> {
     let own = endpoints(assignment).filter(|endpoint| endpoint.node == assignment.node);
     own.map(|endpoint| endpoint.task)

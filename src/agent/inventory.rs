@@ -1,5 +1,5 @@
-//! What this machine has beyond what its engine tells: generic resources as its operator declared
-//! them, and devices as they are found.
+//! Host resources that the engine does not report: generic resources that the operator declared,
+//! and discovered devices.
 
 use std::fs;
 use std::os::unix::fs::FileTypeExt as _;
@@ -9,7 +9,7 @@ use crate::spec::device::{Device, DeviceKind};
 use crate::spec::generic::GenericResource;
 use crate::state::node::NodeDescription;
 
-/// Devices that are looked for on every machine: kind, pattern, driver, whether tasks share them.
+/// Devices searched for on every host: (kind, pattern, driver, whether tasks can share them).
 const USUAL: [(&str, &str, &str, bool); 11] = [
     ("gpu", "/dev/nvidia*", "nvidia", false),
     ("dri", "/dev/dri/*", "", true),
@@ -24,11 +24,11 @@ const USUAL: [(&str, &str, &str, bool); 11] = [
     ("vfio", "/dev/vfio/*", "", false),
 ];
 
-/// The settings of one node, and what its machine has by them.
+/// A node's resource settings, used to discover what its host has.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Inventory {
     generic_resources: Vec<GenericResource>,
-    /// Looked for before the usual ones; a device is of the first kind that it fits.
+    /// Searched before the built-in kinds. A device belongs to the first kind that matches.
     kinds: Vec<DeviceKind>,
 }
 
@@ -40,8 +40,8 @@ impl Inventory {
         }
     }
 
-    /// An engine's description with what the machine has besides. What is declared for a kind
-    /// stands in place of what the engine says of it.
+    /// Adds the host's resources to the engine's description. A declared resource replaces what the
+    /// engine reports for the same kind.
     pub fn complete(&self, mut description: NodeDescription) -> NodeDescription {
         let declared = |kind: &str| self.generic_resources.iter().any(|it| it.kind() == kind);
         let resources = &mut description.generic_resources;
@@ -64,7 +64,7 @@ impl Inventory {
         for kind in self.kinds.iter().chain(&usual) {
             let mut of_kind = found(kind);
             of_kind.retain(|device| devices.iter().all(|known| known.path != device.path));
-            // 2 comes before 10.
+            // Sort numerically, so that 2 comes before 10.
             of_kind.sort_by_key(|device| (device.id.len(), device.id.clone()));
             devices.append(&mut of_kind);
         }
@@ -72,7 +72,7 @@ impl Inventory {
     }
 }
 
-/// The device nodes that fit a pattern.
+/// Returns the device files that match a kind's pattern.
 fn found(kind: &DeviceKind) -> Vec<Device> {
     let path = Path::new(&kind.pattern);
     let (Some(folder), Some(name)) = (path.parent(), path.file_name()) else {
@@ -94,7 +94,7 @@ fn found(kind: &DeviceKind) -> Vec<Device> {
         let Some(id) = id_of(&name, &start, end.as_deref()) else {
             continue;
         };
-        // NVIDIA's control nodes stand beside its cards.
+        // Skip NVIDIA's control devices, which match the same pattern as the GPUs.
         if kind.driver == "nvidia" && !id.bytes().all(|byte| byte.is_ascii_digit()) {
             continue;
         }
@@ -114,7 +114,7 @@ fn found(kind: &DeviceKind) -> Vec<Device> {
     devices
 }
 
-/// What the `*` stands for; where it stands for all or there is none, the whole name.
+/// Returns the part of `name` that `*` matches, or the whole name if the pattern has no `*`.
 fn id_of(name: &str, start: &str, end: Option<&str>) -> Option<String> {
     let Some(end) = end else {
         return (name == start).then(|| name.to_owned());
@@ -130,7 +130,7 @@ mod tests {
 
     fn made_up(folder: &Path, names: &[&str]) {
         for name in names {
-            // The numbers of /dev/null.
+            // The device numbers of /dev/null.
             let mode = Mode::from_bits_truncate(0o600);
             mknod(&folder.join(name), SFlag::S_IFCHR, mode, makedev(1, 3)).expect("a device node");
         }

@@ -1,8 +1,9 @@
-//! Keeps this node's networks as its assignment says: the engine network of each overlay, then
-//! overlays, balancing and names through the network driver.
+//! Reconciles this node's networks with its assignment: first the engine network of each overlay,
+//! then overlays, load balancing and DNS through the network driver.
 //!
-//! One task. Calls to the engine run beside it, so that an engine that hangs never keeps a dead
-//! backend in the tables. Workers wait for what it publishes in [`Progress`].
+//! The reconciler is a single async task. Engine calls run concurrently with it, so that a hung
+//! engine never keeps a dead backend in the tables. Task workers wait on the [`Progress`] that it
+//! publishes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -30,10 +31,10 @@ use crate::spec::{ClusterId, NetworkId};
 use crate::state::assignment::{Assignment, Stamp};
 use crate::state::node::NodeDescription;
 
-/// How soon wants that could not be applied are tried again, at first and at most.
+/// Initial and maximum backoff after the desired state could not be applied.
 const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
 
-/// What the keeper works with.
+/// The network reconciler's inputs and outputs.
 pub(super) struct Keeper {
     pub(super) cluster: ClusterId,
     pub(super) underlay: Underlay,
@@ -50,29 +51,30 @@ pub(super) struct Keeper {
     pub(super) signals: Arc<Signals>,
     pub(super) progress: watch::Sender<Progress>,
     pub(super) applied: watch::Sender<Stamp>,
-    /// Everything that is not as wanted, for whoever looks at the node.
+    /// All current network problems, for the node's status.
     pub(super) troubles: watch::Sender<Vec<String>>,
 }
 
-/// What is known of the data path.
+/// The known state of the data path.
 struct Tables {
-    /// The wants that the driver took last.
+    /// The desired state that the driver last accepted.
     wants: Option<NetworkWants>,
-    /// Networks whose bridge was there when they were applied.
+    /// Networks whose bridge existed when they were applied.
     in_force: BTreeSet<NetworkId>,
     problems: BTreeMap<NetworkId, String>,
-    /// Those that concern no network in particular.
+    /// Problems that are not specific to a network.
     general_problems: Vec<String>,
-    /// Why the driver did not take the newest wants.
+    /// Why the driver rejected the latest desired state.
     error: Option<String>,
     backoff: Backoff,
-    /// Apply although nothing changed, not before then.
+    /// When to apply again even if nothing has changed.
     again_at: Option<Instant>,
     /// Assigned networks that conflict with the host, with the reasons.
     refused: BTreeMap<NetworkId, String>,
-    /// The number of the scan of standalone containers that the wants are based on.
+    /// The number of the scan of standalone containers that the desired state is based on.
     scan: u64,
-    /// The engine came back: compare with the kernel once its networks are there.
+    /// Whether to reconcile with the kernel once the engine's networks are verified, as after an
+    /// engine restart.
     reconcile: bool,
 }
 
@@ -146,7 +148,7 @@ impl Keeper {
         }
     }
 
-    /// After the engine was away nothing is sure.
+    /// Verifies all networks again after the engine has been unavailable.
     fn follow_engine(&mut self, epoch: &mut u64, carriers: &mut Carriers, tables: &mut Tables) {
         let engine = self.engine.borrow_and_update().clone();
         if engine.up && engine.epoch != *epoch {
@@ -157,7 +159,7 @@ impl Keeper {
         }
     }
 
-    /// The desired state of the data path.
+    /// Computes the desired state of the data path.
     fn desired(
         &mut self,
         assignment: &Assignment,
@@ -177,7 +179,8 @@ impl Keeper {
         desired
     }
 
-    /// Brings the driver up to date and returns the stamp that is in force then.
+    /// Applies the desired state if needed. Returns the stamp of the assignment in effect, or
+    /// `None` on failure.
     async fn apply(
         &mut self,
         carriers: &Carriers,
@@ -235,7 +238,7 @@ impl Keeper {
         tables.problems.clear();
         tables.general_problems.clear();
         for problem in problems {
-            // A bridge that is missing while the engine is still making it is no problem.
+            // A missing bridge is not a problem while the engine is still creating it.
             let concerned: Vec<_> = match &problem.concerns {
                 Concern::Node => {
                     tables.general_problems.push(problem.message);
@@ -257,12 +260,12 @@ impl Keeper {
             .copied()
             .collect();
         if tables.problems.is_empty() {
-            // A published port that another program holds may be free by then.
+            // Retry later, because another program may release a published port.
             let is_incomplete = !tables.general_problems.is_empty();
             tables.again_at = is_incomplete.then(|| Instant::now() + RETRY.1);
             tables.backoff.reset();
         } else {
-            // The engine made the bridge once and it is gone: have it made again.
+            // The bridge existed and has disappeared, so have the engine recreate it.
             tables.again_at = Some(Instant::now() + tables.backoff.pause());
             self.signals.missing.notify_one();
         }
@@ -308,7 +311,7 @@ impl Keeper {
     }
 }
 
-/// Whether it made a difference.
+/// Stores `next`, and returns whether the value changed.
 fn replace<T: PartialEq>(place: &mut T, next: T) -> bool {
     let modified = *place != next;
     *place = next;

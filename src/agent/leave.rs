@@ -1,4 +1,4 @@
-//! Leaving nothing behind: for a node that leaves its cluster.
+//! Cleanup for a node that leaves its cluster.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,14 +12,15 @@ use super::network::{NetworkDriver, NetworkWants};
 use super::runtime::{Runtime, RuntimeError};
 use crate::spec::ClusterId;
 
-/// Between the stop signal and the end.
+/// Time between the stop signal and SIGKILL.
 const GRACE: Duration = Duration::from_secs(10);
-/// Containers stopped at a time.
+/// Number of containers stopped concurrently.
 const AT_ONCE: usize = 16;
 
-/// Stops and removes every container and network of the cluster on this machine and takes
-/// everything out of the data path. Goes on after a failure and returns the first. The agent must
-/// be closed before.
+/// Stops and removes all of the cluster's containers and networks on this host, and clears the data
+/// path.
+///
+/// Continues after a failure and returns the first error. The agent must already be closed.
 pub async fn remove_everything(
     runtime: Arc<dyn Runtime>,
     driver: &dyn NetworkDriver,

@@ -1,14 +1,14 @@
-//! How many containers an engine is asked to create or start at a time.
+//! Limits the number of concurrent requests to create or start containers.
 //!
-//! More than a few make every one slower. A call that takes very long gives its place to others,
-//! so that containers that hang never hold up those that do not.
+//! More than a few slow each other down. A very slow call releases its permit, so that hung
+//! containers never block the others.
 
 use std::future::Future;
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
 
-/// After this long a call counts no more.
+/// A call releases its permit after this long.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
@@ -26,7 +26,7 @@ impl Limit {
     }
 
     pub(super) async fn run<T>(&self, work: impl Future<Output = T>) -> T {
-        // The semaphore is never closed; were it, the work would go on without a limit.
+        // The semaphore is never closed. If it were, the work would run without a limit.
         let place = self.places.acquire().await;
         tokio::pin!(work);
         if let Ok(done) = tokio::time::timeout(self.patience, &mut work).await {

@@ -1,17 +1,18 @@
-//! Which ports something in a container listens on, according to the kernel.
+//! Reads the ports that a container listens on from `/proc`.
 
 use std::io;
 
 use super::runtime::ListenedPorts;
 
-/// States in the kernel's table: of a listening socket, and of a connection that it was asked for.
+/// Socket states in the kernel's table: `TCP_LISTEN`, and `TCP_SYN_RECV` for an incoming
+/// connection.
 const LISTEN: &str = "0A";
 const ASKED: &str = "03";
 /// The state of a UDP socket that is bound but not connected.
 const UNCONNECTED: &str = "07";
 
-/// What is listened on in the network of process `pid`, on addresses other than the loopback's.
-/// `None` where it cannot be seen: the process has gone, or is none of this machine.
+/// Returns the non-loopback listening ports in the network namespace of process `pid`, or `None` if
+/// the process has exited or is not on this host.
 pub(super) async fn listened_ports(pid: i64) -> Option<ListenedPorts> {
     let mut ports = ListenedPorts::default();
     for table in ["tcp", "tcp6"] {
@@ -38,8 +39,8 @@ pub(super) async fn listened_ports(pid: i64) -> Option<ListenedPorts> {
     Some(ports)
 }
 
-/// Ports, each with whether it is one of IPv6. Lines as of proc(5): `sl local_address rem_address
-/// st …`, addresses as `HEX:PORT`.
+/// Returns the non-loopback ports in state `wanted`, each with whether it is IPv6. Lines follow
+/// proc(5): `sl local_address rem_address st …`, with addresses as `HEX:PORT`.
 fn parse<'a>(table: &'a str, wanted: &'a str) -> impl Iterator<Item = (u16, bool)> + 'a {
     table.lines().skip(1).filter_map(move |line| {
         let mut words = line.split_whitespace().skip(1);
@@ -51,7 +52,7 @@ fn parse<'a>(table: &'a str, wanted: &'a str) -> impl Iterator<Item = (u16, bool
     })
 }
 
-/// Connections that wait to be accepted. Of a listening socket, `rx_queue` is their number.
+/// Counts the connections waiting to be accepted. For a listening socket, `rx_queue` is that count.
 fn unaccepted(table: &str) -> usize {
     let waiting = table.lines().skip(1).filter_map(|line| {
         let mut words = line.split_whitespace().skip(3);
@@ -64,7 +65,7 @@ fn unaccepted(table: &str) -> usize {
     waiting.sum()
 }
 
-/// Words of 32 bits in the machine's order, which for all that engines run on is little-endian.
+/// Addresses are 32-bit words in host byte order, which is assumed to be little-endian.
 fn is_loopback(address: &str) -> bool {
     match address.len() {
         8 => address.ends_with("7F"),
@@ -72,7 +73,7 @@ fn is_loopback(address: &str) -> bool {
     }
 }
 
-/// An IPv4 address in a socket of IPv6 is none of IPv6.
+/// An IPv4-mapped address on an IPv6 socket does not count as IPv6.
 fn is_ipv6(address: &str) -> bool {
     address.len() > 8 && !address.starts_with("0000000000000000FFFF0000")
 }

@@ -1,8 +1,8 @@
-//! Where the files of containers lie on this node: in a `ramfs` of their own, for its pages are never
-//! written to a disk, not to swap either. Each is mounted into its container, read-only.
+//! In-memory storage for the secret and config files of containers.
 //!
-//! It stays over restarts of the daemon and of the engine, as containers do, and is there only as
-//! long as a task has files.
+//! The files are kept in a dedicated `ramfs`, whose pages are never written to disk or swap, and
+//! each is bind-mounted read-only into its container. Like the containers, the mount survives
+//! restarts of the daemon and the engine. It exists only while some task has files.
 
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, Write as _};
@@ -26,9 +26,9 @@ const RAMFS_MAGIC: FsType = FsType(0x8584_58f6);
 /// The files of this node's tasks.
 #[derive(Debug)]
 pub(super) struct Memory {
-    /// `None` beside an engine that only pretends: nobody would read them.
+    /// `None` with the fake engine, whose containers read no files.
     root: Option<PathBuf>,
-    /// Held while files come or go, so that it is not unmounted under new ones.
+    /// Held while files are added or removed, so that the `ramfs` is not unmounted under new files.
     changing: Mutex<()>,
 }
 
@@ -40,7 +40,7 @@ impl Memory {
         }
     }
 
-    /// Puts a task's files there in place of those it had, and says how its container mounts them.
+    /// Writes a task's files, replacing any earlier ones, and returns the mounts for its container.
     pub(super) fn put(
         &self,
         task: TaskId,
@@ -69,7 +69,7 @@ impl Memory {
         mounts.collect()
     }
 
-    /// Takes a task's files away; what still runs keeps what it has open.
+    /// Removes a task's files. A process that still runs keeps the files that it has open.
     pub(super) fn release(&self, task: TaskId) {
         let Some(root) = &self.root else { return };
         let folder = root.join(task.to_string());
@@ -86,7 +86,7 @@ impl Memory {
         }
     }
 
-    /// The tasks that have files here.
+    /// Returns the tasks that have files here.
     pub(super) fn tasks(&self) -> Vec<TaskId> {
         let entries = self.root.as_ref().and_then(|root| fs::read_dir(root).ok());
         let names = entries.into_iter().flatten().flatten();
@@ -96,7 +96,7 @@ impl Memory {
     }
 }
 
-/// Removes all files of all tasks: for a node that leaves its cluster.
+/// Removes the files of all tasks, for a node that leaves its cluster.
 pub fn clear_memory(root: &Path) -> io::Result<()> {
     match fs::read_dir(root) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -110,7 +110,7 @@ pub fn clear_memory(root: &Path) -> io::Result<()> {
     take_away(root)
 }
 
-/// Mounts it, unless it lies in memory already.
+/// Mounts a `ramfs` at `root`, unless `root` is already on a memory file system.
 fn ensure(root: &Path, confinement: Confinement) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(root)?;
     let kind = statfs(root)?.filesystem_type();
@@ -130,7 +130,7 @@ fn ensure(root: &Path, confinement: Confinement) -> io::Result<()> {
 
 fn take_away(root: &Path) -> io::Result<()> {
     match umount2(root, MntFlags::MNT_DETACH) {
-        // It was no mount of ours.
+        // `EINVAL` means that the directory was not a mount point.
         Ok(()) | Err(Errno::EINVAL) => fs::remove_dir(root),
         Err(error) => Err(error.into()),
     }
@@ -166,7 +166,7 @@ fn write(path: &Path, file: &ContainerFile, confinement: Confinement) -> io::Res
             Err(error) => return Err(error.into()),
         }
     }
-    // After the owner, for a change of that takes special bits away.
+    // Set the mode after the owner, because `chown` clears the setuid and setgid bits.
     written.set_permissions(Permissions::from_mode(file.mode))
 }
 
@@ -211,7 +211,7 @@ mod tests {
             (found.uid(), found.gid(), found.mode() & 0o7777),
             (7, 8, 0o440)
         );
-        // Another agent of this node finds them.
+        // A restarted agent finds the files.
         let memory = Memory::new(Some(root.clone()));
         let mut known = memory.tasks();
         known.sort();

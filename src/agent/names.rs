@@ -10,7 +10,7 @@ use super::wants::{net_subnet, serving_addresses, silence};
 use crate::spec::service::Protocol;
 use crate::state::assignment::{AssignedNetwork, NetworkEndpoint, NetworkService, ServicePort};
 
-/// The names on each network. Tasks that are `out` are left out of the answers.
+/// Builds the DNS records of each network. Tasks that `out` excludes are omitted from the answers.
 pub(super) fn of(networks: &[AssignedNetwork], out: &Out) -> Vec<DnsNetwork> {
     let mut tables: Vec<DnsNetwork> = networks.iter().map(|it| table(it, out)).collect();
     let contested = contested_names(networks);
@@ -39,7 +39,7 @@ fn table(network: &AssignedNetwork, out: &Out) -> DnsNetwork {
     }
 }
 
-/// The names that users chose for a service and its tasks. Other names contain a unique id.
+/// Returns the names that users chose for a service and its tasks. Other names contain a unique ID.
 fn chosen_names(service: &NetworkService) -> impl Iterator<Item = &String> {
     let hostnames = service.endpoints.iter().map(|endpoint| &endpoint.hostname);
     let hostnames = hostnames.filter(|hostname| !hostname.is_empty());
@@ -151,7 +151,7 @@ impl Records {
         records
     }
 
-    /// `web`, `tasks.web`, and the same for its aliases.
+    /// Adds the records for `web` and `tasks.web`, and the same for each alias.
     fn add_service(&mut self, service: &NetworkService, serving: &[Ipv4Addr]) {
         let vip = service.virtual_address.as_ref();
         for name in service_names(service) {
@@ -215,8 +215,8 @@ impl Records {
         }
     }
 
-    /// Adds the IPv6 address that is derived from each IPv4 address. The ingress network gets
-    /// none: its user did not ask for IPv6, so the applications may not support it.
+    /// Adds the IPv6 address that is derived from each IPv4 address. The ingress network gets none:
+    /// its user did not request IPv6, so the applications may not support it.
     fn add_ipv6(&mut self, network: &AssignedNetwork) {
         let derived = |address: &IpAddr| match address {
             IpAddr::V4(address) if !network.ingress => network.twin(*address).map(IpAddr::from),

@@ -41,7 +41,8 @@ impl NetDriver {
 impl NetworkDriver for NetDriver {
     async fn apply(&self, wants: NetworkWants) -> Result<Vec<NetworkProblem>, NetworkError> {
         let problems = self.path.apply(wants).await.map_err(explain)?;
-        // What is confirmed to the managers is that nobody is served by the old tables.
+        // Wait for the change to take effect, because the agent confirms to the managers that the
+        // old tables serve no more clients.
         self.path.settle().await.map_err(explain)?;
         sort(&problems)
     }
@@ -96,8 +97,9 @@ impl NetworkDriver for NetDriver {
     }
 }
 
-/// Rules that are not in the kernel mean that balancing is not as wanted; anything else concerns
-/// one network, or something that a task can do without.
+/// Classifies the data path's problems. Missing nftables rules are an error, because load balancing
+/// is then wrong. Any other problem affects only some networks, or something that tasks can run
+/// without.
 fn sort(problems: &[Problem]) -> Result<Vec<NetworkProblem>, NetworkError> {
     problems
         .iter()

@@ -1,7 +1,8 @@
-//! What an agent needs of the node's data path: the [`NetworkDriver`] trait.
+//! The [`NetworkDriver`] trait, the agent's interface to the node's data path.
 //!
-//! Implemented by `net_driver` (the kernel, through the `net` crate) and `network_fake` (records
-//! what it is told). Driven by the network keeper; `measure` and the session with the leader listen.
+//! It is implemented by `net_driver` (the kernel, through the `net` crate) and by
+//! [`FakeNetworkDriver`], which records its input. The network reconciler in `keeper` drives it,
+//! and `measure` and the session with the leader read from it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -11,8 +12,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use async_trait::async_trait;
 
-/// Overlays, balancing and names of this node: everything that should be. What is not named is
-/// removed.
+/// The complete desired state of this node's overlays, load balancing and DNS. Anything not listed
+/// is removed.
 pub use swarmr_net::datapath::Want as NetworkWants;
 pub use swarmr_net::datapath::{Comparison, Figures};
 use swarmr_net::fence::FenceWant;
@@ -22,27 +23,28 @@ use tokio::sync::watch;
 /// The data path of this node.
 #[async_trait]
 pub trait NetworkDriver: Send + Sync + fmt::Debug {
-    /// Makes the data path be `wants`. When it returns `Ok`, new connections and names follow
-    /// `wants`, except for what the problems say.
+    /// Applies the desired state. After it returns `Ok`, new connections and DNS answers follow
+    /// `wants`, except for the returned problems.
     async fn apply(&self, wants: NetworkWants) -> Result<Vec<NetworkProblem>, NetworkError>;
 
-    /// Compares with the kernel at once and repairs: for after the engine was restarted.
+    /// Compares the desired state with the kernel immediately and repairs any drift, as is needed
+    /// after an engine restart.
     async fn reconcile(&self) -> Result<Vec<NetworkProblem>, NetworkError>;
 
-    /// Ends containers when a moment has come, whatever has become of this process by then.
+    /// Arranges for containers to be killed at a deadline, even if this process has exited by then.
     async fn fence(&self, want: FenceWant) -> Result<(), NetworkError>;
 
-    /// Compares with the kernel and leaves it as it is.
+    /// Compares the desired state with the kernel without changing anything.
     async fn compare(&self) -> Result<Comparison, NetworkError>;
 
-    /// What the data path holds and has done; `None` where there is none.
+    /// Returns the data path's metrics, or `None` if there is no data path.
     async fn figures(&self) -> Option<Figures>;
 
-    /// The addresses of services that have no task and that somebody waits for.
+    /// Subscribes to the addresses of services that have no tasks and have clients waiting.
     fn called(&self) -> watch::Receiver<BTreeSet<Ipv4Addr>>;
 
-    /// How many connections others have to each of these containers, or had within the last two minutes; `None`
-    /// where that cannot be seen.
+    /// Returns the number of inbound connections that each container has, or had within the last
+    /// two minutes. Returns `None` if they cannot be counted.
     async fn callers(&self, containers: BTreeSet<IpAddr>) -> Option<BTreeMap<IpAddr, u64>>;
 
     /// The current faults of the data path, including those found since the last `apply`.
@@ -62,7 +64,7 @@ pub trait NetworkDriver: Send + Sync + fmt::Debug {
     }
 }
 
-/// What a problem is a problem of.
+/// The scope of a network problem.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Concern {
     /// The network with that bridge.
@@ -73,19 +75,19 @@ pub enum Concern {
     Node,
 }
 
-/// Something is not as wanted; the rest is.
+/// A part of the desired state that could not be applied. The rest was applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NetworkProblem {
     pub concerns: Concern,
     pub message: String,
 }
 
-/// Balancing and names are not as wanted.
+/// The desired load balancing and DNS state could not be applied.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct NetworkError(pub String);
 
-/// Records what it is told: for nodes whose containers are not real either, and for tests.
+/// A driver that only records its input, for nodes with the fake engine and for tests.
 #[derive(Debug, Clone, Default)]
 pub struct FakeNetworkDriver {
     inner: Arc<Mutex<FakeState>>,
@@ -101,33 +103,33 @@ struct FakeState {
 }
 
 impl FakeNetworkDriver {
-    /// The wants in force.
+    /// Returns the last applied state.
     pub fn applied(&self) -> Option<NetworkWants> {
         self.state().applied.clone()
     }
 
-    /// How many times wants were applied.
+    /// Returns how many times a state was applied.
     pub fn applies(&self) -> u64 {
         self.state().applies
     }
 
-    /// Lets every call fail, or no longer.
+    /// Sets whether calls fail.
     pub fn set_failing(&self, fails: bool) {
         self.state().fails = fails;
     }
 
-    /// Lets wants wait until it is told that there is time for them.
+    /// Blocks `apply` while `is_busy` is set.
     pub fn set_busy(&self, is_busy: bool) {
         self.is_busy.send_replace(is_busy);
     }
 
-    /// Lets somebody wait for the services of these addresses, and for no others.
+    /// Simulates clients waiting for exactly these service addresses.
     pub fn call(&self, services: BTreeSet<Ipv4Addr>) {
         self.called.send_replace(services);
     }
 
     fn state(&self) -> std::sync::MutexGuard<'_, FakeState> {
-        // Nothing panics while holding it; were it so, the record would still be whole.
+        // Nothing panics while holding the lock, and the record would be consistent anyway.
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -135,7 +137,7 @@ impl FakeNetworkDriver {
 #[async_trait]
 impl NetworkDriver for FakeNetworkDriver {
     async fn apply(&self, wants: NetworkWants) -> Result<Vec<NetworkProblem>, NetworkError> {
-        // The sender is here.
+        // This cannot fail, because `self` owns the sender.
         let _ = self.is_busy.subscribe().wait_for(|is_busy| !is_busy).await;
         let mut state = self.state();
         if state.fails {
@@ -153,7 +155,7 @@ impl NetworkDriver for FakeNetworkDriver {
         }
     }
 
-    /// There is no process to be killed: the workers stop what must not run.
+    /// Kills nothing, because there are no processes. The task workers stop the containers.
     async fn fence(&self, _: FenceWant) -> Result<(), NetworkError> {
         match self.state().fails {
             true => Err(NetworkError("told to fail".to_owned())),
@@ -176,7 +178,7 @@ impl NetworkDriver for FakeNetworkDriver {
         self.called.subscribe()
     }
 
-    /// Nobody calls what is not there.
+    /// Fake containers have no connections.
     async fn callers(&self, containers: BTreeSet<IpAddr>) -> Option<BTreeMap<IpAddr, u64>> {
         Some(containers.into_iter().map(|it| (it, 0)).collect())
     }

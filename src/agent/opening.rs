@@ -1,4 +1,5 @@
-//! Waiting until an application that runs takes connections, so that nobody is sent to it before.
+//! Readiness check that waits for an application to listen on its published ports before it
+//! receives traffic.
 
 use std::time::Duration;
 
@@ -9,14 +10,14 @@ use super::order::Order;
 use super::runtime::{ListenedPorts, Runtime};
 use crate::spec::service::Protocol;
 
-/// How soon it is looked at again, at first and at most.
+/// Initial and maximum poll interval.
 const POLL: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(200));
 
-/// How long a process that cannot be seen may be one that has ended, of which the engine does not
-/// know yet. After that it is one of an engine whose processes are not ours to see.
+/// How long an invisible process is assumed to have exited without the engine noticing yet. After
+/// that, the engine's processes are assumed to be invisible to the agent.
 const UNSEEN: Duration = Duration::from_millis(500);
 
-/// How far one task's application is with that.
+/// The readiness of one task's application.
 #[derive(Debug)]
 pub(super) struct Opening {
     since: Option<Instant>,
@@ -26,14 +27,15 @@ pub(super) struct Opening {
     open_ports: Vec<(Protocol, u16)>,
 }
 
-/// What a look at an application has shown.
+/// The result of one readiness check.
 pub(super) enum Look {
     Open,
-    /// It cannot be seen. Mostly because it has ended since the engine was asked: ask again then.
+    /// The process is not visible, usually because it has just exited. Inspect the container again
+    /// at `until`.
     Unseen {
         until: Instant,
     },
-    /// Not yet: why, and when to look again.
+    /// Not ready yet, with the reason and the time of the next check.
     Closed {
         reason: String,
         until: Instant,
@@ -51,23 +53,24 @@ impl Opening {
         }
     }
 
-    /// The application listens on every published port, or that cannot be seen, or it was waited
-    /// for long enough.
+    /// Returns whether the wait is over: the application listens on every published port, its ports
+    /// cannot be observed, or the wait timed out.
     pub(super) const fn is_done(&self) -> bool {
         self.done
     }
 
-    /// The published ports that the application listens on while it is waited for.
+    /// Returns the published ports that were open at the last check.
     pub(super) fn open_ports(&self) -> &[(Protocol, u16)] {
         &self.open_ports
     }
 
-    /// The application was seen to listen over IPv6 on every published TCP port that is open.
+    /// Returns whether the application was seen to listen over IPv6 on every open published TCP
+    /// port.
     pub(super) const fn takes_ipv6(&self) -> bool {
         self.takes_ipv6
     }
 
-    /// Looks at the application, whose process is `pid`.
+    /// Checks the listening ports of process `pid`.
     pub(super) async fn look(
         &mut self,
         runtime: &dyn Runtime,

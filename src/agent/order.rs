@@ -1,4 +1,4 @@
-//! What one task's worker is told: its part of the assignment, complete in itself. Pure.
+//! The self-contained part of an assignment that one task's worker receives. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -17,11 +17,11 @@ use crate::state::assignment::{
 use crate::state::task::{PreparationDelay, Slot};
 use crate::state::{Level, LocalNetwork};
 
-/// Between a task's name and the number of its init container, in that one's name.
+/// Separates the task name from the number in an init container's name.
 const INIT: &str = ".init-";
 
-/// How many init containers had completed when a container of that name was made; the greatest
-/// number for a task's own container.
+/// Returns how many init containers precede the container with this name, or `u32::MAX` for the
+/// task's main container.
 pub(super) fn stage_of(name: &str) -> u32 {
     name.rsplit_once(INIT)
         .and_then(|(_, place)| place.parse::<u32>().ok())
@@ -29,11 +29,11 @@ pub(super) fn stage_of(name: &str) -> u32 {
         .unwrap_or(u32::MAX)
 }
 
-/// What is wanted of a task's container.
+/// The desired state of a task's container.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Wanted {
     Assigned(Arc<Order>),
-    /// The managers have forgotten the task: nothing of it may stay.
+    /// The task is no longer in the assignment, so everything that belongs to it must be removed.
     Gone,
 }
 
@@ -57,7 +57,7 @@ impl Wanted {
     }
 }
 
-/// One task as this node is to run it.
+/// The configuration of one task on this node.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Order {
     pub(super) cluster: ClusterId,
@@ -74,20 +74,20 @@ pub(super) struct Order {
     pub(super) networks: Vec<OrderNetwork>,
     /// Its node-local networks, in the order of the spec.
     pub(super) local_networks: Vec<Arc<LocalNetwork>>,
-    /// The cluster's level.
+    /// The cluster's format level.
     pub(super) level: Level,
     pub(super) resources: Vec<GenericResource>,
     pub(super) devices: Vec<AssignedDevice>,
-    /// What its container mounts, as far as that is still to be made.
+    /// The secrets and configs to mount, if the container has yet to be created.
     pub(super) files: Vec<AssignedFile>,
-    /// For the registries of its images.
+    /// Credentials for the registries of its images.
     pub(super) logins: Vec<AssignedLogin>,
-    /// The assignment that brought the task: it does not start before the node's tables are as
-    /// new as this.
+    /// The assignment that introduced the task. The task does not start until the node's network
+    /// tables are at least this new.
     pub(super) since: Stamp,
 }
 
-/// A task's place on one network of this node.
+/// A task's attachment to one overlay on this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct OrderNetwork {
     pub(super) id: NetworkId,
@@ -99,41 +99,44 @@ pub(super) struct OrderNetwork {
 }
 
 impl Order {
-    /// Docker's name for a task, and the name of its container.
+    /// Returns Docker's name for the task, which is also its container's name.
     pub(super) fn task_name(&self) -> String {
         format!("{}.{}.{}", self.spec.name, self.slot, self.task)
     }
 
-    /// Whether no other task of its slot may run beside it, whatever fails.
+    /// Returns whether the task must never run alongside another task of its slot, even during
+    /// failures.
     pub(super) fn is_strict(&self) -> bool {
         self.spec.is_strict_single()
     }
 
-    /// What runs before the task's container.
+    /// Returns the init containers, which run before the main container.
     pub(super) fn inits(&self) -> &[InitContainer] {
         let extension = self.spec.swarmr.as_ref();
         extension.map_or(&[], |extension| &extension.init_containers)
     }
 
-    /// The init container whose turn it is after so many; none when it is the task's own container's.
+    /// Returns the init container that runs after `stage` others, or `None` if the main container
+    /// is next.
     pub(super) fn init_at(&self, stage: u32) -> Option<&InitContainer> {
         self.inits().get(usize::try_from(stage).ok()?)
     }
 
-    /// The container that runs after so many init containers, before placeholders are replaced.
+    /// Returns the spec of the container that runs after `stage` init containers, with placeholders
+    /// unexpanded.
     pub(super) fn container_at(&self, stage: u32) -> ContainerSpec {
         let own = &self.spec.task_template.container_spec;
         self.init_at(stage)
             .map_or_else(|| own.clone(), |init| init.container(own))
     }
 
-    /// The login for the registry of an image, if there is one.
+    /// Returns the credentials for an image's registry, if there are any.
     pub(super) fn login_for(&self, image: &str) -> Option<&AssignedLogin> {
         let registry = image::registry(image);
         self.logins.iter().find(|login| login.registry == registry)
     }
 
-    /// Its name.
+    /// Returns the name of the container that runs after `stage` init containers.
     pub(super) fn container_name(&self, stage: u32) -> String {
         let name = self.task_name();
         match self.init_at(stage) {
@@ -142,7 +145,7 @@ impl Order {
         }
     }
 
-    /// The container's ports that every node publishes.
+    /// Returns the container ports that are published on every node, in ingress mode.
     pub(super) fn published_ports(&self) -> impl Iterator<Item = (Protocol, u16)> + '_ {
         let ports = self.spec.ports().iter();
         let ports = ports.filter(|port| port.publish_mode == PublishMode::Ingress);
@@ -156,7 +159,7 @@ impl Order {
     }
 }
 
-/// The orders of an assignment, by task. A task whose spec is missing from it is left out.
+/// Splits an assignment into one `Order` per task. Tasks whose spec is missing are skipped.
 pub(super) fn orders(
     assignment: &Assignment,
     since: impl Fn(TaskId) -> Stamp,

@@ -1,16 +1,16 @@
-//! Which paths this machine has, for whoever wants to mount them.
+//! Checks whether the source paths of bind mounts exist on this host.
 
 use std::fs;
 use std::io::ErrorKind;
 
 use tokio::sync::Semaphore;
 
-/// Looks at once. A file system of another machine may not answer, and a thread with it.
+/// Limits concurrent checks, because a network file system can hang and block a thread.
 static PLACES: Semaphore = Semaphore::const_new(4);
-/// More than a service mounts.
+/// Maximum number of paths per check, which is more than a service mounts.
 const MOST: usize = 256;
 
-/// Those that are not there. Nothing is said of others, nor of what cannot be looked at.
+/// Returns the paths that do not exist. Paths that cannot be checked are not reported.
 pub(super) async fn missing(mut paths: Vec<String>) -> Vec<String> {
     let Ok(place) = PLACES.try_acquire() else {
         return Vec::new();

@@ -1,5 +1,5 @@
-//! Between the network keeper and the workers: how far this node's networks are, and what a worker
-//! has to say to the keeper.
+//! State shared by the network reconciler and the task workers: the readiness of this node's
+//! networks, and the workers' signals.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,28 +10,28 @@ use super::step::NetworksReady;
 use crate::spec::NetworkId;
 use crate::state::assignment::Stamp;
 
-/// What workers tell the keeper.
+/// Signals to the network reconciler.
 #[derive(Debug, Default)]
 pub(super) struct Signals {
-    /// The engine said that a network is not there which should be.
+    /// The engine reported that an expected network is missing.
     pub(super) missing: Notify,
-    /// A container is gone: a network may have become free.
+    /// A container was removed, so a network may have become unused.
     pub(super) released: Notify,
-    /// Somebody wants to be sure: make everything again that is not there.
+    /// A repair was requested: verify everything and recreate what is missing.
     pub(super) doubted: Notify,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Progress {
-    /// The newest assignment whose balancing and names are in force.
+    /// The newest assignment whose load balancing and DNS are in effect.
     pub(super) applied: Stamp,
-    /// Why nothing newer is in force, if something went wrong.
+    /// The error that prevents a newer assignment from taking effect, if any.
     pub(super) apply_error: Option<String>,
-    /// Networks that the engine has.
+    /// Networks that exist in the engine.
     pub(super) present: BTreeSet<NetworkId>,
-    /// Networks whose overlay is in force on their bridge.
+    /// Networks whose overlay is active on their bridge.
     pub(super) in_force: BTreeSet<NetworkId>,
-    /// What keeps a network from being either.
+    /// Why a network is not present or not active.
     pub(super) problems: BTreeMap<NetworkId, String>,
     /// Networks that are not installed because they conflict with the host. `problems` has the
     /// reasons.
@@ -41,7 +41,7 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    /// As far as one task needs them.
+    /// Returns the readiness of the networks that one task needs.
     pub(super) fn ready_for(&self, order: &Order) -> NetworksReady {
         let lacking = |set: &BTreeSet<NetworkId>| order.network_ids().find(|id| !set.contains(id));
         let mut overlays = order.networks.iter();

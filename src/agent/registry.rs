@@ -1,4 +1,4 @@
-//! Pulling images from their registries, with the login that a service or the cluster has there.
+//! Pulls images from registries with the credentials of the service or the cluster.
 
 mod refusal;
 mod throttling;
@@ -16,24 +16,27 @@ use crate::credential;
 use crate::spec::image;
 use crate::spec::secret::SecretPayload;
 
-/// What a helper said counts for so long: clouds give passwords that last for hours.
+/// How long a credential helper's result is cached. Cloud providers issue passwords that last for
+/// hours.
 const FRESH: Duration = Duration::from_secs(300);
 
-/// How this node logs in where an image comes from.
+/// The source of this node's credentials for a registry.
 #[derive(Debug, Clone)]
 pub(super) enum Login {
     /// Docker's `AuthConfig`, as JSON.
     Known(SecretPayload),
-    /// `docker-credential-NAME` knows it.
+    /// The credentials come from `docker-credential-NAME`.
     Helper { name: String, keyring: Arc<Keyring> },
 }
 
-/// What helpers have said lately, by their name and the registry. Of each registry one is asked at a time,
-/// so that many tasks that start at once ask once; a helper that hangs holds up only its own registry.
+/// A cache of credential helper results, by helper name and registry.
+///
+/// Calls are serialized per entry, so that many tasks starting together run the helper once, and a
+/// hung helper blocks only its own registry.
 #[derive(Debug, Default)]
 pub(super) struct Keyring(Mutex<BTreeMap<(String, String), Answer>>);
 
-/// Held while its helper is asked.
+/// A cache entry, locked while its helper runs.
 type Answer = Arc<Mutex<Option<Said>>>;
 
 #[derive(Debug, Clone)]
@@ -73,7 +76,7 @@ pub(super) async fn with_login<F: Future<Output = Result<(), RuntimeError>>>(
     let registry = image::registry(reference);
     let said = keyring.ask(name, registry, None).await?;
     match request(said.auth).await {
-        // The password may have been replaced since.
+        // The cached password may have been rotated since.
         Err(RuntimeError::NoSuchImage(_) | RuntimeError::Refused(_)) if said.at < began => {
             request(keyring.ask(name, registry, Some(said.at)).await?.auth).await
         }
@@ -82,7 +85,8 @@ pub(super) async fn with_login<F: Future<Output = Result<(), RuntimeError>>>(
 }
 
 impl Keyring {
-    /// What the helper says now, or has said lately but after `refused`.
+    /// Returns the cached credentials if they are fresh and newer than `refused`, and otherwise
+    /// runs the helper.
     async fn ask(
         &self,
         helper: &str,

@@ -1,8 +1,8 @@
-//! What an agent needs of a container engine: the [`Runtime`] trait and its plain data.
+//! The [`Runtime`] trait, the agent's interface to a container engine, and its data types.
 //!
-//! Implemented by `docker` (a real engine), `fake` (in memory) and `bounded` (a deadline around
-//! either). Workers call it; it knows nothing of assignments. Every call may be repeated: what is
-//! there already is success, what is gone already is success.
+//! It is implemented by `docker` (a real engine), `fake` (in memory) and `bounded` (which adds
+//! deadlines to either). Task workers call it, and it knows nothing of assignments. Every call is
+//! safe to retry: finding something already present, or already gone, counts as success.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -26,30 +26,32 @@ use crate::state::LocalNetwork;
 use crate::state::node::NodeDescription;
 use crate::state::task::ContainerStatus;
 
-/// Which cluster a container or an engine network belongs to. What lacks it is never touched.
+/// Label with the cluster that owns a container or an engine network. Objects without it are never
+/// touched.
 pub const LABEL_CLUSTER: &str = "io.swarmr.cluster";
-/// Which overlay an engine network carries.
+/// Label with the overlay that an engine network carries.
 pub const LABEL_NETWORK: &str = "io.swarmr.network";
-/// Which task a container is; Docker's own label.
+/// Docker's label with the task that a container runs.
 pub const LABEL_TASK: &str = "com.docker.swarm.task.id";
 /// Marks a volume that the engine named itself. Engines before Docker 23 do not set it.
 const LABEL_ANONYMOUS: &str = "com.docker.volume.anonymous";
 
-/// A container engine on this machine.
+/// A container engine on this host.
 #[async_trait]
 pub trait Runtime: Send + Sync + fmt::Debug {
-    /// What the engine says of itself and the machine. `hostname` is left empty.
+    /// Returns the engine's description of itself and the host. `hostname` is left empty.
     async fn describe(&self) -> Result<NodeDescription, RuntimeError>;
 
-    /// Whether the engine remaps users and uses SELinux.
+    /// Returns whether the engine remaps users and uses SELinux.
     async fn confinement(&self) -> Result<super::Confinement, RuntimeError> {
         Ok(super::Confinement::default())
     }
 
-    /// Every container with the cluster's label, stopped ones included.
+    /// Lists all containers with the cluster's label, including stopped ones.
     async fn list(&self, cluster: ClusterId) -> Result<Vec<ListedContainer>, RuntimeError>;
 
-    /// Makes the image available. `login` is what its registry demands: Docker's `AuthConfig`, as JSON.
+    /// Makes the image available. `login` holds the registry credentials: Docker's `AuthConfig`, as
+    /// JSON.
     async fn pull(
         &self,
         image: &str,
@@ -57,56 +59,58 @@ pub trait Runtime: Send + Sync + fmt::Debug {
         login: Option<&SecretPayload>,
     ) -> Result<(), RuntimeError>;
 
-    /// Creates the container and connects it to its networks, without starting it. A container of
-    /// that name is [`RuntimeError::NameInUse`].
+    /// Creates the container and connects it to its networks, without starting it. Fails with
+    /// [`RuntimeError::NameInUse`] if a container of that name exists.
     async fn create(&self, want: &ContainerWant) -> Result<String, RuntimeError>;
 
-    /// Starts a created container; one that runs already is success.
+    /// Starts a created container. Succeeds if it is already running.
     async fn start(&self, container: &str) -> Result<(), RuntimeError>;
 
-    /// Sends the container's stop signal, kills it after `grace`, and returns when it has ended.
+    /// Sends the container's stop signal, kills it after `grace`, and returns once it has exited.
     async fn stop(&self, container: &str, grace: Duration) -> Result<(), RuntimeError>;
 
     /// Removes a stopped container with its anonymous volumes.
     async fn remove(&self, container: &str) -> Result<(), RuntimeError>;
 
-    /// Looks at one container by id or name; `None` when there is none.
+    /// Inspects a container by ID or name. Returns `None` if it does not exist.
     async fn inspect(&self, container: &str) -> Result<Option<ContainerView>, RuntimeError>;
 
-    /// What the engine remembers of how an exited container ended. The default is for engines that
-    /// keep no history.
+    /// Returns the engine's record of how a container exited. The default is for engines that keep
+    /// no history.
     async fn exit_record(&self, _container: &str) -> Result<ExitRecord, RuntimeError> {
         Ok(ExitRecord::default())
     }
 
-    /// Which of these ports something in the container of process `pid` listens on, for others
-    /// than itself. `None` where that cannot be seen. Asks the kernel, not the engine.
+    /// Returns which of these ports the container of process `pid` listens on, ignoring loopback,
+    /// or `None` if that cannot be observed. Reads from the kernel, not the engine.
     async fn listened_ports(&self, pid: i64, among: &[u16]) -> Option<ListenedPorts>;
 
-    /// What these containers have used until now, in their order; `None` where that cannot be seen. Asks the
-    /// kernel, not the engine.
+    /// Returns the resource counters of these containers in order, with `None` where they are
+    /// unavailable. Reads from the kernel, not the engine.
     async fn counters(&self, containers: &[ContainerStatus]) -> Vec<Option<Counters>>;
 
-    /// What a container tells of itself there, as text; else why it does not.
+    /// Scrapes the container's Prometheus endpoint and returns the response body.
     async fn told(
         &self,
         container: &ContainerStatus,
         from: &MetricsEndpoint,
     ) -> Result<String, String>;
 
-    /// The folder of this machine in which the engine keeps images and containers, if that is known.
+    /// Returns the engine's data directory on this host, if it is known.
     async fn folder(&self) -> Option<PathBuf>;
 
-    /// News of the cluster's containers from now on. Ends when the engine goes away.
+    /// Subscribes to future events of the cluster's containers. The stream ends when the engine
+    /// goes away.
     async fn watch(
         &self,
         cluster: ClusterId,
     ) -> Result<BoxStream<'static, RuntimeEvent>, RuntimeError>;
 
-    /// Makes the engine network that carries an overlay, or finds it.
+    /// Creates the engine network that carries an overlay, unless it exists.
     async fn ensure_network(&self, want: &EngineNetworkWant) -> Result<(), RuntimeError>;
 
-    /// Removes an engine network; [`RuntimeError::NetworkInUse`] while a container is connected.
+    /// Removes an engine network. Fails with [`RuntimeError::NetworkInUse`] while a container is
+    /// connected.
     async fn remove_network(&self, name: &str) -> Result<(), RuntimeError>;
 
     /// Disconnects all running containers from an engine network.
@@ -182,7 +186,7 @@ pub trait Runtime: Send + Sync + fmt::Debug {
     }
 }
 
-/// By the name of the volume.
+/// The containers that mount each volume, by volume name.
 pub type VolumeUsers = BTreeMap<String, Vec<VolumeUser>>;
 
 /// A volume of an engine.
@@ -190,7 +194,7 @@ pub type VolumeUsers = BTreeMap<String, Vec<VolumeUser>>;
 pub struct EngineVolume {
     pub name: String,
     pub driver: String,
-    /// The engine chooses it.
+    /// The mount point, which the engine chooses.
     pub mountpoint: PathBuf,
     pub labels: BTreeMap<String, String>,
     /// The driver's options.
@@ -221,10 +225,10 @@ impl EngineVolume {
     }
 }
 
-/// When an image is asked for at its registry.
+/// Determines when an image is pulled from its registry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PullPolicy {
-    /// Only if the engine has none of that name.
+    /// Only if the engine has no image of that name.
     Missing,
     Always,
 }
@@ -234,21 +238,21 @@ pub enum PullPolicy {
 pub struct ListedContainer {
     pub id: String,
     pub name: String,
-    /// `None` when its label is no task's id.
+    /// `None` if its label is not a task ID.
     pub task: Option<TaskId>,
     pub running: bool,
 }
 
-/// A container as it was last seen.
+/// The observed state of a container.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ContainerView {
     pub id: String,
     pub name: String,
     pub labels: BTreeMap<String, String>,
     pub phase: Phase,
-    /// Its first process, 0 when it does not run.
+    /// The PID of its main process, or 0 if it is not running.
     pub pid: i64,
-    /// By network name.
+    /// Its addresses, by network name.
     pub addresses: BTreeMap<String, Ipv4Addr>,
 }
 
@@ -268,11 +272,11 @@ pub struct StandaloneContainer {
     pub id: String,
     pub name: String,
     pub hostname: String,
-    /// Its first process; `None` if it does not run.
+    /// The PID of its main process, or `None` if it is not running.
     pub pid: Option<i64>,
     /// The name servers in its configuration.
     pub name_servers: Vec<String>,
-    /// The name servers that its user asked for; `None` if swarmr did not set `name_servers`.
+    /// The name servers that its user requested, or `None` if swarmr did not set `name_servers`.
     pub requested_name_servers: Option<Vec<String>>,
     /// By the name of the engine network.
     pub endpoints: BTreeMap<String, StandaloneEndpoint>,
@@ -290,14 +294,14 @@ pub struct StandaloneEndpoint {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ListenedPorts {
     pub all: BTreeSet<u16>,
-    /// Those of them that take connections over IPv6.
+    /// The ports that accept connections over IPv6.
     pub ipv6: BTreeSet<u16>,
-    /// Connections to any port that wait to be accepted.
+    /// Number of connections waiting to be accepted, on any port.
     pub unaccepted: usize,
     pub udp: BTreeSet<u16>,
 }
 
-/// What a container is doing.
+/// The lifecycle state of a container.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Phase {
     /// Never started, or its start failed.
@@ -306,12 +310,12 @@ pub enum Phase {
     Exited {
         code: i64,
         out_of_memory: bool,
-        /// The engine's words; mostly empty.
+        /// The engine's error message, which is usually empty.
         error: String,
     },
 }
 
-/// What the health check says.
+/// The status of a container's health check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Health {
     /// There is no health check.
@@ -321,7 +325,7 @@ pub enum Health {
     Unhealthy,
 }
 
-/// Something happened to a container: look at it again.
+/// An engine event, which means that the container should be inspected again.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RuntimeEvent {
     pub container: String,
@@ -349,10 +353,10 @@ pub struct EngineNetworkWant {
     pub network: NetworkId,
     pub subnet: Subnet,
     pub gateway: Ipv4Addr,
-    /// Where the overlay speaks IPv6: that subnet and this node's address in it.
+    /// The IPv6 subnet and this node's address in it, if the overlay has IPv6.
     pub ipv6: Option<(Subnet6, Ipv6Addr)>,
     pub mtu: u32,
-    /// Containers get no way out of the network.
+    /// Whether containers are denied external access.
     pub internal: bool,
 }
 
@@ -364,13 +368,13 @@ pub struct EngineNetwork {
     pub network: Option<NetworkId>,
 }
 
-/// Why an engine did not do what it was asked.
+/// The error of an engine call.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RuntimeError {
-    /// Nobody answers; whatever runs goes on running.
+    /// The engine does not respond. Running containers are unaffected.
     #[error("the container engine does not answer: {0}")]
     Unavailable(String),
-    /// It may or may not happen yet.
+    /// The call timed out, but may still take effect.
     #[error("{call} took longer than {after:?}")]
     Deadline { call: &'static str, after: Duration },
     #[error("{0}")]
@@ -383,19 +387,20 @@ pub enum RuntimeError {
     NameInUse(String),
     #[error("{0}")]
     NetworkInUse(String),
-    /// The subnet is taken on this machine, or the network is not as it should be.
+    /// The subnet is in use on this host, or an existing network conflicts with the desired one.
     #[error("{0}")]
     NetworkConflict(String),
-    /// Nobody would end the container if this node were cut off.
+    /// The container could not be registered for fencing, so nothing would stop it if this node
+    /// were partitioned.
     #[error("it must not run twice, and cannot be guarded: {0}")]
     Unguarded(String),
-    /// The engine said no; asking again will not help.
+    /// The engine rejected the request, and a retry will not help.
     #[error("{0}")]
     Refused(String),
 }
 
 impl RuntimeError {
-    /// Whether the same call may succeed later without anything else being changed.
+    /// Returns whether the error is transient, so that the same call may succeed later.
     pub const fn is_passing(&self) -> bool {
         matches!(self, Self::Unavailable(_) | Self::Deadline { .. })
     }

@@ -1,6 +1,7 @@
-//! The agent's end of its session with the leader: finds it, says what it knows, hears its part.
+//! The agent's side of its session with the leader: finds the leader, reports status and receives
+//! assignments.
 //!
-//! With no manager at all it keeps trying and everything else goes on: what runs keeps running.
+//! If no manager is reachable, the agent keeps retrying and its containers keep running.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -24,49 +25,50 @@ use crate::state::assignment::{Assignment, ManagerAddr};
 use crate::state::command::TaskReport;
 use crate::state::{Level, codec};
 
-/// How often the leader hears that this node lives.
+/// Interval between heartbeats to the leader.
 const HEARTBEAT: Duration = Duration::from_millis(250);
-/// The same while this node leads itself: agent and leader are one process.
+/// Heartbeat interval while this node is the leader, and both sides are in one process.
 const HEARTBEAT_OWN: Duration = Duration::from_millis(700);
-/// How often a node with tasks of strict services asks whether they may go on.
+/// Interval between lease requests from a node that runs tasks of strict services.
 const ASK_EVERY: Duration = Duration::from_secs(1);
-/// A leader says something every 400 ms; after this much silence another manager is tried.
+/// Time without a message after which another manager is tried. A leader sends one every 400 ms.
 const SILENCE_MAX: Duration = Duration::from_millis(1_000);
 const DIAL_DEADLINE: Duration = Duration::from_millis(700);
 const RETRY_MIN: Duration = Duration::from_millis(30);
 const RETRY_MAX: Duration = Duration::from_secs(1);
-/// A manager that was silent is not tried again for so long, where there are others: by then they know
-/// who leads instead.
+/// How long an unresponsive manager is skipped, if there are others. By then they know the new
+/// leader.
 const SHUNNED_FOR: Duration = Duration::from_secs(1);
-/// Between attempts of a node that the cluster does not know any more.
+/// Retry interval of a node that was removed from the cluster.
 const REMOVED_RETRY: Duration = Duration::from_secs(10);
-/// How often the leader is asked for its time, until there are answers enough to judge this clock.
+/// Interval between requests for the leader's time, until there are enough samples to estimate
+/// clock skew.
 const ASK_TIME_AT_FIRST: Duration = Duration::from_secs(1);
-/// And after that.
+/// Interval between later requests for the leader's time.
 const ASK_TIME_EVERY: Duration = Duration::from_secs(10);
-/// How often the leader hears of services that somebody waits for.
+/// Interval between reports of services that have clients waiting.
 const REMIND_EVERY: Duration = Duration::from_secs(1);
-/// Between two words on managers that this node does not trust.
+/// Minimum interval between warnings about untrusted managers.
 const WARN_EVERY: Duration = Duration::from_secs(60);
-/// Reports in one message.
+/// Maximum number of task reports in one message.
 const BATCH: usize = 500;
-/// Between two messages with reports: what comes meanwhile is told together. Managers hear a node that says much more
-/// slowly.
+/// Minimum interval between report messages. Reports that arrive in between are batched, because
+/// managers throttle a node that sends too many messages.
 const GATHER: Duration = Duration::from_millis(10);
 
-/// What a session is held with.
+/// The inputs and outputs of a session.
 #[derive(Debug)]
 pub(crate) struct SessionConfig {
     pub(crate) agent: Arc<Agent>,
     pub(crate) pool: Pool,
-    /// The address that others dial, as this node knows it now.
+    /// This node's current advertised address.
     pub(crate) addr: watch::Receiver<SocketAddr>,
-    /// Where managers are; kept up to date from assignments.
+    /// The managers' addresses, kept up to date from assignments.
     pub(crate) managers: watch::Sender<Vec<ManagerAddr>>,
-    /// Every assignment that was taken, for those who follow the node's role and managers.
+    /// Publishes each accepted assignment, for subscribers that track the node's role and managers.
     pub(crate) assigned: watch::Sender<Option<Arc<Assignment>>>,
     pub(crate) clock: Arc<dyn Clock>,
-    /// Where the node lives, once a leader has said that this machine only has a copy of its disk.
+    /// Set to the original node's address once a leader reports that this host is a clone of it.
     pub(crate) original: watch::Sender<Option<String>>,
 }
 
@@ -75,13 +77,13 @@ enum End {
     Redirected(Option<ManagerAddr>),
     Lost,
     Removed,
-    /// The manager's certificate is worth nothing here.
+    /// This node does not trust the manager's certificate.
     Distrusted(String),
-    /// Another machine is this node, at that address.
+    /// Another host, at this address, has this node's identity.
     Twin(String),
 }
 
-/// Holds a session with whoever leads, for as long as the node lives.
+/// Maintains a session with the current leader until the node stops.
 pub(crate) async fn run(config: SessionConfig, stop: CancellationToken) {
     let mut turn: usize = 0;
     let mut pause = RETRY_MIN;
@@ -117,7 +119,7 @@ pub(crate) async fn run(config: SessionConfig, stop: CancellationToken) {
             );
         }
         let wait = match end {
-            // The daemon ends all that runs here as this node.
+            // The daemon stops everything that runs here under this node's identity.
             End::Twin(of) => {
                 config.original.send_replace(Some(of));
                 return;
@@ -152,7 +154,7 @@ pub(crate) async fn run(config: SessionConfig, stop: CancellationToken) {
     }
 }
 
-/// Each in its turn, but for the one that was just found silent.
+/// Selects a manager round-robin, skipping the one that was just unresponsive.
 fn choose(managers: &[ManagerAddr], turn: usize, shunned: Option<NodeId>) -> Option<&ManagerAddr> {
     let count = managers.len();
     let in_turn = (0..count).map(|step| &managers[(turn + step) % count]);
@@ -177,7 +179,7 @@ async fn hold(config: &SessionConfig, manager: &ManagerAddr) -> End {
         applied: *config.agent.applied().borrow(),
         is_twin: false,
     };
-    // Everything known is repeated: what an earlier leader heard may never have been written.
+    // Send every task's status, because an earlier leader may not have committed what it received.
     let known = config.agent.full_report();
     if say(&mut sender, &hello).await.is_none() {
         return End::Lost;
@@ -207,7 +209,7 @@ async fn dial(pool: &Pool, node: NodeId, addr: &str) -> Result<Connection, End> 
     pool.set_address(&id, addr);
     match pool.get(&id, SESSION, DIAL_DEADLINE).await {
         Ok(connection) => Ok(connection),
-        // Any node may have a session: only those that were removed are turned away.
+        // Any member may open a session, so a refusal means that this node was removed.
         Err(DialError::Refused {
             code: RefusalCode::NotAdmitted,
             ..
@@ -268,19 +270,19 @@ async fn hear(config: &SessionConfig, mut receiver: FramedReceiver) -> End {
     }
 }
 
-/// Whether managers understand the question.
+/// Returns whether the cluster's level supports time requests.
 fn tells_time(agent: &Agent) -> bool {
     let known = agent.assignment();
     known.is_some_and(|known| known.level >= Level::SECOND)
 }
 
-/// Whether others lead since whoever made this did.
+/// Returns whether the assignment comes from an earlier term than the current one.
 fn is_over(agent: &Agent, assignment: &Assignment) -> bool {
     let known = agent.assignment();
     known.is_some_and(|known| assignment.stamp.term < known.stamp.term)
 }
 
-/// Reports as they come, confirmations as tables come into force, heartbeats in between.
+/// Sends task reports, confirmations of applied assignments and heartbeats to the leader.
 async fn tell(config: &SessionConfig, leader: NodeId, sender: &mut FramedSender) {
     let mut applied = config.agent.applied();
     let mut descriptions = config.agent.descriptions();
@@ -297,7 +299,7 @@ async fn tell(config: &SessionConfig, leader: NodeId, sender: &mut FramedSender)
     let mut transfers = config.agent.volume_service().reports();
     let mut remind = tokio::time::interval(REMIND_EVERY);
     remind.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    // What came into force while the first words were said.
+    // Also report an assignment that took effect while the opening messages were being sent.
     applied.mark_changed();
     let mut gathered = Instant::now();
     loop {

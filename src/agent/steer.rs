@@ -1,5 +1,5 @@
-//! From the addresses of a service that take connections to those that this node balances to: its
-//! own where these are preferred, and each as often as its weight says. Pure.
+//! Selects this node's load-balancing backends from a service's serving addresses, applying local
+//! preference and weights. Pure.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -7,7 +7,7 @@ use std::net::Ipv4Addr;
 use crate::spec::{NetworkId, NodeId, ServiceId};
 use crate::state::assignment::{Assignment, NetworkEndpoint, NetworkService};
 
-/// Services by the network that they are seen on.
+/// Services by the network on which they are visible.
 pub(super) type Services<'a> = BTreeMap<(NetworkId, ServiceId), &'a NetworkService>;
 
 pub(super) fn services(assignment: &Assignment) -> Services<'_> {
@@ -19,8 +19,8 @@ pub(super) fn services(assignment: &Assignment) -> Services<'_> {
     services.collect()
 }
 
-/// Of `addresses`, which serve: those that connections made on node `here` go to, one of them as
-/// often as it is heavier than the others.
+/// Returns the backends for connections that originate on node `here`. Each of the serving
+/// `addresses` is repeated in proportion to its weight.
 pub(super) fn steered(
     addresses: Vec<Ipv4Addr>,
     service: &NetworkService,
@@ -47,7 +47,7 @@ pub(super) fn steered(
         let weight = endpoints.get(address).map_or(1, |it| it.weight);
         usize::from(weight.max(1))
     };
-    // As few places as keep the proportions.
+    // Use the fewest entries that keep the proportions.
     let common = chosen.iter().map(weight).fold(0, common_divisor).max(1);
     let times = |address: Ipv4Addr| std::iter::repeat_n(address, weight(&address) / common);
     chosen.iter().copied().flat_map(times).collect()

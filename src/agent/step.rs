@@ -1,7 +1,7 @@
-//! The next step of one task: a pure function of what is wanted, what is seen and what was told.
+//! Chooses a task's next action, as a pure function of its desired, observed and reported state.
 //!
-//! A worker calls [`step`], does what it says, looks again and calls it again. Nothing is
-//! remembered but [`Facts`], so a worker that starts anew after a crash goes on where the former
+//! A worker calls [`step`], performs the action, inspects the container and repeats. [`Facts`] is
+//! the only persistent state, so a worker that restarts after a crash continues where the previous
 //! one stopped.
 
 use std::borrow::Cow;
@@ -14,7 +14,7 @@ use crate::spec::Timestamp;
 use crate::state::assignment::Want;
 use crate::state::task::{ContainerStatus, TaskState};
 
-/// What was told of a task, and what must outlive the process that told it.
+/// A task's reported status, and the state that must survive an agent restart.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Facts {
     pub(super) state: TaskState,
@@ -22,15 +22,15 @@ pub(super) struct Facts {
     pub(super) message: String,
     pub(super) err: String,
     pub(super) container: Option<ContainerStatus>,
-    /// Why it was stopped although it was wanted.
+    /// Why the container was stopped although it should have been running.
     #[serde(default)]
     pub(super) fate: Option<String>,
-    /// Init containers that have completed. The engine knows better: the last one stays until the
-    /// next container is made.
+    /// Number of completed init containers. The engine is authoritative, because the last init
+    /// container is kept until the next container is created.
     #[serde(default)]
     pub(super) stage: u32,
     /// When the engine last sent the container a signal, or the host began to shut down. Only the
-    /// board's copy is kept up to date.
+    /// copy in `Board` is kept up to date.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) signalled_at: Option<Timestamp>,
 }
@@ -53,63 +53,63 @@ impl Facts {
         self.state > TaskState::Running
     }
 
-    /// A container was started for it: it may not be started again.
+    /// Returns whether a container was started for the task, which must then not be started again.
     pub(super) fn was_started(&self) -> bool {
         self.state >= TaskState::Starting
     }
 }
 
-/// What is known of a task's container.
+/// The observed state of a task's container.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Sight {
-    /// Not looked yet, or something happened since.
+    /// Not inspected yet, or invalidated by a later event.
     Unknown,
     Absent,
     Present(Phase),
 }
 
-/// How far this node's networks are, as far as one task needs them.
+/// The readiness of the networks that one task needs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum NetworksReady {
-    /// An engine network is missing: no container can be created. Why, if there is a reason other
-    /// than that it is being made.
+    /// An engine network is missing, so the container cannot be created. Carries the reason, unless
+    /// the network is simply still being created.
     Missing(Option<String>),
-    /// Addresses and names are not in force yet: the container may be created, not started.
+    /// Addresses and DNS names are not in effect yet. The container may be created, but not
+    /// started.
     Behind(Option<String>),
     Ready,
 }
 
-/// Everything a step depends on.
+/// All inputs of a step.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Situation<'a> {
-    /// `None`: the managers have forgotten the task.
+    /// The desired state, or `None` if the task is no longer assigned.
     pub(super) want: Option<Want>,
     /// The restart delay has not elapsed.
     pub(super) delayed: bool,
     pub(super) sight: &'a Sight,
     pub(super) facts: &'a Facts,
     pub(super) networks: &'a NetworksReady,
-    /// Whether this node may run it: always, unless its service is strict.
+    /// Whether this node may run the task. Always granted unless its service is strict.
     pub(super) permit: Permit,
     /// The image has yet to be obtained.
     pub(super) image_missing: bool,
-    /// The application takes connections where others will make them, as far as that is known and
-    /// waited for.
+    /// Whether the application listens on its published ports, or the wait for that has ended.
     pub(super) open: bool,
-    /// What is seen, or is to be made, is an init container.
+    /// Set if the observed container, or the next one to create, is an init container.
     pub(super) init: Option<Init<'a>>,
 }
 
-/// Which of a task's init containers it is.
+/// Identifies one of a task's init containers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Init<'a> {
     pub(super) name: &'a str,
-    /// From 1.
+    /// Its position, starting at 1.
     pub(super) place: u32,
     pub(super) total: usize,
 }
 
-/// What to do next.
+/// The next action for a task.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Step {
     Observe,
@@ -119,34 +119,34 @@ pub(super) enum Step {
     Pull,
     Create,
     Start,
-    /// The init container has done its work: the next container's turn.
+    /// Move on to the next container, because the init container has completed.
     Advance,
-    /// See whether the application listens where it publishes.
+    /// Check whether the application listens on its published ports.
     Listen,
     Stop,
-    /// Stop it although it is wanted, for this reason.
+    /// Stop the container although it should be running, for this reason.
     GiveUp(&'static str),
     Remove,
-    /// Nothing, until something changes; with the reason, if it should be told.
+    /// Wait until something changes. Carries the reason, if it should be reported.
     Wait(Option<String>),
-    /// Nothing, ever: the task is forgotten and nothing of it is left.
+    /// Finish, because the task is no longer assigned and nothing of it remains.
     Forget,
 }
 
-/// A new state of a task.
+/// A new task status to report.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct News {
     pub(super) state: TaskState,
-    /// The step, in Docker's words.
+    /// The status message, in Docker's wording.
     pub(super) message: Cow<'static, str>,
     pub(super) err: String,
 }
 
-/// Why a task of a strict service is stopped.
+/// The error of a strict service's task that is stopped because the lease expired.
 const UNHEARD: &str = "no word from a leader for 10 s, and it must not run twice";
-/// Why a task has failed although its container exited with 0.
+/// The error of a task that failed although its container exited with 0.
 pub(super) const INTERRUPTED: &str = "stopped by a shutdown or restart of the container engine";
-/// Why one does not start.
+/// The reason that a strict service's task waits for a lease.
 const UNPERMITTED: &str = "waiting for a word from a leader: it must not run twice";
 
 fn tell(state: TaskState, message: impl Into<Cow<'static, str>>) -> Step {
@@ -165,7 +165,7 @@ fn failed(err: String) -> Step {
     })
 }
 
-/// The next step.
+/// Returns the next action for a task.
 pub(super) fn step(situation: &Situation<'_>) -> Step {
     if *situation.sight == Sight::Unknown {
         return Step::Observe;
@@ -175,7 +175,7 @@ pub(super) fn step(situation: &Situation<'_>) -> Step {
         Some(Want::Removed) => remove(situation),
         Some(Want::Stopped) => stop(situation),
         Some(Want::Draining) if !situation.facts.was_started() && !is_running(situation) => {
-            // Nobody was ever sent to it: there is nothing to drain.
+            // The task never received traffic, so there is nothing to drain.
             stop(situation)
         }
         Some(Want::Ready | Want::Running | Want::Draining) => run(situation),
@@ -197,7 +197,8 @@ fn vanish(situation: &Situation<'_>) -> Step {
 
 fn remove(situation: &Situation<'_>) -> Step {
     match stop(situation) {
-        // The managers are told first: its place is free from the moment it has stopped.
+        // Report the stop before removing the container, because the slot is free as soon as it has
+        // stopped.
         Step::Wait(_) if *situation.sight != Sight::Absent => Step::Remove,
         step => step,
     }
@@ -216,7 +217,7 @@ fn stop(situation: &Situation<'_>) -> Step {
 fn run(situation: &Situation<'_>) -> Step {
     let facts = situation.facts;
     if facts.has_ended() {
-        // A call that was given up on may have had its effect all the same.
+        // A call that timed out may still have started the container.
         return if is_running(situation) {
             Step::Stop
         } else {
@@ -253,7 +254,7 @@ fn run(situation: &Situation<'_>) -> Step {
     }
 }
 
-/// Runs an init container to its end: a part of preparing the task.
+/// Runs an init container to completion, as part of preparing the task.
 fn run_init(situation: &Situation<'_>, init: Init<'_>) -> Step {
     let Init { name, place, total } = init;
     let message = format!("preparing: init {place} of {total} {name}");
@@ -263,7 +264,7 @@ fn run_init(situation: &Situation<'_>, init: Init<'_>) -> Step {
     match situation.sight {
         Sight::Unknown => Step::Observe,
         Sight::Absent => prepare(situation),
-        // It may undo what the task before it still works with.
+        // Do not start yet: it could interfere with the previous task, which is still running.
         Sight::Present(Phase::Created) if situation.want == Some(Want::Ready) => Step::Wait(None),
         Sight::Present(Phase::Created) => match situation.networks {
             NetworksReady::Missing(reason) | NetworksReady::Behind(reason) => {

@@ -112,8 +112,7 @@ impl Runtime for Docker {
             if let Err(error) = client.bollard.connect_network(&network, connect).await {
                 discard(&client, &created.id).await;
                 return Err(match runtime_error(Call::CreateContainer, error) {
-                    // In this call, the error is about the network and not about the container's
-                    // name.
+                    // A conflict here concerns the network, not the container's name.
                     RuntimeError::NameInUse(message) => RuntimeError::Refused(message),
                     error => error,
                 });

@@ -1,4 +1,4 @@
-//! What the engine answers, in our words. Pure.
+//! Converts the engine's responses to the agent's types. Pure.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +26,7 @@ pub(super) fn view(found: ContainerInspectResponse) -> ContainerView {
         .into_iter()
         .filter_map(|(name, endpoint)| {
             let wanted = endpoint.ipam_config.and_then(|ipam| ipam.ipv4_address);
-            // A container that does not run has only the address it asked for.
+            // A container that is not running has only its requested address.
             let address = endpoint.ip_address.filter(|address| !address.is_empty());
             Some((name, address.or(wanted)?.parse().ok()?))
         })
@@ -91,7 +91,7 @@ pub(super) fn listed(found: ContainerSummary) -> ListedContainer {
     }
 }
 
-/// `None` for events that say nothing about a task's state.
+/// Converts an engine event. Returns `None` for events that do not affect a task's state.
 pub(super) fn event(message: EventMessage) -> Option<RuntimeEvent> {
     let kind = match message.action.as_deref()? {
         "start" => EventKind::Started,

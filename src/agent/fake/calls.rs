@@ -1,4 +1,4 @@
-//! The engine's calls, answered by one that only pretends.
+//! The `Runtime` implementation for the fake engine.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -196,7 +196,7 @@ impl Runtime for FakeRuntime {
                 ..ListenedPorts::default()
             }),
             Listened::TooLate(task) => {
-                // An engine is told of an end some time after it.
+                // A real engine learns of an exit after a delay.
                 let engine = self.clone();
                 tokio::spawn(async move {
                     tokio::time::sleep(Duration::from_millis(50)).await;
@@ -220,7 +220,7 @@ impl Runtime for FakeRuntime {
         if pretended.iter().all(Option::is_some) {
             return pretended;
         }
-        // Of those that have ended it knows nothing either.
+        // Fall back to the kernel, which returns `None` for containers that have exited.
         let seen = Kernel::default().containers(containers.to_vec()).await;
         let both = pretended.into_iter().zip(seen);
         both.map(|(pretended, seen)| pretended.or(seen)).collect()
@@ -250,10 +250,10 @@ impl Runtime for FakeRuntime {
             .as_ref()
             .map(broadcast::Sender::subscribe)
             .ok_or_else(|| RuntimeError::Unavailable("connection refused".to_owned()))?;
-        // All containers of a pretended engine are of the one cluster that its node is in.
+        // All containers of a fake engine belong to its node's cluster, so no filter is needed.
         let _ = cluster;
         let news = stream::unfold(events, |mut events| async move {
-            // A watcher that has fallen behind is disconnected: it looks at everything again.
+            // A lagging watcher is disconnected, which makes it resync.
             events.recv().await.ok().map(|event| (event, events))
         });
         Ok(news.boxed())
@@ -369,7 +369,7 @@ fn both(ports: BTreeSet<u16>) -> ListenedPorts {
     }
 }
 
-/// Whether the image's registry gives it to whoever logs in so.
+/// Returns whether the image's registry accepts these credentials.
 fn is_let_in(image: &str, login: Option<&SecretPayload>) -> bool {
     let Some((_, rest)) = image.split_once("private") else {
         return true;

@@ -1,8 +1,8 @@
-//! A container engine that only pretends: for tests, and for `--engine fake`.
+//! A fake container engine, for tests and for `--engine fake`.
 //!
-//! It keeps the promises of a real one, as the conformance suite checks on both. Clones share one
-//! engine, so it outlives an agent; opened with a file it outlives the process too. What a
-//! container does follows from its image's name:
+//! It honours the same contract as a real engine, and the conformance suite runs against both.
+//! Clones share one engine, so it outlives an agent. Backed by a file, it also outlives the
+//! process. A container's behaviour depends on its image name:
 //!
 //! | name contains | the container |
 //! |---|---|
@@ -12,17 +12,17 @@
 //! | `unstartable` | cannot be started |
 //! | `unhealthy`, `starting` | has that health, if its spec has a health check |
 //! | `stubborn` | ignores its stop signal |
-//! | `missing` | is of an image that no registry has |
-//! | `private` | is of an image that its registry gives only to those who log in |
-//! | `private-WORD` | the same, with that password |
-//! | `hang-create`, `hang-start`, `hang-stop` | never lets that call return |
-//! | `busy-PERCENT` | uses so much of a core |
-//! | `queue-LENGTH` | tells of a `queue` of that length |
-//! | `process-PID` | is that process: the kernel says what it uses. 0 is none, and not measured |
+//! | `missing` | uses an image that no registry has |
+//! | `private` | uses an image whose registry requires credentials |
+//! | `private-WORD` | uses an image whose registry requires that password |
+//! | `hang-create`, `hang-start`, `hang-stop` | blocks that call forever |
+//! | `busy-PERCENT` | uses that percentage of one CPU |
+//! | `queue-LENGTH` | exposes a `queue` metric with that value |
+//! | `process-PID` | has the real resource usage of that process; 0 is not measured |
 //!
-//! Everything else runs until it is stopped, and is healthy.
+//! Any other container is healthy and runs until it is stopped.
 //!
-//! Volumes are real directories: `fake-volumes/NAME/_data`, beside the engine's file.
+//! Volumes are real directories: `fake-volumes/NAME/_data`, next to the engine's file.
 
 mod calls;
 mod state;
@@ -47,10 +47,10 @@ use volumes::FakeVolumes;
 
 /// How long a `fleeting` container runs.
 const FLEETING: Duration = Duration::from_secs(3);
-/// Events that a slow watcher may miss before it is told to look again.
+/// Number of events that a slow watcher may lag by before it must resync.
 const EVENTS: usize = 1024;
 
-/// A handle on a pretended engine.
+/// A handle to a fake engine.
 #[derive(Debug, Clone)]
 pub struct FakeRuntime {
     inner: Arc<Inner>,
@@ -65,22 +65,22 @@ struct Inner {
     volumes: FakeVolumes,
     delays: Delays,
     listened: Mutex<Listened>,
-    /// Containers count what they use from then on.
+    /// The time from which containers' resource counters accumulate.
     since: Instant,
 }
 
-/// What is seen of the containers' ports.
+/// The ports that containers appear to listen on.
 #[derive(Debug, Clone, Default)]
 enum Listened {
     #[default]
     Everything,
     Ports(BTreeSet<u16>),
     OverIpv4(BTreeSet<u16>),
-    /// This task ends just before it is looked at, and the engine knows of it a little later.
+    /// This task exits just before its ports are checked, and the engine notices shortly after.
     TooLate(TaskId),
 }
 
-/// How long calls take.
+/// Simulated latencies of engine calls.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Delays {
     pub create: Duration,
@@ -94,13 +94,13 @@ impl Default for FakeRuntime {
 }
 
 impl FakeRuntime {
-    /// An engine without containers, gone with the process.
+    /// Creates an empty engine that exists only in memory.
     pub fn new(delays: Delays) -> Self {
         Self::with(FakeState::default(), None, delays)
     }
 
-    /// An engine whose containers are kept in a file, so that they survive `kill -9` of the
-    /// process as those of a real engine do. A file that is absent is an engine without any.
+    /// Opens an engine whose state is stored in a file, so that its containers survive `kill -9` of
+    /// the process as real ones do. A missing file gives an empty engine.
     pub fn open(file: PathBuf, delays: Delays) -> std::io::Result<Self> {
         let state = FakeState::read(&file)?;
         Ok(Self::with(state, Some(file), delays))
@@ -123,8 +123,8 @@ impl FakeRuntime {
         }
     }
 
-    /// The engine goes away. With `live_restore` its containers go on running, without it they
-    /// are killed.
+    /// Makes the engine unavailable. Its containers keep running with `live_restore`, and are
+    /// killed otherwise.
     pub fn go_down(&self, live_restore: bool) {
         lock(&self.inner.events).take();
         if !live_restore {
@@ -136,7 +136,7 @@ impl FakeRuntime {
         }
     }
 
-    /// The engine shuts down in order: it signals its containers, which exit with 0.
+    /// Shuts the engine down gracefully. It signals its containers, which exit with 0.
     pub fn shut_down(&self) {
         let events = lock(&self.inner.events).take();
         self.change(|state| {
@@ -159,37 +159,37 @@ impl FakeRuntime {
         });
     }
 
-    /// The engine answers again.
+    /// Makes the engine available again.
     pub fn come_back(&self) {
         lock(&self.inner.events).get_or_insert_with(|| broadcast::Sender::new(EVENTS));
     }
 
-    /// A task's container ends by itself.
+    /// Makes a task's container exit with `code`.
     pub fn exit(&self, task: TaskId, code: i64) {
         self.set_phase(task, exited(code), EventKind::Exited);
     }
 
-    /// A task's container is found healthy or not.
+    /// Sets the health status of a task's container.
     pub fn set_health(&self, task: TaskId, health: Health) {
         self.set_phase(task, Phase::Running(health), EventKind::HealthChanged);
     }
 
-    /// What all containers listen on from now on; before that, everything.
+    /// Sets the ports that all containers listen on. By default they listen on every port.
     pub fn listen(&self, ports: impl IntoIterator<Item = u16>) {
         *lock(&self.inner.listened) = Listened::Ports(ports.into_iter().collect());
     }
 
-    /// The same, over IPv4 only.
+    /// Like `listen`, but over IPv4 only.
     pub fn listen_over_ipv4(&self, ports: impl IntoIterator<Item = u16>) {
         *lock(&self.inner.listened) = Listened::OverIpv4(ports.into_iter().collect());
     }
 
-    /// A task's container ends just before it is looked at whether it listens.
+    /// Makes a task's container exit just before its listening ports are checked.
     pub fn end_before_listening(&self, task: TaskId) {
         *lock(&self.inner.listened) = Listened::TooLate(task);
     }
 
-    /// Somebody removes a task's container by hand.
+    /// Removes a task's container without the agent's involvement, as a user might.
     pub fn remove_behind_our_back(&self, task: TaskId) {
         let ids = self.ids_of(task);
         self.change(|state| state.containers.retain(|id, _| !ids.contains(id)));
@@ -198,18 +198,18 @@ impl FakeRuntime {
         }
     }
 
-    /// A local network that is none of ours takes a subnet.
+    /// Simulates an unrelated local network that uses `subnet`.
     pub fn occupy(&self, subnet: Subnet) {
         self.change(|state| state.foreign_subnets.push(subnet));
     }
 
-    /// Every container, in the order of their creation.
+    /// Returns all containers in creation order.
     pub fn containers(&self) -> Vec<ContainerView> {
         let state = lock(&self.inner.state);
         state.containers.values().map(FakeContainer::view).collect()
     }
 
-    /// The containers that run.
+    /// Returns the number of running containers.
     pub fn running(&self) -> usize {
         let state = lock(&self.inner.state);
         state
@@ -219,12 +219,12 @@ impl FakeRuntime {
             .count()
     }
 
-    /// Names of the networks.
+    /// Returns the names of all networks.
     pub fn networks(&self) -> Vec<String> {
         lock(&self.inner.state).networks.keys().cloned().collect()
     }
 
-    /// How many containers were ever created.
+    /// Returns the total number of containers ever created.
     pub fn created(&self) -> u64 {
         lock(&self.inner.state).created
     }
@@ -264,7 +264,7 @@ impl FakeRuntime {
 
     fn tell(&self, container: &str, task: Option<TaskId>, kind: EventKind) {
         if let Some(events) = &*lock(&self.inner.events) {
-            // Nobody may be watching.
+            // There may be no subscriber.
             let _ = events.send(RuntimeEvent {
                 container: container.to_owned(),
                 task,
@@ -293,7 +293,7 @@ impl FakeRuntime {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // Every critical section leaves the tables whole.
+    // Every critical section leaves the tables consistent, so poisoning can be ignored.
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

@@ -1,4 +1,5 @@
-//! What a pretended engine holds, and how its calls change it. Pure but for its file.
+//! The state of the fake engine and the operations on it. Pure, except for reading and writing its
+//! file.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -18,13 +19,13 @@ use crate::agent::runtime::{
 use crate::spec::network::Subnet;
 use crate::spec::{ClusterId, NetworkId, TaskId};
 
-/// What every container that runs has taken of memory.
+/// The memory usage reported for every running container.
 const MEMORY_BYTES: u64 = 16 << 20;
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct FakeState {
-    /// By id; ids are counted, so this is the order of creation.
+    /// Containers by ID. IDs are sequential, so this is creation order.
     pub(super) containers: BTreeMap<String, FakeContainer>,
     pub(super) networks: BTreeMap<String, FakeNetwork>,
     pub(super) foreign_subnets: Vec<Subnet>,
@@ -76,19 +77,19 @@ impl FakeContainer {
         }
     }
 
-    /// The number that follows a word in its image's name.
+    /// Returns the number that follows `word` in the image name.
     pub(super) fn number_after(&self, word: &str) -> Option<u32> {
         let (_, rest) = self.image.split_once(word)?;
         let digits = rest.split(|it: char| !it.is_ascii_digit()).next();
         digits?.parse().ok()
     }
 
-    /// The process of this machine that it stands for, if it does.
+    /// Returns the PID of the real process that this container represents, if any.
     pub(super) fn process(&self) -> Option<u32> {
         self.number_after("process-")
     }
 
-    /// What it has used, if it has run for so long.
+    /// Returns the resource counters after running for `time`.
     pub(super) fn counters(&self, time: Duration) -> Counters {
         let percent = self.number_after("busy-").unwrap_or(0);
         let cpu = time.saturating_mul(percent) / 100;
@@ -105,7 +106,7 @@ impl FakeContainer {
         }
     }
 
-    /// What it does when it is started.
+    /// Returns the phase that the container enters when it is started.
     fn first_phase(&self) -> Phase {
         if self.image.contains("broken") {
             exited(1)
@@ -124,7 +125,7 @@ impl FakeContainer {
 }
 
 impl FakeState {
-    /// An absent file is an engine that has nothing.
+    /// Reads the state from a file. A missing file gives an empty engine.
     pub(super) fn read(file: &Path) -> io::Result<Self> {
         match fs::read(file) {
             Ok(bytes) => serde_json::from_slice(&bytes).map_err(io::Error::other),
@@ -133,15 +134,15 @@ impl FakeState {
         }
     }
 
-    /// Whole or not at all, whenever the process is killed. No fsync: an engine that pretends
-    /// need not survive power loss.
+    /// Replaces the file atomically, so that it survives a kill of the process. There is no fsync,
+    /// because a fake engine need not survive power loss.
     pub(super) fn write(&self, file: &Path) -> io::Result<()> {
         let temporary = file.with_extension("new");
         fs::write(&temporary, serde_json::to_vec(self)?)?;
         fs::rename(&temporary, file)
     }
 
-    /// By id or by name.
+    /// Finds a container by ID or name.
     pub(super) fn find(&self, container: &str) -> Option<&FakeContainer> {
         self.containers
             .get(container)
@@ -212,7 +213,7 @@ impl FakeState {
             .collect()
     }
 
-    /// The container's id and task, and whether it runs now.
+    /// Starts a container. Returns its ID, its task and whether it is now running.
     pub(super) fn start(
         &mut self,
         container: &str,

@@ -1,10 +1,10 @@
-//! The archives in which engines hand images out and take them (`docker save`, `docker load`). Pure.
+//! The image archive format of `docker save` and `docker load`. Pure.
 //!
-//! Engines differ in how they name the files: 20.10 has a folder for each layer, with links between
-//! those that are the same, 25 and later `blobs/sha256/…`. All have a `manifest.json` that leads to the
-//! image's config and layers. The config says what the layers' digests are, and its own is the image's
-//! id: so what the files are called is all that has to be believed. The containerd image store adds
-//! the documents that `manifest` reads.
+//! File names vary between engines. Version 20.10 has one directory per layer, with links between
+//! identical layers, while 25 and later use `blobs/sha256/…`. All have a `manifest.json` that
+//! points to the image's config and layers. The config lists the layers' digests, and its own
+//! digest is the image ID, so only the file names have to be trusted. The containerd image store
+//! adds the documents that `manifest` reads.
 
 use std::collections::BTreeMap;
 
@@ -14,12 +14,12 @@ use serde::{Deserialize, Serialize};
 use crate::message::image::{ImageContents, ImageLayer, ImagePlatform};
 use crate::spec::Digest;
 
-/// The file that leads to all others.
+/// The file that points to all others.
 pub(super) const MANIFEST: &str = "manifest.json";
-/// Links to links, at most.
+/// Maximum length of a chain of links.
 const LINKS_MAX: usize = 8;
 
-/// What a file of an archive came to.
+/// An archive entry: a file with its digest and size, or a link.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Filed {
     File(ImageLayer),
@@ -50,7 +50,7 @@ pub(crate) enum ArchiveError {
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Listed {
     pub(super) config: String,
-    /// Names are nobody's to give but the operator's: what is written here has none.
+    /// Always empty, because only the operator may tag images.
     #[serde(default, skip_deserializing)]
     repo_tags: Option<Vec<String>>,
     #[serde(default)]
@@ -68,7 +68,7 @@ struct RootFs {
     diff_ids: Vec<Digest>,
 }
 
-/// The one image of a `manifest.json`.
+/// Parses a `manifest.json` that lists exactly one image.
 pub(super) fn listed(manifest: &[u8]) -> Result<Listed, ArchiveError> {
     let mut images: Vec<Listed> =
         serde_json::from_slice(manifest).map_err(|error| unreadable(MANIFEST, &error))?;
@@ -79,14 +79,14 @@ pub(super) fn listed(manifest: &[u8]) -> Result<Listed, ArchiveError> {
     }
 }
 
-/// The digests of an image's layers, from the lowest to the uppermost.
+/// Returns the digests of an image's layers, from bottom to top.
 pub(super) fn layers_of(config: &[u8]) -> Result<Vec<Digest>, ArchiveError> {
     let config: Config =
         serde_json::from_slice(config).map_err(|error| unreadable("the image's config", &error))?;
     Ok(config.rootfs.diff_ids)
 }
 
-/// The file that a path leads to.
+/// Resolves a path to a file, following links.
 pub(super) fn file(files: &Files, path: &str) -> Result<ImageLayer, ArchiveError> {
     let mut at = normal(path);
     for _ in 0..LINKS_MAX {
@@ -105,7 +105,7 @@ pub(super) fn file(files: &Files, path: &str) -> Result<ImageLayer, ArchiveError
     Err(ArchiveError::Missing(path.to_owned()))
 }
 
-/// A path without `.` and `..`; none that leads out of the archive.
+/// Normalizes `.` and `..` in a path. Returns `None` if the path escapes the archive.
 pub(super) fn normal(path: &str) -> Option<String> {
     let mut parts = Vec::new();
     for part in path.split('/') {
@@ -118,7 +118,7 @@ pub(super) fn normal(path: &str) -> Option<String> {
     Some(parts.join("/"))
 }
 
-/// The image that an archive holds, whose config is `config`.
+/// Returns the contents of the archive's image, after verifying its layers against `config`.
 pub(super) fn contents(
     files: &Files,
     listed: &Listed,
@@ -145,19 +145,20 @@ pub(super) fn contents(
     })
 }
 
-/// Where a file of ours stands in an archive: in the way of newer engines, which older ones take too.
+/// Returns a blob's path in an archive, in the layout of newer engines, which older ones also
+/// accept.
 pub(super) fn place(digest: Digest) -> String {
     format!("blobs/sha256/{}", digest.hex())
 }
 
-/// The `manifest.json` of an image.
+/// Builds the `manifest.json` of an image.
 pub(super) fn manifest(config: Digest, layers: &[Digest]) -> Vec<u8> {
     let listed = Listed {
         config: place(config),
         repo_tags: None,
         layers: layers.iter().copied().map(place).collect(),
     };
-    // Strings alone can always be written.
+    // Serializing strings cannot fail.
     serde_json::to_vec(&[listed]).unwrap_or_default()
 }
 

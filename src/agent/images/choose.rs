@@ -1,13 +1,15 @@
-//! The choice of the node that sends a layer. Pure.
+//! Selects the node to download a layer from. Pure.
 
 use std::collections::BTreeSet;
 
 use crate::message::image::LayerOffer;
 use crate::spec::NodeId;
 
-/// Who is asked for more of a layer, of which `there` bytes are here: whoever has more, is free, and has
-/// sent it to the fewest. So it never goes in a circle, and the first node is asked once. Those in
-/// `spent` had nothing more lately.
+/// Selects the source for the rest of a layer, of which this node has `there` bytes.
+///
+/// The source must be idle and have more bytes, which prevents cycles. The one that has served the
+/// fewest nodes wins, so that the original holder sends the layer only once. Nodes in `spent`
+/// recently had nothing more to send, and come last.
 pub(super) fn choose_source(
     offers: &[(NodeId, LayerOffer)],
     there: u64,

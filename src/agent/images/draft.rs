@@ -1,4 +1,4 @@
-//! A file that is being written, and what its digest comes to.
+//! A buffered file writer that computes the digest of what it writes.
 
 use std::fs::File;
 use std::io;
@@ -13,14 +13,14 @@ use tokio::task::spawn_blocking;
 use crate::message::image::ImageLayer;
 use crate::spec::Digest;
 
-/// What is written at a time, at least.
+/// Number of buffered bytes that triggers a write.
 const BATCH_BYTES: usize = 1 << 20;
 
 #[derive(Debug)]
 pub(super) struct Draft {
     file: Arc<File>,
     digest: Sha256,
-    /// Bytes that were written.
+    /// Number of bytes written to the file.
     bytes: u64,
     waiting: BytesMut,
 }
@@ -35,12 +35,12 @@ impl Draft {
         }
     }
 
-    /// Bytes that it was given.
+    /// Returns the number of bytes received, including buffered ones.
     pub(super) fn taken(&self) -> u64 {
         self.bytes + self.waiting.len() as u64
     }
 
-    /// Takes more; writes it when it is worth it.
+    /// Appends data, and writes the buffer once it is full.
     pub(super) async fn push(&mut self, more: &[u8]) -> io::Result<()> {
         self.waiting.extend_from_slice(more);
         match self.waiting.len() < BATCH_BYTES {
@@ -49,7 +49,7 @@ impl Draft {
         }
     }
 
-    /// Writes all that was taken.
+    /// Writes all buffered data.
     pub(super) async fn flush(&mut self) -> io::Result<()> {
         let (file, at) = (self.file.clone(), self.bytes);
         let batch: Bytes = mem::take(&mut self.waiting).freeze();
@@ -74,7 +74,7 @@ impl Draft {
     }
 }
 
-/// A part of a file that was written.
+/// Reads a range of a file.
 pub(super) async fn read_at(file: &Arc<File>, offset: u64, bytes: u64) -> io::Result<Bytes> {
     let file = file.clone();
     let mut part = vec![0; usize::try_from(bytes).map_err(io::Error::other)?];

@@ -1,5 +1,5 @@
-//! What is needed of a container engine to hand its images on: a trait and its plain data.
-//! Implemented by `docker` and `fake`.
+//! The [`ImageEngine`] trait, which abstracts the engine operations that image transfers need, and
+//! its data types. Implemented by `docker` and `fake`.
 
 use std::fmt;
 use std::sync::Arc;
@@ -15,28 +15,30 @@ use crate::message::image::{HeldImage, ImagePlatform};
 use crate::spec::secret::SecretPayload;
 use crate::spec::{Digest, Timestamp};
 
-/// The bytes of an archive, as they come.
+/// An image archive as a stream of bytes.
 pub type Archive = BoxStream<'static, Result<Bytes, RuntimeError>>;
 
 /// The images of a container engine.
 #[async_trait]
 pub trait ImageEngine: Send + Sync + fmt::Debug {
-    /// The image of that name or id. `None` when there is none.
+    /// Finds an image by name or ID. Returns `None` if there is none.
     async fn find(&self, reference: &str) -> Result<Option<ImageView>, RuntimeError>;
 
-    /// All that have a name, and all that were made here.
+    /// Lists all images that are tagged or were built here.
     async fn images(&self) -> Result<Vec<HeldImage>, RuntimeError>;
 
-    /// An image in the form that [`Self::load`] takes. It may be long before the first byte comes.
+    /// Exports an image in the format that [`Self::load`] accepts. The first byte may take a long
+    /// time.
     fn save(&self, image: Digest) -> Archive;
 
-    /// Takes an image. Layers that are here already need not be in the archive.
+    /// Loads an image. The archive may omit layers that the engine already has.
     async fn load(&self, archive: Archive) -> Result<(), RuntimeError>;
 
-    /// Gives an image a name, which another one loses if it has it.
+    /// Tags an image, moving the tag from any other image that has it.
     async fn tag(&self, image: Digest, name: &str) -> Result<(), RuntimeError>;
 
-    /// Takes the name away, and the image if it was the last one. Fails while a container has it.
+    /// Removes a tag, and the image if that was its last tag. Fails while a container uses the
+    /// image.
     async fn remove(&self, reference: &str) -> Result<(), RuntimeError>;
 
     /// The platform that the engine pulls images for.
@@ -65,9 +67,10 @@ pub trait ImageEngine: Send + Sync + fmt::Debug {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ImageView {
     pub id: Digest,
-    /// Digests of its layers, unpacked, from the lowest to the uppermost.
+    /// Digests of its uncompressed layers, from bottom to top.
     pub layers: Vec<Digest>,
-    /// Of a multi-platform image, the engine's own if its layers are here. It may be unknown.
+    /// For a multi-platform image, the engine's own platform if those layers are present. It may be
+    /// unknown.
     pub platform: ImagePlatform,
     /// `id` is the digest of a manifest or an index (containerd image store), not of the config.
     pub is_manifest: bool,
@@ -77,18 +80,18 @@ pub struct ImageView {
     pub registry_references: Vec<String>,
     pub bytes: u64,
     pub created_at: Timestamp,
-    /// When it last got a tag, other than by a pull or a load.
+    /// When it was last tagged, other than by a pull or a load.
     pub tagged_at: Option<Timestamp>,
 }
 
-/// For a look at images, or for changing a name.
+/// Deadline for inspecting, listing, tagging or removing images.
 const LOOK: Duration = Duration::from_secs(30);
-/// For a question to a registry that a task waits for although it has an image.
+/// Deadline for a registry lookup, which delays a task that already has an image.
 const REGISTRY: Duration = Duration::from_secs(15);
-/// For taking an image: unpacking a large one takes its time.
+/// Deadline for loading an image. Unpacking a large one is slow.
 const LOAD: Duration = Duration::from_secs(30 * 60);
 
-/// An engine whose every call ends.
+/// An engine whose calls time out.
 #[derive(Debug)]
 pub(super) struct Bounded(pub(super) Arc<dyn ImageEngine>);
 
@@ -103,7 +106,7 @@ impl ImageEngine for Bounded {
     }
 
     fn save(&self, image: Digest) -> Archive {
-        // Whoever reads it decides how long it may be silent.
+        // The reader of the stream applies its own idle timeout.
         self.0.save(image)
     }
 

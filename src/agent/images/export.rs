@@ -1,4 +1,4 @@
-//! Takes apart the archive in which the engine hands an image out: its layers go on the shelf.
+//! Exports an image from the engine and splits the archive into the layer cache.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
@@ -19,15 +19,16 @@ use crate::agent::runtime::RuntimeError;
 use crate::message::image::{ImageContents, ImagePlatform};
 use crate::spec::Digest;
 
-/// An engine may write the whole archive to its disk before its first byte comes.
+/// Idle timeout of an export. An engine may write the whole archive to disk before it sends the
+/// first byte.
 const SILENCE_MAX: Duration = Duration::from_secs(10 * 60);
-/// Of a config or a manifest.
+/// Maximum size of a config or a manifest.
 const TEXT_BYTES_MAX: u64 = 4 << 20;
 
-/// Manifests and indexes of one image that are examined.
+/// Maximum number of manifests and indexes examined for one image.
 const MANIFESTS_MAX: usize = 256;
 
-/// Why an image cannot be handed on.
+/// Why an image cannot be exported.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ExportError {
     #[error(transparent)]
@@ -42,7 +43,7 @@ pub(super) enum ExportError {
     Silent,
 }
 
-/// What an archive consists of, on this node's disk.
+/// The files of an archive, stored on this node's disk.
 #[derive(Default)]
 struct Unpacked {
     files: Files,
@@ -50,7 +51,8 @@ struct Unpacked {
 }
 
 impl Images {
-    /// Has the engine export an image. Of a multi-platform image, the build for `platform` is kept.
+    /// Exports an image and caches its layers. For a multi-platform image, only the build for
+    /// `platform` is kept.
     pub(super) async fn export(
         &self,
         image: Digest,
@@ -119,8 +121,8 @@ impl Images {
 }
 
 impl Unpacked {
-    /// The first complete build for `platform` below a manifest or an index. An engine has only the
-    /// platforms that it pulled or built.
+    /// Finds the first complete build for `platform` below a manifest or an index. An engine has
+    /// only the platforms that it pulled or built.
     async fn build_for(
         &self,
         root: Bytes,
@@ -158,12 +160,12 @@ impl Unpacked {
         Err(ArchiveError::Platform(platform.clone()).into())
     }
 
-    /// A small file, by its path.
+    /// Reads a small file by its path.
     async fn text(&self, path: &str) -> Result<Bytes, ExportError> {
         self.blob(archive::file(&self.files, path)?.digest).await
     }
 
-    /// A small file, by its digest.
+    /// Reads a small file by its digest.
     async fn blob(&self, digest: Digest) -> Result<Bytes, ExportError> {
         let missing = || ArchiveError::Missing(digest.to_string());
         let file = self.kept.get(&digest).ok_or_else(missing)?;

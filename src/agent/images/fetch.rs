@@ -1,4 +1,5 @@
-//! Gets an image from other nodes: each of its layers once, from whoever has sent it the least.
+//! Downloads an image from other nodes. Each layer is fetched once, from the node that has served
+//! it least.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -25,24 +26,24 @@ use crate::message::image::{
 };
 use crate::spec::{Digest, NodeId};
 
-/// For a node to have its engine hand out an image and to take it apart.
+/// Deadline for a node to export an image from its engine and split the archive.
 const DESCRIBE_DEADLINE: Duration = Duration::from_secs(30 * 60);
 const PIECE_DEADLINE: Duration = Duration::from_secs(20);
-/// Pieces that are asked for ahead.
+/// Number of chunk requests in flight per layer.
 const PIECES_AHEAD: usize = 4;
-/// Layers that come at a time.
+/// Number of layers downloaded concurrently.
 const LAYERS_AT_ONCE: usize = 3;
-/// Nodes that are asked for a layer beside those that have the image.
+/// Maximum number of nodes queried for a layer, in addition to those that have the image.
 const ASKED_MAX: usize = 32;
-/// While whoever could send a layer sends it to others.
+/// Average delay before retrying while all sources of a layer are busy.
 const PAUSE: Duration = Duration::from_millis(100);
-/// Without another byte of a layer for so long, the image is given up.
+/// The download fails if a layer makes no progress for this long.
 const STALL_MAX: Duration = Duration::from_secs(60);
-/// What engines are asked at a time.
+/// Number of concurrent image inspections on the engine.
 const LOOKS_AT_ONCE: usize = 8;
 const OCI_LAYOUT: &str = r#"{"imageLayoutVersion":"1.0.0"}"#;
 
-/// Why an image did not come.
+/// Why an image could not be fetched.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum FetchError {
     #[error("{}", .0.join("; "))]
@@ -60,7 +61,7 @@ pub(super) enum FetchError {
 }
 
 impl Images {
-    /// Makes sure that this node's engine has the image that other nodes know by this id. Its id here
+    /// Ensures that this node's engine has the image that other nodes know by this ID. The local ID
     /// differs if this engine uses the other image store.
     pub(super) async fn fetch(
         &self,
@@ -78,7 +79,7 @@ impl Images {
         }
         let here = self.layers_here(&contents).await;
         let view = match self.fetch_above(image, &contents, here, holders).await {
-            // What was here may have been removed since.
+            // The layers that were present may have been removed since.
             Err(FetchError::Engine(_)) if here > 0 => {
                 self.fetch_above(image, &contents, 0, holders).await?
             }
@@ -88,7 +89,7 @@ impl Images {
         Ok(view)
     }
 
-    /// The first of these images that is here for this node's platform.
+    /// Returns the first of these images that is present for this node's platform.
     async fn find_native(&self, ids: &[Digest]) -> Result<Option<ImageView>, RuntimeError> {
         for id in ids {
             if let Some(view) = self.engine.find(&id.to_string()).await?
@@ -100,7 +101,7 @@ impl Images {
         Ok(None)
     }
 
-    /// Fetches the layers above those that are here, and has the engine load all.
+    /// Fetches the layers above the lowest `here`, and loads the image into the engine.
     async fn fetch_above(
         &self,
         image: Digest,
@@ -112,7 +113,7 @@ impl Images {
             .iter()
             .map(|layer| (layer.digest, *layer))
             .collect();
-        // In any order, so that not all nodes want the same one at once.
+        // Shuffle, so that nodes do not all request the same layer at once.
         let mut missing: Vec<ImageLayer> = missing.into_values().collect();
         missing.shuffle(&mut rand::rng());
         let layers: Vec<Arc<Layer>> = stream::iter(missing)
@@ -125,7 +126,8 @@ impl Images {
         view.ok_or(FetchError::NotTaken)
     }
 
-    /// What the image is made of. All nodes ask the same one first, so that one engine works for it.
+    /// Requests the image's config and layer list. All nodes try the same holder first, so that
+    /// only one engine has to export it.
     async fn contents(
         &self,
         image: Digest,
@@ -157,9 +159,11 @@ impl Images {
         Err(FetchError::NotDescribed(refusals))
     }
 
-    /// How many of its layers the engine has already, from the lowest: those of images with the same
-    /// base. They need not come again. The containerd image store needs every layer in the form that the
-    /// manifest lists, and does not report which forms it has.
+    /// Returns how many of the image's lowest layers the engine already has from images with the
+    /// same base. These need not be downloaded.
+    ///
+    /// The containerd image store needs every layer in the form that the manifest lists, and does
+    /// not report which forms it has.
     async fn layers_here(&self, contents: &ImageContents) -> usize {
         let unpacked = archive::layers_of(&contents.config).unwrap_or_default();
         let images = self.engine.images().await.unwrap_or_default();
@@ -177,7 +181,7 @@ impl Images {
             .await
     }
 
-    /// A layer, from the shelf or from other nodes.
+    /// Returns a layer from the cache, or downloads it from other nodes.
     async fn layer(
         &self,
         image: Digest,
@@ -218,20 +222,21 @@ impl Images {
     }
 }
 
-/// One layer on its way here.
+/// The download of one layer.
 struct Download<'a> {
     images: &'a Images,
     image: Digest,
     layer: &'a Arc<Layer>,
     holders: &'a [ImageHolder],
-    /// They have sent something else before.
+    /// Nodes that sent corrupt data in an earlier attempt.
     distrusted: &'a BTreeSet<NodeId>,
-    /// Bytes from each node.
+    /// Bytes received from each node.
     sources: BTreeMap<NodeId, u64>,
 }
 
 impl Download<'_> {
-    /// Gets all of it. `Ok(Err)` names the nodes that it came from when it is not what it should be.
+    /// Downloads the whole layer. If its digest does not match, `Ok(Err)` lists the nodes that sent
+    /// it.
     async fn run(mut self) -> Result<Result<(), Vec<NodeId>>, FetchError> {
         let is = self.layer.is;
         let mut draft = Draft::new(self.layer.file.clone());
@@ -263,7 +268,7 @@ impl Download<'_> {
         Ok(Ok(()))
     }
 
-    /// Who has more of it and time for us.
+    /// Finds an idle node that has more of the layer than `there` bytes.
     async fn source(&self, there: u64, spent: &BTreeSet<NodeId>) -> Option<NodeId> {
         let ask = Ask::Offer {
             layer: self.layer.is.digest,
@@ -290,7 +295,7 @@ impl Download<'_> {
         choose_source(&offers, there, spent)
     }
 
-    /// Nobody has it at hand: whoever has the image takes it out of its engine again.
+    /// Requests that a holder export the image again, because no node has the layer cached.
     async fn have_prepared(&self) {
         let ask = Ask::Describe {
             image: self.image,
@@ -308,7 +313,7 @@ impl Download<'_> {
         }
     }
 
-    /// Reads on from a node for as long as it sends.
+    /// Reads chunks from one node until it stops sending.
     async fn read(&self, source: NodeId, draft: &mut Draft) -> io::Result<()> {
         let (is, peers) = (self.layer.is, &self.images.peers);
         let step = usize::try_from(PIECE_BYTES).map_err(io::Error::other)?;
@@ -335,14 +340,14 @@ impl Download<'_> {
     }
 }
 
-/// The ids of an image in the containerd image store and in the classic one.
+/// Returns the IDs that an image has in the containerd image store and in the classic one.
 fn possible_ids(contents: &ImageContents) -> Vec<Digest> {
     let manifests = manifest::manifests_for(contents);
     let documents = manifests.first().into_iter().chain([&contents.config]);
     documents.map(|text| digest_of(text)).collect()
 }
 
-/// The archive that an engine loads, with those of its layers that it does not have. The classic image
+/// Builds the archive to load, containing only the layers that the engine lacks. The classic image
 /// store reads its `manifest.json`, and the containerd one its `index.json`.
 fn archive_of(contents: &ImageContents, layers: Vec<Arc<Layer>>) -> Archive {
     let all: Vec<Digest> = contents.layers.iter().map(|layer| layer.digest).collect();
@@ -387,7 +392,7 @@ fn layer_of_archive(layer: Arc<Layer>) -> BoxStream<'static, Result<Bytes, Runti
         .boxed()
 }
 
-/// Zeros that fill the last block.
+/// Returns the zero padding for the last block.
 fn filling(bytes: u64) -> Bytes {
     Bytes::from_static(&END[..usize::try_from(padding(bytes)).unwrap_or_default()])
 }

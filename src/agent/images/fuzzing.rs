@@ -1,10 +1,10 @@
-//! Images as an engine or another node describes them.
+//! Fuzzing entry points for image archives and manifests from an engine or another node.
 
 use super::archive::{layers_of, listed, normal};
 use super::manifest::{Manifest, archive_index, platform_of};
 use super::tar::{Part, TarReader};
 
-/// A tar file that comes in pieces.
+/// Reads a tar archive in chunks.
 pub fn image_archive(bytes: &[u8]) -> Option<()> {
     let mut reader = TarReader::default();
     let mut announced = 0_u64;
@@ -13,7 +13,7 @@ pub fn image_archive(bytes: &[u8]) -> Option<()> {
         while let Some(part) = reader.next().ok()? {
             match part {
                 Part::Entry(entry) => {
-                    // It is a name among others, and leads nowhere.
+                    // A normalized path is only a lookup key, and is never absolute.
                     assert!(normal(&entry.path).is_none_or(|path| !path.starts_with('/')));
                     announced = entry.bytes;
                 }
@@ -27,7 +27,7 @@ pub fn image_archive(bytes: &[u8]) -> Option<()> {
     reader.finish().ok()
 }
 
-/// `manifest.json`, an OCI manifest or index, or a config.
+/// Parses the input as a `manifest.json`, an OCI manifest or index, and a config.
 pub fn image_description(bytes: &[u8]) -> Option<()> {
     let (listed, layers) = (listed(bytes), layers_of(bytes));
     let (manifest, platform) = (Manifest::parse(bytes), platform_of(bytes));

@@ -1,5 +1,7 @@
-//! To whom a node sends a layer: to one at a time. The next ones find it at those who have had it, or
-//! have some of it already, and so a layer goes along a chain of nodes. Pure.
+//! Limits a node to sending each layer to one peer at a time. Pure.
+//!
+//! Other peers fetch the layer from nodes that already have all or part of it, so it travels along
+//! a chain.
 
 use std::time::Duration;
 
@@ -7,7 +9,7 @@ use tokio::time::Instant;
 
 use crate::spec::NodeId;
 
-/// A node that asks for nothing more within this time is not waited for.
+/// The lease expires if its holder requests nothing for this long.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
@@ -17,7 +19,8 @@ pub(super) struct Lease {
 }
 
 impl Lease {
-    /// Takes it for another piece, if no other node has it. It ends with the last one.
+    /// Acquires or renews the lease for one chunk, unless another node holds it. The last chunk
+    /// releases it.
     pub(super) fn take(&mut self, to: NodeId, now: Instant, is_last: bool) -> bool {
         if self.is_held_against(to, now) {
             return false;
@@ -32,7 +35,7 @@ impl Lease {
             .is_some_and(|(node, at)| node != to && now.saturating_duration_since(at) < PATIENCE)
     }
 
-    /// Nodes that have had the last piece.
+    /// Returns the number of nodes that have received the last chunk.
     pub(super) const fn served(&self) -> u32 {
         self.served
     }

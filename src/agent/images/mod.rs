@@ -1,12 +1,14 @@
-//! Images without a registry: what one node's engine has, every node can run.
+//! Peer-to-peer image distribution: an image in one node's engine can run on every node, without a
+//! registry.
 //!
 //! `obtain` decides where a task's image comes from, using `lookup` to find it on this node and on
-//! others, and `records` for the origin of each image. `fetch` downloads the layers from the nodes that
-//! `choose` (pure) picks, and has the engine load them. `serve` answers other nodes: `export` takes the
-//! engine's archive apart with `archive`, `manifest` and `tar` (pure), and the `shelf` caches the layers,
-//! so that a node that has received one can pass it on.
+//! others, and `records` for the origin of each image. `fetch` downloads the layers from the nodes
+//! that `choose` (pure) picks, and loads them into the engine. `serve` answers other nodes:
+//! `export` splits the engine's archive with `archive`, `manifest` and `tar` (pure), and `shelf`
+//! caches the layers, so that a node that has received one can pass it on.
 //!
-//! Any node of the cluster may ask for any image: a worker cannot know what others are to run.
+//! Any node of the cluster may request any image, because a worker does not know other nodes'
+//! assignments.
 
 mod archive;
 mod arrival;
@@ -51,19 +53,19 @@ use crate::state::assignment::Assignment;
 
 pub(super) use obtain::{ImageWant, ObtainedImage};
 
-/// How often the shelf is looked through.
+/// Interval between evictions from the layer cache.
 const TIDY_EVERY: Duration = Duration::from_secs(60);
-/// Images whose contents are remembered; a few kilobytes each.
+/// Maximum number of images whose metadata is cached, at a few kilobytes each.
 const KNOWN_MAX: usize = 64;
 
-/// What images are handed on with.
+/// The engine and the connection pool that image transfers use.
 #[derive(Debug, Clone)]
 pub struct ImageSharing {
     pub engine: Arc<dyn ImageEngine>,
     pub pool: Pool,
 }
 
-/// The images of this node and the way to those of others.
+/// This node's images, and access to those of other nodes.
 #[derive(Debug)]
 pub(crate) struct Images {
     hostname: String,
@@ -79,7 +81,7 @@ pub(crate) struct Images {
     attempts: OneByOne<(ServiceId, String), Option<Result<ObtainedImage, RuntimeError>>>,
 }
 
-/// By image id and by the platform that the contents were selected for.
+/// Image metadata by image ID and by the platform that it was selected for.
 type ContentsCache = BTreeMap<(Digest, ImagePlatform), Arc<ImageContents>>;
 
 impl Images {
@@ -90,7 +92,7 @@ impl Images {
         sharing: ImageSharing,
         assignment: watch::Receiver<Option<Arc<Assignment>>>,
     ) -> Self {
-        // An assignment from the disk means that this node has run tasks before.
+        // An assignment loaded from disk means that this node has run tasks before.
         let has_history = assignment.borrow().is_some();
         Self {
             hostname,
@@ -106,7 +108,7 @@ impl Images {
         }
     }
 
-    /// Takes away what nobody wants any more, until cancelled.
+    /// Periodically evicts unused layers and prunes image records, until cancelled.
     pub(super) async fn tidy(self: Arc<Self>, stop: CancellationToken) {
         loop {
             tokio::select! {
@@ -120,7 +122,7 @@ impl Images {
         }
     }
 
-    /// The images of this node's engine.
+    /// Lists the images of this node's engine.
     pub(super) async fn list(&self) -> Result<Vec<HeldImage>, RuntimeError> {
         self.engine.images().await
     }
@@ -129,7 +131,7 @@ impl Images {
         self.engine.remove(reference).await
     }
 
-    /// The platform of this node's engine.
+    /// Returns the platform of this node's engine.
     async fn platform(&self) -> Result<&ImagePlatform, RuntimeError> {
         self.platform
             .get_or_try_init(|| self.engine.platform())

@@ -1,4 +1,4 @@
-//! The choice of where a task's image comes from: this node, another node, or its registry.
+//! Selects the source of a task's image: this node, another node, or its registry.
 
 use std::collections::BTreeSet;
 
@@ -16,31 +16,31 @@ use crate::message::image::{
 use crate::spec::secret::SecretPayload;
 use crate::spec::{Digest, NodeId, ServiceId, image};
 
-/// Different ids of one image that are tried before the next source.
+/// Maximum number of distinct IDs of one image that are tried before the next source.
 const CANDIDATES_MAX: usize = 3;
 
 /// The image that a task needs.
 #[derive(Debug, Clone)]
 pub(in crate::agent) struct ImageWant {
     pub(in crate::agent) service: ServiceId,
-    /// As the service names it.
+    /// The image reference in the service's spec.
     pub(in crate::agent) reference: String,
-    /// For its registry.
+    /// Credentials for the image's registry.
     pub(in crate::agent) login: Option<Login>,
 }
 
 /// An image in this node's engine that a container can be created from.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(in crate::agent) struct ObtainedImage {
-    /// Its name or id in the engine, if the engine does not know it by the service's reference.
+    /// Its name or ID in the engine, if the engine does not know it by the service's reference.
     pub(in crate::agent) name: Option<String>,
-    /// Why it may not be the image that was asked for.
+    /// Why it may differ from the requested image.
     pub(in crate::agent) warning: Option<String>,
 }
 
 impl Images {
-    /// The image, if this node has it and no other source could have a better one: it is pinned by
-    /// a digest, or a user built or loaded it here.
+    /// Returns the local image if no other source could have a better one: it is pinned by a
+    /// digest, or a user built or loaded it here.
     pub(in crate::agent) async fn final_local_image(
         &self,
         reference: &str,
@@ -60,7 +60,7 @@ impl Images {
         }
     }
 
-    /// Makes the image available. Reports through `progress` what it waits for.
+    /// Makes the image available, and reports the current activity through `progress`.
     pub(in crate::agent) async fn obtain(
         &self,
         runtime: &dyn Runtime,
@@ -109,7 +109,8 @@ impl Images {
         }
     }
 
-    /// Prefers the name to the id, because engines list a container with what it was created from.
+    /// Refers to the image by name where possible, because engines list a container with the
+    /// reference that it was created from.
     async fn obtained_by_id(
         &self,
         id: Digest,
@@ -148,7 +149,7 @@ impl Images {
             known.unverified_manifest.or(requested)
         });
         let recorded = self.records.update(view, |record| {
-            // A worker could claim any digest for its image, so only the one that was asked for counts.
+            // A worker could claim any digest for its image, so only the requested one is recorded.
             if let Some(known) = source.provenance().filter(|_| source.is_trusted) {
                 record.aliases.extend(&known.aliases);
             }
@@ -186,18 +187,19 @@ struct Attempt<'a> {
     login: Option<&'a Login>,
     progress: &'a watch::Sender<String>,
     platform: &'a ImagePlatform,
-    /// What this node had under the reference at the start.
+    /// The image that this node had for the reference when the attempt began.
     local: Option<LocalImage>,
     /// Why each source has failed.
     problems: Vec<String>,
 }
 
 impl Attempt<'_> {
-    /// A digest always means the same image, so the nearest reliable source is the best.
+    /// Obtains a pinned image. A digest always means the same image, so the nearest reliable source
+    /// is best.
     async fn by_digest(mut self) -> Result<ObtainedImage, RuntimeError> {
         let holders = self.holders(self.images.peers.others()).await;
         let digest = image::digest(self.reference);
-        // An id verifies itself; an alias is a claim.
+        // An ID can be verified from the content, but an alias is only a claim.
         let (mut reliable, claimed): (Vec<&ImageHolder>, Vec<&ImageHolder>) = self
             .for_this_platform(holders.iter())
             .into_iter()
@@ -221,7 +223,8 @@ impl Attempt<'_> {
         }
     }
 
-    /// A tag means a user's own build if there is one, and otherwise what the registry has now.
+    /// Obtains an image by tag. A user's own build takes precedence over the registry's current
+    /// image.
     async fn by_tag(mut self) -> Result<ObtainedImage, RuntimeError> {
         let mut others = self.images.peers.others();
         let mut is_pulled = false;
@@ -231,7 +234,7 @@ impl Attempt<'_> {
             if !is_pulled && provenance.copied_from.is_none() {
                 return Ok(ObtainedImage::default());
             }
-            // Only these can supersede an image that is here.
+            // Only managers and the source of a copy can supersede a local image.
             let (_, managers) = self.images.peers.membership().unzip();
             let managers = managers.unwrap_or_default();
             others.retain(|node| managers.contains(node) || provenance.copied_from == Some(*node));
@@ -240,7 +243,7 @@ impl Attempt<'_> {
         let current = without_superseded(&holders);
         let builds = self.trusted_builds(&current).await;
         if !builds.is_empty() {
-            // The registry is not asked: its image of that name may be a stranger's.
+            // Skip the registry, whose image of that name may belong to a third party.
             let builds = self.for_this_platform(builds.into_iter());
             return match self.copy_selected(&builds, &holders).await? {
                 Some((obtained, _)) => Ok(obtained),
@@ -270,10 +273,10 @@ impl Attempt<'_> {
         self.images.holders_among(self.reference, others).await
     }
 
-    /// The trusted holders whose image did not come from the registry.
+    /// Returns the trusted holders whose image did not come from the registry.
     async fn trusted_builds<'h>(&self, holders: &[&'h ImageHolder]) -> Vec<&'h ImageHolder> {
         let mut builds = Vec::new();
-        // Managers usually have the same image, and the registry is asked about it once.
+        // Managers usually have the same image, so query the registry only once per origin.
         let mut checked: Vec<(ImageOrigin, bool)> = Vec::new();
         for &holder in holders {
             if !holder.is_trusted {
@@ -350,7 +353,7 @@ impl Attempt<'_> {
         }
     }
 
-    /// Gets the image of `source`. `None` if that fails.
+    /// Copies the image from `source`. Returns `None` if that fails.
     async fn copy(
         &mut self,
         source: &ImageHolder,
@@ -381,8 +384,8 @@ impl Attempt<'_> {
         }
     }
 
-    /// The classic image store refuses to pull a digest that it has for another platform. Its
-    /// reference to the digest can go if a tag keeps that image.
+    /// Removes the engine's reference to the digest, if a tag keeps that image. The classic image
+    /// store refuses to pull a digest that it has for another platform.
     async fn release_digest(&self) {
         let is_blocking = |local: &LocalImage| {
             local.is_direct && !local.view.is_manifest && !local.view.tags.is_empty()
@@ -393,7 +396,7 @@ impl Attempt<'_> {
         let Some(digest) = image::digest(self.reference) else {
             return;
         };
-        // The record takes over what the engine forgets.
+        // Save the references in the record before the engine drops them.
         self.images.records.update(&local.view, |_| {}).await;
         let reference = format!("{}@{digest}", self.repository);
         if let Err(error) = self.images.engine.remove(&reference).await {
@@ -401,7 +404,7 @@ impl Attempt<'_> {
         }
     }
 
-    /// `None` if the registry does not deliver.
+    /// Pulls the image from its registry. Returns `None` if the pull fails.
     async fn pull(&mut self) -> Result<Option<ObtainedImage>, RuntimeError> {
         let reference = self.reference;
         self.report(format!("pulling image {reference} from its registry"));
@@ -423,7 +426,8 @@ impl Attempt<'_> {
         Ok(Some(ObtainedImage::default()))
     }
 
-    /// Every source has failed. An image for another platform may still run, by emulation.
+    /// Falls back to any local image after every source has failed. An image for another platform
+    /// may still run under emulation.
     async fn fall_back(&mut self, is_nowhere: bool) -> Result<ObtainedImage, RuntimeError> {
         if let Some(local) = &self.local {
             let mut obtained = self.images.obtained(local, self.reference).await?;

@@ -1,5 +1,7 @@
-//! Work on one image or layer is done once, however many ask for it: the others wait and find it done.
-//! When whoever does it is given up, the next one goes on.
+//! Per-key locks that deduplicate work on an image or a layer.
+//!
+//! One caller does the work, and the others wait and then find it done. If that caller is
+//! cancelled, the next one takes over.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -17,7 +19,7 @@ impl<K, V> Default for OneByOne<K, V> {
 }
 
 impl<K: Ord, V: Default> OneByOne<K, V> {
-    /// Waits for those who came before.
+    /// Acquires the lock for `key`, after all earlier callers.
     pub(super) async fn enter(&self, key: K) -> OwnedMutexGuard<V> {
         let place = self.place(key);
         place.lock_owned().await

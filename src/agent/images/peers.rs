@@ -1,4 +1,4 @@
-//! The other nodes of the cluster, as far as images are asked for there.
+//! The client side of image requests to other nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -17,13 +17,13 @@ use crate::spec::NodeId;
 use crate::state::assignment::Assignment;
 use crate::state::codec;
 
-/// The largest answer: a piece of a layer, or what an image is made of.
+/// Maximum size of a response, which holds a chunk of a layer or an image's metadata.
 const ANSWER_BYTES_MAX: usize = 8 << 20;
-/// Questions under way at a time.
+/// Maximum number of concurrent requests.
 const AT_ONCE: usize = 64;
-/// For a question that is answered from memory, or by a look at the engine.
+/// Deadline for a request that is served from memory or by one engine inspection.
 const LOOK_DEADLINE: Duration = Duration::from_secs(2);
-/// Who did not answer is not asked again so soon.
+/// How long a node that did not respond is skipped.
 const SHUNNED_FOR: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
@@ -45,7 +45,7 @@ impl Peers {
         }
     }
 
-    /// All other nodes that are not known to be silent.
+    /// Returns all other nodes, except those that recently did not respond.
     pub(super) fn others(&self) -> Vec<NodeId> {
         let Some(assignment) = self.assignment.borrow().clone() else {
             return Vec::new();
@@ -63,21 +63,22 @@ impl Peers {
         drop(timeout(LOOK_DEADLINE, assignment.wait_for(Option::is_some)).await);
     }
 
-    /// This node's id and the managers, once it has an assignment.
+    /// Returns this node's ID and the managers, once it has an assignment.
     pub(super) fn membership(&self) -> Option<(NodeId, BTreeSet<NodeId>)> {
         let assignment = self.assignment.borrow().clone()?;
         let managers = assignment.managers.iter().map(|manager| manager.node);
         Some((assignment.node, managers.collect()))
     }
 
-    /// How many nodes have not answered lately: nobody knows what they have.
+    /// Returns the number of nodes that recently did not respond, and whose images are therefore
+    /// unknown.
     pub(super) fn silent(&self) -> usize {
         let silent = self.silent.lock().unwrap_or_else(PoisonError::into_inner);
         let lately = silent.values().filter(|at| at.elapsed() < SHUNNED_FOR);
         lately.count()
     }
 
-    /// One question to many nodes; who does not answer is left out.
+    /// Sends one request to several nodes, and omits those that do not respond.
     pub(super) async fn ask_all(&self, nodes: Vec<NodeId>, ask: &Ask) -> Vec<(NodeId, Answer)> {
         let answers = stream::iter(nodes).map(|node| async move {
             let answer = self.ask(node, ask, LOOK_DEADLINE).await;

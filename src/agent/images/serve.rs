@@ -1,4 +1,4 @@
-//! What this node answers to others that lack an image.
+//! The server side of image requests from other nodes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,16 +13,16 @@ use crate::message::image::{Answer, Ask, ImagePlatform, PIECE_BYTES};
 use crate::spec::{Digest, NodeId};
 use crate::state::codec;
 
-/// Questions of one node that are answered at once.
+/// Maximum number of concurrent requests from one node.
 const CALLS_CONCURRENT: usize = 16;
 const CALL_BYTES_MAX: usize = 64 << 10;
-/// How long a piece that is on its way here is waited for.
+/// How long a request waits for a chunk that this node is still downloading.
 const PIECE_WAIT: Duration = Duration::from_secs(2);
-/// A connection without questions is closed after this time: images are seldom wanted.
+/// Idle timeout of a connection. Image requests are rare.
 const IDLE_MAX: Duration = Duration::from_secs(30);
 
 impl Images {
-    /// Answers a node for as long as it asks.
+    /// Serves a node's requests until the connection closes or becomes idle.
     pub(crate) async fn serve(self: Arc<Self>, connection: Connection) {
         let under_way = watch::Sender::new(0_u64);
         let answered = under_way.clone();
@@ -114,7 +114,7 @@ impl Images {
     }
 }
 
-/// Returns when nothing was under way for a while.
+/// Returns once no request has been in progress for `IDLE_MAX`.
 async fn idle(mut under_way: watch::Receiver<u64>) {
     loop {
         let is_idle = *under_way.borrow_and_update() == 0;

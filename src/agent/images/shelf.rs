@@ -1,5 +1,6 @@
-//! Layers that were handed out or have come lately, for the nodes that want them next. They lie on the
-//! node's disk in files without names, which are gone with the process however it ends.
+//! A cache of recently exported or downloaded layers, for other nodes to fetch.
+//!
+//! The layers are stored in unnamed files, which disappear however the process exits.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -17,26 +18,27 @@ use super::lease::Lease;
 use crate::message::image::{ImageLayer, LayerOffer};
 use crate::spec::{Digest, NodeId};
 
-/// What nobody has asked for since is taken from the shelf.
+/// A layer that is not requested for this long is evicted.
 const IDLE_MAX: Duration = Duration::from_secs(10 * 60);
-/// Bytes on the shelf. The oldest go first; one that is being read stays until that is done.
+/// Maximum size of the cache. The least recently used layers are evicted first, and a layer that is
+/// being read stays on disk until the read ends.
 const BYTES_MAX: u64 = 8 << 30;
-/// Of the disk, what is left to others.
+/// One part in this many of the disk is kept free.
 const FREE_PARTS_MIN: u64 = 20;
 
-/// All layers by digest.
+/// The layer cache, keyed by digest.
 #[derive(Debug)]
 pub(super) struct Shelf {
     folder: PathBuf,
     layers: Mutex<BTreeMap<Digest, Arc<Layer>>>,
 }
 
-/// A layer, whole or on its way.
+/// A cached layer, complete or still downloading.
 #[derive(Debug)]
 pub(super) struct Layer {
     pub(super) is: ImageLayer,
     pub(super) file: Arc<File>,
-    /// Bytes that are there, from the beginning.
+    /// Number of bytes available from the start of the file.
     there: watch::Sender<u64>,
     lease: Mutex<Lease>,
     used_at: Mutex<Instant>,
@@ -50,7 +52,8 @@ impl Shelf {
         }
     }
 
-    /// A file for so many bytes, if the disk has room for them and for what the engine makes of them.
+    /// Creates an unnamed file for `bytes` bytes. Fails unless the disk has space for both the file
+    /// and the engine's copy.
     pub(super) fn blank(&self, bytes: u64) -> io::Result<File> {
         fs::DirBuilder::new()
             .recursive(true)
@@ -60,14 +63,14 @@ impl Shelf {
         tempfile::tempfile_in(&self.folder)
     }
 
-    /// Puts a layer on the shelf, of which nothing is there yet.
+    /// Adds an empty layer that is about to be downloaded.
     pub(super) fn begin(&self, is: ImageLayer) -> io::Result<Arc<Layer>> {
         let layer = Arc::new(Layer::new(is, Arc::new(self.blank(is.bytes)?), 0));
         self.put(layer.clone());
         Ok(layer)
     }
 
-    /// Puts a layer on the shelf that is whole.
+    /// Adds a complete layer.
     pub(super) fn add(&self, is: ImageLayer, file: Arc<File>) {
         self.put(Arc::new(Layer::new(is, file, is.bytes)));
     }
@@ -87,7 +90,7 @@ impl Shelf {
         self.get(digest).filter(|layer| layer.is_whole())
     }
 
-    /// Takes a layer away that is not what it should be, or will never be whole.
+    /// Removes a layer that is corrupt or will never be complete.
     pub(super) fn discard(&self, layer: &Arc<Layer>) {
         let mut layers = lock(&self.layers);
         if layers
@@ -98,7 +101,7 @@ impl Shelf {
         }
     }
 
-    /// Takes away what nobody has asked for lately, and the oldest while there is too much.
+    /// Evicts idle layers, then the least recently used ones while the cache is too large.
     pub(super) fn tidy(&self, now: Instant) {
         let mut layers = lock(&self.layers);
         let idle = |layer: &Arc<Layer>| now.saturating_duration_since(*lock(&layer.used_at));
@@ -130,7 +133,7 @@ impl Layer {
         *self.there.borrow()
     }
 
-    /// Waits until the bytes before `end` are there, for so long.
+    /// Waits up to `limit` for the first `end` bytes. Returns whether they are available.
     pub(super) async fn wait(&self, end: u64, limit: Duration) -> bool {
         let mut there = self.there.subscribe();
         let coming = there.wait_for(|there| *there >= end);
@@ -151,12 +154,13 @@ impl Layer {
         }
     }
 
-    /// Whether a node may have the piece that ends there; others wait until it has all.
+    /// Returns whether node `to` may read the chunk that ends at `end`. Other nodes wait until it
+    /// has the whole layer.
     pub(super) fn lease(&self, to: NodeId, end: u64) -> bool {
         lock(&self.lease).take(to, Instant::now(), end >= self.is.bytes)
     }
 
-    /// So many bytes are there now, and others may have them.
+    /// Makes the first `there` bytes available to other nodes.
     pub(super) fn show(&self, there: u64) {
         *lock(&self.used_at) = Instant::now();
         self.there.send_replace(there);
@@ -182,7 +186,7 @@ fn has_room(folder: &Path, bytes: u64) -> io::Result<()> {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // Every critical section leaves the tables whole.
+    // Every critical section leaves the tables consistent, so poisoning can be ignored.
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

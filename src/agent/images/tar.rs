@@ -1,21 +1,22 @@
-//! Tar files as they pass by: reading one that an engine hands out, writing one that it takes.
-//! Pure. What is read is never unpacked anywhere: a path in it is only a name.
+//! A streaming tar reader and writer for the engine's image archives. Pure.
+//!
+//! Nothing is ever extracted by path, so a path in an archive is only a name.
 
 use std::mem;
 
 use bytes::{Buf as _, Bytes, BytesMut};
 
 const BLOCK: usize = 512;
-/// Long names and other attributes of an entry.
+/// Maximum size of an extended header, which holds long names and other attributes.
 const ATTRIBUTES_BYTES_MAX: u64 = 64 << 10;
-/// Two empty blocks.
+/// The end-of-archive marker: two zero blocks.
 pub(super) const END: &[u8] = &[0; 2 * BLOCK];
 
-/// What a tar file consists of, in its order.
+/// An item of a tar archive, in stream order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Part {
     Entry(Entry),
-    /// More of the content of the last entry.
+    /// A chunk of the current entry's content.
     Data(Bytes),
 }
 
@@ -23,7 +24,7 @@ pub(super) enum Part {
 pub(super) struct Entry {
     pub(super) path: String,
     pub(super) kind: EntryKind,
-    /// Of the content that follows.
+    /// Size of the content that follows.
     pub(super) bytes: u64,
 }
 
@@ -31,7 +32,7 @@ pub(super) struct Entry {
 pub(super) enum EntryKind {
     File,
     Link(String),
-    /// A folder, a device…
+    /// A directory, a device or any other type.
     Other,
 }
 
@@ -45,22 +46,22 @@ pub(crate) enum TarError {
     Truncated { at: u64 },
 }
 
-/// Reads a tar file piece by piece: bytes in by `push`, parts out by `next`.
+/// An incremental tar reader. `push` supplies bytes, and `next` returns parts.
 #[derive(Debug, Default)]
 pub(super) struct TarReader {
     buffer: BytesMut,
-    /// Bytes that were read.
+    /// Number of bytes consumed.
     at: u64,
-    /// What is left of the present content, and of what fills its last block.
+    /// Remaining bytes of the current content, followed by those of its padding.
     content: u64,
     padding: u64,
-    /// The content is an attribute of the entry that follows.
+    /// Set while the content is an extended header for the next entry.
     attribute: Option<(u8, BytesMut)>,
     attributes: Attributes,
     ended: bool,
 }
 
-/// What replaces the fields of the next header.
+/// Extended attributes that override the fields of the next header.
 #[derive(Debug, Default)]
 struct Attributes {
     path: Option<String>,
@@ -75,7 +76,7 @@ impl TarReader {
         }
     }
 
-    /// The next part; `None` until more has come, and after the end.
+    /// Returns the next part, or `None` if more input is needed or the archive has ended.
     pub(super) fn next(&mut self) -> Result<Option<Part>, TarError> {
         loop {
             if self.content > 0 {
@@ -102,7 +103,7 @@ impl TarReader {
         }
     }
 
-    /// Whether all has come, to be asked when nothing more does.
+    /// Fails if the archive is truncated. Call this at the end of the input.
     pub(super) const fn finish(&self) -> Result<(), TarError> {
         if self.ended {
             Ok(())
@@ -118,7 +119,7 @@ impl TarReader {
         (length > 0).then(|| self.buffer.split_to(length).freeze())
     }
 
-    /// The next entry, unless this header is one of attributes or the end.
+    /// Parses a header. Returns `None` for an extended header or the end marker.
     fn header(&mut self) -> Result<Option<Entry>, TarError> {
         let damaged = TarError::Damaged { at: self.at };
         let mut header = [0; BLOCK];
@@ -187,13 +188,13 @@ impl Attributes {
                     }
                 }
             }
-            // Those of the whole file say nothing that matters here.
+            // Global headers contain nothing relevant.
             _ => {}
         }
     }
 }
 
-/// POSIX's records: `LENGTH KEY=VALUE\n`, the length being that of all of it.
+/// Parses pax records: `LENGTH KEY=VALUE\n`, where the length covers the whole record.
 fn records(mut bytes: &[u8]) -> Vec<(&str, &str)> {
     let mut records = Vec::new();
     while let Some(space) = bytes.iter().position(|byte| *byte == b' ') {
@@ -210,7 +211,8 @@ fn records(mut bytes: &[u8]) -> Vec<(&str, &str)> {
     records
 }
 
-/// The header of a file. Its path has at most 100 bytes, which is more than any name of ours.
+/// Builds the header of a regular file. The path is limited to 100 bytes, which fits every name
+/// that swarmr writes.
 pub(super) fn file_header(path: &str, bytes: u64) -> [u8; BLOCK] {
     let mut header = [0; BLOCK];
     let mut put = |at: usize, value: &[u8]| header[at..at + value.len()].copy_from_slice(value);
@@ -232,18 +234,18 @@ pub(super) fn file_header(path: &str, bytes: u64) -> [u8; BLOCK] {
     header
 }
 
-/// Bytes that fill the last block of a content of that size.
+/// Returns the padding that fills the last block after `bytes` bytes of content.
 pub(super) const fn padding(bytes: u64) -> u64 {
     (BLOCK as u64 - bytes % BLOCK as u64) % BLOCK as u64
 }
 
-/// The sum of a header's bytes, the field of the sum itself being spaces.
+/// Sums a header's bytes, counting the checksum field as spaces.
 fn checksum(header: &[u8; BLOCK]) -> u64 {
     let sum = |bytes: &[u8]| bytes.iter().map(|byte| u64::from(*byte)).sum::<u64>();
     sum(&header[..148]) + 8 * u64::from(b' ') + sum(&header[156..])
 }
 
-/// Octal digits, or the bytes of the number itself where those are too few.
+/// Parses a numeric field: octal digits, or base-256 for values too large for them.
 fn number(field: &[u8]) -> Option<u64> {
     if let Some(0x80) = field.first() {
         let (high, low) = field[1..].split_at_checked(field.len().checked_sub(9)?)?;
@@ -274,7 +276,7 @@ fn path(header: &[u8; BLOCK]) -> String {
     }
 }
 
-/// Up to the first zero.
+/// Reads a NUL-terminated string field.
 fn text(field: &[u8]) -> String {
     let end = field.iter().position(|byte| *byte == 0);
     String::from_utf8_lossy(&field[..end.unwrap_or(field.len())]).into_owned()

@@ -5,7 +5,7 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// A tar file of these files.
+/// Builds a tar archive of these files.
 pub(in crate::agent::images) fn tar(files: &[(&str, &[u8])]) -> Vec<u8> {
     let mut tar = Vec::new();
     for (path, content) in files {
@@ -20,7 +20,7 @@ pub(in crate::agent::images) fn tar(files: &[(&str, &[u8])]) -> Vec<u8> {
     tar
 }
 
-/// Everything in a tar file that comes in pieces of that size.
+/// Reads all entries of an archive, supplied in chunks of `piece` bytes.
 fn read(tar: &[u8], piece: usize) -> Result<Vec<(Entry, Vec<u8>)>, TarError> {
     let mut reader = TarReader::default();
     let mut found: Vec<(Entry, Vec<u8>)> = Vec::new();
@@ -56,7 +56,7 @@ proptest! {
         byte in any::<u8>(),
     ) {
         let whole = tar(&[("a", &content), ("b", b"more")]);
-        // The end may be one empty block as well as two.
+        // The reader accepts a single zero block as the end, too.
         let cut = cut % (whole.len() - END.len() / 2);
         prop_assert!(read(&whole[..cut], 700).is_err());
         let mut damaged = whole.clone();

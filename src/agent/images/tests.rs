@@ -1,4 +1,4 @@
-//! Nodes on the loopback with engines that only hold images.
+//! Image transfer tests, with nodes on the loopback interface and engines that only store images.
 
 mod engine;
 mod sources;
@@ -51,14 +51,14 @@ impl Node {
         self.images.obtain(&runtime, &wanted, &say).await
     }
 
-    /// How many nodes have had a layer from here.
+    /// Returns the number of nodes that have downloaded a layer from this one.
     fn served(&self, layer: Digest) -> u32 {
         let layer = self.images.shelf.get(layer);
         layer.map_or(0, |layer| layer.offer(NodeId::from_bits(0)).served)
     }
 }
 
-/// Nodes of one cluster, the first of them its manager.
+/// Creates the nodes of one cluster. The first is its manager.
 fn nodes(count: u128) -> Vec<Node> {
     let cluster = ClusterId::from_bits(7);
     let ca = Ca::create(&cluster.to_string(), SystemTime::now()).unwrap();
@@ -172,7 +172,7 @@ async fn only_a_new_copy_of_a_missing_image_ends_the_wait_for_it() {
     }
 }
 
-/// Bytes that differ from piece to piece.
+/// Generates a layer whose content differs from chunk to chunk.
 fn layer(seed: u8, bytes: usize) -> Bytes {
     let byte = |at: usize| seed ^ u8::try_from((at / 1000) % 251).unwrap();
     (0..bytes).map(byte).collect()
@@ -184,7 +184,7 @@ async fn every_node_gets_each_layer_once_and_not_all_from_the_first() {
     let (base, app) = (layer(1, 5_300_000), layer(2, 70_000));
     let image = Built::new(&[base.clone(), app.clone(), app.clone()]);
     nodes[0].engine.add(image.clone(), NAME);
-    // It has the base already, under another name.
+    // This node already has the base layer, under another name.
     nodes[4]
         .engine
         .add(Built::new(std::slice::from_ref(&base)), "base:1");
@@ -224,7 +224,7 @@ async fn what_nobody_has_is_refused_with_what_to_do() {
     assert!(refused.contains("swarmr image load"), "{refused}");
 }
 
-/// Says that it has everything, and sends something else.
+/// Responds as a malicious node that claims to have everything and sends wrong data.
 async fn lie(ask: Ask, image: &Built) -> Answer {
     match ask {
         Ask::Find { .. } => Answer::Found(Box::new(Found {

@@ -1,4 +1,4 @@
-//! Asks tasks for figures of their own, where their services scale by them.
+//! Scrapes custom metrics from the tasks of services that autoscale on them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,12 +13,12 @@ use crate::spec::extension::{MetricTarget, MetricsEndpoint};
 use crate::spec::{ServiceSpec, TaskId};
 use crate::state::task::ContainerStatus;
 
-/// As is usual for those who tell such figures.
+/// Scrape interval, as is customary for Prometheus endpoints.
 const ASK_EVERY: Duration = Duration::from_secs(15);
-/// Tasks that are asked at once.
+/// Number of concurrent scrapes.
 const AT_ONCE: usize = 16;
 
-/// A task that tells figures of its own.
+/// A task that exposes custom metrics.
 struct Teller {
     task: TaskId,
     container: ContainerStatus,
@@ -33,7 +33,7 @@ impl Meter {
             let tellers = self.tellers();
             let asked = futures::stream::iter(tellers).map(|teller| self.ask(teller));
             let told: Vec<_> = asked.buffer_unordered(AT_ONCE).collect().await;
-            // Who said nothing has no figures, whatever it said before.
+            // A failed scrape discards the task's earlier metrics.
             self.readings().told = told.into_iter().flatten().collect();
         }
     }
@@ -67,7 +67,8 @@ impl Meter {
         let (from, metrics) = wanted(&teller.spec)?;
         match self.runtime.told(&teller.container, from).await {
             Ok(text) => {
-                // Others need the readings while a long text is read.
+                // Copy the previous values, so that the lock is not held while a long response is
+                // parsed.
                 let before = self.readings().told.get(&task).cloned();
                 let told = Told::read(&text, metrics, Instant::now(), before.as_ref());
                 Some((task, told))
@@ -80,7 +81,7 @@ impl Meter {
     }
 }
 
-/// Where a service's tasks tell the figures that it scales by, and which.
+/// Returns a service's metrics endpoint and the metrics that it scales on.
 fn wanted(spec: &ServiceSpec) -> Option<(&MetricsEndpoint, &[MetricTarget])> {
     let autoscale = spec.autoscale()?;
     let from = autoscale.metrics_from.as_ref()?;

@@ -1,4 +1,4 @@
-//! Counts who calls tasks that would be given up if nobody did.
+//! Counts the connections to tasks of services that scale to zero when idle.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -30,7 +30,7 @@ impl Meter {
     }
 }
 
-/// The addresses of tasks here whose services are left without any while nobody calls them.
+/// Returns the addresses of this node's tasks whose services can scale to zero.
 fn may_sleep(assignment: &Assignment) -> BTreeMap<IpAddr, TaskId> {
     let specs = assignment.specs.iter();
     let sleep = specs.filter(|it| it.spec.autoscale().is_some_and(Autoscale::sleeps));

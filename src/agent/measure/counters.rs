@@ -1,4 +1,4 @@
-//! From what was counted to what is used. Pure.
+//! Converts cumulative counters to usage rates. Pure.
 
 use std::time::Duration;
 
@@ -6,33 +6,33 @@ use crate::message::load::Usage;
 
 const NS_PER_S: f64 = 1e9;
 
-/// What something has used until now. What cannot be seen is `None`.
+/// Resource counters of a container or host. `None` means that a value is unavailable.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Counters {
-    /// On all cores together.
+    /// CPU time, summed over all cores.
     pub cpu_ns: Option<u64>,
-    /// At this moment, without what the kernel only keeps of files.
+    /// Current memory usage, excluding reclaimable page cache.
     pub memory_bytes: Option<u64>,
-    /// At this moment.
+    /// Current number of processes.
     pub processes: Option<u64>,
     pub received_bytes: Option<u64>,
     pub sent_bytes: Option<u64>,
-    /// From disks.
+    /// Bytes read from disks.
     pub read_bytes: Option<u64>,
-    /// To disks.
+    /// Bytes written to disks.
     pub written_bytes: Option<u64>,
-    /// TCP connections that others made to it.
+    /// Inbound TCP connections accepted.
     pub accepted: Option<u64>,
-    /// TCP connections that stand at this moment, whoever made them.
+    /// Currently established TCP connections, in either direction.
     pub connections: Option<u64>,
 }
 
 impl Counters {
-    /// What is used on the average since `before`, which was so long ago. What was not counted then has no
-    /// average yet.
+    /// Returns the average usage since `before`, which was sampled `elapsed` ago. A counter that
+    /// `before` lacks has no rate.
     pub(super) fn usage(&self, before: &Self, elapsed: Duration) -> Usage {
         let per_s = |now: Option<u64>, before: Option<u64>| {
-            // What counts from 0 again was started again.
+            // A counter that decreased was reset, and has no rate.
             let more = now?.checked_sub(before?)?;
             let rate = more as f64 / elapsed.as_secs_f64();
             rate.is_finite().then_some(rate)
@@ -53,7 +53,7 @@ impl Counters {
     }
 }
 
-/// To thousandths: more digits would only make answers longer.
+/// Rounds to three decimal places. More digits would only enlarge responses.
 pub(super) fn rounded(figure: f64) -> f64 {
     (figure * 1e3).round() / 1e3
 }
@@ -75,7 +75,7 @@ mod tests {
             cpu_ns: Some(3_500_000_000),
             memory_bytes: Some(64),
             received_bytes: Some(5_500),
-            // It was started again.
+            // The counter was reset.
             sent_bytes: Some(10),
             written_bytes: Some(1),
             accepted: Some(8),

@@ -1,4 +1,4 @@
-//! What one thing uses, from reading to reading. Pure.
+//! Tracks the resource usage of one task or host across samples. Pure.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use super::counters::Counters;
 use super::history::History;
 use crate::message::load::Usage;
 
-/// Windows after which a reading says nothing of now any more.
+/// Number of windows after which a sample is stale.
 const FRESH: u64 = 3;
 
 #[derive(Debug, Default)]
@@ -20,7 +20,7 @@ pub(super) struct Gauge {
 }
 
 impl Gauge {
-    /// Takes what was counted in a window. `beside` is what others know of it.
+    /// Records a window's counters. `beside` is additional usage from other sources.
     pub(super) fn read(&mut self, window: u64, at: Instant, counters: Counters, beside: &Usage) {
         let (before, elapsed) = match self.last {
             Some((then, before)) => (before, at.saturating_duration_since(then)),
@@ -33,12 +33,12 @@ impl Gauge {
         self.history.note(window, &self.usage);
     }
 
-    /// What is used now, if that is known.
+    /// Returns the current usage, unless the last sample is stale.
     pub(super) fn usage(&self, now: u64) -> Option<&Usage> {
         (now < self.window + FRESH).then_some(&self.usage)
     }
 
-    /// The window in which it was read last.
+    /// Returns the window of the last sample.
     pub(super) const fn window(&self) -> u64 {
         self.window
     }

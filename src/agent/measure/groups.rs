@@ -1,22 +1,23 @@
-//! Where the kernel counts for a container: its control groups, in both versions. Pure.
+//! Locates a container's cgroups, in cgroup v1 and v2. Pure.
 
 use std::collections::BTreeMap;
 
-/// Digits of a container's id. Nothing shorter is looked for: it might be in the names of others' groups.
+/// Length of a full container ID. Shorter IDs are rejected, because they could match other cgroups.
 const ID_DIGITS: usize = 64;
 
-/// The groups of one container, as paths below the mounted hierarchies.
+/// The cgroups of one container, as paths relative to the mounted hierarchies.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Groups<'a> {
-    /// Version 2: one for everything.
+    /// cgroup v2: one cgroup for all controllers.
     Unified(&'a str),
-    /// Version 1: one for each controller, by its name.
+    /// cgroup v1: one cgroup per controller, by controller name.
     Separate(BTreeMap<&'a str, &'a str>),
 }
 
 impl<'a> Groups<'a> {
-    /// Reads `/proc/PID/cgroup`, with lines such as `4:cpu,cpuacct:/docker/ID` or `0::/system.slice/docker-ID.scope`.
-    /// `None` where the process is none of the container's.
+    /// Parses `/proc/PID/cgroup`, with lines such as `4:cpu,cpuacct:/docker/ID` or
+    /// `0::/system.slice/docker-ID.scope`. Returns `None` if the process does not belong to the
+    /// container.
     pub(super) fn find(text: &'a str, container: &str) -> Option<Self> {
         let (mut unified, mut separate) = (None, BTreeMap::new());
         for line in text.lines() {
@@ -32,7 +33,7 @@ impl<'a> Groups<'a> {
                 _ => separate.extend(controllers.split(',').map(|name| (name, path))),
             }
         }
-        // Where both are mounted, the second one counts nothing.
+        // If both versions are mounted, v2 has no counters.
         match separate.contains_key("cpuacct") {
             true => Some(Self::Separate(separate)),
             false => unified.map(Self::Unified),
@@ -40,7 +41,7 @@ impl<'a> Groups<'a> {
     }
 }
 
-/// The group that is named after the container: its processes may be in others below that.
+/// Returns the cgroup named after the container. Its processes may be in child cgroups.
 fn own<'a>(path: &'a str, container: &str) -> Option<&'a str> {
     let begin = path
         .find(container)

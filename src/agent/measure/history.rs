@@ -1,7 +1,7 @@
-//! What something has used over the last day, in little memory: an hour by windows of 5 s, a day by minutes.
-//! Pure: time is the number of a window.
+//! A compact history of resource usage: one hour in 5 s windows, and one day in minutes. Pure: time
+//! is a window number.
 //!
-//! A sample takes 10 bytes, so all of a history 21,600, which it needs only when it is a day long.
+//! A sample takes 10 bytes. A history grows on demand, to 21,600 bytes after a day.
 
 use std::collections::VecDeque;
 
@@ -10,18 +10,18 @@ use crate::message::load::{DETAILED_S, REMEMBERED_S, STEPS_MAX, Usage, WINDOW_S}
 
 /// Windows in a minute.
 const PER_MINUTE: u64 = 60 / WINDOW_S;
-/// Windows that are remembered one by one.
+/// Number of windows kept at full resolution.
 const WINDOWS: usize = (DETAILED_S / WINDOW_S) as usize;
-/// Minutes that are remembered.
+/// Number of per-minute averages kept.
 const MINUTES: usize = (REMEMBERED_S / 60) as usize;
-/// Samples that there is room for at first.
+/// Initial capacity, in samples.
 const FIRST: usize = 12;
 
-/// Cores, memory, received, sent, new connections.
+/// Metrics per sample: CPU, memory, bytes received, bytes sent and new connections.
 const FIGURES: usize = 5;
 
-/// Figures of which only the upper half is kept: sign, exponent and seven binary digits, so that they are right to
-/// 0.4 %. One that is unknown is not a number.
+/// Metrics stored as the upper half of an `f32` (bfloat16): sign, exponent and seven mantissa bits,
+/// accurate to 0.4 %. An unknown value is NaN.
 type Sample = [u16; FIGURES];
 const UNKNOWN: Sample = [0x7fc0; FIGURES];
 
@@ -41,13 +41,13 @@ impl Default for History {
 }
 
 impl History {
-    /// Notes what was used in a window, after those before it.
+    /// Records a window's usage. Windows must be recorded in order.
     pub(super) fn note(&mut self, window: u64, usage: &Usage) {
         let minute = window / PER_MINUTE;
         if let Some(before) = self.windows.newest()
             && before / PER_MINUTE < minute
         {
-            // That one is whole now.
+            // The previous minute is complete.
             let whole = before / PER_MINUTE;
             let begin = whole * PER_MINUTE;
             let mean = mean(self.windows.range(begin, begin + PER_MINUTE));
@@ -56,7 +56,7 @@ impl History {
         self.windows.push(window, sample(usage));
     }
 
-    /// The average from one window to before another.
+    /// Returns the average usage over the windows `begin..end`.
     pub(super) fn over(&self, begin: u64, end: u64) -> Usage {
         let forgotten = self.windows.is_full() && self.windows.first() > Some(begin);
         let mean = match forgotten {
@@ -79,8 +79,11 @@ impl History {
     }
 }
 
-/// The windows of each step since `ago_s` seconds ago, from one to before another; the last step may not be over.
-/// Windows are numbered from `start_s` seconds ago on. Each is read at its beginning, and tells of the one before.
+/// Returns the half-open window range of each step since `ago_s` seconds ago. The last step may be
+/// incomplete.
+///
+/// Window 0 began `start_s` seconds ago. Each window is sampled at its start, and so describes the
+/// previous one.
 pub(super) fn steps(ago_s: u64, step_s: u64, start_s: u64) -> Vec<(u64, u64)> {
     let first_after = |ago_s: u64| match start_s.checked_sub(ago_s) {
         Some(since_start_s) => since_start_s / WINDOW_S + 1,
@@ -95,12 +98,12 @@ pub(super) fn steps(ago_s: u64, step_s: u64, start_s: u64) -> Vec<(u64, u64)> {
     steps.collect()
 }
 
-/// The newest samples, one for each number without a gap.
+/// A ring buffer of the newest samples, indexed by consecutive numbers.
 #[derive(Debug)]
 struct Ring {
     most: usize,
     samples: VecDeque<Sample>,
-    /// The number after that of the newest.
+    /// One past the number of the newest sample.
     next: u64,
 }
 
@@ -131,7 +134,7 @@ impl Ring {
             if number < self.next {
                 return;
             }
-            // More than all would only push each other out.
+            // Filling more than the capacity would only evict the filler.
             let missed = usize::try_from(number - self.next).unwrap_or(usize::MAX);
             for _ in 0..missed.min(self.most) {
                 self.append(UNKNOWN);
@@ -146,14 +149,14 @@ impl Ring {
         if self.is_full() {
             self.samples.pop_front();
         } else if length == self.samples.capacity() {
-            // As it would grow by itself, but never beyond what is kept.
+            // Double the capacity as usual, but never beyond `most`.
             let more = length.max(FIRST).min(self.most - length);
             self.samples.reserve_exact(more);
         }
         self.samples.push_back(sample);
     }
 
-    /// Those from one number to before another that are there.
+    /// Returns the stored samples numbered `begin..end`.
     fn range(&self, begin: u64, end: u64) -> impl Iterator<Item = &Sample> {
         let first = self.first().unwrap_or(0);
         let place = |number: u64| {
@@ -177,7 +180,7 @@ fn sample(usage: &Usage) -> Sample {
     figures.map(halved)
 }
 
-/// The mean of each figure, over the samples that have it.
+/// Returns the mean of each metric, over the samples in which it is known.
 fn mean<'a>(samples: impl Iterator<Item = &'a Sample>) -> [Option<f64>; FIGURES] {
     let mut sums = [(0.0, 0_u32); FIGURES];
     for sample in samples {
@@ -192,13 +195,13 @@ fn mean<'a>(samples: impl Iterator<Item = &'a Sample>) -> [Option<f64>; FIGURES]
     sums.map(|(sum, count)| (count > 0).then(|| sum / f64::from(count)))
 }
 
-/// The upper half of a figure, rounded.
+/// Converts a value to the rounded upper half of its `f32`.
 fn halved(figure: Option<f64>) -> u16 {
     let figure = figure.map_or(f32::NAN, |figure| figure as f32);
     if !figure.is_finite() {
         return UNKNOWN[0];
     }
-    // The half that is left of a word.
+    // The shift leaves 16 bits, so the cast is lossless.
     (figure.to_bits().saturating_add(1 << 15) >> 16) as u16
 }
 
@@ -244,14 +247,14 @@ mod tests {
         assert_eq!(history.over(104, 110), Usage::default());
         assert_eq!(history.over(0, 10), Usage::default());
         assert_eq!(History::default().over(0, 10), Usage::default());
-        // A window that is over does not change.
+        // A recorded window cannot be overwritten.
         history.note(103, &usage(9.0, 5));
         assert_eq!(history.over(103, 104).cores, Some(3.0));
     }
 
     #[test]
     fn steps_share_out_the_windows() {
-        // It has measured for 20 s, and 30 are asked for.
+        // The history covers 20 s, and 30 s are requested.
         assert_eq!(steps(30, 10, 20), [(0, 1), (1, 3), (3, 5)]);
         assert_eq!(steps(9, 5, 100), [(19, 20), (20, 21)]);
         assert_eq!(steps(0, 5, 100), []);
@@ -259,7 +262,7 @@ mod tests {
     }
 
     proptest! {
-        /// A ring holds exactly the newest so many numbers, whatever was left out between them.
+        /// A ring holds exactly the newest `most` numbers, whatever gaps there were between pushes.
         #[test]
         fn a_ring_is_a_window_on_all_that_was_pushed(
             most in 1_usize..20,

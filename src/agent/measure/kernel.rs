@@ -1,5 +1,6 @@
-//! What the kernel counts for containers and for the machine, read from its files: some ten short ones for a
-//! container, none of which is kept open.
+//! Reads the resource counters of containers and the host from `/proc` and `/sys`.
+//!
+//! Each container takes about ten small files, none of which is kept open.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,17 +12,17 @@ use super::groups::Groups;
 use super::parse;
 use crate::state::task::ContainerStatus;
 
-/// In which the time of cores is told to programs, on every machine.
+/// Length of a `USER_HZ` tick, the unit in which `/proc` reports CPU time.
 const NS_PER_TICK: u64 = 10_000_000;
 
-/// Where the kernel shows its files.
+/// The mount points of procfs and sysfs.
 #[derive(Debug, Clone)]
 pub(crate) struct Kernel {
     proc: PathBuf,
     sys: PathBuf,
 }
 
-/// What is seen of the machine.
+/// The counters and capacity of the host.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Machine {
     pub(super) counters: Counters,
@@ -39,11 +40,13 @@ impl Default for Kernel {
 }
 
 impl Kernel {
-    /// What a container has used; `None` if its first process is gone, or none of this machine.
+    /// Returns a container's counters, or `None` if its main process has exited or is not on this
+    /// host.
     pub(crate) fn container(&self, container: &ContainerStatus) -> Option<Counters> {
         let process = self.proc.join(container.pid.to_string());
         let network = self.network(&process);
-        // Looked at after the network: the process's number may have become another's.
+        // Check the cgroup after reading the network counters, because the PID may have been
+        // reused.
         let groups = fs::read_to_string(process.join("cgroup")).ok()?;
         let groups = Groups::find(&groups, &container.id.to_string())?;
         let root = self.sys.join("fs/cgroup");
@@ -59,7 +62,7 @@ impl Kernel {
         })
     }
 
-    /// The same of several, in their order, on a thread that may wait for files.
+    /// Returns the counters of several containers in order, reading on a blocking thread.
     pub(crate) async fn containers(
         self,
         containers: Vec<ContainerStatus>,
@@ -71,14 +74,14 @@ impl Kernel {
         reading.await.unwrap_or_default()
     }
 
-    /// Whether a container's first process is there, and still its.
+    /// Returns whether the container's PID exists and still belongs to the container.
     pub(crate) fn runs(&self, container: &ContainerStatus) -> bool {
         let process = self.proc.join(container.pid.to_string());
         let groups = read(&process.join("cgroup"));
         groups.is_some_and(|it| Groups::find(&it, &container.id.to_string()).is_some())
     }
 
-    /// What passed the network of a process, unless it is the machine's own.
+    /// Returns the counters of a process's network namespace, unless that is the host's.
     fn network(&self, process: &Path) -> Counters {
         let network_of = |process: &Path| fs::read_link(process.join("ns/net")).ok();
         let own = network_of(&self.proc.join("self"));
@@ -98,7 +101,7 @@ impl Kernel {
         }
     }
 
-    /// What the machine has used; `ways_out` are the interfaces that count.
+    /// Returns the host's counters. Network traffic is summed over the interfaces in `ways_out`.
     pub(super) fn machine(&self, ways_out: &[String]) -> Machine {
         let cores = read(&self.proc.join("stat")).and_then(|text| parse::cores(&text));
         let memory = read(&self.proc.join("meminfo")).unwrap_or_default();
@@ -126,8 +129,8 @@ impl Kernel {
         }
     }
 
-    /// The interfaces over which the machine reaches others, so that nothing is counted twice: those that are
-    /// hardware, or else those of the default route. Bridges, tunnels and containers' ends are neither.
+    /// Returns the host's uplinks: its physical interfaces, or else those with a default route.
+    /// Bridges, tunnels and veth devices are excluded, so that no traffic is counted twice.
     pub(super) fn ways_out(&self) -> Vec<String> {
         let folder = self.sys.join("class/net");
         let entries = fs::read_dir(folder).into_iter().flatten().flatten();
@@ -145,7 +148,7 @@ impl Kernel {
     }
 }
 
-/// Of version 2.
+/// Reads the counters of cgroup v2.
 fn unified(folder: &Path, network: Counters) -> Counters {
     let file = |name: &str| read(&folder.join(name));
     let cpu = file("cpu.stat").and_then(|text| parse::named(&text, "usage_usec"));
@@ -160,7 +163,7 @@ fn unified(folder: &Path, network: Counters) -> Counters {
     }
 }
 
-/// Of version 1: `file` reads a controller's file.
+/// Reads the counters of cgroup v1. `file` reads a file of a controller.
 fn separate(file: impl Fn(&str, &str) -> Option<String>, network: Counters) -> Counters {
     let number = |controller, name| file(controller, name).and_then(|text| parse::number(&text));
     let disks = file("blkio", "blkio.throttle.io_service_bytes_recursive");
@@ -179,7 +182,7 @@ fn separate(file: impl Fn(&str, &str) -> Option<String>, network: Counters) -> C
     }
 }
 
-/// All memory less what is only kept of files and would be given back first.
+/// Returns memory usage minus the inactive page cache, which the kernel reclaims first.
 fn memory(all: Option<String>, parts: Option<String>, given_back: &str) -> Option<u64> {
     let all = parse::number(&all?)?;
     let given_back = parts.and_then(|text| parse::named(&text, given_back));
@@ -204,7 +207,8 @@ mod tests {
         "a1".repeat(32)
     }
 
-    /// A kernel that shows these files; container and machine have networks of their own.
+    /// Creates a fake `/proc` and `/sys` with these files. The container and the host have separate
+    /// network namespaces.
     fn kernel(files: &[(&str, &str)]) -> (TempDir, Kernel) {
         let root = tempfile::tempdir().unwrap();
         for (path, text) in files {
@@ -286,7 +290,7 @@ mod tests {
         ];
         let (_root, kernel) = kernel(&[&group[..], &NETWORK].concat());
         assert_eq!(kernel.container(&container(&id())), Some(expected()));
-        // Its first process is gone, and its number is another's.
+        // The main process has exited, and its PID was reused.
         let gone = container(&"b2".repeat(32));
         assert_eq!(kernel.container(&gone), None);
         assert!(kernel.runs(&container(&id())) && !kernel.runs(&gone));

@@ -1,8 +1,9 @@
-//! What this node and its tasks use: the kernel counts it, and every 5 s somebody looks.
+//! Samples the resource usage of this node and its tasks from kernel counters every 5 s.
 //!
-//! One task looks at all containers, a few at a time over the whole window, so that a node with a thousand of
-//! them never notices. `ask` asks tasks for figures of their own, `callers` counts who calls them. `kernel` reads
-//! files; `groups`, `parse`, `counters`, `gauge`, `history` and `told` are pure.
+//! One async task samples all containers in small batches spread over the window, so that even a
+//! thousand containers cause no load spike. `ask` scrapes custom metrics, `callers` counts
+//! connections, and `kernel` reads the files. `groups`, `parse`, `counters`, `gauge`, `history` and
+//! `told` are pure.
 
 mod ask;
 mod callers;
@@ -42,14 +43,15 @@ use crate::state::assignment::Assignment;
 use crate::state::task::ContainerStatus;
 
 const WINDOW: Duration = Duration::from_secs(WINDOW_S);
-/// Containers that are looked at in one go.
+/// Number of containers sampled per batch.
 const AT_ONCE: usize = 50;
-/// How long a task's history is there after the task: a rollout must not tear a hole into its service's.
+/// How long a task's history outlives the task, so that a rollout leaves no gap in its service's
+/// history.
 const KEPT_WINDOWS: u64 = 5 * 60 / WINDOW_S;
-/// Disks fill slowly.
+/// Interval between disk usage samples. Disks fill slowly.
 const DISKS_EVERY: Duration = Duration::from_secs(60);
 
-/// What measures.
+/// Collects the resource usage of this node.
 #[derive(Debug)]
 pub(super) struct Meter {
     clock: Arc<dyn Clock>,
@@ -58,19 +60,20 @@ pub(super) struct Meter {
     board: Arc<Board>,
     assignment: watch::Receiver<Option<Arc<Assignment>>>,
     state_dir: PathBuf,
-    /// When the first window begins. Drawn, so that nodes on one machine do not all look at the same moment.
+    /// The start of the first window. It is randomized, so that nodes on one host do not sample at
+    /// the same time.
     start: Instant,
     readings: Mutex<Readings>,
 }
 
-/// What was seen.
+/// The collected measurements.
 #[derive(Debug, Default)]
 struct Readings {
     at: Timestamp,
     tasks: BTreeMap<TaskId, Gauge>,
-    /// What tasks told of themselves at the last round.
+    /// The custom metrics of each task from the last scrape.
     told: BTreeMap<TaskId, Told>,
-    /// How many callers tasks had then.
+    /// The number of connections to each task at the last count.
     callers: BTreeMap<TaskId, u64>,
     machine: Gauge,
     cores: Option<u64>,
@@ -116,7 +119,7 @@ impl Meter {
         }
     }
 
-    /// What is used now.
+    /// Returns the current usage of the node and its tasks.
     pub(super) fn load(&self) -> NodeLoad {
         let (now, readings) = (self.window(), self.readings());
         let tasks = readings.tasks.iter().filter_map(|(task, gauge)| {
@@ -136,7 +139,7 @@ impl Meter {
         }
     }
 
-    /// What was used until now; longer ago than a day nothing is known.
+    /// Returns past usage, going back at most one day.
     pub(super) fn history(&self, want: HistoryWant) -> LoadHistory {
         let ago = (self.clock.now() - want.since).to_std();
         let step = Duration::from_secs(want.step_s.into()).max(WINDOW);
@@ -193,7 +196,8 @@ impl Meter {
         self.take(window, Instant::now(), tasks.zip(counted));
     }
 
-    /// Takes what was counted of tasks; what could not be seen stays as it was, for a while.
+    /// Records the counters of tasks. A task without counters keeps its last sample until that is
+    /// stale.
     fn take(
         &self,
         window: u64,
@@ -237,7 +241,7 @@ impl Meter {
             let Ok((machine, ways)) = seen.await else {
                 continue;
             };
-            // Where one of them has gone, they are looked for anew.
+            // If an interface has disappeared, the next round discovers the interfaces again.
             if machine.counters.received_bytes.is_some() {
                 ways_out = ways;
             }
@@ -284,18 +288,18 @@ impl Meter {
         ticks
     }
 
-    /// The number of the window that it is now.
+    /// Returns the number of the current window.
     fn window(&self) -> u64 {
         self.start.elapsed().as_secs() / WINDOW_S
     }
 
     fn readings(&self) -> MutexGuard<'_, Readings> {
-        // Every reading is whole.
+        // Every update leaves the readings consistent, so poisoning can be ignored.
         self.readings.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// How full the file system of a folder is, as `df` counts it.
+/// Returns the usage of the file system that contains `folder`, as `df` reports it.
 fn disk(folder: &Path) -> Option<DiskLoad> {
     let disk = statvfs(folder).ok()?;
     let bytes = |blocks: u64| blocks.saturating_mul(disk.fragment_size());

@@ -1,19 +1,20 @@
-//! What the kernel's files say. Pure.
+//! Parsers for procfs, sysfs and cgroup files. Pure.
 
-/// A file of one number.
+/// Parses a file that holds a single number.
 pub(super) fn number(text: &str) -> Option<u64> {
     text.trim().parse().ok()
 }
 
-/// The number after a name, in a file of a line for each: `usage_usec 5`, `MemTotal:  5 kB`.
+/// Returns the number after `name` in a file with one entry per line, such as `usage_usec 5` or
+/// `MemTotal: 5 kB`.
 pub(super) fn named(text: &str, name: &str) -> Option<u64> {
     let mut lines = text.lines().map(str::split_whitespace);
     let mut line = lines.find_map(|mut words| (words.next() == Some(name)).then_some(words))?;
     line.next()?.parse().ok()
 }
 
-/// Bytes read from all disks and written to them: `8:0 rbytes=5 wbytes=7 …` of version 2, and `8:0 Read 5`,
-/// `8:0 Write 7` of version 1. A file that says nothing means that nothing was.
+/// Returns the bytes read from and written to all disks. Accepts `8:0 rbytes=5 wbytes=7 …` (cgroup
+/// v2) and `8:0 Read 5`, `8:0 Write 7` (v1). An empty file means no I/O.
 pub(super) fn disks(text: &str) -> (u64, u64) {
     let (mut read, mut written) = (0_u64, 0_u64);
     for line in text.lines() {
@@ -35,7 +36,7 @@ pub(super) fn disks(text: &str) -> (u64, u64) {
     (read, written)
 }
 
-/// Bytes received and sent over all interfaces but the loopback, as of `/proc/net/dev`.
+/// Parses `/proc/net/dev` into the bytes received and sent on all interfaces except loopback.
 pub(super) fn interfaces(text: &str) -> (u64, u64) {
     let (mut received, mut sent) = (0_u64, 0_u64);
     for line in text.lines() {
@@ -53,26 +54,27 @@ pub(super) fn interfaces(text: &str) -> (u64, u64) {
     (received, sent)
 }
 
-/// TCP connections that were accepted, and those that stand: of the two lines `Tcp: NAME…` and `Tcp: NUMBER…`
-/// of `/proc/net/snmp`.
+/// Returns the numbers of accepted and established TCP connections, from the lines `Tcp: NAME…` and
+/// `Tcp: NUMBER…` of `/proc/net/snmp`.
 pub(super) fn connections(text: &str) -> Option<(u64, u64)> {
     let mut lines = text.lines().filter_map(|line| line.strip_prefix("Tcp:"));
     let (names, numbers) = (lines.next()?, lines.next()?);
     let mut figures = names.split_whitespace().zip(numbers.split_whitespace());
     let mut figure = |wanted| figures.find(|(name, _)| *name == wanted)?.1.parse().ok();
-    // In the order of the file.
+    // The lookups share one iterator, so they must follow the order of the file.
     Some((figure("PassiveOpens")?, figure("CurrEstab")?))
 }
 
-/// What cores have worked, together, in hundredths of a second, and how many there are: of `/proc/stat`.
+/// Parses `/proc/stat` into the total busy CPU time, in hundredths of a second, and the number of
+/// CPUs.
 pub(super) fn cores(text: &str) -> Option<(u64, u64)> {
     let all = text.lines().find_map(|line| line.strip_prefix("cpu "))?;
     let spent: Vec<u64> = all
         .split_whitespace()
         .filter_map(|number| number.parse().ok())
         .collect();
-    // user, nice, system, idle, iowait, irq, softirq. What guests use is in the first two, and what others took
-    // from this machine comes after.
+    // The fields are user, nice, system, idle, iowait, irq and softirq. Guest time is included in
+    // the first two. Steal time comes later and is not counted.
     let [user, nice, system, _, _, irq, softirq, ..] = spent[..] else {
         return None;
     };
@@ -85,8 +87,8 @@ pub(super) fn cores(text: &str) -> Option<(u64, u64)> {
     Some((worked, u64::try_from(lines.count()).ok()?))
 }
 
-/// The interfaces that lead everywhere, as of `/proc/net/route`: `IFACE DESTINATION GATEWAY …`, in hexadecimal
-/// digits.
+/// Returns the interfaces with a default route in `/proc/net/route`, whose lines are `IFACE
+/// DESTINATION GATEWAY …` in hexadecimal.
 pub(super) fn default_routes(text: &str) -> impl Iterator<Item = &str> {
     text.lines().skip(1).filter_map(|line| {
         let mut words = line.split_whitespace();

@@ -1,4 +1,4 @@
-//! What tasks tell of themselves in Prometheus' text format. Pure.
+//! Parses the custom metrics that tasks expose in Prometheus' text format. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,16 +8,16 @@ use super::counters::rounded;
 use crate::message::load::finite_sum;
 use crate::spec::extension::MetricTarget;
 
-/// What a task told when it was asked last.
+/// The result of a task's last scrape.
 #[derive(Debug, Clone)]
 pub(super) struct Told {
     at: Instant,
     samples: BTreeMap<String, Sample>,
-    /// Counters by how much they have grown each second.
+    /// Metric values by name. Counters are converted to rates per second.
     pub(super) figures: BTreeMap<String, f64>,
 }
 
-/// All of a name together, whatever their labels.
+/// The sum of a metric over all its label sets.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 struct Sample {
     value: f64,
@@ -25,7 +25,7 @@ struct Sample {
 }
 
 impl Told {
-    /// Reads the metrics that are wanted. `before` is what the same task told before.
+    /// Extracts the `wanted` metrics. `before` is the same task's previous scrape.
     pub(super) fn read(
         text: &str,
         wanted: &[MetricTarget],
@@ -40,7 +40,7 @@ impl Told {
             let before = before?;
             let grown = now.value - before.samples.get(name)?.value;
             let rate = rounded(grown / at.saturating_duration_since(before.at).as_secs_f64());
-            // One that is smaller was started again.
+            // A counter that decreased was reset, and has no rate.
             (grown >= 0.0 && rate.is_finite()).then(|| (name.clone(), rate))
         };
         Self {
@@ -71,7 +71,8 @@ fn samples(text: &str, wanted: &[MetricTarget]) -> BTreeMap<String, Sample> {
     samples
 }
 
-/// `NAME VALUE`, `NAME{LABEL="…",…} VALUE TIME`. Comments are neither, and what is infinite is no figure.
+/// Parses `NAME VALUE` or `NAME{LABEL="…",…} VALUE TIME`. Returns `None` for comments and
+/// non-finite values.
 fn sample(line: &str) -> Option<(&str, f64)> {
     let (name, rest) = line.split_at(line.find(['{', ' ', '\t'])?);
     let rest = match rest.strip_prefix('{') {
@@ -82,7 +83,7 @@ fn sample(line: &str) -> Option<(&str, f64)> {
     value.is_finite().then_some((name, value))
 }
 
-/// Labels may have anything in their quotes.
+/// Skips the label set, whose quoted values may contain any character.
 fn after_labels(text: &str) -> Option<&str> {
     let (mut is_quoted, mut is_escaped) = (false, false);
     for (place, char) in text.char_indices() {
@@ -141,7 +142,7 @@ endless +Inf
         let grown = TEXT.replace("total 100", "total 125");
         let second = Told::read(&grown, &wanted(), later, Some(&first));
         assert_eq!(figures(&second), [("calls_total", 2.5), ("queue", 7.5)]);
-        // It was started again.
+        // The counter was reset.
         let later = later + Duration::from_secs(10);
         let third = Told::read(TEXT, &wanted(), later, Some(&second));
         assert_eq!(figures(&third), [("queue", 7.5)]);

@@ -1,9 +1,9 @@
-//! What an engine's refusal to pull an image means, and what helps. Pure.
+//! Adds context and advice to the engine's pull errors. Pure.
 
 use crate::agent::runtime::RuntimeError;
 use crate::spec::image;
 
-/// Parts of what engines say, in small letters, and what to do about it. The first that fits counts.
+/// Lower-case substrings of engine errors, with the advice for each. The first match wins.
 const HELP: [(&[&str], &str); 4] = [
     (
         &["http response to https client"],
@@ -31,7 +31,8 @@ const HELP: [(&[&str], &str); 4] = [
     ),
 ];
 
-/// The same error with the registry's name, which engines leave out where it is their own, and with what helps.
+/// Adds advice and the registry's name to an error. Engines omit the name of their default
+/// registry.
 pub(super) fn explained(reference: &str, error: RuntimeError) -> RuntimeError {
     let (kind, said): (fn(String) -> RuntimeError, String) = match error {
         RuntimeError::NoSuchImage(said) => (RuntimeError::NoSuchImage, said),

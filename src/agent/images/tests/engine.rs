@@ -40,7 +40,7 @@ impl Built {
         }
     }
 
-    /// In the classic store.
+    /// Returns its ID in the classic store.
     pub(super) fn id(&self) -> Digest {
         digest_of(&self.config)
     }
@@ -49,7 +49,7 @@ impl Built {
         self.layers.iter().map(|layer| digest_of(layer)).collect()
     }
 
-    /// As engine 20.10 hands it out, the same layer being there once.
+    /// Returns the files as engine 20.10 exports them, with identical layers stored once.
     fn classic_files(&self) -> Files {
         let mut files = Files::from([("c.json".to_owned(), self.config.clone())]);
         let paths: Vec<String> = self
@@ -89,7 +89,7 @@ struct Stored {
     registry_references: Vec<String>,
 }
 
-/// An engine for linux/amd64 that checks what it takes as a real one does.
+/// An engine for linux/amd64 that validates loaded archives as a real one does.
 #[derive(Debug, Default)]
 pub(super) struct Engine {
     images: Mutex<BTreeMap<Digest, Stored>>,
@@ -149,7 +149,7 @@ impl Engine {
         }
     }
 
-    /// The content of a layer that some image here has.
+    /// Returns the content of a layer of any stored image.
     fn layer(&self, digest: Digest) -> Option<Bytes> {
         let images = self.images.lock().unwrap();
         let mut layers = images.values().flat_map(|stored| &stored.built.layers);
