@@ -70,7 +70,7 @@ fn what_must_not_run_twice_starts_and_goes_on_only_with_a_leaders_word() {
         fate: Some(UNHEARD.to_owned()),
         ..running
     };
-    // It is on its way out, whoever is heard by now.
+    // Once it is being stopped, a renewed lease does not save it.
     for permit in [Permit::Lost, Permit::Granted] {
         assert_eq!(next(permit, &doomed), Step::Stop);
     }
@@ -159,7 +159,7 @@ fn nothing_is_created_before_its_networks_and_nothing_started_before_its_tables(
         at(TaskState::Ready, Sight::Present(CREATED), &behind),
         Step::Wait(None)
     );
-    // Adopted after a restart: it runs, but nobody is told before the tables are right.
+    // An adopted container is not reported as running until the network tables are in effect.
     assert_eq!(
         at(TaskState::Starting, Sight::Present(RUNNING), &behind),
         Step::Wait(None)
@@ -198,7 +198,7 @@ fn a_task_with_a_health_check_runs_when_it_is_healthy_and_fails_when_it_is_not()
         )
     };
     assert_eq!(after(Phase::Running(Health::Unhealthy)), Step::Stop);
-    // It obeyed SIGTERM: still a failure.
+    // A clean exit after SIGTERM is still a failure.
     assert_eq!(
         told(&after(exited(0))),
         Some((
@@ -388,7 +388,7 @@ fn an_init_container_runs_to_its_end_before_the_next() {
         Step::Wait(reason)
     );
     assert_eq!(preparing(Want::Running, Present(exited(0))), Step::Advance);
-    // It waits as its task does, and ends with it.
+    // An init container waits and stops together with its task.
     assert_eq!(preparing(Want::Ready, Present(CREATED)), Step::Wait(None));
     assert_eq!(preparing(Want::Stopped, Present(RUNNING)), Step::Stop);
     let failed = preparing(Want::Running, Present(exited(3)));

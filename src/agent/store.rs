@@ -1,8 +1,8 @@
-//! What an agent keeps on disk: its last assignment and the facts of its tasks, so that it goes
-//! on after a restart without any manager. Secrets and configs are not among it.
+//! The agent's persistent state: its last assignment and its task records, which let it resume
+//! after a restart without a manager. The contents of secrets and configs are never stored.
 //!
-//! Written behind the agent's back and coalesced: an assignment that is lost comes again, and a
-//! fact that is lost is found again at the engine, so no step waits for a disk.
+//! Writes are asynchronous and coalesced, so no task waits for the disk. That is safe because a
+//! lost assignment is sent again, and a lost record is recovered from the engine.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -24,24 +24,25 @@ use crate::spec::TaskId;
 use crate::state::assignment::Assignment;
 use crate::state::codec;
 
-/// The layout of the directory. Another one is refused, not guessed at.
+/// The version of the directory layout. Any other version is rejected.
 const VERSION: &str = "1\n";
-/// Changes within this time are one write.
+/// Changes within this interval are combined into one write.
 const COALESCE: Duration = Duration::from_millis(200);
 
 const ASSIGNMENT: &str = "assignment";
 const TASKS: &str = "tasks";
-/// Secret.
+/// The file with the tunnel's private keys.
 const TUNNEL: &str = "tunnel";
-/// What lies in the directory under a [`Vault`]'s seal.
+/// The files that a [`Vault`] encrypts.
 pub const SEALED: [&str; 3] = [ASSIGNMENT, TASKS, TUNNEL];
 
-/// Keeps what an agent writes from whoever has the disk only: keys, and what services say in variables.
+/// Encrypts the agent's files at rest, which protects keys and services' environment variables from
+/// an attacker who has only the disk.
 pub trait Vault: fmt::Debug + Send + Sync {
-    /// What is to be written for the file of this name.
+    /// Encrypts the content of the file `name`.
     fn seal(&self, name: &str, bytes: &[u8]) -> io::Result<Vec<u8>>;
 
-    /// What was sealed for it; what never was comes back as it is.
+    /// Decrypts the content of the file `name`. Unencrypted content is returned unchanged.
     fn open(&self, name: &str, bytes: Vec<u8>) -> io::Result<Vec<u8>>;
 }
 
@@ -62,7 +63,7 @@ pub enum StoreError {
     Version { path: PathBuf, found: String },
 }
 
-/// What was on disk.
+/// The state loaded from disk.
 #[derive(Debug, Default)]
 pub(super) struct Kept {
     pub(super) assignment: Option<Assignment>,
@@ -82,8 +83,8 @@ pub(super) struct Store {
 }
 
 impl Store {
-    /// Opens or makes `dir` and reads what is in it. A file that cannot be read is as good as
-    /// absent: everything in it comes again from the managers and the engine.
+    /// Opens or creates `dir` and loads its contents. An unreadable file is treated as absent,
+    /// because the managers and the engine supply its contents again.
     pub(super) fn open(
         dir: PathBuf,
         vault: Option<Arc<dyn Vault>>,
@@ -160,8 +161,8 @@ impl Store {
     }
 }
 
-/// No payload of a secret or config is ever on a worker's disk, and no login at a registry. Which ones
-/// its tasks wait for is.
+/// Strips secret and config payloads and registry credentials, which must never reach a worker's
+/// disk. The references stay, so that tasks know what to wait for.
 fn without_payloads(assignment: &Assignment) -> Assignment {
     let mut kept = assignment.clone();
     for file in &mut kept.files {
@@ -181,7 +182,8 @@ fn error(what: &'static str, path: &Path, source: io::Error) -> StoreError {
     }
 }
 
-/// Replaces a file: after a crash at any time the old one or the new one is there, whole.
+/// Replaces a file atomically and durably. After a crash, either the old or the new content is
+/// complete.
 pub(super) fn write_whole(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let temporary = path.with_extension("new");
     let mut file = File::options()
@@ -199,7 +201,8 @@ pub(super) fn write_whole(path: &Path, bytes: &[u8]) -> io::Result<()> {
     }
 }
 
-/// Writes what has changed since `written`, at most every [`COALESCE`], until cancelled, and then once more.
+/// Persists changes since `written`, at most once per [`COALESCE`]. Writes once more when
+/// cancelled.
 pub(super) async fn keep(
     store: Store,
     mut written: Option<Arc<Assignment>>,

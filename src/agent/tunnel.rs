@@ -1,4 +1,4 @@
-//! From an assignment to this node's end of the encrypted tunnels. Pure.
+//! Computes this node's desired WireGuard configuration from its assignment. Pure.
 
 use std::net::SocketAddrV4;
 
@@ -8,12 +8,12 @@ use super::wants::Underlay;
 use crate::state::assignment::Assignment;
 use crate::state::tunnel::{TunnelKey, TunnelPeer, range};
 
-/// What encryption adds to a packet, in bytes: an IPv4 and a UDP header, and WireGuard's own.
+/// Encryption overhead per packet, in bytes: the IPv4, UDP and WireGuard headers.
 pub(super) const OVERHEAD: u32 = 60;
-/// What an overlay adds below that, in bytes.
+/// VXLAN overhead per packet, in bytes.
 pub(super) const OVERLAY_OVERHEAD: u32 = 50;
 
-/// `None` where no network is encrypted.
+/// Returns the desired tunnel, or `None` if no network is encrypted.
 pub(super) fn want(assignment: &Assignment, underlay: &Underlay) -> Option<TunnelWant> {
     let tunnel = assignment.tunnel.as_ref()?;
     let mtu = (underlay.overlay_mtu + OVERLAY_OVERHEAD).saturating_sub(OVERHEAD);
@@ -28,7 +28,7 @@ pub(super) fn want(assignment: &Assignment, underlay: &Underlay) -> Option<Tunne
     })
 }
 
-/// `None` for one that has not told of its end yet.
+/// Converts a peer. Returns `None` if it has not reported its port and keys yet.
 fn peer(peer: &TunnelPeer) -> Option<NetPeer> {
     let end = peer.end.as_ref()?;
     Some(NetPeer {

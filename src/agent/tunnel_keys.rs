@@ -1,5 +1,4 @@
-//! This node's tunnel keys: made here, renewed in time, kept on disk. The secret halves leave the
-//! node never.
+//! Generates, rotates and stores this node's WireGuard keys. The private keys never leave the node.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,11 +15,11 @@ use crate::state::assignment::Assignment;
 use crate::state::node::NodeDescription;
 use crate::state::tunnel::{TunnelEnd, TunnelKey};
 
-/// How long a key is the newest. Keys of sessions, which encrypt packets, change every two minutes.
+/// Interval between key rotations. The session keys that encrypt packets change every two minutes.
 const LIFETIME: Nanos = Nanos::from_secs(24 * 3600);
-/// How long the former one is good for beside it: for nodes to hear of the new one.
+/// How long the previous key stays valid, so that other nodes can learn the new one.
 const OVERLAP: Nanos = Nanos::from_secs(3600);
-/// Between two looks at the clock.
+/// Interval between checks for a due rotation.
 const LOOK_EVERY: Duration = Duration::from_secs(60);
 
 /// The keys of one node, newest first.
@@ -34,8 +33,9 @@ struct KeptKey {
 }
 
 impl TunnelKeys {
-    /// What they should be now. `known` are those that the managers know: nothing is renewed and
-    /// nothing dropped before they know the newest, for without them no other node does.
+    /// Returns the keys that this node should have at `now`. `known` holds the public keys that the
+    /// managers have. No key is rotated or dropped until they have the newest, because other nodes
+    /// learn it only from them.
     fn at(&self, now: Timestamp, known: &[TunnelKey], fresh: impl FnOnce() -> PrivateKey) -> Self {
         let mut keys = self.0.clone();
         let made = |keys: &mut Vec<KeptKey>| {
@@ -63,12 +63,12 @@ impl TunnelKeys {
         Self(keys)
     }
 
-    /// The secret halves.
+    /// Returns the private keys.
     pub(super) fn secrets(&self) -> Vec<PrivateKey> {
         self.0.iter().map(|kept| kept.key.clone()).collect()
     }
 
-    /// What others may know.
+    /// Returns the port and public keys to advertise.
     pub(super) fn end(&self, port: u16) -> TunnelEnd {
         TunnelEnd {
             port,
@@ -82,19 +82,19 @@ fn public(key: &PrivateKey) -> TunnelKey {
     TunnelKey::try_from(text).expect("both are 64 hexadecimal digits")
 }
 
-/// Renews the keys in time.
+/// Rotates the keys when they are due.
 pub(super) struct KeyKeeper {
     pub(super) store: Store,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) port: u16,
     pub(super) assignment: watch::Receiver<Option<Arc<Assignment>>>,
     pub(super) keys: watch::Sender<Arc<TunnelKeys>>,
-    /// What this node says of itself: the public halves are a part of it.
+    /// This node's description, which includes the public keys.
     pub(super) machine: watch::Sender<NodeDescription>,
 }
 
 impl KeyKeeper {
-    /// The keys that were kept; new ones where there are none.
+    /// Loads the stored keys, or generates a key if there are none.
     pub(super) fn first(store: &Store, now: Timestamp) -> TunnelKeys {
         let kept: TunnelKeys = store.read_keys().unwrap_or_default();
         let keys = kept.at(now, &[], PrivateKey::generate);
@@ -130,7 +130,8 @@ impl KeyKeeper {
         }
         let keys = Arc::new(keys);
         let (store, kept) = (self.store.clone(), keys.clone());
-        // On disk before anybody hears of it: a restart must not lose what others use.
+        // Persist the key before advertising it, so that a restart cannot lose a key that peers
+        // use.
         let written = tokio::task::spawn_blocking(move || store.write_keys(&kept)).await;
         if let Err(error) = written {
             tracing::error!(%error, "the tunnel's keys were not written");

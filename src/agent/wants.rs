@@ -1,8 +1,9 @@
-//! From an assignment to what the node's data path should be: overlays, balancing, names. Pure.
+//! Computes the desired state of the data path (overlays, load balancing and DNS) from an
+//! assignment. Pure.
 //!
-//! The managers' word on who serves is taken, less what this node knows better: a container that
-//! has died is out of its tables at once, before any manager has heard of it, and nothing new goes
-//! to a node that is silent ([`Out`]).
+//! The managers' list of serving endpoints is reduced by local knowledge ([`Out`]). A dead
+//! container is removed immediately, before any manager learns of it, and an unresponsive node gets
+//! no new connections.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
@@ -32,23 +33,23 @@ use crate::state::assignment::{
     AssignedNetwork, Assignment, NetworkEndpoint, NetworkService, PublishedPort, Want,
 };
 
-/// The largest packet that comes through to each node, in bytes.
+/// The path MTU to each node, in bytes.
 pub type Paths = BTreeMap<NodeId, u16>;
 
-/// What of a node, beside its assignment, its data path depends on.
+/// The properties of a node, other than its assignment, that its data path depends on.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Underlay {
-    /// Of overlays that name none: 50 less than the network's that carries them, in bytes.
+    /// The MTU of overlays that specify none, in bytes: the underlay's MTU minus 50.
     pub overlay_mtu: u32,
-    /// The largest packets that come through to other nodes, in bytes, as far as that was measured.
+    /// The measured path MTUs to other nodes, in bytes.
     pub paths: Arc<Paths>,
-    /// The device that packets of plain overlays come in by; `None`: any.
+    /// The interface that receives packets of unencrypted overlays, or `None` for any.
     pub device: Option<String>,
     /// UDP port of the encrypted tunnels.
     pub tunnel_port: u16,
-    /// This node's own keys for them, newest first.
+    /// This node's private tunnel keys, newest first.
     pub tunnel_keys: Vec<PrivateKey>,
-    /// Whether the tunnels do without the kernel's WireGuard, also where it has it.
+    /// Whether to use user-space WireGuard even if the kernel supports it.
     pub in_user_space: bool,
     /// The node's advertised address is not on any of its interfaces.
     pub is_behind_nat: bool,
@@ -68,7 +69,7 @@ impl Default for Underlay {
     }
 }
 
-/// An assignment as far as this machine speaks its protocols.
+/// Removes the IPv6 subnets from an assignment if this host has no IPv6.
 pub(super) fn spoken(mut assignment: Assignment, ipv6: bool) -> Assignment {
     for network in assignment.networks.iter_mut().filter(|_| !ipv6) {
         network.subnet6 = None;
@@ -76,8 +77,8 @@ pub(super) fn spoken(mut assignment: Assignment, ipv6: bool) -> Assignment {
     assignment
 }
 
-/// What the data path should be. `out` is what takes no connections, whatever the managers still
-/// believe.
+/// Returns the desired state of the data path. Endpoints that `out` excludes get no connections,
+/// even if the managers still list them as serving.
 pub fn wants(assignment: &Assignment, out: &Out, underlay: &Underlay) -> NetworkWants {
     let dead = addresses_of(assignment, |endpoint| out.dead.contains(&endpoint.task));
     let suspected = addresses_of(assignment, |it| {
@@ -203,7 +204,8 @@ fn overlay(network: &AssignedNetwork, assignment: &Assignment, underlay: &Underl
     }
 }
 
-/// Without an end of the encrypted tunnels an encrypted network has nowhere to send to.
+/// Returns the local VXLAN address. Without a tunnel, an encrypted network has none and cannot
+/// send.
 fn local_vtep(network: &AssignedNetwork, assignment: &Assignment, underlay: &Underlay) -> Ipv4Addr {
     match (network.encrypted, &assignment.tunnel) {
         // The kernel chooses the source address, and the NAT translates it.
@@ -214,8 +216,8 @@ fn local_vtep(network: &AssignedNetwork, assignment: &Assignment, underlay: &Und
     }
 }
 
-/// The MTU of a network's bridge and tunnel: as its user says, or as much as comes through to all
-/// other nodes on it.
+/// Returns the MTU of a network's bridge and tunnel: the user's setting, or else the largest that
+/// reaches all its peers.
 pub(super) fn overlay_mtu(network: &AssignedNetwork, underlay: &Underlay) -> u32 {
     if let Some(mtu) = network.mtu {
         return mtu.into();
@@ -228,7 +230,7 @@ pub(super) fn overlay_mtu(network: &AssignedNetwork, underlay: &Underlay) -> u32
         true => carried.saturating_sub(tunnel::OVERHEAD),
         false => carried,
     };
-    // With less the kernel speaks no IPv6.
+    // IPv6 requires an MTU of at least 1280.
     let least = if network.subnet6.is_some() { 1_280 } else { 0 };
     mtu.max(least)
 }
@@ -241,7 +243,7 @@ fn net_subnet6(subnet: Subnet6) -> NetSubnet6 {
     NetSubnet6::new(subnet.base(), subnet.prefix()).expect("our prefixes are at most 128 too")
 }
 
-/// Whether, and how, an endpoint's node is missed.
+/// Returns the failure state of an endpoint's node, or `None` if it is responsive.
 pub(super) fn silence(endpoint: &NetworkEndpoint, out: &Out) -> Option<Silence> {
     out.silent.get(&endpoint.node).copied()
 }
@@ -257,7 +259,7 @@ pub(super) fn serving_addresses(service: &NetworkService, out: &Out) -> Vec<Ipv4
         .iter()
         .filter(serving)
         .partition(|endpoint| silence(endpoint, out).is_none());
-    // An attempt at who may be there is better than none.
+    // A suspected backend is better than none.
     let best = if heard.is_empty() { suspected } else { heard };
     best.into_iter().map(|endpoint| endpoint.address).collect()
 }
@@ -277,8 +279,8 @@ fn vips<'a>(
     })
 }
 
-/// Of addresses that are `shunned` the first never get anything, the second nothing while there
-/// are others.
+/// Builds a published port. Addresses in the first set of `shunned` are never used, and those in
+/// the second only if no other backend remains.
 fn published(
     port: &PublishedPort,
     shunned: &[BTreeSet<Ipv4Addr>; 2],
@@ -309,7 +311,7 @@ fn published(
             ProxyProtocol::V1 => NetProxyProtocol::V1,
             ProxyProtocol::V2 => NetProxyProtocol::V2,
         }),
-        // Without one nothing is relayed.
+        // Without a VIP, no connections are relayed.
         service: service
             .and_then(|service| service.virtual_address)
             .unwrap_or(Ipv4Addr::UNSPECIFIED),
@@ -320,7 +322,7 @@ fn published(
     }
 }
 
-/// A port that answers at some addresses only is one port for each.
+/// Expands a port that is bound to specific host addresses into one entry per address.
 fn at_addresses(port: &PublishedPort, want: PublishedWant) -> Vec<PublishedWant> {
     match &port.host_ips[..] {
         [] => vec![want],
@@ -334,11 +336,11 @@ fn at_addresses(port: &PublishedPort, want: PublishedWant) -> Vec<PublishedWant>
     }
 }
 
-/// Every address of a container of this node, with all of the networks that the container is on.
+/// Maps each address of a local task to all networks that the task is attached to.
 fn callers(assignment: &Assignment) -> BTreeMap<Ipv4Addr, Vec<String>> {
     let mut callers = BTreeMap::new();
-    // An address may have passed on from a stopped task, which is listed for its history, to a
-    // live one: the live one's word comes last.
+    // A stopped task, which is listed for its history, may have an address that a live task has
+    // reused. Insert the live tasks last, so that they win.
     let (stopped, live): (Vec<_>, Vec<_>) = assignment
         .tasks
         .iter()

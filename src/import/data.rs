@@ -1,4 +1,4 @@
-//! What the containers of a service keep on their nodes.
+//! Determines which node-local data a service's containers have.
 
 use std::collections::BTreeSet;
 
@@ -8,14 +8,15 @@ use crate::spec::container::Mount;
 use crate::spec::template::{TemplateFields, expand};
 use crate::spec::volume::NameScope;
 
-/// The named volumes on a node's own disk that the service writes to.
+/// Returns the local named volumes that the service writes to.
 pub(super) fn volumes(spec: &ServiceSpec) -> impl Iterator<Item = &Mount> {
     let written = spec.named_volumes().filter(|mount| is_written(mount));
     written.filter(|mount| !mount.keeps_no_local_data() && mount.name_scope() != NameScope::Task)
 }
 
-/// The volumes that bind a slot of the service, each with the node that has its data. `None` if that
-/// is not one node for each, or if another service has its own data under the same name.
+/// Returns the volumes that bind a slot of the service, each with the node that has its data.
+/// Returns `None` if a volume is on several nodes, or if another service has different data under
+/// the same name.
 pub(super) fn bindings(
     old: &Swarm,
     service: &Service,
@@ -37,7 +38,8 @@ pub(super) fn bindings(
     (volumes(spec).all(binds) && own.iter().all(is_unique)).then(|| own.into_iter().collect())
 }
 
-/// A slot with its own volume that a new service with as many replicas would not have.
+/// Returns a slot with its own volume whose number exceeds the replica count, so that a new service
+/// would not have it.
 pub(super) fn slot_beyond_replicas(
     old: &Swarm,
     service: &Service,
@@ -52,7 +54,8 @@ pub(super) fn slot_beyond_replicas(
     current.map(|task| task.slot).find(|slot| *slot > replicas)
 }
 
-/// The names of the local volumes of the service's tasks, with the host names of their nodes.
+/// Returns the names of the local volumes of the service's tasks, with the host names of their
+/// nodes.
 fn locations(old: &Swarm, service: &Service, spec: &ServiceSpec) -> BTreeSet<(String, String)> {
     let mut found = BTreeSet::new();
     for task in tasks(old, service) {
@@ -70,7 +73,8 @@ fn locations(old: &Swarm, service: &Service, spec: &ServiceSpec) -> BTreeSet<(St
     found
 }
 
-/// What two containers would write to if both ran: volumes wherever they are, and folders of the node.
+/// Returns the mounts that an old and a new container would both write to: volumes of any kind, and
+/// host directories.
 pub(super) fn shared(spec: &ServiceSpec) -> Vec<&str> {
     let mounts = spec.task_template.container_spec.mounts.iter();
     let shared = mounts.filter(|mount| {
@@ -83,7 +87,7 @@ pub(super) fn shared(spec: &ServiceSpec) -> Vec<&str> {
     shared.map(|mount| mount.source.as_str()).collect()
 }
 
-/// The service's current tasks, or its earlier ones if it has none.
+/// Returns the service's current tasks, or its earlier ones if it has none.
 fn tasks<'a>(old: &'a Swarm, service: &Service) -> Vec<&'a Task> {
     let tasks = old
         .tasks
@@ -93,7 +97,7 @@ fn tasks<'a>(old: &'a Swarm, service: &Service) -> Vec<&'a Task> {
     if there.is_empty() { ended } else { there }
 }
 
-/// The host names of the nodes of those tasks.
+/// Returns the host names of the nodes that those tasks are on.
 pub(super) fn nodes<'a>(old: &'a Swarm, service: &Service) -> Vec<&'a str> {
     let nodes = tasks(old, service)
         .into_iter()
@@ -101,7 +105,7 @@ pub(super) fn nodes<'a>(old: &'a Swarm, service: &Service) -> Vec<&'a str> {
     nodes.collect::<BTreeSet<_>>().into_iter().collect()
 }
 
-/// Whether its user said already which node it is for.
+/// Returns whether the service already has a constraint that selects a host name.
 pub(super) fn is_pinned(spec: &ServiceSpec) -> bool {
     let mut constraints = spec.task_template.constraints().iter();
     constraints.any(|it| selects_hostname(it))

@@ -1,4 +1,4 @@
-//! Secrets and configs.
+//! Plans the import of secrets and configs.
 
 use serde_json::{Value, json};
 

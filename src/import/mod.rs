@@ -1,8 +1,9 @@
-//! What it takes to bring the services of Docker's Swarm here. Layer: pure.
+//! Plans the migration of services from Docker Swarm. Layer: pure.
 //!
-//! Both clusters speak the same API, so both are a [`Swarm`]: [`plan`] compares them and says of each
-//! object what becomes of it and why; [`moves`] says how services change sides while both run on the same
-//! machines. `cli` reads, asks for secrets and does it.
+//! Both clusters serve the same API, so each is represented as a [`Swarm`]. [`plan`] compares them
+//! and decides what happens to each object and why. [`moves`] plans how services switch over while
+//! both clusters run on the same hosts. `cli` reads the clusters, prompts for secrets and executes
+//! the plan.
 
 mod data;
 mod files;

@@ -1,7 +1,8 @@
-//! How services go over from a swarm that runs on the same machines, and back.
+//! Plans moving services from a swarm on the same hosts, and back.
 //!
-//! What was moved stays in Docker's Swarm without tasks, and a label on it says what it was. So whoever
-//! looks there knows, an import that was interrupted goes on, and there is a way back.
+//! A moved service stays in Docker Swarm without tasks, with a label that records its previous
+//! scale. That makes the move visible there, lets an interrupted import resume, and allows undoing
+//! it.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -15,25 +16,25 @@ use crate::spec::ServiceSpec;
 use crate::spec::service::PublishMode;
 use crate::stack::NAMESPACE;
 
-/// The label of a service that was moved: its number of tasks, or `global`.
+/// The label of a moved service. Its value is the previous replica count, or `global`.
 const MOVED: &str = "io.swarmr.moved";
 const GLOBAL: &str = "global";
-/// No node meets it. A global service cannot be scaled.
+/// A constraint that no node satisfies. It stops a global service, which cannot be scaled.
 const NOWHERE: &str = "node.labels.io.swarmr.moved==nowhere";
 
-/// One service on its way.
+/// The plan for moving one service.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Move {
     pub service: String,
-    /// Why the old tasks have to stop before there are new ones; `None` where both may run.
+    /// Why the old tasks must stop before the new ones start, or `None` if both may run at once.
     pub stops_first: Option<String>,
-    /// The ports that clients find it at on all nodes.
+    /// The ports that the service publishes on all nodes.
     pub ports: Vec<u16>,
-    /// Services that stay behind, on networks that they share.
+    /// Services that share a network with it and stay in Docker Swarm.
     pub apart: Vec<String>,
 }
 
-/// The services that such names mean: each a service's, or that of a stack.
+/// Resolves service and stack names to service names. Fails for an unknown name.
 pub fn chosen(old: &Swarm, names: &[String]) -> Result<BTreeSet<String>, String> {
     let mut chosen = BTreeSet::new();
     for name in names {
@@ -53,7 +54,7 @@ pub fn chosen(old: &Swarm, names: &[String]) -> Result<BTreeSet<String>, String>
     Ok(chosen)
 }
 
-/// How those services go over, in this order: first those with data, which others usually need.
+/// Plans the moves in order. Services with data come first, because others usually depend on them.
 pub fn moves(old: &Swarm, services: &BTreeSet<String>, is_alongside: bool) -> Vec<Move> {
     let found = old.services.iter();
     let found = found.filter(|it| services.contains(&it.spec.name) && !is_parked(&it.spec));
@@ -69,7 +70,7 @@ pub fn moves(old: &Swarm, services: &BTreeSet<String>, is_alongside: bool) -> Ve
     moves
 }
 
-/// Whether a service was moved.
+/// Returns whether a service was moved.
 pub fn is_parked(spec: &ServiceSpec) -> bool {
     spec.labels.contains_key(MOVED)
 }
@@ -139,8 +140,8 @@ impl fmt::Display for Move {
     }
 }
 
-/// The spec of a service as it is left behind: without tasks. `None` where it is that already, or a job.
-/// It is JSON as Docker gave it, so that nothing in it gets lost.
+/// Returns the spec that leaves a service without tasks, or `None` if it is a job or already moved.
+/// Works on Docker's raw JSON, so that no field is lost.
 pub fn parked(spec: &Value) -> Option<Value> {
     if !spec["Labels"][MOVED].is_null() {
         return None;
@@ -167,7 +168,7 @@ pub fn parked(spec: &Value) -> Option<Value> {
     Some(spec)
 }
 
-/// The spec that a service had before it was moved; `None` for one that was not.
+/// Returns the spec that a service had before it was moved, or `None` if it was not moved.
 pub fn unparked(spec: &Value) -> Option<Value> {
     let mut spec = spec.clone();
     let was = spec["Labels"].as_object_mut()?.remove(MOVED)?;
@@ -183,8 +184,8 @@ pub fn unparked(spec: &Value) -> Option<Value> {
     Some(spec)
 }
 
-/// The spec with a constraint to one node in place of any earlier one. Docker Swarm has no other way to
-/// keep a task with its volume.
+/// Returns the spec with a constraint to one node, replacing any earlier one. Docker Swarm has no
+/// other way to keep a task with its volume.
 pub fn constrained_to(mut spec: Value, hostname: &str) -> Value {
     let constraints = &mut spec["TaskTemplate"]["Placement"]["Constraints"];
     let mut kept = constraints.as_array().cloned().unwrap_or_default();
@@ -194,7 +195,7 @@ pub fn constrained_to(mut spec: Value, hostname: &str) -> Value {
     spec
 }
 
-/// The same of a spec that was read.
+/// Like `unparked`, for a parsed spec.
 pub(super) fn restored(spec: &ServiceSpec) -> Option<ServiceSpec> {
     let spec = unparked(&serde_json::to_value(spec).ok()?)?;
     serde_json::from_value(spec).ok()

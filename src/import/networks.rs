@@ -1,4 +1,4 @@
-//! Overlay networks.
+//! Plans the import of overlay networks.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::spec::network::Subnet;
 
 const SWARM: &str = "swarm";
 const OVERLAY: &str = "overlay";
-/// Where Docker keeps a network's number; each swarm gives its own.
+/// The option in which Docker stores a network's VXLAN ID. Each cluster assigns its own.
 const NUMBER: &str = "com.docker.network.driver.overlay.vxlanid_list";
 
 pub(super) fn items(old: &Swarm, here: &Swarm, wishes: &Wishes, is_alongside: bool) -> Vec<Item> {
@@ -61,7 +61,8 @@ fn refusal(network: &Network) -> Option<String> {
     })
 }
 
-/// `keeps` says why a network cannot have the subnet that it had.
+/// Builds the request that creates the network. `keeps` fails with the reason if a subnet cannot be
+/// kept.
 fn body(
     network: &Network,
     keeps: impl Fn(&str) -> Result<(), &'static str>,
@@ -70,7 +71,7 @@ fn body(
     let mut options = network.options.clone();
     options.remove(NUMBER);
     match options.get_mut(NetworkSpec::ENCRYPTED) {
-        // Docker encrypts whatever the option says, if it is there.
+        // Docker encrypts if the option is present, whatever its value.
         Some(said) => *said = "true".to_owned(),
         None => notes.push(Note::Changed(
             "traffic between nodes is encrypted, as in all networks that do not say encrypted=false"
@@ -115,7 +116,7 @@ fn subnet(config: &IpamConfig, notes: &mut Vec<Note>) -> Value {
     json!({"Subnet": config.subnet, "Gateway": config.gateway, "IPRange": config.ip_range})
 }
 
-/// The first network of the cluster that has some of the addresses.
+/// Returns the name and subnet of the first cluster network that overlaps `subnet`.
 fn meets<'a>(subnet: &str, here: &'a Swarm) -> Option<(&'a str, &'a str)> {
     let subnet: Subnet = subnet.parse().ok()?;
     let networks = here.networks.iter().filter(|it| it.scope == SWARM);
@@ -129,7 +130,7 @@ fn meets<'a>(subnet: &str, here: &'a Swarm) -> Option<(&'a str, &'a str)> {
     })
 }
 
-/// What keeps the engines that both swarms use from running the tasks of both.
+/// Describes a subnet overlap that prevents a shared engine from running tasks of both clusters.
 pub(super) fn overlap(old: &Swarm, here: &Swarm) -> Option<String> {
     let networks = old.networks.iter().filter(|it| it.scope == SWARM);
     let mut subnets = networks.flat_map(|network| {
@@ -145,7 +146,7 @@ pub(super) fn overlap(old: &Swarm, here: &Swarm) -> Option<String> {
     })
 }
 
-/// What services may call their networks, and the names by which the new cluster finds them.
+/// Maps the network IDs that services may refer to onto the names that the new cluster uses.
 pub(super) fn names(swarm: &Swarm) -> BTreeMap<&str, &str> {
     let networks = swarm.networks.iter();
     networks

@@ -1,4 +1,4 @@
-//! Labels of nodes, which are the same machines or called the same.
+//! Plans the import of node labels. Nodes are matched by host name.
 
 use serde_json::json;
 
@@ -6,7 +6,7 @@ use super::plan::{Fate, Item, Kind, Note, THERE, listed};
 use super::swarm::{Node, Swarm};
 use crate::spec::{Availability, NodeSpec};
 
-/// One item for each node that has labels, by host name.
+/// Returns one item for each node that has labels or is not active, sorted by host name.
 pub(super) fn items(old: &Swarm, here: &Swarm) -> Vec<Item> {
     let mut nodes: Vec<&Node> = old.nodes.iter().collect();
     nodes.sort_by(|left, right| left.description.hostname.cmp(&right.description.hostname));

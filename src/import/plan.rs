@@ -1,4 +1,4 @@
-//! What an import does: each object with what becomes of it and why.
+//! The import plan: what happens to each object, and why.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -8,26 +8,26 @@ use serde_json::Value;
 use super::swarm::Swarm;
 use super::{files, networks, nodes, services};
 
-/// What the user of an import asked for.
+/// The user's options for an import.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Wishes {
-    /// Secrets whose content is at hand.
+    /// Secrets whose content was supplied.
     pub contents: BTreeSet<String>,
-    /// Services that come over one by one. None are all, but on machines that both swarms share.
+    /// Services to move individually. If empty, all are imported, unless the clusters share hosts.
     pub moved: BTreeSet<String>,
-    /// Keep subnets that Docker may have chosen by itself.
+    /// Keep subnets even if Docker may have assigned them automatically.
     pub keeps_subnets: bool,
-    /// Make jobs too, which runs them.
+    /// Also create jobs, which runs them.
     pub with_jobs: bool,
 }
 
-/// The objects in the order in which they are made.
+/// The objects to import, in creation order.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Plan {
     pub items: Vec<Item>,
-    /// Both swarms have machines in common.
+    /// Whether the two clusters share hosts.
     pub is_alongside: bool,
-    /// Why these machines cannot run both, if so: networks with the same addresses.
+    /// A subnet overlap that prevents the shared hosts from running both clusters, if there is one.
     pub overlap: Option<String>,
 }
 
@@ -36,7 +36,7 @@ pub struct Item {
     pub kind: Kind,
     pub name: String,
     pub fate: Fate,
-    /// What is not as it was.
+    /// Differences from the original object.
     pub notes: Vec<Note>,
 }
 
@@ -50,26 +50,26 @@ pub enum Kind {
     Service,
 }
 
-/// What becomes of an object.
+/// The action for one object.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Fate {
-    /// It is made, by this body of a request. A secret's lacks its data, and references to secrets and
-    /// configs have no ids yet.
+    /// Create it with this request body. A secret's body lacks its data, and references to secrets
+    /// and configs have no IDs yet.
     Made(Value),
-    /// Nothing is done.
+    /// Do nothing, for this reason.
     Stays(String),
-    /// swarmr cannot have it.
+    /// Skip it, because swarmr cannot import it.
     LeftOut(String),
-    /// It could be made if its content were known, or that of a secret that it needs.
+    /// Skip it, because the contents of these secrets are missing.
     Lacks(BTreeSet<String>),
 }
 
-/// One thing that is not as it was, with the reason.
+/// One difference from the original object, with the reason.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Note {
     Changed(String),
     Dropped(String),
-    /// Nothing changes, but something has to be known.
+    /// Nothing changes, but the user should be aware of this.
     Mind(String),
     /// The volume is bound to the node with this host name before the service is created.
     Bound {
@@ -78,8 +78,8 @@ pub enum Note {
     },
 }
 
-/// What it takes to have in `here` what `old` has. Nothing that is there is ever changed, but for the
-/// labels of nodes that lack some.
+/// Plans how to import the objects of `old` into `here`. Existing objects are never changed, except
+/// that missing node labels are added.
 pub fn plan(old: &Swarm, here: &Swarm, wishes: &Wishes) -> Plan {
     let is_alongside = old.shares_machines(here);
     let mut items = networks::items(old, here, wishes, is_alongside);
@@ -96,7 +96,7 @@ pub fn plan(old: &Swarm, here: &Swarm, wishes: &Wishes) -> Plan {
 }
 
 impl Plan {
-    /// Secrets whose content has to be said, where something needs them.
+    /// Returns the secrets that services need and whose content is missing.
     pub fn lacking(&self) -> BTreeSet<&str> {
         let services = self.items.iter().filter(|it| it.kind == Kind::Service);
         let lacking = services.filter_map(|it| match &it.fate {
@@ -106,7 +106,7 @@ impl Plan {
         lacking.flatten().map(String::as_str).collect()
     }
 
-    /// How many objects are made.
+    /// Returns the number of objects to create.
     pub fn changes(&self) -> usize {
         let made = |item: &&Item| matches!(item.fate, Fate::Made(_));
         self.items.iter().filter(made).count()
@@ -114,7 +114,7 @@ impl Plan {
 }
 
 impl Kind {
-    /// In the API's paths.
+    /// Returns the API path segment for this kind.
     pub const fn path(self) -> &'static str {
         match self {
             Self::Network => "networks",
@@ -181,10 +181,10 @@ impl fmt::Display for Plan {
     }
 }
 
-/// Why most objects stay.
+/// The usual reason for doing nothing.
 pub(super) const THERE: &str = "there already";
 
-/// A list in a sentence, cut where it gets long.
+/// Joins names with commas, abbreviating a long list.
 pub(super) fn listed<T: AsRef<str>>(names: &[T]) -> String {
     const MOST: usize = 5;
     let first: Vec<&str> = names.iter().take(MOST).map(AsRef::as_ref).collect();

@@ -1,9 +1,9 @@
-//! What Docker's services can be and swarmr's cannot.
+//! Detects Docker Swarm services that swarmr does not support.
 
 use crate::spec::ServiceSpec;
 use crate::spec::nullable::is_trivial;
 
-/// Why swarmr cannot run such a service, if it cannot.
+/// Returns why swarmr cannot run the service, or `None` if it can.
 pub(super) fn of(spec: &ServiceSpec) -> Option<String> {
     let task = &spec.task_template;
     let runtime = task.runtime.as_deref().unwrap_or_default();

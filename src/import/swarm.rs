@@ -1,4 +1,4 @@
-//! A swarm as the Engine API tells of it, Docker's or swarmr's own: what matters when services move.
+//! The parts of the Engine API's objects that an import needs, for both Docker Swarm and swarmr.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,7 +7,7 @@ use crate::spec::nullable::nullable;
 use crate::spec::service::{Labels, PortConfig};
 use crate::spec::{NodeSpec, ServiceSpec};
 
-/// Everything that was read of one swarm; also the file that `--save` writes.
+/// All objects read from one cluster. This is also the format of the file that `--save` writes.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Swarm {
@@ -20,7 +20,7 @@ pub struct Swarm {
     pub tasks: Vec<Task>,
 }
 
-/// Where the subnets of networks come from; of `GET /swarm`, whose tokens nobody needs here.
+/// The address pools from `GET /swarm`. The join tokens in that response are not needed.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Pools {
@@ -31,7 +31,7 @@ pub struct Pools {
 }
 
 impl Pools {
-    /// Whether a subnet may have been taken from the pools without anybody asking for it.
+    /// Returns whether a subnet could have been allocated automatically from the pools.
     pub(super) fn may_have_given(&self, subnet: &str) -> bool {
         let Ok(subnet) = subnet.parse::<Subnet>() else {
             return false;
@@ -73,7 +73,7 @@ pub struct Description {
     pub hostname: String,
 }
 
-/// Of a node: where it is. Of a task: what it does.
+/// The address of a node, or the state of a task.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Status {
@@ -135,7 +135,7 @@ pub struct IpamConfig {
     pub auxiliary_addresses: Labels,
 }
 
-/// A secret or a config. Of secrets nobody is told the data.
+/// A secret or a config. The API never returns a secret's data.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct File {
@@ -150,7 +150,7 @@ pub struct FileSpec {
     pub name: String,
     #[serde(deserialize_with = "nullable")]
     pub labels: Labels,
-    /// Base 64.
+    /// The content, in Base64.
     #[serde(
         deserialize_with = "nullable",
         skip_serializing_if = "String::is_empty"
@@ -178,7 +178,7 @@ pub struct Service {
     pub endpoint: Endpoint,
 }
 
-/// What a service was given.
+/// The ports that were allocated to a service.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Endpoint {
@@ -201,7 +201,7 @@ pub struct Task {
 }
 
 impl Task {
-    /// Whether its container may still be there.
+    /// Returns whether its container may still be running.
     pub fn is_there(&self) -> bool {
         !matches!(
             self.status.state.as_str(),
@@ -211,7 +211,7 @@ impl Task {
 }
 
 impl Swarm {
-    /// What a node is called by its operator.
+    /// Returns the host name of the node with this ID.
     pub(super) fn hostname(&self, node: &str) -> Option<&str> {
         let node = self.nodes.iter().find(|it| it.id == node)?;
         Some(&node.description.hostname)
@@ -221,8 +221,8 @@ impl Swarm {
         self.services.iter().find(|it| it.spec.name == name)
     }
 
-    /// Whether some machine is a node of both: by its address, or by its name where Docker says no
-    /// address that others could use.
+    /// Returns whether a host is a node of both clusters. Nodes are matched by address, or by host
+    /// name if Docker reports no routable address.
     pub fn shares_machines(&self, other: &Self) -> bool {
         let is_usual = |addr: &str| !matches!(addr, "" | "0.0.0.0" | "127.0.0.1" | "::" | "::1");
         self.nodes.iter().any(|node| {

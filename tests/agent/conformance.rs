@@ -1,6 +1,6 @@
-//! What every engine must do, the pretended one and the real one: one suite for both.
+//! The conformance suite that both the fake and the real engine must pass.
 
-/// One test of each case for each engine.
+/// Generates one test per case for each engine.
 macro_rules! conformance {
     ($($case:ident),+ $(,)?) => {
         mod on_the_fake {

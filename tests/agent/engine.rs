@@ -1,7 +1,7 @@
-//! A real engine for tests, in namespaces of its own, with images made of a static busybox.
+//! A real engine for tests, in its own namespaces, with images built from a static busybox.
 //!
-//! One engine serves all tests of the process. It ends with the process, however that ends: its
-//! supervisor reads orders from a pipe whose other end only we have.
+//! One engine serves all tests of the process. It exits whenever the process does, because its
+//! supervisor reads commands from a pipe that only this process writes to.
 
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
@@ -13,9 +13,9 @@ use tokio::sync::{Mutex, OnceCell};
 
 use super::fixture::eventually;
 
-/// Runs until it is told to stop, which it obeys.
+/// An image that runs until it receives SIGTERM, and then exits.
 pub(super) const SERVE: &str = "swarmr-test/serve:1";
-/// The same programs, for whoever gives arguments of its own.
+/// An image with the same programs and no default command.
 pub(super) const TOOLS: &str = "swarmr-test/tools:1";
 
 /// A running engine.
@@ -32,7 +32,7 @@ struct Supervisor {
     answers: Lines<BufReader<ChildStdout>>,
 }
 
-/// What a test engine needs of the machine, and what is missing.
+/// Returns the first prerequisite of a test engine that this host lacks.
 fn missing() -> Option<&'static str> {
     let has = |program: &str| {
         Command::new("sh")
@@ -54,7 +54,7 @@ fn missing() -> Option<&'static str> {
     .find_map(|(program, lack)| (!has(program)).then_some(lack))
 }
 
-/// The engine of this process; `None`, with the reason printed, where there can be none.
+/// Returns the shared engine. If a prerequisite is missing, prints it and returns `None`.
 pub(super) async fn engine() -> Option<Arc<Engine>> {
     static ENGINE: OnceCell<Arc<Engine>> = OnceCell::const_new();
     if let Some(lack) = missing() {
@@ -68,7 +68,7 @@ pub(super) async fn engine() -> Option<Arc<Engine>> {
     Some(ENGINE.get_or_init(own_engine).await.clone())
 }
 
-/// An engine of one's own: for tests that kill it.
+/// Starts a dedicated engine, for tests that kill it.
 pub(super) async fn own_engine() -> Arc<Engine> {
     let engine = Engine::launch();
     engine.order("start").await;
@@ -86,7 +86,7 @@ impl Engine {
             .keep();
         let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/agent/engine.sh");
         let cgroup = format!("/{}", dir.file_name().unwrap().to_str().unwrap());
-        // The outer shell outlives everything in the namespaces and clears up after it.
+        // The outer shell outlives everything in the namespaces and cleans up afterwards.
         let mut child = tokio::process::Command::new("sh")
             .args([
                 "-c",
@@ -119,7 +119,7 @@ impl Engine {
         format!("unix://{}/docker.sock", self.dir.display())
     }
 
-    /// A process of the engine's, to find its namespaces by.
+    /// Returns the PID of an engine process, through which its namespaces can be found.
     pub(super) fn pid(&self) -> i32 {
         let path = self.dir.join("docker.sock");
         let connection = std::os::unix::net::UnixStream::connect(path).unwrap();
@@ -128,7 +128,7 @@ impl Engine {
             .pid()
     }
 
-    /// `kill -9`, and waits until it is gone.
+    /// Kills the engine with SIGKILL and waits until it has exited.
     pub(super) async fn kill(&self) {
         self.order("kill").await;
     }
@@ -168,7 +168,7 @@ impl Engine {
             .unwrap();
         assert!(made.success());
         let tar = bytes::Bytes::from(std::fs::read(root.with_extension("tar")).unwrap());
-        // A shell that waits obeys SIGTERM only if it is told how.
+        // The shell exits on SIGTERM only if it has a trap.
         let serve =
             r#"CMD ["/bin/sh", "-c", "trap 'exit 0' TERM; while :; do sleep 1 & wait; done"]"#;
         self.import(SERVE, tar.clone(), &[serve]).await;

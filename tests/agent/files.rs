@@ -1,4 +1,5 @@
-//! Secrets and configs on a node: in the container before its process starts, and never on a disk.
+//! Tests that secrets and configs are in the container before its process starts, and never on
+//! disk.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use super::fixture::{Fixture, eventually, reaches, report_of};
 
 const CANARY: &str = "correct-horse-battery";
 
-/// Gives the node a file and returns the reference to it.
+/// Adds a file to the node's assignment and returns a reference to it.
 fn file(fixture: &mut Fixture, kind: &str, target: &str, mode: u32, data: &str) -> Value {
     let bits = rand::random();
     let id = match kind {
@@ -34,7 +35,7 @@ fn file(fixture: &mut Fixture, kind: &str, target: &str, mode: u32, data: &str) 
     })
 }
 
-/// Files below `folder` that have the canary in them.
+/// Lists the files below `folder` that contain the canary.
 fn with_canary(folder: &Path) -> String {
     let found = std::process::Command::new("grep")
         .args(["-rlF", CANARY])
@@ -74,7 +75,7 @@ async fn a_node_that_lost_its_files_waits_for_a_manager_to_send_them() {
     agent.assign(fixture.assignment());
     reaches(&agent, task, TaskState::Running).await;
 
-    // One that was removed does not come again.
+    // A task whose secret was removed is rejected instead of waiting.
     fixture.files.clear();
     let task = fixture.task(service, &[]);
     agent.assign(fixture.assignment());
@@ -93,7 +94,7 @@ async fn files_have_their_content_owner_and_mode_before_the_process_starts() {
     };
     let mut fixture = Fixture::new();
     let dir = tempfile::tempdir().unwrap();
-    // The engine has its own mounts and shares only what was there before.
+    // The engine has its own mount namespace, and sees only mounts that existed before it started.
     let memory = tempfile::tempdir_in("/dev/shm").unwrap();
     let root = memory.path().join("files");
     let secrets = vec![
@@ -111,7 +112,7 @@ async fn files_have_their_content_owner_and_mode_before_the_process_starts() {
         ),
         file(&mut fixture, "Config", "filled", 0o444, template),
     ];
-    // Its arguments are on the disk: there the secret must not be in one piece.
+    // The arguments are stored on disk, so they must not contain the secret in one piece.
     let (begins, ends) = CANARY.split_at(CANARY.len() / 2);
     let script = format!(
         "set -ex; is() {{ test \"$1\" = \"$2\"; }}; look() {{ busybox stat -c '%u %g %a' $1; }}
@@ -148,13 +149,13 @@ async fn files_have_their_content_owner_and_mode_before_the_process_starts() {
     let done = reaches(&agent, task, TaskState::Complete).await;
     assert_eq!(done.err, "");
     reaches(&agent, stays, TaskState::Running).await;
-    // What has ended keeps its container and not its files.
+    // A finished task keeps its container, but not its files.
     assert!(!root.join(task.to_string()).exists());
     assert_ne!(with_canary(&root), "");
     assert_eq!(with_canary(dir.path()), "");
     agent.close().await;
 
-    // A task that was forgotten while no agent ran leaves none behind.
+    // A task that was removed while no agent was running leaves no files behind.
     let agent = start(&fixture);
     for task in [task, stays] {
         fixture.forget(task);

@@ -1,4 +1,4 @@
-//! Assignments as a manager would make them, and an agent that gets them.
+//! A fixture that builds assignments as a manager would, and starts an agent to receive them.
 
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -24,10 +24,10 @@ use swarmr::state::level::Level;
 use swarmr::state::members::ClusterMembers;
 use swarmr::state::task::{Attachment, Slot, TaskState};
 
-/// How long a condition may take to come true on a machine that is busy with other things.
+/// Timeout for a condition to become true, generous enough for a busy host.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// Polls until `look` gives something.
+/// Polls until `look` returns a value.
 pub(super) async fn eventually<T>(what: &str, mut look: impl AsyncFnMut() -> Option<T>) -> T {
     let start = Instant::now();
     loop {
@@ -39,7 +39,7 @@ pub(super) async fn eventually<T>(what: &str, mut look: impl AsyncFnMut() -> Opt
     }
 }
 
-/// What a manager knows of one node, in the smallest form that makes assignments.
+/// The minimal manager state needed to build one node's assignments.
 #[derive(Debug, Clone)]
 pub(super) struct Fixture {
     pub(super) cluster: ClusterId,
@@ -53,7 +53,7 @@ pub(super) struct Fixture {
 }
 
 impl Fixture {
-    /// A cluster of its own; on one engine no two meet.
+    /// Creates a fixture with a random cluster ID, so that tests on one engine do not interfere.
     pub(super) fn new() -> Self {
         Self {
             cluster: ClusterId::from_bits(rand::random()),
@@ -67,7 +67,7 @@ impl Fixture {
         }
     }
 
-    /// A service of containers of that image.
+    /// Adds a service that runs `image`.
     pub(super) fn service(&mut self, image: &str, args: &[&str]) -> ServiceId {
         let spec = ContainerSpec {
             image: image.to_owned(),
@@ -108,7 +108,7 @@ impl Fixture {
         })
     }
 
-    /// Containers that run before each task's own: a name, an image, and the words of a command.
+    /// Sets a service's init containers, each as (name, image, arguments).
     pub(super) fn inits(&mut self, service: ServiceId, inits: &[(&str, &str, &[&str])]) {
         let (_, spec) = self
             .services
@@ -124,7 +124,7 @@ impl Fixture {
         spec.swarmr.get_or_insert_default().init_containers = inits.collect();
     }
 
-    /// A service publishes this port of its containers on every node.
+    /// Publishes a container port of the service on every node.
     pub(super) fn publish(&mut self, service: ServiceId, target_port: u16) {
         let (_, spec) = self
             .services
@@ -143,7 +143,8 @@ impl Fixture {
         });
     }
 
-    /// The `n`-th network of the fixture; on an engine of one's own subnets need not be asked for.
+    /// Adds a network with the subnet `10.91.{third}.0/24`. Test engines are isolated, so the
+    /// subnet need not be reserved.
     pub(super) fn network(&mut self, third: u8) -> NetworkId {
         let id = NetworkId::from_bits(rand::random());
         let base = Ipv4Addr::new(10, 91, third, 0);
@@ -169,7 +170,7 @@ impl Fixture {
         id
     }
 
-    /// A task that is wanted to run, with an address on each network.
+    /// Adds a task that should run, with an address on each network.
     pub(super) fn task(&mut self, service: ServiceId, networks: &[NetworkId]) -> TaskId {
         let id = TaskId::from_bits(rand::random());
         let number = self.tasks.len() + 1;
@@ -221,7 +222,7 @@ impl Fixture {
         }
     }
 
-    /// The managers forget a task.
+    /// Removes a task, as when the managers delete it.
     pub(super) fn forget(&mut self, task: TaskId) {
         self.tasks.retain(|known| known.id != task);
         for network in &mut self.networks {
@@ -231,7 +232,7 @@ impl Fixture {
         }
     }
 
-    /// The managers learn that a task serves.
+    /// Marks a task's endpoints as serving.
     pub(super) fn set_serving(&mut self, task: TaskId) {
         for network in &mut self.networks {
             for service in &mut network.services {
@@ -242,7 +243,7 @@ impl Fixture {
         }
     }
 
-    /// The next assignment.
+    /// Builds the next assignment.
     pub(super) fn assignment(&mut self) -> Assignment {
         self.revision += 1;
         Assignment {
@@ -334,7 +335,7 @@ fn add_endpoint(network: &mut AssignedNetwork, service: ServiceId, endpoint: Net
     }
 }
 
-/// What an agent tells of a task.
+/// Returns the agent's current report for a task.
 pub(super) fn report_of(agent: &Agent, task: TaskId) -> Option<TaskReport> {
     agent
         .full_report()
@@ -342,7 +343,7 @@ pub(super) fn report_of(agent: &Agent, task: TaskId) -> Option<TaskReport> {
         .find(|report| report.task == task)
 }
 
-/// Waits until an agent tells that state of a task.
+/// Waits until the agent reports `state` for a task.
 pub(super) async fn reaches(agent: &Agent, task: TaskId, state: TaskState) -> TaskReport {
     let mut last = None;
     eventually(&format!("{task} becomes {state:?}"), async || {

@@ -1,4 +1,4 @@
-//! The worker half of a node: on a pretended engine, and on a real one.
+//! Tests of the agent, on the fake engine and on a real one.
 
 mod conformance;
 mod engine;

@@ -1,4 +1,4 @@
-//! The agent on a real engine.
+//! Tests of the agent on a real engine.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -163,7 +163,7 @@ async fn ids(docker: &Docker, fixture: &Fixture) -> BTreeSet<String> {
         .collect()
 }
 
-/// Asks the resolver for `web0` until it gets an address where somebody says hello.
+/// A script that resolves `web0` until it gets an address that responds with "hello".
 const ASK: &str = "until nslookup -type=a web0 127.0.0.11 > /tmp/answer && \
      address=$(sed -n 's/^Address: *\\(10\\..*\\)/\\1/p' /tmp/answer) && \
      [ \"$(nc -w 3 $address 80 < /dev/null)\" = hello ]; do sleep 0.1; done";
@@ -180,7 +180,7 @@ fn a_task_calls_a_service_by_its_name_through_the_nodes_own_tables() {
     }) else {
         return;
     };
-    // The node's own network is the engine's namespace: its threads live there.
+    // Run the agent's threads in the engine's network namespace, which acts as the host network.
     let space = format!("/proc/{}/ns/net", engine.pid());
     let node = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)

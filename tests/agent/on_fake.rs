@@ -1,4 +1,4 @@
-//! The agent on a pretended engine.
+//! Tests of the agent on the fake engine.
 
 mod adoption;
 mod engine_faults;
@@ -42,7 +42,7 @@ impl Node {
             .start(self.dir.path(), self.engine.clone(), &self.driver)
     }
 
-    /// One service with one task on one network.
+    /// Creates a node with one service, one task and one network.
     fn with_task(image: &str) -> (Self, TaskId) {
         let mut node = Self::new();
         let network = node.fixture.network(1);
@@ -89,7 +89,7 @@ async fn what_a_process_uses_is_not_made_up() {
     let report = reaches(&agent, task, TaskState::Running).await;
     let container = report.container.unwrap();
     assert_eq!(container.pid, i64::from(me));
-    // The kernel counts for a container's groups, and this process is in none of them.
+    // Counters come from a container's cgroups, and this process is in none of them.
     let counted = node.engine.counters(&[container]).await;
     assert!(matches!(counted[..], [None]), "{counted:?}");
     agent.close().await;
@@ -132,7 +132,8 @@ async fn the_tables_are_in_force_before_a_task_is_told_to_run() {
     agent.close().await;
 }
 
-/// As on a node that was away while its task was replaced: it hears of both at once.
+/// Simulates a node that was disconnected while its task was replaced, and receives the drain and
+/// the stop at once.
 #[tokio::test]
 async fn a_task_ends_only_when_nobody_here_is_sent_to_it() {
     let (mut node, task) = Node::with_task("web:1");
@@ -142,10 +143,10 @@ async fn a_task_ends_only_when_nobody_here_is_sent_to_it() {
     node.driver.set_busy(true);
     let before = node.driver.applies();
     node.fixture.want(task, Want::Stopped);
-    // A network more, so that there is something to write.
+    // Add a network, so that the tables have to be rewritten.
     node.fixture.network(2);
     agent.assign(node.fixture.assignment());
-    // It would end in that time.
+    // Without the wait for the tables, the task would stop within this time.
     tokio::time::sleep(Duration::from_millis(300)).await;
     assert_eq!(node.engine.running(), 1);
     node.driver.set_busy(false);
@@ -314,7 +315,7 @@ async fn a_dead_container_is_out_of_this_nodes_tables_before_any_manager_knows()
         backends().is_empty().then_some(())
     })
     .await;
-    // Its address is still its own, but what was connected to it leads nowhere.
+    // The task keeps its address, but its existing connections are cut.
     let held = node.driver.applied().unwrap().balance.held;
     assert!(!held.contains(address));
     agent.close().await;
@@ -331,7 +332,7 @@ async fn a_subnet_that_is_taken_here_holds_up_the_task_with_the_reason() {
     })
     .await;
     assert_eq!(waiting.state, TaskState::Preparing);
-    // Networks of the node that are not affected are.
+    // No container is created while its network is missing.
     assert_eq!(node.engine.created(), 0);
     agent.close().await;
 }

@@ -1,5 +1,5 @@
-//! The built program and the docker CLI against the same daemon: what they print is the same, and
-//! so is what they make of the same flags.
+//! Runs the `swarmr` and `docker` CLIs against the same daemon, and checks that they print the same
+//! output and build the same specs from the same flags.
 
 use std::path::{Path, PathBuf};
 
@@ -10,10 +10,10 @@ use swarmr::state::task::{DesiredState, Slot, TaskState};
 use crate::api::docker_clients;
 use crate::api::harness::{Recorded, Server, run};
 
-/// Ages in tables move on while two programs ask one after the other.
+/// Attempts per comparison, because the ages in tables can change between the two runs.
 const ATTEMPTS: usize = 20;
 
-/// The newest docker CLI of this machine.
+/// Returns the newest docker CLI on this host.
 fn docker() -> Option<PathBuf> {
     docker_clients().into_iter().next()
 }
@@ -22,7 +22,7 @@ pub(super) fn swarmr() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_swarmr"))
 }
 
-/// A cluster of two nodes with a service, its history, a network and a config.
+/// Creates a two-node cluster with services, task history, a network, a config and a secret.
 async fn furnished() -> Server {
     let server = Server::manager();
     let here = Recorded::load("api-1.41").node;
@@ -293,7 +293,7 @@ async fn both_programs_change_a_service_in_the_same_way() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-/// The spec that a program makes of `service create`.
+/// Returns the spec that a CLI builds for `service create`.
 async fn created(program: &Path, server: &Server, flags: &str) -> Value {
     let mut arguments = vec![
         "service",
@@ -309,7 +309,7 @@ async fn created(program: &Path, server: &Server, flags: &str) -> Value {
     taken(server).await
 }
 
-/// The spec that a program makes of `service update`, from one that is always the same.
+/// Returns the spec that a CLI builds for `service update`, starting from a fixed one.
 async fn updated(program: &Path, server: &Server, flags: &str) -> Value {
     let before = "service create -d --name web --replicas 2 -l a=1 -l b=2 -e A=1 -e B=2 -p 8080:80 \
         --constraint node.labels.x==y --mount type=volume,source=v,target=/v --host db:10.0.0.5 \
@@ -326,7 +326,7 @@ async fn updated(program: &Path, server: &Server, flags: &str) -> Value {
     taken(server).await
 }
 
-/// The stored spec of the service, without what says nothing; the service is removed.
+/// Returns the service's stored spec without its empty values, and removes the service.
 async fn taken(server: &Server) -> Value {
     let state = server.control.state();
     let spec = state.find_service("web").unwrap().spec.clone();
@@ -336,7 +336,7 @@ async fn taken(server: &Server) -> Value {
     spec
 }
 
-/// Where two values differ.
+/// Lists the paths at which two values differ.
 fn differences(path: &str, ours: &Value, theirs: &Value) -> Vec<String> {
     match (ours, theirs) {
         _ if ours == theirs => Vec::new(),
@@ -349,8 +349,8 @@ fn differences(path: &str, ours: &Value, theirs: &Value) -> Vec<String> {
     }
 }
 
-/// Takes out `{}`, `[]`, `null` and the `false` and `0` that one client writes and the other
-/// leaves out, and sorts what Docker's client writes in any order.
+/// Removes the `{}`, `[]`, `null`, `false` and `0` values that one client writes and the other
+/// omits. Also sorts `Env`, which Docker's client writes in arbitrary order.
 fn drop_empty(value: &mut Value) {
     if let Value::Array(items) = value {
         items.iter_mut().for_each(drop_empty);

@@ -1,11 +1,11 @@
-//! What the built program changes, by a daemon that remembers it.
+//! Tests of CLI commands that change state, against a stateful daemon.
 
 use serde_json::Value;
 
 use super::against_api::swarmr;
 use crate::api::harness::{Server, run};
 
-/// Runs our program, which must succeed, and gives what it prints.
+/// Runs `swarmr`, asserts that it succeeds, and returns its output.
 async fn ours(server: &Server, arguments: &[&str]) -> String {
     let (success, stdout, stderr) = run(swarmr(), server, arguments).await;
     assert!(success, "{arguments:?}: {stderr}");

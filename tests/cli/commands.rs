@@ -1,4 +1,4 @@
-//! What all commands have in common: how they print, fail and end.
+//! Tests of behaviour common to all commands: output, errors and exit codes.
 
 use super::canned::{Canned, run_with};
 

@@ -1,4 +1,4 @@
-//! `swarmr secret` at a terminal.
+//! Tests of `swarmr secret` on a terminal.
 
 use std::process::{Command, Stdio};
 
@@ -7,7 +7,7 @@ use super::canned::Canned;
 #[test]
 fn whoever_is_to_type_a_secret_is_told_how_it_ends() {
     let daemon = Canned::start(&[("POST /secrets/create", &[(201, r#"{"ID":"new"}"#)])]);
-    // A terminal at which nothing is typed but the end.
+    // Run on a pseudo-terminal whose only input is EOF.
     let create = format!("'{}' secret create key -", env!("CARGO_BIN_EXE_swarmr"));
     let output = Command::new("timeout")
         .args(["--signal=KILL", "60", "script", "--quiet", "--command"])

@@ -1,4 +1,4 @@
-//! `top` and `stats`, from what a manager says to what is printed.
+//! Tests of the output of `top` and `stats` for canned manager responses.
 
 use serde_json::{Value, json};
 
@@ -51,7 +51,7 @@ NODE      DISK          CORES     MEMORY        NET IN/S   NET OUT/S   CONN/S   
 h1        1GiB / 8GiB   1.5 / 2   1GiB / 4GiB   -          -           -         -
 "
     );
-    // Also what this client knows nothing of.
+    // The JSON output includes fields that this client does not know.
     let json: Value = serde_json::from_str(&daemon.run(&["top", "--json"]).stdout).unwrap();
     assert_eq!(json["Future"], 1);
     assert_eq!(daemon.run(&["top", "--nodes", "--tasks"]).code, 2);

@@ -1,4 +1,4 @@
-//! Commands about nodes, and how they come into a cluster.
+//! Tests of the node commands, `init` and `join`.
 
 use serde_json::{Value, json};
 
@@ -71,7 +71,7 @@ fn a_drain_says_what_is_left_and_why() {
         update.line
     );
     assert!(update.body.contains("\"drain\""), "{}", update.body);
-    // Nothing is stopped at once by mistake.
+    // `--force` is rejected without `drain`, so that it cannot stop tasks by mistake.
     let ran = daemon.run(&["node", "update", "--force", "--availability", "pause", NODE]);
     assert_eq!(ran.code, 2, "{}", ran.stderr);
 }

@@ -1,10 +1,10 @@
-//! `service explain`, `service plan` and `--dry-run`, from the flags to the screen.
+//! End-to-end tests of `service explain`, `service plan` and `--dry-run`.
 
 use super::against_api::swarmr;
 use crate::api::harness::{Server, run};
 use crate::api::planning::plan;
 
-/// What a command prints; it must succeed.
+/// Runs a command, asserts that it succeeds, and returns its output.
 async fn printed(server: &Server, words: &str) -> String {
     let words: Vec<&str> = words.split_whitespace().collect();
     let (succeeded, out, err) = run(swarmr(), server, &words).await;

@@ -1,4 +1,4 @@
-//! Commands that reach into tasks, against two nodes with fake engines.
+//! Tests of `service exec`, `cp` and `port-forward`, against two nodes with fake engines.
 
 use std::process::Stdio;
 
@@ -14,7 +14,7 @@ use crate::api::harness::{PATIENCE, run};
 #[tokio::test]
 async fn ports_of_this_machine_lead_into_a_container_of_another_node() {
     let cluster = Cluster::start().await;
-    // The fake engines' containers are in this process's network.
+    // The fake engines' containers share this process's network namespace.
     let application = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = application.local_addr().unwrap().port();
     let mut forwarding = Command::new(swarmr())
@@ -33,7 +33,7 @@ async fn ports_of_this_machine_lead_into_a_container_of_another_node() {
             let (local, there) = line.split_once(" -> ").unwrap();
             assert_eq!(there, format!("web.2:{port}"));
             assert!(local.starts_with("127.0.0.1:"), "{line}");
-            // Two at a time on each port.
+            // Open two concurrent connections on each port.
             for _ in 0..2 {
                 let client = TcpStream::connect(local).await.unwrap();
                 clients.push((client, application.accept().await.unwrap().0));

@@ -1,4 +1,4 @@
-//! Commands about services: what they send, and how long they wait.
+//! Tests of the service commands: their requests, and how they wait.
 
 use std::io::BufRead as _;
 use std::process::{Command, Stdio};
@@ -250,7 +250,7 @@ fn an_interrupted_wait_leaves_the_operation_going() {
         .spawn()
         .unwrap();
     let mut lines = std::io::BufReader::new(child.stderr.take().unwrap()).lines();
-    // It waits once it shows progress.
+    // The first progress line shows that the command is waiting.
     let first = lines.next().unwrap().unwrap();
     assert!(first.starts_with("overall progress"), "{first}");
     let pid = nix::unistd::Pid::from_raw(i32::try_from(child.id()).unwrap());

@@ -1,4 +1,4 @@
-//! Made-up assignments, and the overlays that they come to.
+//! Tests of the overlays that are computed from synthetic assignments.
 
 mod balance;
 mod names;
@@ -83,8 +83,9 @@ fn network(id: NetworkId, name: &str, third: u8, services: Vec<NetworkService>) 
     }
 }
 
-/// `web` behind a VIP with tasks 1 (here), 2 (there) and 3 (here, not serving) on `app`; `db`
-/// without one, with task 4 (here) on `db`. Task 1 is on both networks.
+/// Builds the test assignment. On network `app`, service `web` has a VIP and tasks 1 (local), 2
+/// (remote) and 3 (local, not serving). On network `db`, service `db` has no VIP and task 4
+/// (local). Task 1 is on both networks.
 pub(in crate::agent) fn assignment() -> Assignment {
     let mut web = service("web", Some(ip(1, 100)));
     web.aliases = vec!["www".to_owned()];
@@ -158,7 +159,7 @@ pub(in crate::agent) fn assignment() -> Assignment {
     }
 }
 
-/// Tasks that have died.
+/// Returns an `Out` with these dead tasks.
 fn out(dead: &BTreeSet<TaskId>) -> Out {
     Out {
         dead: dead.clone(),
@@ -288,7 +289,7 @@ fn an_encrypted_network_goes_through_the_tunnels_and_a_plain_one_beside_them() {
         keys: Vec::new(),
         peers: vec![
             peer(inside, Some(end)),
-            // Has not told of its end yet.
+            // This peer has not reported its port and keys yet.
             peer(Ipv4Addr::new(240, 83, 0, 3), None),
         ],
     });

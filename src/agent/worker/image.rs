@@ -1,4 +1,4 @@
-//! How a task gets its image: from this node's engine, from other nodes, or from a registry.
+//! Obtains a task's image from this node's engine, from other nodes or from a registry.
 
 use std::sync::Arc;
 
@@ -12,18 +12,19 @@ use crate::agent::runtime::{PullPolicy, RuntimeError};
 use crate::state::assignment::{AssignedLogin, Want};
 use crate::state::task::TaskState;
 
-/// What is known of the image of the container whose turn it is.
+/// The state of the current container's image.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Image {
     Unknown,
     Missing,
-    /// It is here now; the engine knows it by this, or else by what the service calls it.
+    /// The image is present. Carries its name in the engine, if that differs from the service's
+    /// reference.
     Obtained(Option<String>),
 }
 
 impl Worker {
-    /// Whether the image has to be obtained before the container is created. That the engine has one
-    /// of that name is not enough: it may be out of date, or for another platform.
+    /// Returns whether the image must be obtained before the container is created. A local image of
+    /// the same name is not enough, because it may be out of date or for another platform.
     pub(super) fn needs_image(&self) -> bool {
         match self.image {
             Image::Unknown => self.shared.images.is_some(),
@@ -32,7 +33,8 @@ impl Worker {
         }
     }
 
-    /// The error text of the task's status: `err`, or for a running task the warning about its image.
+    /// Returns the error text of the task's status: `err`, or for a running task the warning about
+    /// its image.
     pub(super) fn or_image_warning(&self, err: String) -> String {
         match &self.image_warning {
             Some(warning) if err.is_empty() && self.facts.state == TaskState::Running => {
@@ -44,7 +46,7 @@ impl Worker {
 
     pub(super) async fn pull(&mut self, order: &Arc<Order>) {
         let reference = order.container_at(self.facts.stage).image;
-        // This needs no login, so it does not wait for a manager.
+        // This needs no credentials, so it does not wait for a manager.
         if let Some(images) = self.shared.images.clone()
             && let Some(result) = images.final_local_image(&reference).await.transpose()
         {
@@ -94,7 +96,7 @@ impl Worker {
                     let reason = said.borrow_and_update().clone();
                     self.explain(reason);
                 }
-                // It takes long, and a task that is not wanted any more need not wait for it.
+                // A pull can be slow, so abandon it if the task should no longer run.
                 () = unwanted(&mut self.wanted) => return,
             }
         };
@@ -119,9 +121,9 @@ impl Worker {
     }
 }
 
-/// Returns when the task is not to run any more.
+/// Returns once the task should no longer run.
 async fn unwanted(wanted: &mut watch::Receiver<Wanted>) {
     let runs = |want: Option<Want>| matches!(want, Some(Want::Ready | Want::Running));
-    // An error means that the agent stops, and this worker with it.
+    // An error means that the agent is stopping, which also ends this worker.
     let _ = wanted.wait_for(|wanted| !runs(wanted.want())).await;
 }

@@ -1,4 +1,4 @@
-//! What a worker knows of its container: the engine says what it is, and the board hears of it.
+//! Inspects a task's container and records its state in the task status table.
 
 use super::Worker;
 use crate::agent::order::Wanted;
@@ -32,7 +32,7 @@ impl Worker {
         }
     }
 
-    /// Has what runs guarded, also if another process of ours has started it.
+    /// Registers a running container for fencing, even if a previous agent process started it.
     async fn fence(&mut self) {
         let runs = matches!(self.sight, Sight::Present(Phase::Running(_)));
         match &self.container {
@@ -45,7 +45,7 @@ impl Worker {
         }
     }
 
-    /// A name proves nothing: what lacks our labels is somebody else's.
+    /// Returns whether a container belongs to this task. Only the labels prove that, not the name.
     pub(super) fn is_ours(&self, view: &ContainerView) -> bool {
         let label = |name, value: String| view.labels.get(name) == Some(&value);
         label(LABEL_TASK, self.task.to_string())
@@ -77,7 +77,7 @@ impl Worker {
             self.running_in = self.engine_epoch();
         }
         if runs && self.facts.state == TaskState::Running {
-            // Somebody may have restarted the container: it is another process then.
+            // The container may have been restarted externally, which changes its PID.
             self.shared.board.put(self.task, &self.facts);
         }
         let doomed = self.facts.has_ended() || self.facts.fate.is_some();

@@ -1,4 +1,4 @@
-//! How a task's containers are stopped and removed.
+//! Stops and removes a task's containers.
 
 use std::time::Duration;
 
@@ -8,10 +8,10 @@ use crate::agent::order::Order;
 use crate::agent::runtime::RuntimeError;
 use crate::agent::step::Sight;
 
-/// What a container without an order gets between its stop signal and its end.
+/// The stop grace period of a container whose task is no longer assigned.
 const ORPHAN_GRACE: Duration = Duration::from_secs(10);
 
-/// For how long tables that take their time hold up the end of a container.
+/// Maximum time that a stop waits for the network tables to be updated.
 const TABLES_WITHIN: Duration = Duration::from_secs(10);
 
 impl Worker {
@@ -24,7 +24,7 @@ impl Worker {
             self.sight = Sight::Unknown;
             return;
         };
-        // One that was given up on ends at once.
+        // Skip draining if the agent has given up on the container.
         let orderly = self.facts.fate.is_none();
         if orderly {
             self.leave_tables().await;
@@ -38,16 +38,17 @@ impl Worker {
         }
     }
 
-    /// Waits until this node sends nobody to what is about to end, as far as its tables can be written.
+    /// Waits until this node's tables no longer send traffic to the task, or cannot be updated.
     ///
-    /// Mostly all nodes have left a task before it is told to stop. One that was away hears of both at once.
+    /// Normally all nodes have removed a task from load balancing before its stop is assigned. A
+    /// node that was disconnected receives both changes at once.
     async fn leave_tables(&mut self) {
         let assignment = self.shared.assignment.borrow().clone();
         let newest = assignment.map(|assignment| assignment.stamp);
         let in_force = self.shared.progress.wait_for(|progress| {
             newest.is_none_or(|newest| progress.applied >= newest) || progress.apply_error.is_some()
         });
-        // What ended in the meantime, or takes too long, ends no other way.
+        // Stop the container even if the wait fails or times out.
         let _ = tokio::time::timeout(TABLES_WITHIN, in_force).await;
     }
 
@@ -82,7 +83,7 @@ impl Worker {
         Ok(())
     }
 
-    /// Removes the init containers that another container has come after.
+    /// Removes the init containers that a later container has succeeded.
     pub(super) async fn sweep_what_is_over(&mut self) {
         if matches!(self.sight, Sight::Present(_))
             && let Err(error) = self.sweep().await

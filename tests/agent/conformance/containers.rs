@@ -1,4 +1,4 @@
-//! Containers: what becomes of them, and what an engine tells of it.
+//! Conformance tests of the container lifecycle and its events.
 
 use std::time::Duration;
 
@@ -175,7 +175,7 @@ async fn events_tell_of_starts_ends_and_removals(subject: &Subject) {
     assert_eq!(kinds, expected);
 }
 
-/// With a made-up device node, which has the numbers of /dev/null.
+/// Uses a device file with the device numbers of /dev/null.
 #[tokio::test]
 async fn a_device_reaches_its_container_on_docker() {
     use nix::sys::stat::{Mode, SFlag, makedev, mknod};

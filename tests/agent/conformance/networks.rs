@@ -1,4 +1,4 @@
-//! Networks, and containers on them.
+//! Conformance tests of networks and the containers attached to them.
 
 use std::net::Ipv4Addr;
 
@@ -97,7 +97,7 @@ async fn a_network_is_made_anew_for_other_settings(subject: &Subject) {
         .await
         .unwrap();
     assert_eq!(listed.len(), 1);
-    // The former gateway is a container's to have now.
+    // The old gateway address is now available to a container.
     let (_, mut want) = subject.want(subject.serve);
     want.networking = Networking::Overlays(vec![ContainerNetwork {
         engine_name: moved.name.clone(),
@@ -138,7 +138,7 @@ async fn a_container_cannot_be_created_on_a_network_that_is_not_there_and_starte
         address6: None,
         internal: false,
     }]);
-    // Engines differ in which of the two they refuse.
+    // Engines differ in whether the create or the start fails.
     let error = match subject.runtime.create(&want).await {
         Ok(id) => {
             let error = subject.runtime.start(&id).await.unwrap_err();

@@ -1,4 +1,4 @@
-//! An engine to test, and what the cases ask of it.
+//! The engine under test, with helpers for the conformance cases.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use swarmr::spec::{ClusterId, ContainerSpec, NetworkId, TaskId};
 
 use crate::agent::engine;
 
-/// An engine to test and how to get containers of each kind from it.
+/// An engine under test, and the images that produce each container behaviour on it.
 pub(super) struct Subject {
     pub(super) runtime: Arc<dyn Runtime>,
     pub(super) cluster: ClusterId,
@@ -46,7 +46,7 @@ impl Subject {
             cluster: ClusterId::from_bits(rand::random()),
             serve: (engine::SERVE, &[]),
             broken: (engine::TOOLS, &["/bin/false"]),
-            // Without a handler the first process of a container ignores SIGTERM.
+            // Without a signal handler, a container's PID 1 ignores SIGTERM.
             stubborn: (engine::TOOLS, &["/bin/sleep", "1000"]),
             missing: ("localhost:1/nowhere/nothing:1", &[]),
         })
@@ -83,7 +83,7 @@ impl Subject {
         (task, want)
     }
 
-    /// A network with a subnet that no other test uses.
+    /// Returns a network with a random subnet, to avoid conflicts with other tests.
     pub(super) fn network(&self) -> EngineNetworkWant {
         let id = NetworkId::from_bits(rand::random());
         let [second, third, ..] = id.bits().to_be_bytes();

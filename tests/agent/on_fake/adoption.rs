@@ -1,4 +1,4 @@
-//! What a new agent makes of the containers that are there.
+//! Tests of how a restarted agent adopts existing containers.
 
 use swarmr::agent::FakeRuntime;
 use swarmr::agent::fake::Delays;
@@ -16,14 +16,14 @@ async fn a_new_agent_adopts_what_runs_without_any_manager() {
     agent.close().await;
     assert_eq!(node.engine.running(), 1);
 
-    // `close` put everything on disk; no assignment comes now.
+    // `close` persisted everything, so the new agent gets no assignment.
     let agent = node.start();
     let after = reaches(&agent, task, TaskState::Running).await;
     assert_eq!(after, before);
     let mut applied = agent.applied();
     applied.wait_for(|stamp| stamp.revision == 1).await.unwrap();
     assert_eq!(node.engine.created(), 1);
-    // It looks after what it adopted.
+    // The agent monitors the adopted container.
     node.engine.exit(task, 7);
     let failed = reaches(&agent, task, TaskState::Failed).await;
     assert_eq!(failed.err, "task: non-zero exit (7)");
@@ -36,7 +36,7 @@ async fn a_container_is_found_again_when_everything_on_disk_is_lost() {
     let agent = node.start();
     agent.assign(node.fixture.assignment());
     reaches(&agent, task, TaskState::Running).await;
-    // Dropped, not closed: nothing is written any more.
+    // Drop the agent without closing it, so that nothing more is written.
     drop(agent);
     node.dir = tempfile::tempdir().unwrap();
     let agent = node.start();
@@ -68,7 +68,7 @@ async fn containers_of_the_cluster_that_no_task_accounts_for_are_removed() {
     agent.assign(node.fixture.assignment());
     reaches(&agent, task, TaskState::Running).await;
     agent.close().await;
-    // The node comes back to an assignment without the task.
+    // The node returns to an assignment without the task.
     node.dir = tempfile::tempdir().unwrap();
     node.fixture.forget(task);
     let agent = node.start();
@@ -94,7 +94,7 @@ async fn a_container_that_the_assignment_on_disk_does_not_name_is_kept_until_a_m
         &old_disk.path().join("agent"),
     );
 
-    // A second task, and a crash before the assignment that names it was on disk.
+    // Start a second task, then crash before its assignment is persisted.
     let service = node.fixture.service("web:1", &[]);
     let second = node.fixture.task(service, &[]);
     let agent = node.start();
@@ -104,7 +104,7 @@ async fn a_container_that_the_assignment_on_disk_does_not_name_is_kept_until_a_m
     node.dir = old_disk;
 
     let agent = node.start();
-    // It adopts, looks after its tasks, and leaves the other container alone.
+    // The agent adopts and monitors its known tasks, and leaves the other container alone.
     reaches(&agent, first, TaskState::Running).await;
     node.engine.exit(first, 7);
     reaches(&agent, first, TaskState::Failed).await;
@@ -112,7 +112,7 @@ async fn a_container_that_the_assignment_on_disk_does_not_name_is_kept_until_a_m
     agent.assign(node.fixture.assignment());
     reaches(&agent, second, TaskState::Running).await;
     assert_eq!(node.engine.created(), 2);
-    // Once a manager has spoken, what it does not name goes.
+    // After an assignment from a manager, containers that it does not list are removed.
     node.fixture.forget(second);
     agent.assign(node.fixture.assignment());
     eventually("the second container is removed", async || {

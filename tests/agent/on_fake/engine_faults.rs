@@ -1,4 +1,4 @@
-//! An engine that hangs, or is not there.
+//! Tests with an engine that hangs or is unavailable.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -57,7 +57,7 @@ async fn an_engine_that_goes_away_and_comes_back_with_its_containers_changes_not
     let mut engine = agent.engine();
     node.engine.go_down(true);
     engine.wait_for(|engine| !engine.up).await.unwrap();
-    // Meanwhile it takes assignments, and its tables follow.
+    // While the engine is down, the agent still accepts assignments and updates its tables.
     node.fixture.set_serving(task);
     agent.assign(node.fixture.assignment());
     let mut applied = agent.applied();

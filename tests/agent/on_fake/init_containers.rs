@@ -1,4 +1,4 @@
-//! Containers that run before a task's own.
+//! Tests of init containers.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use swarmr::state::task::TaskState;
 use super::Node;
 use crate::agent::fixture::{eventually, reaches, report_of};
 
-/// A node with one task that has init containers.
+/// Creates a node with one task that has init containers.
 fn with_inits(inits: &[(&str, &str, &[&str])]) -> (Node, TaskId) {
     let mut node = Node::new();
     let network = node.fixture.network(1);
@@ -80,7 +80,7 @@ async fn a_new_agent_goes_on_after_the_init_containers_that_have_run() {
     };
     let mut agent = node.start();
     agent.assign(assignment.clone());
-    // Each ends while no agent looks, and nothing that was on disk helps.
+    // Each init container exits while no agent is running, and the agent's state on disk is lost.
     for (place, suffix) in [".init-1", ".init-2"].into_iter().enumerate() {
         runs(&node.engine, suffix).await;
         agent.close().await;

@@ -1,4 +1,4 @@
-//! When a task is said to run: once it is healthy, and its application listens.
+//! Tests that a task is reported as running only once it is healthy and listens on its ports.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,7 +33,7 @@ async fn a_task_with_a_health_check_runs_once_it_is_healthy_and_is_stopped_when_
     agent.close().await;
 }
 
-/// A node with a task that publishes port 80 of its containers.
+/// Creates a node with a task that publishes container port 80.
 fn publishing() -> (Node, TaskId) {
     let mut node = Node::new();
     let service = node.fixture.service("web:1", &[]);
@@ -74,7 +74,7 @@ async fn it_is_told_whether_an_application_takes_connections_over_ipv6() {
         let report = reaches(&agent, task, TaskState::Running).await;
         assert_eq!(report.container.unwrap().takes_ipv6, six);
         agent.close().await;
-        // What is known is not forgotten with the process.
+        // The result survives an agent restart.
         let agent = node.start();
         let report = reaches(&agent, task, TaskState::Running).await;
         assert_eq!(report.container.unwrap().takes_ipv6, six);

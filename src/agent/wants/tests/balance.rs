@@ -1,4 +1,4 @@
-//! What is balanced to whom.
+//! Tests of load-balancing backend selection.
 
 use super::*;
 
@@ -38,7 +38,8 @@ fn backends(wants: &NetworkWants) -> (Vec<u8>, Vec<u8>) {
     (last(&vip.backends), last(&port.backends))
 }
 
-/// The first network's first service, made by `change`, as this node balances to it.
+/// Applies `change` to the first network's first service, and returns the backends of its VIP and
+/// of its published port.
 fn steered(change: impl Fn(&mut NetworkService)) -> (Vec<u8>, Vec<u8>) {
     let mut assignment = assignment();
     change(&mut assignment.networks[0].services[0]);

@@ -1,4 +1,4 @@
-//! Which names stand for whom, and for which callers.
+//! Tests of the DNS records, and of which clients see them.
 
 use swarmr_net::dns::Served;
 
@@ -16,9 +16,9 @@ fn names_stand_for_virtual_addresses_tasks_and_slots() {
     assert_eq!(names(&wants, 0, "web.2").unwrap(), [ip(1, 22)]);
     let container = format!("web.1.{}", TaskId::from_bits(1));
     assert_eq!(names(&wants, 0, &container).unwrap(), [ip(1, 21)]);
-    // Known, but not to be sent to yet.
+    // The name exists, but has no address while the task is not serving.
     assert!(names(&wants, 0, "web.3").unwrap().is_empty());
-    // Without a virtual address the name stands for the tasks.
+    // Without a VIP, the name resolves to the tasks.
     assert_eq!(names(&wants, 1, "db").unwrap(), [ip(2, 24)]);
     assert_eq!(names(&wants, 1, "web"), None);
     let pointers = &wants.dns.networks[0].pointers;
@@ -63,7 +63,7 @@ fn an_alias_that_two_services_share_stands_for_both() {
 #[test]
 fn a_caller_is_known_by_any_of_its_addresses_and_an_old_holder_by_none() {
     let mut assignment = assignment();
-    // Task 9 has stopped and its address has passed on to task 1.
+    // Another task has stopped, and task 1 has reused its address.
     let mut stopped = assignment.tasks[0].clone();
     stopped.id = TaskId::from_bits(u128::MAX);
     stopped.want = Want::Stopped;
