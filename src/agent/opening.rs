@@ -53,8 +53,8 @@ impl Opening {
         }
     }
 
-    /// Returns whether the wait is over: the application listens on every published port, its ports
-    /// cannot be observed, or the wait timed out.
+    /// Returns whether the wait is over: the application listens on every published TCP port, its
+    /// ports cannot be observed, or the wait timed out.
     pub(super) const fn is_done(&self) -> bool {
         self.done
     }

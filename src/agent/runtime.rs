@@ -1,8 +1,11 @@
 //! The [`Runtime`] trait, the agent's interface to a container engine, and its data types.
 //!
 //! It is implemented by `docker` (a real engine), `fake` (in memory) and `bounded` (which adds
-//! deadlines to either). Task workers call it, and it knows nothing of assignments. Every call is
-//! safe to retry: finding something already present, or already gone, counts as success.
+//! deadlines to either). Task workers call it, and it knows nothing of assignments.
+//!
+//! Every call is safe to retry. A call whose effect is already in place succeeds, except that
+//! creating an existing container fails with `NameInUse`, and acting on a removed one fails with
+//! `NoSuchContainer`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -66,16 +66,16 @@ impl Kind {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum FileCommand {
-    /// Create from a file or standard input
+    /// Create a config or secret from a file or standard input
     Create(CreateArgs),
-    /// List with IDs, names and ages
+    /// List configs or secrets
     #[command(visible_alias = "list")]
     Ls(ListArgs),
-    /// Show detailed information
+    /// Show detailed information on one or more configs or secrets
     Inspect(InspectArgs),
     /// Replace the content and update the services that use it, or change labels
     Update(UpdateArgs),
-    /// Remove one or more that no service uses
+    /// Remove one or more configs or secrets that no service uses
     #[command(visible_alias = "remove")]
     Rm(RemoveArgs),
 }

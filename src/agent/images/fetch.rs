@@ -33,7 +33,8 @@ const PIECE_DEADLINE: Duration = Duration::from_secs(20);
 const PIECES_AHEAD: usize = 4;
 /// Number of layers downloaded concurrently.
 const LAYERS_AT_ONCE: usize = 3;
-/// Maximum number of nodes queried for a layer, in addition to those that have the image.
+/// Maximum number of holders of the image that are queried for a layer. As many other nodes are
+/// sampled in addition.
 const ASKED_MAX: usize = 32;
 /// Average delay before retrying while all sources of a layer are busy.
 const PAUSE: Duration = Duration::from_millis(100);

@@ -23,7 +23,7 @@ const IDLE_MAX: Duration = Duration::from_secs(10 * 60);
 /// Maximum size of the cache. The least recently used layers are evicted first, and a layer that is
 /// being read stays on disk until the read ends.
 const BYTES_MAX: u64 = 8 << 30;
-/// One part in this many of the disk is kept free.
+/// The cache leaves at least `1 / FREE_PARTS_MIN` of the disk free.
 const FREE_PARTS_MIN: u64 = 20;
 
 /// The layer cache, keyed by digest.
