@@ -1,5 +1,5 @@
 //! The [`ImageEngine`] trait, which abstracts the engine operations that image transfers need, and
-//! its data types. Implemented by `docker` and `fake`.
+//! its data types. Implemented by `docker` and by a test engine.
 
 use std::fmt;
 use std::sync::Arc;
