@@ -24,10 +24,17 @@ pub(super) fn unpack(
     let mut archive = Archive::new(tar);
     archive.set_preserve_ownerships(owners);
     let (mut folders, mut left_out) = (Vec::new(), Vec::new());
+    let mut root_is_link = false;
     for entry in archive.entries()? {
         let mut entry = entry?;
         let path = entry.path()?.into_owned();
         let place = below(&path, root)?;
+        // The destination may be a link of the user's, which is followed. One from the archive is not.
+        if root_is_link {
+            let message = format!("it holds {} after a link at its root", path.display());
+            return Err(io::Error::other(message));
+        }
+        root_is_link = place.as_os_str().is_empty() && entry.header().entry_type().is_symlink();
         if !place.as_os_str().is_empty() {
             check_inside(to, &to.join(&place))?;
         }
@@ -194,6 +201,14 @@ mod tests {
                 ("src/b", EntryType::Link, "src/a/secret"),
             ],
             vec![root, ("src/b", EntryType::Link, &secret)],
+            vec![
+                ("src", EntryType::Symlink, up),
+                ("src/x", EntryType::Regular, "bad"),
+            ],
+            vec![
+                ("src", EntryType::Symlink, &secret),
+                ("src", EntryType::Regular, "bad"),
+            ],
         ] {
             let to = tempfile::tempdir().unwrap();
             let unpacked = unpack(&tar(&entries)[..], "src", &to.path().join("to"), false);
@@ -201,6 +216,7 @@ mod tests {
         }
         let left: Vec<_> = fs::read_dir(&outside).unwrap().collect();
         assert_eq!(left.len(), 1);
+        assert_eq!(fs::read(secret).unwrap(), b"kept");
     }
 
     #[test]
