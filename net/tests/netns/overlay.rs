@@ -110,8 +110,6 @@ fn damage_is_repaired() {
     );
 }
 
-/// A comparison repairs nothing. The test above uses `without_indexes`, because a recreated device
-/// has a new index, and VXLAN devices have random MAC addresses.
 #[test]
 fn who_only_looks_changes_nothing() {
     if !can_build() {
@@ -131,6 +129,7 @@ fn who_only_looks_changes_nothing() {
     assert_eq!(host.compare(), [""; 0]);
 }
 
+/// A recreated device has a new index, and VXLAN devices have random MAC addresses.
 fn without_indexes(state: &str) -> Vec<String> {
     let lines = state.lines().filter(|line| !line.contains("link/ether"));
     let mut lines: Vec<String> = lines
