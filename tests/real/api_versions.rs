@@ -149,6 +149,22 @@ fn responses_have_the_new_form(host: &Host) -> Result<()> {
     let network = json!({"Name": "twice"});
     ensure!(send(host, "POST", "/networks/create", &network)?.status == 201);
     ensure!(send(host, "POST", "/networks/create", &network)?.status == 409);
+    ensure!(send(host, "GET", "/networks/twice", &Value::Null)?.json()?["EnableIPv4"] == true);
+    let images = send(host, "GET", "/images/json", &Value::Null)?.json()?;
+    let counts = images
+        .as_array()
+        .context("no list")?
+        .iter()
+        .map(|it| it["Containers"].as_u64());
+    let containers = host
+        .docker(&["ps", "--all", "--quiet"])?
+        .ok()?
+        .lines()
+        .count();
+    ensure!(
+        counts.sum::<Option<u64>>() == Some(containers as u64),
+        "{images}"
+    );
     Ok(())
 }
 

@@ -8,7 +8,9 @@ use hyper::{Method, Response, StatusCode};
 use serde_json::Value;
 use tokio::time::timeout;
 
-use super::versions::{Endpoint, Gap, disk_usage, images, translate_body, translate_query};
+use super::versions::{
+    Endpoint, Gap, complete_network, disk_usage, images, translate_body, translate_query,
+};
 use super::{Engine, Outgoing, empty};
 use crate::api::error::ApiError;
 use crate::api::json_path::{at, is_set};
@@ -76,14 +78,32 @@ impl Engine {
                     false => mark_multiplexed(&mut response),
                 }
             }
-            Endpoint::ImageList if gap.lacks(43) || gap.imposes(43) || gap.imposes(44) => {
+            Endpoint::ImageList
+                if gap.lacks(43) || gap.lacks(51) || gap.imposes(43) || gap.imposes(44) =>
+            {
                 let (status, mut list) = self.read(response).await?;
                 let usage = match gap.lacks(42) && query.loose_flag("shared-size") {
                     true => Some(self.disk_usage().await?),
                     false => None,
                 };
                 images::translate_list(gap, &mut list, usage.as_ref());
+                if gap.lacks(51) {
+                    let request = self.ask(
+                        Method::GET,
+                        "/containers/json?all=1",
+                        HeaderMap::new(),
+                        DEADLINE,
+                    );
+                    if let Ok((_, Value::Array(containers))) = request.await {
+                        images::count_containers(&mut list, &containers);
+                    }
+                }
                 return reply::json(status, &list);
+            }
+            Endpoint::NetworkInspect if gap.lacks(48) => {
+                let (status, mut network) = self.read(response).await?;
+                complete_network(&mut network);
+                return reply::json(status, &network);
             }
             Endpoint::DiskUsage if gap.lacks(42) || gap.lacks(52) => {
                 let (status, mut usage) = self.read(response).await?;

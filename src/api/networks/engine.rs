@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use crate::access::Denied;
 use crate::api::Answer;
+use crate::api::engine::versions::complete_network;
 use crate::api::error::ApiError;
 use crate::api::query::encode;
 use crate::api::server::{Api, Asked};
@@ -74,6 +75,7 @@ pub(super) async fn engine_networks(api: &Api, filters: Option<&str>) -> Vec<Val
     match answer {
         Ok((StatusCode::OK, Value::Array(mut networks))) => {
             networks.retain(|network| !is_ours(network) && !is_docker_swarms(network));
+            networks.iter_mut().for_each(complete_network);
             networks
         }
         Ok((status, _)) => {

@@ -41,3 +41,14 @@ pub(in crate::api::engine) fn translate_list(
         }
     }
 }
+
+/// Sets each image's number of containers, which engines before API 1.51 give as -1.
+pub(in crate::api::engine) fn count_containers(list: &mut Value, containers: &[Value]) {
+    for image in list.as_array_mut().into_iter().flatten() {
+        let count = containers
+            .iter()
+            .filter(|it| it["ImageID"] == image["Id"])
+            .count();
+        object(image).insert("Containers".to_owned(), count.into());
+    }
+}

@@ -13,6 +13,8 @@ mod tests;
 
 pub(in crate::api) use self::container::{copy_mac_address_to_container, is_primary};
 pub(super) use self::request::{translate_body, translate_query};
+use serde_json::Value;
+
 use crate::api::error::ApiError;
 use crate::api::query::{ApiVersion, segments};
 
@@ -69,6 +71,13 @@ const fn first_release(minor: u32) -> &'static str {
     }
 }
 
+/// Before API 1.48 every network has IPv4, and a newer client would read the missing field as `false`.
+pub(in crate::api) fn complete_network(network: &mut Value) {
+    if let Some(fields) = network.as_object_mut() {
+        fields.entry("EnableIPv4").or_insert(true.into());
+    }
+}
+
 /// The requests whose meaning depends on the version.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Endpoint {
@@ -93,6 +102,7 @@ pub(super) enum Endpoint {
     BuildPrune,
     NetworkCreate,
     NetworkConnect,
+    NetworkInspect,
     VolumeCreate,
     VolumeUpdate,
     VolumePrune,
@@ -124,6 +134,7 @@ impl Endpoint {
             ("POST", ["build", "prune"]) => Self::BuildPrune,
             ("POST", ["networks", "create"]) => Self::NetworkCreate,
             ("POST", ["networks", _, "connect"]) => Self::NetworkConnect,
+            ("GET", ["networks", _]) => Self::NetworkInspect,
             ("POST", ["volumes", "create"]) => Self::VolumeCreate,
             ("POST", ["volumes", "prune"]) => Self::VolumePrune,
             ("PUT", ["volumes", _]) => Self::VolumeUpdate,
