@@ -8,7 +8,7 @@ use crate::api::client::{Client, target};
 use crate::api::wire::service::UpdateStatus;
 use crate::api::wire::{Created, Service, ServiceUpdated};
 use crate::spec::difference::differences;
-use crate::spec::{Mode, ServiceSpec};
+use crate::spec::{Mode, ServiceSpec, validate};
 use crate::stack::{IMAGE, filled, same};
 use crate::words::word;
 
@@ -41,7 +41,7 @@ pub(crate) async fn place(
         if journal.begin(Verb::Create, &what, "")? {
             let target = target(&["services", "create"], &[]);
             let created: Created = client.post(&target, &spec).await?;
-            warn(journal, &name, &created.warnings);
+            warn(journal, &spec, &created.warnings);
             id = created.id;
         }
         return Ok(Settled {
@@ -76,7 +76,7 @@ pub(crate) async fn place(
         );
         match client.post::<_, ServiceUpdated>(&update, &new).await {
             Ok(updated) => {
-                warn(journal, &name, &updated.warnings.unwrap_or_default());
+                warn(journal, &spec, &updated.warnings.unwrap_or_default());
                 break;
             }
             Err(error) if error.is_stale() && attempt < ATTEMPTS => {
@@ -110,9 +110,14 @@ fn told(old: &ServiceSpec, new: &ServiceSpec) -> String {
     differences(&old, &new).join(", ")
 }
 
-fn warn(journal: &Journal<'_>, name: &str, warnings: &[String]) {
-    for warning in warnings {
-        journal.say(&format!("warning: {name}: {warning}"));
+fn warn(journal: &Journal<'_>, spec: &ServiceSpec, warnings: &[String]) {
+    // The loader has already reported these, with their file and line.
+    let known: Vec<String> = validate::warnings(spec)
+        .iter()
+        .map(ToString::to_string)
+        .collect();
+    for warning in warnings.iter().filter(|it| !known.contains(it)) {
+        journal.say(&format!("warning: {}: {warning}", spec.name));
     }
 }
 

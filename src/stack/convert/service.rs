@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::{IMAGE, Scope, container, deploy, extension, networks, ports, tmpfs};
 use crate::spec::ServiceSpec;
 use crate::spec::service::{EndpointMode, EndpointSpec, Labels, LogDriver, TaskSpec};
-use crate::spec::validate::validate;
+use crate::spec::validate::{validate, warnings};
 use crate::stack::fields::Fields;
 use crate::stack::finding::Findings;
 use crate::stack::node::{Node, Value};
@@ -116,6 +116,9 @@ pub(super) fn service(
         {
             fields.error(problem.to_string());
         }
+    }
+    for mistake in warnings(&presumed) {
+        fields.warn(mistake.to_string());
     }
     if let Some(resources) = resources {
         resources.end();
