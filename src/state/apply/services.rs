@@ -20,6 +20,26 @@ use crate::state::task::DesiredState;
 use crate::state::{Job, Level, Service, State};
 
 impl State {
+    /// Follows the spellings that begin some name, so that the cost does not grow with the number of services.
+    fn has_name_in_any_case(&self, name: &str) -> bool {
+        let begins_a_name = |prefix: &String| {
+            let next = self.service_names.get_next(prefix);
+            next.is_some_and(|(name, _)| name.starts_with(prefix))
+        };
+        let mut spellings = vec![String::new()];
+        for letter in name.chars() {
+            let mut cases = vec![letter.to_ascii_lowercase(), letter.to_ascii_uppercase()];
+            cases.dedup();
+            let longer = spellings
+                .iter()
+                .flat_map(|it| cases.iter().map(move |case| format!("{it}{case}")));
+            spellings = longer.filter(begins_a_name).collect();
+        }
+        spellings
+            .iter()
+            .any(|it| self.service_names.contains_key(it))
+    }
+
     pub(super) fn create_service(
         &mut self,
         index: u64,
@@ -35,10 +55,8 @@ impl State {
             });
         }
         // Names that differ only in case are one name to DNS.
-        let differs_in_case = || {
-            let mut names = self.service_names.keys();
-            self.level() >= Level::THIRD && names.any(|it| it.eq_ignore_ascii_case(&spec.name))
-        };
+        let differs_in_case =
+            || self.level() >= Level::THIRD && self.has_name_in_any_case(&spec.name);
         if self.service_names.contains_key(&spec.name) || differs_in_case() {
             return Err(Rejected::NameTaken {
                 kind: Kind::Service,
