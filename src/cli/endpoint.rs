@@ -58,7 +58,7 @@ pub(super) fn client(global: &Global, request_id: &str) -> Result<Client, Failur
     };
     let read = |name: &str| {
         let path = files.join(name);
-        fs::read(&path).map_err(|error| {
+        super::input::file_text(&path).map(String::into_bytes).map_err(|error| {
             Failure::new(Exit::Denied, format!("{}: {error}", path.display())).next(
                 "Managers elsewhere want a certificate: \"swarmr client create\" on a manager makes one; \
                  DOCKER_CERT_PATH names its folder.",
