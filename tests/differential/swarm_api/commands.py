@@ -142,6 +142,7 @@ def nodes(session: Session) -> None:
         await_role(session, name, is_manager)
     docker("swarm leave", client=peer)
     docker("node rm", "--force <peer>")
+    del session.values["<worker-token>"]
 
 
 def await_role(session: Session, name: str, is_manager: bool) -> None:

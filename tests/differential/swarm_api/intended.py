@@ -107,7 +107,7 @@ INTENDED = [
     Intended(NETWORKING, "", r"swarm\.SubnetSize: (0|24) -> 20"),
     Intended(NETWORKING, "network create: EnableIPv6 = true", r"network\.IPAM\.Config: .*"),
     Intended(NETWORKING, "(docker )?network create.*(IPRange|ip-range)", r'\S+\.Gateway: "\S+\.128" -> "\S+\.1"'),
-    Intended(NETWORKING, "docker network create .*--ipv6", r'network: "unusable" -> .*'),
+    Intended(NETWORKING, "docker network create .*--ipv6", r'network: "unusable" -> .*', NEW),
     Intended(
         NETWORKING,
         "container: (overlay|dnsrr|ingress port)",

@@ -78,7 +78,9 @@ def record(session: Session) -> None:
             query(session, kind, text or "no filters", text)
         for key, samples in (COMMON | own).items():
             blanks: list[Json] = [None, [], [""], {}, 0, ["absent"]]
-            for value in [*blanks, {samples[0]: True}, samples[:2] * 2, *([it] for it in samples)]:
+            # Of two filters on one label, Swarm applies a random one.
+            several = [samples[0], "unknown"] if key.endswith("label") else samples[:2] * 2
+            for value in [*blanks, {samples[0]: True}, several, *([it] for it in samples)]:
                 query(session, kind, f"{key} = {value}", filters(session.fill({key: value})))
     for text in ["status=", "status=0", "status=x"]:
         query(session, "services", text, text)
