@@ -24,7 +24,7 @@ const SERVICE: &[&str] = &[
 const OTHERS: &[(&str, &str)] = &[
     (
         "node inspect self",
-        "{{.ManagerStatus.Leader}} {{.Spec}} {{.Description.Platform}} {{.Status.Message}}|",
+        "{{.ManagerStatus.Leader}} {{.Spec.Name}} {{.Spec.Labels}} {{.Description.Platform}} {{.Status.Message}}|",
     ),
     (
         "network inspect net",

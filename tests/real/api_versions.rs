@@ -95,14 +95,14 @@ fn a_subpath_is_mounted_or_refused(host: &Host) -> Result<()> {
         "run",
         "--rm",
         "-v",
-        "v:/v",
+        "data:/v",
         IMAGE_TOOLS,
         "sh",
         "-c",
         "busybox mkdir /v/sub; : >/v/sub/inner",
     ])?
     .ok()?;
-    let mount = json!({"Type": "volume", "Source": "v", "Target": "/v", "VolumeOptions": {"Subpath": "sub"}});
+    let mount = json!({"Type": "volume", "Source": "data", "Target": "/v", "VolumeOptions": {"Subpath": "sub"}});
     let created = create(
         host,
         "sub",
@@ -133,7 +133,7 @@ fn responses_have_the_new_form(host: &Host) -> Result<()> {
     )?
     .json()?;
     ensure!(
-        usage["VolumeUsage"]["Items"][0]["Name"] == "v" && usage["ImageUsage"].is_null(),
+        usage["VolumeUsage"]["Items"][0]["Name"] == "data" && usage["ImageUsage"].is_null(),
         "{usage}"
     );
     start(host, "plain", "echo hello", json!({}))?;

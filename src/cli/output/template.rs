@@ -10,6 +10,7 @@ const LIMITS: Limits = Limits {
     work_bytes: 256 << 20,
 };
 /// The field of a row that holds its labels as a map. Templates call it: `{{.Label "name"}}`.
+/// With a heading and text, it is an ordinary column.
 pub(crate) const LABEL: &str = "Label";
 
 #[derive(Debug, Clone, PartialEq)]
@@ -39,7 +40,7 @@ impl Template {
             return self.render(&go_types::untyped(row, MissingKey::NoValue));
         };
         let fields = entries.iter().map(|(name, data)| match name.as_str() {
-            LABEL => {
+            LABEL if !matches!(data, Data::Text(_)) => {
                 let labels = data.clone();
                 label_method(move |name| {
                     labels
@@ -58,7 +59,7 @@ impl Template {
         headings: &[(&str, &str)],
     ) -> Result<String, TemplateError> {
         let fields = headings.iter().map(|(name, heading)| match *name {
-            LABEL => label_method(|name| {
+            LABEL if heading.is_empty() => label_method(|name| {
                 name.rsplit('.')
                     .next()
                     .unwrap_or(name)
