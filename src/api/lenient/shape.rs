@@ -19,7 +19,7 @@ pub(in crate::api) enum Shape {
     Base64,
     /// One of these in any case. The empty string means that it is not set.
     Word(&'static [&'static str]),
-    List(&'static Shape),
+    List(&'static Self),
     /// An object with exactly these fields.
     Object(Fields),
     /// An object whose other fields are read by serde.
