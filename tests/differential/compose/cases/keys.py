@@ -355,14 +355,12 @@ INVALID = lines(r"""
     volumes: [":/x"]
     volumes: [""]
     volumes: [{type: other, target: /x}]
-    volumes: [{type: bind, target: /x}]
 """)
 
 # Compose reads these, but no engine or cluster could run them as they are written.
 REFUSED = lines(r"""
     volumes: ['C:\data:/data']
     volumes: [{type: bind, source: 'C:\data', target: /data}]
-    volumes: ['data:relative']
     image: App
     deploy: {mode: other}
     deploy: {mode: global, replicas: 2}
@@ -382,6 +380,7 @@ REFUSED = lines(r"""
 
 # Probably mistakes, which Compose passes over.
 WARNED = lines("""
+    volumes: ['data:relative']
     devices: ["/dev/a:/dev/x", "/dev/b:/dev/x"]
     configs: [site, {source: motd, target: /site}]
     volumes: ['/a:/x', '/b:/x']
@@ -418,6 +417,7 @@ ACCEPTED = lines("""
 
 # Compose refuses these. swarmr warns of the setting that has no effect.
 CONTRADICTORY = lines("""
+    volumes: [{type: bind, target: /x}]
     scale: 2 ;; deploy: {replicas: 3}
     mem_limit: 1g ;; deploy: {resources: {limits: {memory: 2g}}}
     cpus: 1 ;; deploy: {resources: {limits: {cpus: "2"}}}
