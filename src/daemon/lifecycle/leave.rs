@@ -11,6 +11,7 @@ use crate::daemon::node::Node;
 use crate::daemon::{Daemon, STOP_DEADLINE, group};
 use crate::manager::peers::ask;
 use crate::message::control::{Answer, Ask};
+use crate::spec::Role;
 
 /// Deadline for the cluster to remove a manager from the Raft group.
 const LEAVE_DEADLINE: Duration = Duration::from_secs(15);
@@ -19,6 +20,9 @@ const ASK_DEADLINE: Duration = Duration::from_secs(5);
 
 impl Daemon {
     pub(in crate::daemon) async fn leave_cluster(&self, force: bool) -> Result<(), LifecycleError> {
+        if !force {
+            self.await_demotion().await;
+        }
         let _one_at_a_time = self.lifecycle.write().await;
         if self.original().is_some() {
             return self.leave_as_twin().await;
@@ -45,6 +49,18 @@ impl Daemon {
         self.disk
             .clear_all()
             .map_err(|error| failed(format!("{error:#}")))
+    }
+
+    /// A demoted node reports that it is a worker a moment before its manager has stopped.
+    async fn await_demotion(&self) {
+        let is_stopping = || {
+            let node = self.node.borrow().clone();
+            node.is_some_and(|node| node.role() == Role::Worker && node.manager().is_some())
+        };
+        let deadline = Instant::now() + LEAVE_DEADLINE;
+        while is_stopping() && Instant::now() < deadline {
+            tokio::time::sleep(group::ASK_EVERY).await;
+        }
     }
 
     /// Stops the node and removes everything of the cluster's from the engine. The state directory
