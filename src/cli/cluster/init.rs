@@ -32,10 +32,10 @@ pub(crate) struct InitArgs {
     /// Length of the subnets cut from the pools; 0 is 20, and 24 in pools that are named
     #[arg(long, value_name = "LENGTH", default_value_t = 0)]
     default_addr_pool_mask_length: u8,
-    /// Whether managers want a key when they start, which "swarmr unlock-key" shows
+    /// Require a key to start a manager; "swarmr unlock-key" shows it
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", default_value_t = false)]
     autolock: bool,
-    /// Make a cluster of one manager out of what this node has stored
+    /// Recover from a lost quorum with this node as the only manager; cannot change addresses or pools
     #[arg(long)]
     force_new_cluster: bool,
     #[command(flatten)]
@@ -57,7 +57,7 @@ impl InitArgs {
 /// Where this node is reached; of `init` and `join`.
 #[derive(Debug, Args)]
 pub(crate) struct AddressFlags {
-    /// What other nodes are told to dial: ADDRESS or INTERFACE, and a port
+    /// Address that other nodes use to reach this node
     #[arg(
         long,
         value_name = "ADDRESS|INTERFACE[:PORT]",
@@ -65,7 +65,7 @@ pub(crate) struct AddressFlags {
         hide_default_value = true
     )]
     pub(crate) advertise_addr: String,
-    /// What this node listens on
+    /// Address to listen on
     #[arg(
         long,
         value_name = "ADDRESS|INTERFACE[:PORT]",
@@ -100,13 +100,13 @@ pub(crate) struct SettingFlags {
     /// How long certificates of nodes are valid [default: 2160h]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     cert_expiry: Option<Nanos>,
-    /// A certificate authority outside the cluster (not built yet)
+    /// External certificate authority (not supported)
     #[arg(long, value_name = "SPEC")]
     external_ca: Vec<String>,
-    /// Snapshots kept beside the newest
+    /// Has no effect; accepted for compatibility with Docker
     #[arg(long, value_name = "COUNT")]
     max_snapshots: Option<u64>,
-    /// Log entries between two snapshots [default: 10000]
+    /// Has no effect; accepted for compatibility with Docker
     #[arg(long, value_name = "COUNT")]
     snapshot_interval: Option<u64>,
     /// Let the cluster choose, promote and replace its managers, so many of them; 0 leaves that to you
