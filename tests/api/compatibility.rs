@@ -300,6 +300,22 @@ async fn files_take_wrapped_base64_and_warn_of_broken_templates() {
 }
 
 #[tokio::test]
+async fn an_unknown_value_of_encrypted_warns_and_keeps_encryption() {
+    let server = Server::manager();
+    let network = json!({"Name": "app", "Driver": "overlay", "Options": {"encrypted": "maybe"}});
+    let created = server
+        .post("/networks/create", &network)
+        .await
+        .expect(201)
+        .json();
+    let warning = created["Warning"].as_str().unwrap();
+    assert!(warning.contains("the network is encrypted"), "{warning}");
+    let state = server.control.state();
+    let stored = state.networks().find(|it| it.name() == "app").unwrap();
+    assert!(stored.spec.is_encrypted());
+}
+
+#[tokio::test]
 async fn network_settings_without_effect_are_named() {
     let server = Server::manager();
     let network = json!({"Name": "app", "Driver": "overlay", "Options": {"colour": "red"}, "IPAM": {"Options": {"a": "1"}}});
