@@ -1,51 +1,121 @@
 //! swarmr: a decentralized container orchestrator that implements Docker's API.
 //!
-//! The modules are listed from the inside out, and each uses only those before it. These are pure:
-//!
-//! - `spec`: what users write
-//! - `state`: the replicated state
-//! - `plan`: the orchestrator and scheduler
-//! - `message`: messages between nodes
-//! - `access`: authorization of remote clients and of nodes
-//! - `backup`: the backup file format
-//! - `stack`: the Compose loader
-//! - `import`: migration from Docker Swarm
-//!
-//! These perform I/O:
-//!
-//! - `api`: the HTTP API
-//! - `deploy`: stack deployment
-//! - `page`: the web UI
-//! - `agent`: the containers of one node
-//! - `manager`: the leader loop, agent sessions and certificates
-//! - `daemon`: startup and wiring
-//! - `cli`: the commands, which are clients of `api`
-//!
-//! ARCHITECTURE.md has the full map and follows one request from end to end.
+//! The code is in the workspace's crates, which ARCHITECTURE.md maps. This crate re-exports them under the
+//! public paths that releases have had, and `tests/public_paths.rs` checks that none is lost.
 
-pub mod import;
-pub mod spec;
-pub mod stack;
-pub mod state;
+pub use swarmr_access as access;
+pub use swarmr_compose as stack;
+pub use swarmr_compose::import;
+pub use swarmr_io::{clock, credential, http as post};
+pub use swarmr_manager as manager;
+pub use swarmr_metrics as metrics;
+pub use swarmr_plan as plan;
+pub use swarmr_protocol as message;
+pub use swarmr_spec as spec;
+pub use swarmr_state::backup;
+pub use swarmr_ui as page;
 
-pub mod access;
-pub mod backup;
-pub mod message;
-pub mod plan;
+pub mod state {
+    pub use swarmr_state::audit::{file as audit, log as trail, record};
+    pub use swarmr_state::command::origin;
+    pub use swarmr_state::encoding::{codec, rare, text};
+    pub use swarmr_state::objects::usage;
+    pub use swarmr_state::objects::{
+        alert, certificate, client, cluster, condition, container, dependency,
+        drain_blocker as stay, fence, files, host_network, job, level, local_network, members,
+        meta as object, network, node, registry, registry_auth as login, revision, rotation,
+        scaling, service, standalone, task, token, tunnel, volume, webhook,
+    };
+    pub use swarmr_state::objects::{claims, rejected};
+    pub use swarmr_state::store::{check, disk_pressure as room, snapshot};
+    pub use swarmr_state::{
+        Alert, AnyNetwork, Change, Client, Cluster, Command, Config, Difference, File, FileSpec,
+        FindError, Job, Level, LocalNetwork, Login, Meta, Named, Network, Node, Op, Origin, Record,
+        Registry, Rejected, Reply, Secret, Service, State, Table, Task, Touched, Trail, Usage,
+        Webhook, assignment, command,
+    };
+}
 
-pub mod agent;
-pub mod api;
-pub mod cli;
-pub mod clock;
-pub mod credential;
-pub mod daemon;
-mod deploy;
-mod framing;
+pub mod agent {
+    pub use swarmr_agent::network::{desired as wants, kernel_driver as net_driver};
+    pub use swarmr_agent::network_driver::{self as network, NetworkWants};
+    pub use swarmr_agent::task::devices;
+    pub use swarmr_agent::{
+        Agent, AgentConfig, EngineState, FakeNetworkDriver, Hearsay, ImageSharing, Inventory,
+        NetDriver, NetworkDriver, Paths, SEALED, Silence, SocketError, StoreError, Taken,
+        TaskSockets, Underlay, Vault, clear_memory, remove_everything, to_be_told,
+    };
+    pub use swarmr_runtime as runtime;
+    pub use swarmr_runtime::confinement::Confinement;
+    pub use swarmr_runtime::counters::Counters;
+    pub use swarmr_runtime::deadlines::Deadlines;
+    pub use swarmr_runtime::fake::{self, FakeRuntime};
+    pub use swarmr_runtime::images::{Archive, ImageEngine, ImageView};
+    pub use swarmr_runtime::{Runtime, RuntimeError};
+    pub use swarmr_runtime_docker::Docker;
+    pub use swarmr_spec::engine_network::{bridge_name, engine_name};
+
+    pub mod container {
+        pub use swarmr_agent::worker::container::ContainerError;
+        pub use swarmr_runtime::container::{
+            ContainerNetwork, ContainerWant, HostPort, LocalEndpoint, Networking, Swap,
+        };
+    }
+}
+
+pub mod api {
+    pub use swarmr_api_types as wire;
+    pub use swarmr_api_types::alert_kind::{KINDS as ALERT_KINDS, Kind as AlertKind};
+    pub use swarmr_client as client;
+    pub use swarmr_control::daemon::Control;
+    pub use swarmr_control::request::caller::Invitation;
+    pub use swarmr_control::status::status_report;
+    pub use swarmr_docker_api::{
+        Body, EngineProxy, Front, Measured, Visit, load_history_of, load_of, openapi, serve,
+        serve_with_tasks,
+    };
+    pub use swarmr_io::engine_address::{EngineAddress, ParseEngineAddressError};
+    pub use swarmr_io::fetch::fetch;
+    pub use swarmr_io::task_socket::{TaskConnection, task_socket_directory};
+
+    pub mod control {
+        pub use swarmr_api_types::status::{StatusNode, StatusProblem, StatusReport};
+        pub use swarmr_control::daemon::{
+            Control, InitRequest, JoinRequest, LifecycleError, RestoreRequest, StandaloneControl,
+        };
+        pub use swarmr_io::pipe::{Duplex, Pipe};
+        pub use swarmr_protocol::status::{Consensus, Lag, ProposeError, Standing, Unavailable};
+    }
+
+    pub mod figures {
+        pub use swarmr_control::metrics::values::{Figures, GossipFigures, TaskFigures};
+        pub use swarmr_metrics::manager::ManagerFigures;
+    }
+}
+
+pub mod cli {
+    pub use swarmr_cli::{ClientCommand, DaemonArgs, DataplaneArgs, Parsed, parse};
+
+    /// Runs a client command and returns its exit code.
+    pub fn run(command: ClientCommand) -> std::process::ExitCode {
+        swarmr_cli::run(command, swarmr_docker_api::openapi::document)
+    }
+}
+
+pub mod daemon {
+    pub use swarmr_daemon::host::dataplane;
+    pub use swarmr_daemon::{DaemonOptions, LogFormat, run, saved_identity};
+    pub use swarmr_preview as planning;
+}
+/// Entry points to private decoders, only for `tests/fuzz`. Each takes arbitrary bytes and returns `None` if
+/// they are invalid. Otherwise it encodes the value again, and panics if that does not round-trip.
 #[doc(hidden)]
-pub mod fuzzing;
-pub mod manager;
-pub mod metrics;
-pub mod page;
-pub mod post;
-mod template;
-mod words;
+
+pub mod fuzzing {
+    pub use swarmr_agent::fuzzing::{image_archive, image_description, kept_tasks, tunnel_keys};
+    pub use swarmr_cli::fuzzing::{output_template, streams};
+    pub use swarmr_daemon::fuzzing::{node_keys, settings};
+    pub use swarmr_docker_api::fuzzing::{body, filters, log, request_line};
+    pub use swarmr_state::encoding::round_trip::{again, again_in_json};
+    pub use swarmr_ui::fuzzing::websocket;
+}

@@ -2,10 +2,9 @@
 
 use serde_json::Value;
 
-use super::Denied;
-use super::host_config::{host_config, network};
-use super::known::{Verdict, unless_trivial, within};
-use super::mount;
+use crate::host_config::{host_config, network};
+use crate::known::{Verdict, unless_trivial, within};
+use crate::{Denied, mount};
 
 /// Authorizes a new container and removes unknown keys from the body. `allowed` lists the host
 /// paths that operators may mount.

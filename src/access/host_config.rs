@@ -3,8 +3,8 @@
 
 use serde_json::Value;
 
-use super::known::{Verdict, one_of, texts, unless_trivial, within};
-use super::mount;
+use crate::known::{Verdict, one_of, texts, unless_trivial, within};
+use crate::mount;
 
 /// The default Linux capabilities of a container, and two that affect only its own memory and CPU
 /// time.
@@ -33,7 +33,7 @@ const MASKED: &[&str] = &["/proc/kcore", "/proc/keys", "/sys/firmware"];
 const READ_ONLY: &[&str] = &["/proc/bus", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"];
 
 /// Authorizes a `HostConfig`. `allowed` lists the host paths that operators may mount.
-pub(super) fn host_config(value: &mut Value, allowed: &[String]) -> Verdict {
+pub(crate) fn host_config(value: &mut Value, allowed: &[String]) -> Verdict {
     within(value, |key, value| entry(key, value, allowed))
 }
 
@@ -141,7 +141,7 @@ fn is_harmless(key: &str) -> bool {
 }
 
 /// Checks the capabilities that are added to a container's defaults.
-pub(super) fn capabilities(added: &[String]) -> Verdict {
+pub(crate) fn capabilities(added: &[String]) -> Verdict {
     all(added, |name| {
         let upper = name.to_ascii_uppercase();
         let known = upper.strip_prefix("CAP_").unwrap_or(&upper);
@@ -161,7 +161,7 @@ fn security_options(options: &[String]) -> Verdict {
 
 /// Checks the name of a container's network. IDs are rejected, because they could refer to the host
 /// network. A name made only of hexadecimal digits counts as an ID.
-pub(super) fn network(name: &str) -> Verdict {
+pub(crate) fn network(name: &str) -> Verdict {
     if name == "host" || name.starts_with("container:") {
         return Err("it is shared with the node or another container".to_owned());
     }
@@ -173,7 +173,7 @@ pub(super) fn network(name: &str) -> Verdict {
 }
 
 /// Checks an entry of `DeviceRequests`. Requests other than for GPUs can map to any device or path.
-pub(super) fn gpus(request: &mut Value) -> Verdict {
+pub(crate) fn gpus(request: &mut Value) -> Verdict {
     let sets = request["Capabilities"].as_array();
     let is_of_gpus = |set: &Value| texts(set).iter().any(|capability| capability == "gpu");
     if !sets.is_some_and(|sets| !sets.is_empty() && sets.iter().all(is_of_gpus)) {
@@ -189,7 +189,7 @@ pub(super) fn gpus(request: &mut Value) -> Verdict {
     })
 }
 
-pub(super) fn log_driver(name: &str) -> Verdict {
+pub(crate) fn log_driver(name: &str) -> Verdict {
     match name {
         "" | "none" | "json-file" | "local" | "journald" | "syslog" | "fluentd" | "gelf" => Ok(()),
         _ => Err(format!("the log driver {name} can do anything on its node")),
@@ -197,7 +197,7 @@ pub(super) fn log_driver(name: &str) -> Verdict {
 }
 
 /// Allows logging to the engine's files and to other hosts, but not to Unix sockets of the node.
-pub(super) fn log_options(options: &Value) -> Verdict {
+pub(crate) fn log_options(options: &Value) -> Verdict {
     let mut values = options.as_object().into_iter().flat_map(|it| it.values());
     let is_socket = |value: &str| value.to_ascii_lowercase().starts_with("unix");
     match values.any(|value| value.as_str().is_none_or(is_socket)) {

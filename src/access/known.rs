@@ -2,13 +2,12 @@
 //! last duplicate, so keys that are not recognized here must not reach it.
 
 use serde_json::{Map, Value};
-
-use crate::spec::nullable::is_trivial;
+use swarmr_spec::nullable::is_trivial;
 
 /// Checks each key of an object and collects the reasons for denial. `judge` returns `None` for an
 /// unknown key, or else the verdict on its value. An unknown key is removed if it has a zero value
 /// (null, false, 0 or empty), and denied otherwise.
-pub(super) fn keep_known(
+pub(crate) fn keep_known(
     object: &mut Map<String, Value>,
     place: &str,
     reasons: &mut Vec<String>,
@@ -29,7 +28,7 @@ pub(super) fn keep_known(
 }
 
 /// Applies `keep_known` to a nested object.
-pub(super) fn within(
+pub(crate) fn within(
     value: &mut Value,
     judge: impl FnMut(&str, &mut Value) -> Option<Verdict>,
 ) -> Verdict {
@@ -45,10 +44,10 @@ pub(super) fn within(
 }
 
 /// The error is the reason why a value requires the admin role.
-pub(super) type Verdict = Result<(), String>;
+pub(crate) type Verdict = Result<(), String>;
 
 /// Denies anything but a zero value.
-pub(super) fn unless_trivial(value: &Value, why: &str) -> Verdict {
+pub(crate) fn unless_trivial(value: &Value, why: &str) -> Verdict {
     match is_trivial(value) {
         true => Ok(()),
         false => Err(why.to_owned()),
@@ -56,7 +55,7 @@ pub(super) fn unless_trivial(value: &Value, why: &str) -> Verdict {
 }
 
 /// Denies anything but a zero value or one of the `allowed` strings.
-pub(super) fn one_of(value: &Value, allowed: &[&str], why: &str) -> Verdict {
+pub(crate) fn one_of(value: &Value, allowed: &[&str], why: &str) -> Verdict {
     match value.as_str() {
         Some(text) if allowed.contains(&text) => Ok(()),
         _ => unless_trivial(value, why),
@@ -65,7 +64,7 @@ pub(super) fn one_of(value: &Value, allowed: &[&str], why: &str) -> Verdict {
 
 /// Returns the strings of a list, or a single string, which engines also accept. Other values are
 /// returned as JSON text.
-pub(super) fn texts(value: &Value) -> Vec<String> {
+pub(crate) fn texts(value: &Value) -> Vec<String> {
     let text = |item: &Value| {
         let text = item.as_str().map(str::to_owned);
         text.unwrap_or_else(|| item.to_string())

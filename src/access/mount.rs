@@ -2,11 +2,11 @@
 
 use serde_json::Value;
 
-use super::known::{Verdict, one_of, unless_trivial, within};
+use crate::known::{Verdict, one_of, unless_trivial, within};
 
 /// Checks an entry of `Mounts` of a service or container. `allowed` lists the host paths that
 /// operators may mount.
-pub(super) fn mount(mount: &mut Value, allowed: &[String]) -> Verdict {
+pub(crate) fn mount(mount: &mut Value, allowed: &[String]) -> Verdict {
     let kind = mount["Type"].as_str().unwrap_or("volume").to_owned();
     within(mount, |key, value| {
         Some(match key {
@@ -25,7 +25,7 @@ pub(super) fn mount(mount: &mut Value, allowed: &[String]) -> Verdict {
 }
 
 /// Checks a mount's source. Volume names are allowed; a host path must be in `allowed`.
-pub(super) fn source(source: &str, kind: &str, allowed: &[String]) -> Verdict {
+pub(crate) fn source(source: &str, kind: &str, allowed: &[String]) -> Verdict {
     let is_path = kind == "bind" || (kind != "image" && source.contains(['/', '\\']));
     if !is_path || allowed.iter().any(|path| path == source) {
         return Ok(());
@@ -59,12 +59,12 @@ fn volume_option(key: &str, value: &mut Value) -> Option<Verdict> {
     })
 }
 
-pub(super) fn driver(name: &Value) -> Verdict {
+pub(crate) fn driver(name: &Value) -> Verdict {
     one_of(name, &["local"], "a driver can do anything on its node")
 }
 
 /// Denies driver options, with which the local driver can mount any path or device.
-pub(super) fn driver_options(options: &Value) -> Verdict {
+pub(crate) fn driver_options(options: &Value) -> Verdict {
     unless_trivial(
         options,
         "options of a driver can mount any path of the node",

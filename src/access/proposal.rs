@@ -1,12 +1,13 @@
 //! Authorization of the operations that clients propose.
 
-use super::Denied;
-use super::service::service;
-use crate::spec::ServiceSpec;
-use crate::spec::file::FileId;
-use crate::spec::remote::ClientRole;
-use crate::state::command::ServiceChange;
-use crate::state::{Op, State};
+use swarmr_spec::ServiceSpec;
+use swarmr_spec::file::FileId;
+use swarmr_spec::remote::ClientRole;
+use swarmr_state::command::ServiceChange;
+use swarmr_state::{Op, State};
+
+use crate::Denied;
+use crate::service::service;
 
 /// Authorizes an operation. Every change ends up here, whichever route it came through.
 pub fn proposal(role: ClientRole, op: &Op, state: &State) -> Result<(), Denied> {
@@ -107,11 +108,11 @@ fn users_of(file: FileId, state: &State) -> Result<(), Denied> {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use swarmr_spec::{ConfigId, ConfigSpec, Role, ServiceId, Timestamp};
+    use swarmr_state::testing::{add_node, begun_by};
+    use swarmr_state::{Command, Reply};
 
     use super::*;
-    use crate::spec::{ConfigId, ConfigSpec, Role, ServiceId, Timestamp};
-    use crate::state::tests::{add_node, begun_by};
-    use crate::state::{Command, Reply};
 
     const SCRIPT: ConfigId = ConfigId::from_bits(1);
     const WEB: ServiceId = ServiceId::from_bits(1);

@@ -3,13 +3,13 @@
 
 use serde::Serialize;
 use serde_json::Value;
+use swarmr_spec::extension::Extension;
+use swarmr_spec::{ContainerSpec, ServiceSpec, TaskSpec};
 
-use super::Denied;
-use super::host_config::{capabilities, gpus, host_config, log_driver, log_options, network};
-use super::known::{Verdict, unless_trivial};
-use super::mount::mount;
-use crate::spec::extension::Extension;
-use crate::spec::{ContainerSpec, ServiceSpec, TaskSpec};
+use crate::Denied;
+use crate::host_config::{capabilities, gpus, host_config, log_driver, log_options, network};
+use crate::known::{Verdict, unless_trivial};
+use crate::mount::mount;
 
 /// Authorizes a service spec for an operator. `allowed` lists the host paths that operators may
 /// mount.

@@ -1,6 +1,6 @@
 //! The minimum role for each request. Unlisted requests require the admin role.
 
-use crate::spec::remote::ClientRole::{self, Admin, Operator, Viewer};
+use swarmr_spec::remote::ClientRole::{self, Admin, Operator, Viewer};
 
 /// The additional check for callers who are not admins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,10 +1,11 @@
 //! Fuzzing entry points for the agent's state files and for image archives.
 
-use super::store::KeptFacts;
-use super::tunnel_keys::TunnelKeys;
-use crate::fuzzing::again;
+use swarmr_state::encoding::round_trip::again;
 
-pub use super::images::fuzzing::{image_archive, image_description};
+use crate::store::KeptFacts;
+use crate::store::tunnel_keys::TunnelKeys;
+
+pub use crate::images::fuzzing::{image_archive, image_description};
 
 pub fn kept_tasks(bytes: &[u8]) -> Option<()> {
     again::<KeptFacts>(bytes)

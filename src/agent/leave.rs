@@ -3,14 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::StreamExt as _;
-use futures::stream;
+use futures::{StreamExt as _, stream};
 use swarmr_net::fence::FenceWant;
+use swarmr_runtime::deadlines::{Bounded, Deadlines};
+use swarmr_runtime::{Runtime, RuntimeError};
+use swarmr_spec::ClusterId;
 
-use super::bounded::{Bounded, Deadlines};
-use super::network::{NetworkDriver, NetworkWants};
-use super::runtime::{Runtime, RuntimeError};
-use crate::spec::ClusterId;
+use crate::network_driver::{NetworkDriver, NetworkWants};
 
 /// Time between the stop signal and SIGKILL.
 const GRACE: Duration = Duration::from_secs(10);

@@ -8,22 +8,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use swarmr_io::clock::Clock;
 use swarmr_net::fence::Moment;
 use swarmr_net::in_words;
 use swarmr_net::quic::{Connection, DialError, FramedReceiver, FramedSender, Pool, RefusalCode};
+use swarmr_protocol::session::{ToAgent, ToManager};
+use swarmr_protocol::{FRAME_BYTES_MAX, SESSION};
+use swarmr_spec::NodeId;
+use swarmr_state::Level;
+use swarmr_state::assignment::{Assignment, ManagerAddr};
+use swarmr_state::command::TaskReport;
+use swarmr_state::encoding::codec;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::Agent;
-use super::clock_check::{ClockCheck, SAMPLES_MIN};
-use crate::clock::Clock;
-use crate::message::session::{ToAgent, ToManager};
-use crate::message::{FRAME_BYTES_MAX, SESSION};
-use crate::spec::NodeId;
-use crate::state::assignment::{Assignment, ManagerAddr};
-use crate::state::command::TaskReport;
-use crate::state::{Level, codec};
+use crate::handle::Agent;
+use crate::node::clock_check::{ClockCheck, SAMPLES_MIN};
 
 /// Interval between heartbeats to the leader.
 const HEARTBEAT: Duration = Duration::from_millis(250);
@@ -58,18 +59,18 @@ const GATHER: Duration = Duration::from_millis(10);
 
 /// The inputs and outputs of a session.
 #[derive(Debug)]
-pub(crate) struct SessionConfig {
-    pub(crate) agent: Arc<Agent>,
-    pub(crate) pool: Pool,
+pub struct SessionConfig {
+    pub agent: Arc<Agent>,
+    pub pool: Pool,
     /// This node's current advertised address.
-    pub(crate) addr: watch::Receiver<SocketAddr>,
+    pub addr: watch::Receiver<SocketAddr>,
     /// The managers' addresses, kept up to date from assignments.
-    pub(crate) managers: watch::Sender<Vec<ManagerAddr>>,
+    pub managers: watch::Sender<Vec<ManagerAddr>>,
     /// Publishes each accepted assignment, for subscribers that track the node's role and managers.
-    pub(crate) assigned: watch::Sender<Option<Arc<Assignment>>>,
-    pub(crate) clock: Arc<dyn Clock>,
+    pub assigned: watch::Sender<Option<Arc<Assignment>>>,
+    pub clock: Arc<dyn Clock>,
     /// Set to the original node's address once a leader reports that this host is a clone of it.
-    pub(crate) original: watch::Sender<Option<String>>,
+    pub original: watch::Sender<Option<String>>,
 }
 
 /// Why a session ended.
@@ -84,7 +85,7 @@ enum End {
 }
 
 /// Maintains a session with the current leader until the node stops.
-pub(crate) async fn run(config: SessionConfig, stop: CancellationToken) {
+pub async fn run(config: SessionConfig, stop: CancellationToken) {
     let mut turn: usize = 0;
     let mut pause = RETRY_MIN;
     let mut next: Option<ManagerAddr> = None;

@@ -1,42 +1,40 @@
 //! The command tree and the global options.
 
-use std::path::PathBuf;
+use clap::{Parser, Subcommand};
 
-use clap::{Args, Parser, Subcommand};
-
-use super::audit::AuditArgs;
-use super::backup::{BackupCommand, RestoreArgs};
-use super::check::CheckArgs;
-use super::client::ClientCommand;
-use super::cluster::ca::CaArgs;
-use super::cluster::init::InitArgs;
-use super::cluster::join::JoinArgs;
-use super::cluster::lock::UnlockKeyArgs;
-use super::cluster::recover::RecoverArgs;
-use super::cluster::token::TokenArgs;
-use super::cluster::tokens::TokenCommand;
-use super::cluster::update::UpdateArgs;
-use super::cluster::{LeaveArgs, SwarmCommand};
-use super::endpoint::Host;
-use super::events::EventsArgs;
-use super::failure::EXIT_CODES;
-use super::file::FileCommand;
-use super::image::ImageCommand;
-use super::import::ImportArgs;
-use super::load::TopArgs;
-use super::network::NetworkCommand;
-use super::node::NodeCommand;
-use super::operation::OperationArgs;
-use super::options::{self, DaemonFlags, DataplaneFlags};
-use super::page::PageArgs;
-use super::registry::RegistryCommand;
-use super::service::ServiceCommand;
-use super::stack::StackCommand;
-use super::status::StatusArgs;
-use super::system::{InfoArgs, VersionArgs};
-use super::uninstall::UninstallArgs;
-use super::volume::VolumeCommand;
-use super::webhook::WebhookCommand;
+use crate::commands::audit::AuditArgs;
+use crate::commands::backup::{BackupCommand, RestoreArgs};
+use crate::commands::client::ClientCommand;
+use crate::commands::cluster::ca::CaArgs;
+use crate::commands::cluster::init::InitArgs;
+use crate::commands::cluster::join::JoinArgs;
+use crate::commands::cluster::lock::UnlockKeyArgs;
+use crate::commands::cluster::recover::RecoverArgs;
+use crate::commands::cluster::token::TokenArgs;
+use crate::commands::cluster::tokens::TokenCommand;
+use crate::commands::cluster::update::UpdateArgs;
+use crate::commands::cluster::{LeaveArgs, SwarmCommand};
+use crate::commands::events::EventsArgs;
+use crate::commands::file::FileCommand;
+use crate::commands::image::ImageCommand;
+use crate::commands::import::ImportArgs;
+use crate::commands::load::TopArgs;
+use crate::commands::network::NetworkCommand;
+use crate::commands::node::NodeCommand;
+use crate::commands::operation::OperationArgs;
+use crate::commands::registry::RegistryCommand;
+use crate::commands::service::ServiceCommand;
+use crate::commands::stack::StackCommand;
+use crate::commands::status::StatusArgs;
+use crate::commands::system::{InfoArgs, VersionArgs};
+use crate::commands::ui::PageArgs;
+use crate::commands::uninstall::UninstallArgs;
+use crate::commands::volume::VolumeCommand;
+use crate::commands::webhook::WebhookCommand;
+use crate::connect::global::Global;
+use crate::connect::options::{DaemonFlags, DataplaneFlags};
+use crate::host::check::CheckArgs;
+use crate::output::failure::EXIT_CODES;
 
 /// A decentralized container orchestrator that serves the Docker Engine API
 #[derive(Debug, Parser)]
@@ -54,65 +52,6 @@ pub(crate) struct Cli {
     pub(crate) global: Global,
     #[command(subcommand)]
     pub(crate) command: Command,
-}
-
-/// Options that apply to every command.
-#[derive(Debug, Clone, Args)]
-pub(crate) struct Global {
-    /// Path of the daemon's socket
-    #[arg(
-        long,
-        global = true,
-        env = "SWARMR_SOCKET",
-        value_name = "PATH",
-        default_value = options::DEFAULT_SOCKET,
-        value_parser = options::socket_path
-    )]
-    socket: PathBuf,
-    /// Daemon to connect to; tcp:// uses the certificate in DOCKER_CERT_PATH
-    #[arg(short = 'H', long, value_name = "unix://PATH|tcp://HOST:PORT")]
-    pub(crate) host: Option<Host>,
-    /// Name of the Docker context to use
-    #[arg(long, value_name = "NAME", conflicts_with = "host")]
-    pub(crate) context: Option<String>,
-    /// Read the manager's local state, which may be stale; works without a quorum
-    #[arg(long)]
-    pub(crate) stale: bool,
-    /// Accepted for compatibility with Docker; TLS is always verified
-    #[arg(long, hide = true)]
-    tlsverify: bool,
-    /// Log level: error, warn, info, debug, trace, or levels per module
-    #[arg(
-        long,
-        global = true,
-        env = "SWARMR_LOG_LEVEL",
-        value_name = "LEVEL",
-        default_value = "info"
-    )]
-    pub(crate) log_level: String,
-    /// Format of the daemon's log
-    #[arg(
-        long,
-        global = true,
-        env = "SWARMR_LOG_FORMAT",
-        value_name = "FORMAT",
-        default_value = "text",
-        value_parser = ["text", "json"]
-    )]
-    pub(crate) log_format: String,
-}
-
-impl Global {
-    pub(crate) fn socket(&self) -> PathBuf {
-        match &self.host {
-            Some(Host::Socket(path)) => path.clone(),
-            _ => self.socket.clone(),
-        }
-    }
-
-    pub(crate) fn is_default_socket(&self) -> bool {
-        self.socket().as_os_str() == options::DEFAULT_SOCKET
-    }
 }
 
 #[derive(Debug, Subcommand)]
@@ -258,6 +197,7 @@ impl Command {
 #[cfg(test)]
 mod tests {
     use clap::CommandFactory as _;
+    use std::path::PathBuf;
 
     use super::*;
 

@@ -2,9 +2,9 @@
 
 use bytes::BytesMut;
 
-use super::output::data::Data;
-use super::output::frames::next_frame;
-use super::output::template::Template;
+use crate::output::data::Data;
+use crate::output::frames::next_frame;
+use crate::output::template::Template;
 
 pub fn output_template(bytes: &[u8]) -> Option<()> {
     let template = Template::parse(std::str::from_utf8(bytes).ok()?).ok()?;

@@ -3,13 +3,12 @@
 use std::time::{Duration, SystemTime};
 
 use swarmr_net::identity::{Ca, PeerIdentity, Role as CertificateRole, Token};
-
-use crate::spec::{NodeId, Role, Timestamp, TokenId};
-use crate::state::Cluster;
+use swarmr_spec::{NodeId, Role, Timestamp, TokenId};
+use swarmr_state::Cluster;
 
 /// An error issuing a certificate.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum AuthorityError {
+pub enum AuthorityError {
     #[error("the cluster's authority cannot be used: {0}")]
     Authority(String),
     #[error("the certificate request cannot be signed: {0}")]
@@ -18,27 +17,27 @@ pub(crate) enum AuthorityError {
 
 /// An issued certificate and its trust roots.
 #[derive(Debug, Clone)]
-pub(crate) struct Issued {
+pub struct Issued {
     /// The chain in PEM: the node's certificate first, then those that peers need to verify it.
-    pub(crate) chain_pem: String,
+    pub chain_pem: String,
     /// The roots that the node should trust, in PEM.
-    pub(crate) roots_pem: String,
+    pub roots_pem: String,
     /// Log index of the latest certificate change that this certificate reflects.
-    pub(crate) since: u64,
+    pub since: u64,
 }
 
 /// The access that a join token grants.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Ticket {
-    pub(super) role: Role,
+pub(crate) struct Ticket {
+    pub(crate) role: Role,
     /// The token whose use is counted on admission; `None` for Docker's two permanent tokens.
-    pub(super) token: Option<TokenId>,
+    pub(crate) token: Option<TokenId>,
 }
 
 /// Issues a certificate for the key in the request. It is valid from now for the cluster's
 /// configured lifetime, or for `life` if that is shorter. `as_of` is the log index at which the
 /// node has `role`, or `None` if it has not been admitted yet.
-pub(crate) fn issue(
+pub fn issue(
     cluster: &Cluster,
     csr_pem: &str,
     node: NodeId,
@@ -84,7 +83,7 @@ pub(crate) const fn certificate_role(role: Role) -> CertificateRole {
     }
 }
 
-pub(crate) const fn role_of(role: CertificateRole) -> Role {
+pub const fn role_of(role: CertificateRole) -> Role {
     match role {
         CertificateRole::Manager => Role::Manager,
         CertificateRole::Worker => Role::Worker,
@@ -92,7 +91,7 @@ pub(crate) const fn role_of(role: CertificateRole) -> Role {
 }
 
 /// Validates a join token. Returns the access that it grants, or the reason for refusing it.
-pub(super) fn judge_token(cluster: &Cluster, text: &str, now: Timestamp) -> Result<Ticket, String> {
+pub(crate) fn judge_token(cluster: &Cluster, text: &str, now: Timestamp) -> Result<Ticket, String> {
     let token = Token::parse(text).map_err(|error| error.to_string())?;
     let ours = |text: &str| Token::parse(text).ok();
     let manager = ours(&cluster.join_tokens.manager);

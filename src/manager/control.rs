@@ -1,24 +1,23 @@
 //! The manager's handlers for control requests from other nodes.
 
 use swarmr_net::identity::requested_key;
+use swarmr_protocol::control::{Answer, Ask};
+use swarmr_spec::{Nanos, NodeId, Role};
+use swarmr_state::Reply;
+use swarmr_state::command::{NodeObservation, Op};
+use swarmr_state::objects::node::{NodeState, NodeStatus};
+use swarmr_state::objects::standalone::NAME_BYTES_MAX;
 
-use crate::message::control::{Answer, Ask};
-use crate::spec::{Nanos, NodeId, Role};
-use crate::state::Reply;
-use crate::state::command::{NodeObservation, Op};
-use crate::state::node::{NodeState, NodeStatus};
-use crate::state::standalone::NAME_BYTES_MAX;
-
-use super::authority;
-use super::returning::hexadecimal;
-use super::store::{HereError, Proposal, Store};
+use crate::authority;
+use crate::returning::hexadecimal;
+use crate::store::{HereError, Proposal, Store};
 
 /// Time limit for moving tasks one at a time off a host that is shutting down. Users will not wait
 /// much longer for a reboot.
 const LEAVE_IN_TURN: Nanos = Nanos::from_secs(30);
 
 /// Handles one request from `from`, which has already been authorized.
-pub(super) async fn answer(store: &Store, from: NodeId, question: Ask) -> Answer {
+pub(crate) async fn answer(store: &Store, from: NodeId, question: Ask) -> Answer {
     match question {
         Ask::Propose(op) => {
             let (op, origin) = (*op, None);
@@ -140,7 +139,7 @@ async fn leave(store: &Store, from: NodeId, force: bool) -> Answer {
         return Answer::Refused(format!("node {from} is a manager"));
     }
     if node.is_manager() {
-        let spec = crate::spec::NodeSpec {
+        let spec = swarmr_spec::NodeSpec {
             role: Role::Worker,
             ..node.spec.clone()
         };

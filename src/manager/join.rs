@@ -7,17 +7,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use swarmr_net::quic::{Connection, Peer, serve_calls};
+use swarmr_protocol::control::{Answer, Ask};
+use swarmr_protocol::join::{AdmitReply, AdmitRequest, Grant, JoinReply, JoinRequest};
+use swarmr_spec::{NodeId, OperationId};
+use swarmr_state::command::{AddNode, Op};
+use swarmr_state::encoding::codec;
+use swarmr_state::objects::node::NodeDescription;
+use swarmr_state::{Origin, Reply};
 use tokio::time::Instant;
 
-use super::authority::{self, Ticket};
-use super::peers::ask;
-use super::store::Store;
-use crate::message::control::{Answer, Ask};
-use crate::message::join::{AdmitReply, AdmitRequest, Grant, JoinReply, JoinRequest};
-use crate::spec::{NodeId, OperationId};
-use crate::state::command::{AddNode, Op};
-use crate::state::node::NodeDescription;
-use crate::state::{Origin, Reply, codec};
+use crate::authority::{self, Ticket};
+use crate::peers::ask;
+use crate::store::Store;
 
 /// How long a newly issued certificate can be used for admission.
 const GRANT_LIVES: Duration = Duration::from_secs(120);
@@ -33,7 +34,7 @@ const REQUEST_BYTES_MAX: usize = 64 << 10;
 /// Certificates that this manager has issued to nodes that are not admitted yet. A removed node's
 /// certificate is not among them, so it cannot be used to rejoin.
 #[derive(Debug, Default)]
-pub(super) struct Grants {
+pub(crate) struct Grants {
     waiting: Mutex<BTreeMap<NodeId, (Ticket, Instant)>>,
 }
 
@@ -65,7 +66,7 @@ impl Grants {
 }
 
 /// Serves a joining node that has only a token.
-pub(super) async fn serve_join(
+pub(crate) async fn serve_join(
     connection: Connection,
     store: Store,
     grants: Arc<Grants>,
@@ -136,7 +137,7 @@ async fn grant(
 }
 
 /// Serves a joining node that has its certificate and requests admission.
-pub(super) async fn serve_admit(connection: Connection, store: Store, grants: Arc<Grants>) {
+pub(crate) async fn serve_admit(connection: Connection, store: Store, grants: Arc<Grants>) {
     serve_calls(connection, 1, REQUEST_BYTES_MAX, move |peer, request| {
         let (store, grants) = (store.clone(), grants.clone());
         async move {

@@ -8,13 +8,12 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::StreamExt as _;
+use swarmr_plan::{Figures, Measured};
+use swarmr_protocol::load::{Loads, NodeLoad, Usage};
+use swarmr_spec::{NodeId, ServiceId};
+use swarmr_state::{State, Task};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
-
-use crate::message::load::{Loads, NodeLoad, Usage};
-use crate::plan::{Figures, Measured};
-use crate::spec::{NodeId, ServiceId};
-use crate::state::{State, Task};
 
 /// How long a response is cached. Nodes sample every 5 s.
 const GOOD_FOR: Duration = Duration::from_secs(3);
@@ -25,14 +24,14 @@ const AT_ONCE: usize = 64;
 
 /// The transport for resource usage requests.
 #[async_trait]
-pub(crate) trait LoadSource: Send + Sync + fmt::Debug {
+pub trait LoadSource: Send + Sync + fmt::Debug {
     /// Fetches the resource usage of the node at `addr`.
     async fn load(&self, node: NodeId, addr: &str) -> Result<NodeLoad, String>;
 }
 
 /// A caching reader of the nodes' resource usage.
 #[derive(Debug)]
-pub(crate) struct LoadReader {
+pub struct LoadReader {
     source: Arc<dyn LoadSource>,
     states: watch::Receiver<Arc<State>>,
     /// Each node's last response. A caller holds the node's lock while querying it, so that
@@ -44,7 +43,7 @@ type Answer = Result<Arc<NodeLoad>, String>;
 type LastAnswer = tokio::sync::Mutex<Option<(Instant, Answer)>>;
 
 impl LoadReader {
-    pub(crate) fn new(source: Arc<dyn LoadSource>, states: watch::Receiver<Arc<State>>) -> Self {
+    pub fn new(source: Arc<dyn LoadSource>, states: watch::Receiver<Arc<State>>) -> Self {
         Self {
             source,
             states,
@@ -53,7 +52,7 @@ impl LoadReader {
     }
 
     /// Returns the resource usage of those of `nodes` that respond within 2 s, and of their tasks.
-    pub(crate) async fn of(&self, nodes: &[NodeId]) -> Loads {
+    pub async fn of(&self, nodes: &[NodeId]) -> Loads {
         let state = self.states.borrow().clone();
         let asked = futures::stream::iter(nodes.iter().copied()).map(|node| {
             let state = &state;
@@ -74,7 +73,7 @@ impl LoadReader {
 
     /// Returns the metrics of these services' tasks for the planner. Tasks on unresponsive nodes
     /// are omitted.
-    pub(crate) async fn of_tasks(&self, state: &State, services: &[ServiceId]) -> Measured {
+    pub async fn of_tasks(&self, state: &State, services: &[ServiceId]) -> Measured {
         let tasks = services.iter().flat_map(|id| state.tasks_of(*id));
         let serving = tasks.filter(|task| state.is_serving(task));
         let nodes: BTreeSet<NodeId> = serving.filter_map(|task| task.node).collect();
@@ -129,13 +128,14 @@ fn figures(usage: &Usage) -> Figures {
 mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
+    use swarmr_protocol::load::TaskLoad;
+    use swarmr_spec::{Role, TaskId, Timestamp};
+    use swarmr_state::command::NodeObservation;
+    use swarmr_state::objects::node::NodeState;
+    use swarmr_state::testing::{add_node, begun_by};
+    use swarmr_state::{Command, Op};
+
     use super::*;
-    use crate::message::load::TaskLoad;
-    use crate::spec::{Role, TaskId, Timestamp};
-    use crate::state::command::NodeObservation;
-    use crate::state::node::NodeState;
-    use crate::state::tests::{add_node, begun_by};
-    use crate::state::{Command, Op};
 
     const HERE: NodeId = NodeId::from_bits(1);
     const SILENT: NodeId = NodeId::from_bits(2);

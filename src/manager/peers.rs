@@ -5,16 +5,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use swarmr_net::in_words;
 use swarmr_net::quic::{Door, Pool, call};
+use swarmr_protocol::control::{Answer, Ask};
+use swarmr_protocol::{ANSWER_BYTES_MAX, CONTROL};
+use swarmr_spec::NodeId;
+use swarmr_state::encoding::codec;
 use tokio::time::timeout;
-
-use crate::message::control::{Answer, Ask};
-use crate::message::{ANSWER_BYTES_MAX, CONTROL};
-use crate::spec::NodeId;
-use crate::state::codec;
 
 /// A call that got no response.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum AskError {
+pub enum AskError {
     /// The request was never sent, so it had no effect.
     #[error("cannot reach node {node} at {addr}: {why}")]
     Unreachable {
@@ -32,7 +31,7 @@ pub(crate) enum AskError {
 }
 
 /// Establishes a connection for [`ask`], so that the caller can tell whether a request was sent.
-pub(crate) async fn connect(
+pub async fn connect(
     pool: &Pool,
     node: NodeId,
     addr: &str,
@@ -51,12 +50,7 @@ pub(crate) async fn connect(
 /// Returns the start ID of the daemon that responds as `node` at `addr`, or `None` if there is no
 /// response or the release is too old. Dials a new connection, because a pooled one may lead to the
 /// previous daemon, and the pool's backoff would delay one that has just started.
-pub(crate) async fn start_of(
-    door: &Door,
-    node: NodeId,
-    addr: &str,
-    deadline: Duration,
-) -> Option<u64> {
+pub async fn start_of(door: &Door, node: NodeId, addr: &str, deadline: Duration) -> Option<u64> {
     let question = Bytes::from(codec::encode(&Ask::Start).ok()?);
     let id = node.to_string();
     let asked = async {
@@ -71,7 +65,7 @@ pub(crate) async fn start_of(
 }
 
 /// Sends a request to `node` at `addr` and returns its response.
-pub(crate) async fn ask(
+pub async fn ask(
     pool: &Pool,
     node: NodeId,
     addr: &str,

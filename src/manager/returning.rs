@@ -4,19 +4,20 @@
 use bytes::Bytes;
 use swarmr_net::identity::requested_key;
 use swarmr_net::quic::{Connection, Peer, serve_calls};
+use swarmr_protocol::join::{ReturnReply, ReturnRequest};
+use swarmr_spec::{NodeId, Timestamp};
+use swarmr_state::encoding::codec;
+use swarmr_state::objects::certificate::RETURN_WITHIN;
+use swarmr_state::{Node, State};
 
-use super::authority;
-use super::store::Store;
-use crate::message::join::{ReturnReply, ReturnRequest};
-use crate::spec::{NodeId, Timestamp};
-use crate::state::certificate::RETURN_WITHIN;
-use crate::state::{Node, State, codec};
+use crate::authority;
+use crate::store::Store;
 
 const REQUEST_BYTES_MAX: usize = 64 << 10;
 
 /// Serves a node that has no valid certificate. The result is useful only to the holder of the key,
 /// so the request needs no authentication.
-pub(super) async fn serve(connection: Connection, store: Store) {
+pub(crate) async fn serve(connection: Connection, store: Store) {
     serve_calls(connection, 1, REQUEST_BYTES_MAX, move |_, request| {
         let store = store.clone();
         async move {
@@ -92,7 +93,7 @@ fn may_return(node: &Node, key: &str, now: Timestamp) -> Result<(), String> {
 
 /// Returns whether the peer has a node's certificate for a key other than that node's. Issuing one
 /// requires the root key, which may have been stolen.
-pub(crate) fn is_impostor(state: &State, peer: &Peer) -> bool {
+pub fn is_impostor(state: &State, peer: &Peer) -> bool {
     let id = peer.node_id().and_then(|id| id.parse::<NodeId>().ok());
     let node = id.and_then(|id| state.node(id));
     let key = peer.key.as_ref().map(hexadecimal);
@@ -101,19 +102,20 @@ pub(crate) fn is_impostor(state: &State, peer: &Peer) -> bool {
 }
 
 /// Formats a key digest as nodes report it.
-pub(crate) fn hexadecimal(digest: &[u8; 32]) -> String {
+pub fn hexadecimal(digest: &[u8; 32]) -> String {
     digest.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use std::net::Ipv4Addr;
 
-    use crate::spec::{Nanos, NodeSpec};
-    use crate::state::Meta;
-    use crate::state::certificate::NodeCertificate;
-    use crate::state::node::{NodeDescription, NodeState, NodeStatus};
+    use swarmr_spec::{Nanos, NodeSpec};
+    use swarmr_state::Meta;
+    use swarmr_state::objects::certificate::NodeCertificate;
+    use swarmr_state::objects::node::{NodeDescription, NodeState, NodeStatus};
+
+    use super::*;
 
     fn member(certificate: Option<NodeCertificate>) -> Node {
         Node {

@@ -6,17 +6,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use swarmr_net::quic::{Connection, FramedReceiver, FramedSender};
+use swarmr_protocol::FRAME_BYTES_MAX;
+use swarmr_protocol::session::{ToAgent, ToManager};
+use swarmr_spec::{NodeId, Timestamp};
+use swarmr_state::State;
+use swarmr_state::assignment::ManagerAddr;
+use swarmr_state::encoding::codec;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
-use super::leader::{Event, LeaderHandle, Outbox, SessionId};
-use super::store::Store;
-use super::twin::{self, Caller};
-use crate::message::FRAME_BYTES_MAX;
-use crate::message::session::{ToAgent, ToManager};
-use crate::spec::{NodeId, Timestamp};
-use crate::state::assignment::ManagerAddr;
-use crate::state::{State, codec};
+use crate::clone_detection::{self, Caller};
+use crate::leader::{Event, LeaderHandle, Outbox, SessionId};
+use crate::store::Store;
 
 /// Deadline for a node to send its first message.
 const HELLO_DEADLINE: Duration = Duration::from_secs(3);
@@ -39,7 +40,7 @@ const PARTING: Duration = Duration::from_millis(500);
 static NEXT_SESSION: AtomicU64 = AtomicU64::new(1);
 
 /// Serves one session until either side closes it or leadership changes.
-pub(super) async fn serve(
+pub(crate) async fn serve(
     connection: Connection,
     store: Store,
     leading: watch::Receiver<Option<LeaderHandle>>,
@@ -79,7 +80,7 @@ pub(super) async fn serve(
             sender: &mut sender,
             hello: &hello,
         };
-        if twin::is_turned_away(&store, &handle, known, caller).await {
+        if clone_detection::is_turned_away(&store, &handle, known, caller).await {
             return;
         }
     }
@@ -136,7 +137,7 @@ async fn first_word(receiver: &mut FramedReceiver) -> Option<ToManager> {
 }
 
 /// Sends a final message.
-pub(super) async fn part(connection: &Connection, sender: &mut FramedSender, word: ToAgent) {
+pub(crate) async fn part(connection: &Connection, sender: &mut FramedSender, word: ToAgent) {
     if let Ok(frame) = codec::encode(&word) {
         let _ = sender.send(Bytes::from(frame)).await;
         // Wait for the agent to read it and close, because closing first could overtake the frame.

@@ -6,13 +6,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use swarmr_net::in_words;
 use swarmr_net::quic::{CallError, Connection, Pool, serve_calls};
+use swarmr_protocol::RAFT;
 use swarmr_raft::{CallKind, Member, Raft, Transport, TransportError};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
-
-use crate::message::RAFT;
-use swarmr_net::in_words;
 
 /// Maximum size of a request: a batch of entries or a snapshot chunk.
 const REQUEST_BYTES_MAX: usize = 64 << 20;
@@ -24,7 +23,7 @@ const CONCURRENT: usize = 64;
 /// Sends Raft's calls over pooled connections. Each call has its own QUIC stream, so an urgent one
 /// does not queue behind a large one.
 #[derive(Debug, Clone)]
-pub(super) struct QuicTransport {
+pub(crate) struct QuicTransport {
     pool: Pool,
     /// The runtime that drives the connections. A call made there costs one packet and one wake-up,
     /// and one from Raft's own thread costs several.
@@ -35,7 +34,7 @@ pub(super) struct QuicTransport {
 
 impl QuicTransport {
     /// Must be called on the runtime that drives the connections.
-    pub(super) fn new(pool: Pool, introduced: watch::Receiver<bool>) -> Self {
+    pub(crate) fn new(pool: Pool, introduced: watch::Receiver<bool>) -> Self {
         Self {
             pool,
             runtime: Handle::current(),
@@ -79,7 +78,7 @@ impl Transport for QuicTransport {
 
 /// Serves one peer's Raft calls while this node's Raft member runs. The connection is then closed,
 /// because a peer that kept it could not reach a member that the node starts later.
-pub(super) async fn serve(connection: Connection, mut raft: watch::Receiver<Option<Raft>>) {
+pub(crate) async fn serve(connection: Connection, mut raft: watch::Receiver<Option<Raft>>) {
     let mut stopped = raft.clone();
     if raft.wait_for(Option::is_some).await.is_err() {
         return;

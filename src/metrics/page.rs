@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write as _};
 
-use super::{Distribution, Kind, Metric};
+use crate::{Distribution, Kind, Metric};
 
 /// Collects samples in any order and writes them grouped by metric name.
 #[derive(Debug, Default)]
@@ -96,7 +96,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::metrics::Of;
+    use crate::Of;
 
     const QUEUE: Metric = Metric {
         name: "queue",

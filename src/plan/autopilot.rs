@@ -9,9 +9,9 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use crate::spec::{Autopilot, Nanos, NodeId, Role, Timestamp};
-use crate::state::node::NodeState;
-use crate::state::{Named as _, Node, State};
+use swarmr_spec::{Autopilot, Nanos, NodeId, Role, Timestamp};
+use swarmr_state::objects::node::NodeState;
+use swarmr_state::{Named as _, Node, State};
 
 /// How long nodes must be stable before a healthy manager is demoted. A flapping node, or a label
 /// that is still being edited, therefore causes no change.

@@ -3,13 +3,16 @@
 
 use std::collections::BTreeSet;
 
-use super::board::Board;
-use super::desk::Desk;
-use super::{look, restart, rollout};
-use crate::spec::{Mode, ServiceId, TaskId, Timestamp};
-use crate::state::job::Outcome;
-use crate::state::task::{Slot, TaskState};
-use crate::state::{Job, State, Task};
+use swarmr_spec::{Mode, ServiceId, TaskId, Timestamp};
+use swarmr_state::objects::job::Outcome;
+use swarmr_state::objects::task::{Slot, TaskState};
+use swarmr_state::{Job, State, Task};
+
+use crate::look;
+use crate::nodes::capacity::Board;
+use crate::reconcile::reconciler::Desk;
+use crate::reconcile::restart;
+use crate::reconcile::rollout::update;
 
 /// Why a service stays as it is, with fewer running tasks than a client would wait for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,7 +67,7 @@ fn of_job(desk: &Desk<'_>, job: &Job) -> Option<Settled> {
 }
 
 fn of_slots(desk: &Desk<'_>) -> Option<Settled> {
-    if desk.service.stopped || rollout::advances(desk) {
+    if desk.service.stopped || update::advances(desk) {
         return None;
     }
     let (mut running, mut completed, mut failed) = (false, false, false);

@@ -3,9 +3,9 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::service::Labels;
-use super::time::Nanos;
-use super::validate::Problem;
+use crate::service::Labels;
+use crate::time::Nanos;
+use crate::validate::Problem;
 
 /// `Swarmr.Autopilot` in the cluster spec: promotes and demotes managers automatically.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
@@ -46,7 +46,7 @@ impl Autopilot {
         labels.get(Self::ZONE).map_or("", String::as_str)
     }
 
-    pub(super) fn problems(&self) -> Vec<Problem> {
+    pub fn problems(&self) -> Vec<Problem> {
         let problem = |field: &str, got: String, allowed: &str| Problem {
             field: format!("Swarmr.Autopilot.{field}"),
             got,

@@ -74,7 +74,7 @@ impl Hasher for IdHasher {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::spec::NodeId;
+    use crate::NodeId;
 
     #[test]
     fn small_ids_and_great_ones_are_told_apart() {

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::autopilot::Autopilot;
-use super::nullable::{is_default, nullable};
-use super::remote::{ClusterExtension, RemoteApi};
-use super::service::Labels;
-use super::time::Nanos;
+use crate::autopilot::Autopilot;
+use crate::nullable::{is_default, nullable};
+use crate::remote::{ClusterExtension, RemoteApi};
+use crate::service::Labels;
+use crate::time::Nanos;
 
 /// `SwarmSpec` of the Engine API. Parts that swarmr does not act on are kept in `other`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]

@@ -4,8 +4,8 @@ use base64::Engine as _;
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-use super::nullable::{is_default, nullable};
-use super::service::Labels;
+use crate::nullable::{is_default, nullable};
+use crate::service::Labels;
 
 /// `ConfigSpec` of the Engine API.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]

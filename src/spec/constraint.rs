@@ -7,9 +7,9 @@ use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 
-use super::node::Role;
-use super::service::Labels;
-use super::{NodeId, service::Platform};
+use crate::NodeId;
+use crate::node::Role;
+use crate::service::{Labels, Platform};
 
 /// A rule that a node must satisfy. Values are compared in full, ignoring case.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::nullable::{is_default, nullable};
-use super::service::Labels;
-use super::time::Nanos;
+use crate::nullable::{is_default, nullable};
+use crate::service::Labels;
+use crate::time::Nanos;
 
 /// `ContainerSpec` of the Engine API.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]

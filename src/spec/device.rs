@@ -6,7 +6,7 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::nullable::{is_default, nullable};
+use crate::nullable::{is_default, nullable};
 
 /// The device kind of a request that specifies none.
 const GPU: &str = "gpu";

@@ -1,7 +1,7 @@
 //! Short descriptions of the differences between two service specs.
 
-use super::ServiceSpec;
-use super::container::ContainerSpec;
+use crate::ServiceSpec;
+use crate::container::ContainerSpec;
 
 /// Describes each change from `former` to `spec` in a few words. The result is empty if nothing
 /// changed.
@@ -101,8 +101,8 @@ fn environment(old: &[String], new: &[String], found: &mut Vec<String>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::spec::Mode;
-    use crate::spec::service::Replicated;
+    use crate::Mode;
+    use crate::service::Replicated;
 
     #[test]
     fn what_differs_is_named_and_secrets_are_not() {

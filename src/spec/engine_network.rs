@@ -1,6 +1,6 @@
 //! Names of the engine networks that implement the cluster's networks on a node.
 
-use super::NetworkId;
+use crate::NetworkId;
 
 /// The label of a standalone container whose name servers swarmr has replaced. Its value is the
 /// list that the user asked for, separated by spaces.

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use serde_json::json;
 
-use super::container::Mount;
+use crate::container::Mount;
 
 /// Where stack files expect the engine's socket.
 pub const ENGINE_SOCKETS: [&str; 2] = ["/var/run/docker.sock", "/run/docker.sock"];
@@ -44,7 +44,7 @@ impl Mount {
 
 #[cfg(test)]
 mod tests {
-    use crate::spec::parse::mount;
+    use crate::parse::mount;
 
     #[test]
     fn the_socket_and_its_directory_are_recognised_however_they_are_spelled() {

@@ -8,7 +8,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{ConfigId, ContainerSpec, SecretId};
+use crate::{ConfigId, ContainerSpec, SecretId};
 
 /// Docker's default file mode: world-readable.
 const MODE: u32 = 0o444;

@@ -5,7 +5,7 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::nullable::nullable;
+use crate::nullable::nullable;
 
 /// One entry of Docker's `GenericResources`, as nodes declare and tasks reserve them.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]

@@ -1,6 +1,6 @@
 //! The grammar of image references: `[HOST[:PORT]/]PATH[:TAG][@ALGORITHM:HEX]`.
 
-use super::Digest;
+use crate::Digest;
 
 /// The reason why an image reference is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

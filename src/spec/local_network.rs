@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::service::Labels;
+use crate::service::Labels;
 
 /// A network whose driver (`macvlan`, `ipvlan`, `bridge` or a plugin) connects only the containers
 /// of one node. Each node's engine assigns the addresses.

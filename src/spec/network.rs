@@ -6,8 +6,8 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-use super::nullable::nullable;
-use super::service::Labels;
+use crate::nullable::nullable;
+use crate::service::Labels;
 
 /// The settings of a cluster network, as sent to `POST /networks/create`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]

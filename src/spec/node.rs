@@ -5,8 +5,8 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::nullable::{is_default, nullable};
-use super::service::Labels;
+use crate::nullable::{is_default, nullable};
+use crate::service::Labels;
 
 /// `NodeSpec` of the Engine API.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]

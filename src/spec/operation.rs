@@ -2,7 +2,7 @@
 
 use sha2::{Digest as _, Sha256};
 
-use super::{OperationId, Timestamp};
+use crate::{OperationId, Timestamp};
 
 /// Maximum length of a client's idempotency key.
 pub const MAX_KEY_BYTES: usize = 128;

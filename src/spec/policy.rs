@@ -3,9 +3,9 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::extension::RollingExtension;
-use super::nullable::{is_default, nullable};
-use super::time::Nanos;
+use crate::extension::RollingExtension;
+use crate::nullable::{is_default, nullable};
+use crate::time::Nanos;
 
 /// `UpdateConfig` of the Engine API, for updates and for rollbacks, as written.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -91,7 +91,7 @@ impl UpdatePolicy {
     /// Docker's default monitor time.
     pub const MONITOR: Nanos = Nanos::from_secs(5);
 
-    pub(super) fn new(config: Option<&UpdateConfig>, extension: Option<&RollingExtension>) -> Self {
+    pub fn new(config: Option<&UpdateConfig>, extension: Option<&RollingExtension>) -> Self {
         let deadline = extension
             .and_then(|extension| extension.progress_deadline)
             .unwrap_or(RollingExtension::PROGRESS_DEADLINE);

@@ -1,9 +1,9 @@
 //! What one published port becomes in a spec: an entry of Docker's, and one of ours for what that
 //! cannot say.
 
-use super::ServiceSpec;
-use super::extension::PortExtension;
-use super::parse::PortAsked;
+use crate::ServiceSpec;
+use crate::extension::PortExtension;
+use crate::parse::PortAsked;
 
 impl ServiceSpec {
     /// Publishes one more port, or the same one at one more address.

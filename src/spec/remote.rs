@@ -7,10 +7,10 @@ use std::net::IpAddr;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::ClientId;
-use super::autopilot::Autopilot;
-use super::nullable::{is_default, nullable};
-use super::validate::{Problem, quoted_with};
+use crate::ClientId;
+use crate::autopilot::Autopilot;
+use crate::nullable::{is_default, nullable};
+use crate::validate::{Problem, quoted_with};
 
 const MAX_NAME_LENGTH: usize = 63;
 /// Maximum length of a DNS name.
@@ -89,7 +89,7 @@ pub struct ClusterExtension {
     pub deny_task_host_access: bool,
     /// How long the daemon of a running host may be unreachable before its node is declared down.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub daemon_timeout: Option<super::Nanos>,
+    pub daemon_timeout: Option<crate::Nanos>,
     /// Fields that are unknown to this version. They are rejected in requests but preserved in
     /// stored specs, because a newer manager may have written them.
     #[serde(flatten)]

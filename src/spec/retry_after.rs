@@ -3,19 +3,19 @@
 //! Some registries put `retry-after: DURATION` into their error message. Agents add the same note
 //! for those that send only the HTTP header, so the planner and the user read one form.
 
-use super::{Nanos, parse};
+use crate::{Nanos, parse};
 
 const MARKER: &str = "retry-after: ";
 /// A registry cannot postpone a task for longer than this.
 const LONGEST: Nanos = Nanos::from_secs(60 * 60);
 
 /// The note for an error message.
-pub(crate) fn note(delay: Nanos) -> String {
+pub fn note(delay: Nanos) -> String {
     format!("{MARKER}{}", delay.clamp(Nanos::ZERO, LONGEST))
 }
 
 /// The delay that an error message asks for.
-pub(crate) fn find(error: &str) -> Option<Nanos> {
+pub fn find(error: &str) -> Option<Nanos> {
     let (_, rest) = error.split_once(MARKER)?;
     let mut words = rest.split(|char: char| !char.is_alphanumeric() && char != '.');
     let delay = parse::duration(words.next()?.trim_end_matches('.')).ok()?;

@@ -4,15 +4,15 @@ use std::borrow::Cow;
 
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 
-use super::config::Payload;
-use super::extension::Step;
-use super::id::{
+use crate::config::Payload;
+use crate::extension::Step;
+use crate::id::{
     ClientId, ClusterId, ConfigId, NetworkId, NodeId, OperationId, RequestId, SecretId, ServiceId,
     TaskId, TokenId,
 };
-use super::network::Subnet;
-use super::secret::SecretPayload;
-use super::time::Timestamp;
+use crate::network::Subnet;
+use crate::secret::SecretPayload;
+use crate::time::Timestamp;
 
 macro_rules! written_as {
     ($schema:tt: $($type:ident),*) => {

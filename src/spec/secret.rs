@@ -6,9 +6,9 @@ use bytes::Bytes;
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
 
-use super::config::Templating;
-use super::nullable::nullable;
-use super::service::Labels;
+use crate::config::Templating;
+use crate::nullable::nullable;
+use crate::service::Labels;
 
 /// `SecretSpec` of the Engine API. The payload is write-only: the API parses it separately and
 /// never returns it.

@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-use super::network::Subnet;
+use crate::network::Subnet;
 
 /// An IPv6 subnet with its host bits cleared, written `fd00:1::/64`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -1,10 +1,11 @@
 //! Templates in a service's host name, environment and mounts, such as `{{.Task.Slot}}`, and in secrets
 //! and configs, which also have `{{env "HOME"}}`, `{{secret "db"}}` and `{{config "/site"}}`.
 
-use super::service::Labels;
-use crate::template::{
+use swarmr_template::{
     Environment, Error, FaultKind, Field, Limits, MissingKey, Syntax, Template, Value,
 };
+
+use crate::service::Labels;
 
 /// The values that placeholders expand to.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

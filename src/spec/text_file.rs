@@ -3,7 +3,7 @@
 /// A file that is not text in a supported encoding.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the file is not UTF-8 text or UTF-16 text: it has {found}; save it as UTF-8")]
-pub(crate) struct EncodingError {
+pub struct EncodingError {
     /// From 1.
     pub line: usize,
     found: String,
@@ -19,7 +19,7 @@ impl EncodingError {
 }
 
 /// Returns the text without a byte order mark. No byte is replaced or dropped.
-pub(crate) fn decode(bytes: &[u8]) -> Result<String, EncodingError> {
+pub fn decode(bytes: &[u8]) -> Result<String, EncodingError> {
     let text = match bytes {
         // Without a mark, the first character is assumed to be ASCII, as in YAML.
         [0xff, 0xfe, ..] | [1..=0xff, 0, ..] => utf16(bytes, u16::from_le_bytes)?,
@@ -34,7 +34,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<String, EncodingError> {
 
 /// One line of an env file in the format of Docker's client, in which quotes and dollar signs are plain text.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct EnvLine<'a> {
+pub struct EnvLine<'a> {
     /// From 1.
     pub number: usize,
     pub name: &'a str,
@@ -43,14 +43,14 @@ pub(crate) struct EnvLine<'a> {
 }
 
 impl EnvLine<'_> {
-    pub(crate) fn error(&self) -> Option<String> {
+    pub fn error(&self) -> Option<String> {
         let name = self.name;
         (name.is_empty() || name.contains(char::is_whitespace))
             .then(|| format!("{name:?} is not a variable name: want NAME=VALUE"))
     }
 
     /// Describes characters that are part of the value, but that an editor does not show.
-    pub(crate) fn warning(&self) -> Option<&'static str> {
+    pub fn warning(&self) -> Option<&'static str> {
         let value = self.value?;
         if value.contains('\r') {
             Some(CARRIAGE_RETURN)
@@ -62,11 +62,11 @@ impl EnvLine<'_> {
     }
 }
 
-pub(crate) const CARRIAGE_RETURN: &str =
+pub const CARRIAGE_RETURN: &str =
     "the value has a carriage return, which does not end the line; save the file with LF or CRLF";
 
 /// The lines that are neither empty nor comments.
-pub(crate) fn env_lines(text: &str) -> impl Iterator<Item = EnvLine<'_>> {
+pub fn env_lines(text: &str) -> impl Iterator<Item = EnvLine<'_>> {
     (1..).zip(text.lines()).filter_map(|(number, line)| {
         let line = line.trim_start();
         let (name, value) = match line.split_once('=') {

@@ -158,7 +158,7 @@ mod tests {
             (Nanos::from_millis(61_050), "1m1.05s"),
         ] {
             assert_eq!(length.to_string(), text);
-            assert_eq!(crate::spec::parse::duration(text), Ok(length));
+            assert_eq!(crate::parse::duration(text), Ok(length));
         }
     }
 

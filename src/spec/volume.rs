@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use super::container::Mount;
-use super::{ServiceSpec, TaskSpec};
+use crate::container::Mount;
+use crate::{ServiceSpec, TaskSpec};
 
 /// The volume label that holds a mount's `pin` option. Docker's clients drop unknown fields of a
 /// mount when they update a service, but they keep labels.
@@ -73,14 +73,14 @@ impl Mount {
     }
 
     /// Whether the name differs by slot and always contains the slot's number.
-    pub(crate) fn name_contains_slot(&self) -> bool {
+    pub fn name_contains_slot(&self) -> bool {
         let mut actions = self.source.split("{{").skip(1);
         self.name_scope() == NameScope::Slot
             && actions.all(|action| action.trim_start().starts_with('.') && !action.contains('|'))
     }
 
     /// The values of the volume's labels and driver options, in which placeholders are expanded.
-    pub(crate) fn volume_templates(&mut self) -> Vec<&mut String> {
+    pub fn volume_templates(&mut self) -> Vec<&mut String> {
         let groups = self
             .options
             .get_mut("VolumeOptions")
@@ -174,7 +174,7 @@ impl TaskSpec {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::spec::parse;
+    use crate::parse;
 
     fn mount(text: &str) -> Mount {
         parse::mount(text).unwrap()

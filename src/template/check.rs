@@ -1,10 +1,10 @@
 //! Checks a template's field names without rendering it.
 
-use super::parse::{Base, Node, Pipeline};
-use super::{Error, Fault};
+use crate::parse::{Base, Node, Pipeline};
+use crate::{Error, Fault};
 
 /// Checks the fields that are selected from the data itself. `with` and `range` change the dot, so their bodies are skipped.
-pub(super) fn fields(nodes: &[Node], known: &[&str]) -> Result<(), Error> {
+pub(crate) fn fields(nodes: &[Node], known: &[&str]) -> Result<(), Error> {
     for node in nodes {
         match node {
             Node::Text(_) | Node::Break | Node::Continue => {}

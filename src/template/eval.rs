@@ -2,10 +2,10 @@
 
 use std::ops::Range;
 
-use super::parse::{Base, Branch, Command, MAX_DEPTH, Node, Operand, Pipeline, Tree};
-use super::{Environment, Error, Fault, FaultKind, Limits, Value, functions};
+use crate::parse::{Base, Branch, Command, MAX_DEPTH, Node, Operand, Pipeline, Tree};
+use crate::{Environment, Error, Fault, FaultKind, Limits, Value, functions};
 
-pub(super) fn render(
+pub(crate) fn render(
     tree: &Tree,
     data: &Value,
     environment: Environment<'_>,

@@ -2,16 +2,16 @@
 
 use std::cmp::Ordering;
 
-use super::{Fault, FaultKind, Value, printf};
+use crate::{Fault, FaultKind, Value, printf};
 
-pub(super) const NAMES: &[&str] = &[
+pub(crate) const NAMES: &[&str] = &[
     "and", "eq", "ge", "gt", "html", "index", "join", "js", "json", "le", "len", "lower", "lt",
     "ne", "not", "or", "pad", "print", "printf", "println", "slice", "split", "title", "truncate",
     "upper", "urlquery",
 ];
 
 /// Functions whose result can be far larger than their arguments stop at `max_bytes`.
-pub(super) fn call(name: &str, arguments: &[Value], max_bytes: usize) -> Result<Value, Fault> {
+pub(crate) fn call(name: &str, arguments: &[Value], max_bytes: usize) -> Result<Value, Fault> {
     Ok(match (name, arguments) {
         // The evaluator has returned any earlier argument that decides the result.
         ("and" | "or", [.., last]) => last.clone(),

@@ -2,20 +2,20 @@
 
 use std::ops::Range;
 
-use super::literal::{self, Literal};
-use super::{Error, Fault, FaultKind, Syntax};
+use crate::literal::{self, Literal};
+use crate::{Error, Fault, FaultKind, Syntax};
 
 const SPACE: [char; 4] = [' ', '\t', '\r', '\n'];
 
 #[derive(Debug, Clone, PartialEq)]
-pub(super) enum Piece {
+pub(crate) enum Piece {
     Text(String),
     /// With the bytes between its braces.
     Action(Vec<Token>, Range<usize>),
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub(super) enum Token {
+pub(crate) enum Token {
     /// `.` alone.
     Dot,
     /// `.Name`; `is_chained` if no space separates it from the token before.
@@ -38,7 +38,7 @@ pub(super) enum Token {
     Assign,
 }
 
-pub(super) fn lex(text: &str, syntax: Syntax<'_>) -> Result<Vec<Piece>, Error> {
+pub(crate) fn lex(text: &str, syntax: Syntax<'_>) -> Result<Vec<Piece>, Error> {
     let mut pieces = Vec::new();
     let mut rest = text;
     loop {

@@ -2,10 +2,10 @@
 
 use std::str::Chars;
 
-use super::{Fault, FaultKind, Value};
+use crate::{Fault, FaultKind, Value};
 
 #[derive(Debug, Clone, PartialEq)]
-pub(super) enum Literal {
+pub(crate) enum Literal {
     Nil,
     Bool(bool),
     Int(i128),
@@ -26,7 +26,7 @@ impl From<&Literal> for Value {
 }
 
 /// Reads the number at the start of `text`, and returns it with the rest.
-pub(super) fn number(text: &str) -> Result<(Literal, &str), Fault> {
+pub(crate) fn number(text: &str) -> Result<(Literal, &str), Fault> {
     let mut previous = 'e';
     let continues = |next: char| {
         let is_sign = matches!(next, '+' | '-') && matches!(previous, 'e' | 'E');
@@ -60,7 +60,7 @@ pub(super) fn number(text: &str) -> Result<(Literal, &str), Fault> {
 }
 
 /// Reads up to the closing `quote`; `text` starts after the opening one.
-pub(super) fn quoted(text: &str, quote: char) -> Result<(Literal, &str), Fault> {
+pub(crate) fn quoted(text: &str, quote: char) -> Result<(Literal, &str), Fault> {
     let mut bytes = Vec::new();
     let mut rest = text.chars();
     loop {

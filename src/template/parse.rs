@@ -5,22 +5,22 @@ use std::iter::Peekable;
 use std::ops::Range;
 use std::slice::Iter;
 
-use super::lex::{Piece, Token};
-use super::literal::Literal;
-use super::{Error, Fault, FaultKind, Syntax, functions};
+use crate::lex::{Piece, Token};
+use crate::literal::Literal;
+use crate::{Error, Fault, FaultKind, Syntax, functions};
 
 /// Parsing and evaluation recurse, so nesting is bounded.
-pub(super) const MAX_DEPTH: usize = 64;
+pub(crate) const MAX_DEPTH: usize = 64;
 
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Tree {
-    pub(super) main: Vec<Node>,
+pub(crate) struct Tree {
+    pub(crate) main: Vec<Node>,
     /// By `define` and `block`.
-    pub(super) named: BTreeMap<String, Vec<Node>>,
+    pub(crate) named: BTreeMap<String, Vec<Node>>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub(super) enum Node {
+pub(crate) enum Node {
     Text(String),
     /// Prints its value, unless it sets a variable.
     Print(Pipeline),
@@ -43,39 +43,39 @@ pub(super) enum Node {
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Branch {
-    pub(super) condition: Pipeline,
+pub(crate) struct Branch {
+    pub(crate) condition: Pipeline,
     /// True for `with`.
-    pub(super) sets_dot: bool,
-    pub(super) body: Vec<Node>,
+    pub(crate) sets_dot: bool,
+    pub(crate) body: Vec<Node>,
 }
 
 /// Each command gets the result of the one before as its last argument.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Pipeline {
+pub(crate) struct Pipeline {
     /// Two only in `range`.
-    pub(super) variables: Vec<String>,
+    pub(crate) variables: Vec<String>,
     /// Whether the variables are new (`:=`).
-    pub(super) declares: bool,
-    pub(super) commands: Vec<Command>,
-    pub(super) action: Range<usize>,
+    pub(crate) declares: bool,
+    pub(crate) commands: Vec<Command>,
+    pub(crate) action: Range<usize>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Command {
-    pub(super) head: Operand,
-    pub(super) arguments: Vec<Operand>,
+pub(crate) struct Command {
+    pub(crate) head: Operand,
+    pub(crate) arguments: Vec<Operand>,
 }
 
 /// A value and the fields selected from it.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Operand {
-    pub(super) base: Base,
-    pub(super) fields: Vec<String>,
+pub(crate) struct Operand {
+    pub(crate) base: Base,
+    pub(crate) fields: Vec<String>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub(super) enum Base {
+pub(crate) enum Base {
     Dot,
     Variable(String),
     Literal(Literal),
@@ -83,7 +83,7 @@ pub(super) enum Base {
     Function(String),
 }
 
-pub(super) fn parse(pieces: &[Piece], syntax: Syntax<'_>) -> Result<Tree, Error> {
+pub(crate) fn parse(pieces: &[Piece], syntax: Syntax<'_>) -> Result<Tree, Error> {
     let mut parser = Parser {
         pieces: pieces.iter(),
         syntax,

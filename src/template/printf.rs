@@ -1,6 +1,6 @@
 //! Formatting as Go's `fmt` package does it, including its `%!verb(…)` notes for mistakes.
 
-use super::{Fault, FaultKind, Value};
+use crate::{Fault, FaultKind, Value};
 
 /// As in Go.
 const MAX_WIDTH: usize = 1_000_000;
@@ -16,7 +16,7 @@ struct Directive<'a> {
     verb: char,
 }
 
-pub(super) fn width(wanted: usize) -> Result<usize, Fault> {
+pub(crate) fn width(wanted: usize) -> Result<usize, Fault> {
     match wanted <= MAX_WIDTH {
         true => Ok(wanted),
         false => Err(FaultKind::Limit.with(format!(
@@ -26,7 +26,7 @@ pub(super) fn width(wanted: usize) -> Result<usize, Fault> {
 }
 
 /// `%v`.
-pub(super) fn default_format(value: &Value) -> String {
+pub(crate) fn default_format(value: &Value) -> String {
     Directive {
         verb: 'v',
         ..Directive::default()
@@ -34,7 +34,7 @@ pub(super) fn default_format(value: &Value) -> String {
     .apply(value)
 }
 
-pub(super) fn format(format: &str, values: &[Value], max_bytes: usize) -> Result<String, Fault> {
+pub(crate) fn format(format: &str, values: &[Value], max_bytes: usize) -> Result<String, Fault> {
     let mut output = String::new();
     let mut arguments = Arguments {
         values,

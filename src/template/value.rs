@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::rc::Rc;
 
-use super::{Fault, FaultKind, printf};
+use crate::{Fault, FaultKind, printf};
 
 /// Cheap to clone.
 #[derive(Clone)]
-pub(crate) enum Value {
+pub enum Value {
     /// The result of looking up a key that a map does not have.
     Missing,
     /// A nil pointer.
@@ -27,33 +27,33 @@ pub(crate) enum Value {
     Method(Rc<Method>),
 }
 
-type Method = dyn Fn(&[Value]) -> Result<Value, Fault>;
+pub(crate) type Method = dyn Fn(&[Value]) -> Result<Value, Fault>;
 
-pub(crate) struct Map {
-    pub(super) entries: BTreeMap<String, Value>,
+pub struct Map {
+    pub entries: BTreeMap<String, Value>,
     /// What `index` returns for a missing key.
-    pub(super) zero: Value,
+    pub(crate) zero: Value,
     missing: MissingKey,
 }
 
 /// What `.key` gives on a map without that key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum MissingKey {
+pub enum MissingKey {
     NoValue,
     Zero,
     Error,
 }
 
 #[derive(Clone)]
-pub(crate) struct Field {
-    pub(crate) name: String,
-    pub(crate) value: Value,
+pub struct Field {
+    pub name: String,
+    pub value: Value,
     /// `None` if JSON omits the field.
-    pub(crate) json_key: Option<String>,
+    pub json_key: Option<String>,
 }
 
 impl Field {
-    pub(crate) fn new(name: &str, value: impl Into<Value>) -> Self {
+    pub fn new(name: &str, value: impl Into<Value>) -> Self {
         Self {
             name: name.to_owned(),
             value: value.into(),
@@ -62,7 +62,7 @@ impl Field {
     }
 
     /// A field that only a template can see.
-    pub(crate) fn hidden(name: &str, value: Value) -> Self {
+    pub fn hidden(name: &str, value: Value) -> Self {
         Self {
             json_key: None,
             ..Self::new(name, value)
@@ -70,10 +70,10 @@ impl Field {
     }
 }
 
-pub(crate) struct Typed {
+pub struct Typed {
     plain: Value,
     /// The result of its `String` method, or the content of a `[]byte`.
-    pub(super) text: Option<String>,
+    pub text: Option<String>,
     json: Option<Value>,
     /// A pointer is true even if it points to a zero value.
     is_pointer: bool,
@@ -81,7 +81,7 @@ pub(crate) struct Typed {
 }
 
 impl Value {
-    pub(crate) fn map(entries: BTreeMap<String, Self>, zero: Self, missing: MissingKey) -> Self {
+    pub fn map(entries: BTreeMap<String, Self>, zero: Self, missing: MissingKey) -> Self {
         Self::Map(Rc::new(Map {
             entries,
             zero,
@@ -89,19 +89,19 @@ impl Value {
         }))
     }
 
-    pub(crate) fn method(method: impl Fn(&[Self]) -> Result<Self, Fault> + 'static) -> Self {
+    pub fn method(method: impl Fn(&[Self]) -> Result<Self, Fault> + 'static) -> Self {
         Self::Method(Rc::new(method))
     }
 
     /// A `[]byte`: a list of numbers, which `%s` prints as text.
-    pub(crate) fn bytes(bytes: &[u8]) -> Self {
+    pub fn bytes(bytes: &[u8]) -> Self {
         let list = Self::List(bytes.iter().map(|byte| Self::Int((*byte).into())).collect());
         let text = Some(String::from_utf8_lossy(bytes).into_owned());
         list.typed(|typed| Typed { text, ..typed })
     }
 
     /// The same value with a `String` method and further `methods`, such as a duration.
-    pub(crate) fn printed_as(self, text: String, mut methods: Vec<Field>) -> Self {
+    pub fn printed_as(self, text: String, mut methods: Vec<Field>) -> Self {
         methods.push(Field::new("String", text.as_str()));
         self.typed(|typed| Typed {
             text: Some(text),
@@ -111,14 +111,14 @@ impl Value {
     }
 
     /// The same value with another JSON form, such as `null` for a nil slice.
-    pub(crate) fn encoded_as(self, json: Self) -> Self {
+    pub fn encoded_as(self, json: Self) -> Self {
         self.typed(|typed| Typed {
             json: Some(json),
             ..typed
         })
     }
 
-    pub(crate) fn behind_pointer(self) -> Self {
+    pub fn behind_pointer(self) -> Self {
         self.typed(|typed| Typed {
             is_pointer: true,
             ..typed
@@ -145,7 +145,7 @@ impl Value {
         Self::Typed(Rc::new(change(typed)))
     }
 
-    pub(super) fn plain(&self) -> &Self {
+    pub fn plain(&self) -> &Self {
         match self {
             Self::Typed(typed) => &typed.plain,
             plain => plain,
@@ -153,21 +153,21 @@ impl Value {
     }
 
     /// The string that a function's argument must be.
-    pub(crate) fn as_text(&self) -> Result<&str, Fault> {
+    pub fn as_text(&self) -> Result<&str, Fault> {
         match self.plain() {
             Self::Text(text) => Ok(text),
             other => Err(other.is_not("string")),
         }
     }
 
-    pub(super) fn is_not(&self, wanted: &str) -> Fault {
+    pub(crate) fn is_not(&self, wanted: &str) -> Fault {
         let got = self.type_name();
         FaultKind::Arguments.with(format!(
             "wrong type for value: expected {wanted}, got {got}"
         ))
     }
 
-    pub(super) fn type_name(&self) -> &'static str {
+    pub(crate) fn type_name(&self) -> &'static str {
         match self {
             Self::Missing | Self::Nil => "<nil>",
             Self::Bool(_) => "bool",
@@ -182,7 +182,7 @@ impl Value {
         }
     }
 
-    pub(super) fn is_true(&self) -> bool {
+    pub(crate) fn is_true(&self) -> bool {
         match self {
             Self::Missing | Self::Nil => false,
             Self::Bool(truth) => *truth,
@@ -196,7 +196,7 @@ impl Value {
         }
     }
 
-    pub(super) fn field(&self, name: &str) -> Result<Self, Fault> {
+    pub fn field(&self, name: &str) -> Result<Self, Fault> {
         let find = |fields: &[Field]| {
             let found = fields.iter().find(|field| field.name == name);
             let known = fields.iter().map(|field| field.name.as_str());
@@ -228,7 +228,7 @@ impl Value {
     }
 
     /// About the number of bytes that printing it takes.
-    pub(super) fn size(&self) -> usize {
+    pub fn size(&self) -> usize {
         1 + match self {
             Self::Text(text) => text.len(),
             Self::List(items) => items.iter().map(Self::size).sum(),
@@ -243,7 +243,7 @@ impl Value {
         }
     }
 
-    pub(super) fn to_json(&self) -> String {
+    pub fn to_json(&self) -> String {
         fn object<'a>(entries: impl Iterator<Item = (&'a String, &'a Value)>) -> String {
             let pair = |(key, value): (&String, &Value)| {
                 format!(

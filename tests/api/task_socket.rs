@@ -12,6 +12,7 @@ use tokio::net::UnixListener;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
 use super::containers::Cluster;
 use super::fake_engine::FakeEngine;
@@ -31,10 +32,9 @@ fn task_client(cluster: &Cluster) -> Client {
     tokio::spawn(serve_with_tasks(
         own,
         connections,
-        control,
+        swarmr_control::start(control, &TaskTracker::new(), CancellationToken::new()),
         cluster.here.address(),
         Arc::new(Page::default()),
-        CancellationToken::new(),
     ));
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {

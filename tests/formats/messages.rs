@@ -36,7 +36,7 @@ use super::samples::{description, network, node, origin};
 use super::states::assignment;
 use super::{hold, hold_all};
 
-const JOINING: &str = "message/join.rs";
+const JOINING: &str = "protocol/join.rs";
 const STAMP: Stamp = Stamp {
     term: 3,
     revision: 4,
@@ -176,8 +176,8 @@ fn calls_are_written_as_their_releases_understand_them() {
             }],
         }]),
     ];
-    hold_all(&mut group, ("message/control.rs", "Ask"), &asks);
-    hold_all(&mut group, ("message/control.rs", "Answer"), &answers);
+    hold_all(&mut group, ("protocol/control.rs", "Ask"), &asks);
+    hold_all(&mut group, ("protocol/control.rs", "Answer"), &answers);
     group.finish();
 }
 
@@ -230,8 +230,12 @@ fn sessions_are_written_as_their_releases_understand_them() {
             now: Timestamp(6_000),
         },
     ];
-    hold_all(&mut group, ("message/session.rs", "ToManager"), &to_manager);
-    hold_all(&mut group, ("message/session.rs", "ToAgent"), &to_agent);
+    hold_all(
+        &mut group,
+        ("protocol/session.rs", "ToManager"),
+        &to_manager,
+    );
+    hold_all(&mut group, ("protocol/session.rs", "ToAgent"), &to_agent);
     group.finish();
 }
 
@@ -428,15 +432,15 @@ fn images_are_handed_on_as_their_releases_understand_it() {
             manifests: vec![(&b"{}"[..]).into()],
         })),
     ];
-    hold_all(&mut group, ("message/image.rs", "Ask"), &asks);
-    hold_all(&mut group, ("message/image.rs", "Answer"), &answers);
+    hold_all(&mut group, ("protocol/image/mod.rs", "Ask"), &asks);
+    hold_all(&mut group, ("protocol/image/mod.rs", "Answer"), &answers);
     group.finish();
 }
 
 #[test]
 fn volume_streams_are_written_as_their_releases_understand_them() {
     let mut group = Group::open("volume-streams", Form::Named);
-    let (volume, code) = (text("data"), "message/volume.rs");
+    let (volume, code) = (text("data"), "protocol/volume.rs");
     let request = TransferRequest {
         volume: volume.clone(),
         id: 7,

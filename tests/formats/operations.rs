@@ -8,7 +8,7 @@ use super::later::later;
 use super::samples::{origin, story};
 use super::{hold, hold_all, networking, none_is_missing, volumes};
 
-const CODE: &str = "state/command.rs";
+const CODE: &str = "state/command/mod.rs";
 
 #[test]
 fn every_operation_is_written_as_its_releases_understand_it() {

@@ -228,7 +228,7 @@ fn volume_state_is_written_as_its_releases_understand_it() {
     ];
     hold_all(
         &mut group,
-        ("state/volume/mod.rs", "VolumeAction"),
+        ("state/objects/volume/mod.rs", "VolumeAction"),
         &actions,
     );
     group.finish();

@@ -5,9 +5,9 @@
 //! reports to its own objects.
 
 mod rank;
-mod said;
+mod report_validation;
 mod table;
 
 pub use rank::{Certified, Known, Rank, Told};
-pub use said::{own_address, own_description, own_reports};
+pub use report_validation::{own_address, own_description, own_reports};
 pub use table::{NotPermitted, Request, Rule, TABLE, Whose, least};

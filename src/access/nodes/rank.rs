@@ -3,9 +3,9 @@
 
 use std::fmt;
 
-use crate::spec::{NodeId, Role};
-use crate::state::State;
-use crate::state::certificate::AssignedTrust;
+use swarmr_spec::{NodeId, Role};
+use swarmr_state::State;
+use swarmr_state::objects::certificate::AssignedTrust;
 
 /// Privilege levels in ascending order. Each includes the permissions of the previous ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -2,15 +2,16 @@
 //!
 //! Listeners use only this table. A message without a rule here does not compile.
 
-use super::Rank;
-use crate::message::control::Ask;
-use crate::message::engine::Errand;
-use crate::message::image;
-use crate::message::session::ToManager;
-use crate::message::{
+use swarmr_protocol::control::Ask;
+use swarmr_protocol::engine::Errand;
+use swarmr_protocol::session::ToManager;
+use swarmr_protocol::{
     ADMIT, ARCHIVE, CONTROL, ENGINE, GOSSIP, IMAGE, JOIN, PATH, RAFT, RETURN, SESSION, VOLUME,
+    image,
 };
-use crate::spec::NodeId;
+use swarmr_spec::NodeId;
+
+use super::Rank;
 
 /// The objects that a request may concern.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

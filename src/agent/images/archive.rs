@@ -10,9 +10,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-
-use crate::message::image::{ImageContents, ImageLayer, ImagePlatform};
-use crate::spec::Digest;
+use swarmr_protocol::image::{ImageContents, ImageLayer, ImagePlatform};
+use swarmr_spec::Digest;
 
 /// The file that points to all others.
 pub(super) const MANIFEST: &str = "manifest.json";

@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::select_all;
+use swarmr_protocol::image::{Answer, Ask};
+use swarmr_spec::{Digest, NodeId, image};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::Images;
-use crate::message::image::{Answer, Ask};
-use crate::spec::{Digest, NodeId, image};
 
 /// The time between two polls in a small cluster.
 const POLL_PERIOD: Duration = Duration::from_millis(500);
@@ -39,7 +39,7 @@ impl Polls {
 impl Images {
     /// Returns when there is a new copy of one of these images that this node lacks. Copies that
     /// exist at the time of the call do not count: they did not help the previous attempt.
-    pub(in crate::agent) async fn arrival(&self, references: &[&str]) {
+    pub(crate) async fn arrival(&self, references: &[&str]) {
         if references.is_empty() {
             return pending().await;
         }

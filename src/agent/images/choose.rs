@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use crate::message::image::LayerOffer;
-use crate::spec::NodeId;
+use swarmr_protocol::image::LayerOffer;
+use swarmr_spec::NodeId;
 
 /// Selects the source for the rest of a layer, of which this node has `there` bytes.
 ///

@@ -1,17 +1,15 @@
 //! A buffered file writer that computes the digest of what it writes.
 
 use std::fs::File;
-use std::io;
-use std::mem;
 use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
+use std::{io, mem};
 
 use bytes::{Bytes, BytesMut};
 use sha2::{Digest as _, Sha256};
+use swarmr_protocol::image::ImageLayer;
+use swarmr_spec::Digest;
 use tokio::task::spawn_blocking;
-
-use crate::message::image::ImageLayer;
-use crate::spec::Digest;
 
 /// Number of buffered bytes that triggers a write.
 const BATCH_BYTES: usize = 1 << 20;

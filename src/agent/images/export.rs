@@ -8,6 +8,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt as _;
+use swarmr_protocol::image::{ImageContents, ImagePlatform};
+use swarmr_runtime::RuntimeError;
+use swarmr_spec::Digest;
 use tokio::time::timeout;
 
 use super::Images;
@@ -15,9 +18,6 @@ use super::archive::{self, ArchiveError, Filed, Files, MANIFEST};
 use super::draft::{Draft, read_at};
 use super::manifest::{self, Manifest};
 use super::tar::{EntryKind, Part, TarError, TarReader};
-use crate::agent::runtime::RuntimeError;
-use crate::message::image::{ImageContents, ImagePlatform};
-use crate::spec::Digest;
 
 /// Idle timeout of an export. An engine may write the whole archive to disk before it sends the
 /// first byte.

@@ -10,21 +10,20 @@ use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
+use swarmr_protocol::image::{
+    Answer, Ask, ImageContents, ImageHolder, ImageLayer, ImagePlatform, PIECE_BYTES,
+};
+use swarmr_runtime::RuntimeError;
+use swarmr_runtime::images::{Archive, ImageView};
+use swarmr_spec::{Digest, NodeId};
 use tokio::time::{Instant, sleep};
 
-use super::Images;
 use super::archive::{self, MANIFEST};
 use super::choose::choose_source;
 use super::draft::{Draft, digest_of, read_at};
-use super::engine::{Archive, ImageView};
-use super::manifest;
-use super::shelf::Layer;
+use super::layer_cache::Layer;
 use super::tar::{END, file_header, padding};
-use crate::agent::runtime::RuntimeError;
-use crate::message::image::{
-    Answer, Ask, ImageContents, ImageHolder, ImageLayer, ImagePlatform, PIECE_BYTES,
-};
-use crate::spec::{Digest, NodeId};
+use super::{Images, manifest};
 
 /// Deadline for a node to export an image from its engine and split the archive.
 const DESCRIBE_DEADLINE: Duration = Duration::from_secs(30 * 60);

@@ -5,9 +5,8 @@
 
 use std::time::Duration;
 
+use swarmr_spec::NodeId;
 use tokio::time::Instant;
-
-use crate::spec::NodeId;
 
 /// The lease expires if its holder requests nothing for this long.
 const PATIENCE: Duration = Duration::from_secs(5);

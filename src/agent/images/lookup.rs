@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::join_all;
+use swarmr_protocol::image::{Answer, Ask, Found, ImageDetails, ImageHolder};
+use swarmr_runtime::RuntimeError;
+use swarmr_runtime::images::ImageView;
+use swarmr_spec::{NodeId, image};
 
 use super::Images;
-use super::engine::ImageView;
-use crate::agent::runtime::RuntimeError;
-use crate::message::image::{Answer, Ask, Found, ImageDetails, ImageHolder};
-use crate::spec::{NodeId, image};
 
 /// An image in this node's engine.
 #[derive(Debug)]
@@ -83,7 +83,7 @@ impl Images {
     }
 
     /// All nodes that have an image under this reference, including this one.
-    pub(in crate::agent) async fn holders(&self, reference: &str) -> Vec<ImageHolder> {
+    pub(crate) async fn holders(&self, reference: &str) -> Vec<ImageHolder> {
         self.peers.await_membership().await;
         self.holders_among(reference, self.peers.others()).await
     }

@@ -6,11 +6,11 @@
 use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use swarmr_protocol::image::{ImageContents, ImageLayer, ImagePlatform};
+use swarmr_spec::Digest;
 
 use super::archive::{ArchiveError, layers_of, unreadable};
 use super::draft::digest_of;
-use crate::message::image::{ImageContents, ImageLayer, ImagePlatform};
-use crate::spec::Digest;
 
 const INDEX: &str = "application/vnd.oci.image.index.v1+json";
 const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";

@@ -14,10 +14,10 @@ mod archive;
 mod arrival;
 mod choose;
 mod draft;
-pub(super) mod engine;
 mod export;
 mod fetch;
-pub(super) mod fuzzing;
+pub(crate) mod fuzzing;
+mod layer_cache;
 mod lease;
 mod lookup;
 mod manifest;
@@ -25,8 +25,8 @@ mod obtain;
 mod one_by_one;
 mod peers;
 mod records;
+pub(crate) mod registry;
 mod serve;
-mod shelf;
 mod tar;
 #[cfg(test)]
 mod tests;
@@ -37,21 +37,21 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use swarmr_net::quic::Pool;
+use swarmr_protocol::image::{HeldImage, ImageContents, ImagePlatform};
+use swarmr_runtime::RuntimeError;
+use swarmr_runtime::images::{Bounded, ImageEngine};
+use swarmr_spec::{Digest, ServiceId, Timestamp};
+use swarmr_state::assignment::Assignment;
 use tokio::sync::{OnceCell, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use self::engine::{Bounded, ImageEngine};
+use self::layer_cache::Shelf;
 use self::one_by_one::OneByOne;
 use self::peers::Peers;
 use self::records::Records;
-use self::shelf::Shelf;
-use super::runtime::RuntimeError;
-use crate::message::image::{HeldImage, ImageContents, ImagePlatform};
-use crate::spec::{Digest, ServiceId, Timestamp};
-use crate::state::assignment::Assignment;
 
-pub(super) use obtain::{ImageWant, ObtainedImage};
+pub(crate) use obtain::{ImageWant, ObtainedImage};
 
 /// Interval between evictions from the layer cache.
 const TIDY_EVERY: Duration = Duration::from_secs(60);
@@ -85,7 +85,7 @@ pub(crate) struct Images {
 type ContentsCache = BTreeMap<(Digest, ImagePlatform), Arc<ImageContents>>;
 
 impl Images {
-    pub(super) fn new(
+    pub(crate) fn new(
         hostname: String,
         state_dir: &Path,
         now: Timestamp,
@@ -109,7 +109,7 @@ impl Images {
     }
 
     /// Periodically evicts unused layers and prunes image records, until cancelled.
-    pub(super) async fn tidy(self: Arc<Self>, stop: CancellationToken) {
+    pub(crate) async fn tidy(self: Arc<Self>, stop: CancellationToken) {
         loop {
             tokio::select! {
                 () = stop.cancelled() => return,
@@ -123,11 +123,11 @@ impl Images {
     }
 
     /// Lists the images of this node's engine.
-    pub(super) async fn list(&self) -> Result<Vec<HeldImage>, RuntimeError> {
+    pub(crate) async fn list(&self) -> Result<Vec<HeldImage>, RuntimeError> {
         self.engine.images().await
     }
 
-    pub(super) async fn remove(&self, reference: &str) -> Result<(), RuntimeError> {
+    pub(crate) async fn remove(&self, reference: &str) -> Result<(), RuntimeError> {
         self.engine.remove(reference).await
     }
 

@@ -2,46 +2,46 @@
 
 use std::collections::BTreeSet;
 
+use swarmr_protocol::image::{
+    ImageHolder, ImageOrigin, ImagePlatform, select_holder, without_superseded,
+};
+use swarmr_runtime::images::ImageView;
+use swarmr_runtime::{PullPolicy, Runtime, RuntimeError};
+use swarmr_spec::secret::SecretPayload;
+use swarmr_spec::{Digest, NodeId, ServiceId, image};
 use tokio::sync::watch;
 
 use super::Images;
-use super::engine::ImageView;
 use super::fetch::FetchError;
 use super::lookup::LocalImage;
-use crate::agent::registry::{self, Login};
-use crate::agent::runtime::{PullPolicy, Runtime, RuntimeError};
-use crate::message::image::{
-    ImageHolder, ImageOrigin, ImagePlatform, select_holder, without_superseded,
-};
-use crate::spec::secret::SecretPayload;
-use crate::spec::{Digest, NodeId, ServiceId, image};
+use super::registry::{self, Login};
 
 /// Maximum number of distinct IDs of one image that are tried before the next source.
 const CANDIDATES_MAX: usize = 3;
 
 /// The image that a task needs.
 #[derive(Debug, Clone)]
-pub(in crate::agent) struct ImageWant {
-    pub(in crate::agent) service: ServiceId,
+pub(crate) struct ImageWant {
+    pub(crate) service: ServiceId,
     /// The image reference in the service's spec.
-    pub(in crate::agent) reference: String,
+    pub(crate) reference: String,
     /// Credentials for the image's registry.
-    pub(in crate::agent) login: Option<Login>,
+    pub(crate) login: Option<Login>,
 }
 
 /// An image in this node's engine that a container can be created from.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(in crate::agent) struct ObtainedImage {
+pub(crate) struct ObtainedImage {
     /// Its name or ID in the engine, if the engine does not know it by the service's reference.
-    pub(in crate::agent) name: Option<String>,
+    pub(crate) name: Option<String>,
     /// Why it may differ from the requested image.
-    pub(in crate::agent) warning: Option<String>,
+    pub(crate) warning: Option<String>,
 }
 
 impl Images {
     /// Returns the local image if no other source could have a better one: it is pinned by a
     /// digest, or a user built or loaded it here.
-    pub(in crate::agent) async fn final_local_image(
+    pub(crate) async fn final_local_image(
         &self,
         reference: &str,
     ) -> Result<Option<ObtainedImage>, RuntimeError> {
@@ -61,7 +61,7 @@ impl Images {
     }
 
     /// Makes the image available, and reports the current activity through `progress`.
-    pub(in crate::agent) async fn obtain(
+    pub(crate) async fn obtain(
         &self,
         runtime: &dyn Runtime,
         wanted: &ImageWant,

@@ -4,18 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use futures::StreamExt as _;
-use futures::stream;
+use futures::{StreamExt as _, stream};
 use swarmr_net::in_words;
 use swarmr_net::quic::Pool;
+use swarmr_protocol::IMAGE;
+use swarmr_protocol::image::{Answer, Ask};
+use swarmr_spec::NodeId;
+use swarmr_state::assignment::Assignment;
+use swarmr_state::encoding::codec;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
-
-use crate::message::IMAGE;
-use crate::message::image::{Answer, Ask};
-use crate::spec::NodeId;
-use crate::state::assignment::Assignment;
-use crate::state::codec;
 
 /// Maximum size of a response, which holds a chunk of a layer or an image's metadata.
 const ANSWER_BYTES_MAX: usize = 8 << 20;

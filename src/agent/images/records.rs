@@ -10,14 +10,14 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
+use swarmr_protocol::image::Provenance;
+use swarmr_runtime::images::{ImageEngine, ImageView};
+use swarmr_spec::{Digest, Timestamp, image};
+use swarmr_state::encoding::codec;
 use tokio::sync::Mutex as AsyncMutex;
 use tokio::task::spawn_blocking;
 
-use super::engine::{ImageEngine, ImageView};
-use crate::agent::store::write_whole;
-use crate::message::image::Provenance;
-use crate::spec::{Digest, Timestamp, image};
-use crate::state::codec;
+use crate::store::write_whole;
 
 const FILE: &str = "image-records";
 /// Above this many records, those of removed images are dropped.
@@ -158,9 +158,10 @@ fn write(path: &Path, content: &RecordFile) {
 
 #[cfg(test)]
 mod tests {
+    use swarmr_protocol::image::{ImageOrigin, ImagePlatform};
+    use swarmr_spec::NodeId;
+
     use super::*;
-    use crate::message::image::{ImageOrigin, ImagePlatform};
-    use crate::spec::NodeId;
 
     #[test]
     fn only_images_tagged_before_an_upgrade_are_untracked() {

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use swarmr_net::quic::{Connection, serve_calls};
+use swarmr_protocol::image::{Answer, Ask, ImagePlatform, PIECE_BYTES};
+use swarmr_spec::{Digest, NodeId};
+use swarmr_state::encoding::codec;
 use tokio::sync::watch;
 
 use super::Images;
 use super::draft::read_at;
-use crate::message::image::{Answer, Ask, ImagePlatform, PIECE_BYTES};
-use crate::spec::{Digest, NodeId};
-use crate::state::codec;
 
 /// Maximum number of concurrent requests from one node.
 const CALLS_CONCURRENT: usize = 16;

@@ -6,37 +6,23 @@ use std::sync::Arc;
 
 use bytes::{Buf as _, Bytes};
 use sha2::{Digest as _, Sha256};
+use swarmr_io::framing;
+use swarmr_io::pipe::Pipe;
+use swarmr_protocol::volume::{
+    ARCHIVE_CHUNK_BYTES, ArchiveError, ArchiveMessage, Quiesce, VolumeUser,
+};
+use swarmr_runtime::EngineVolume;
 use swarmr_volume::Error;
 use swarmr_volume::archive::Staged;
 use tokio::io::{ReadHalf, WriteHalf};
 
 use super::blocking::{self, Waiter};
 use super::{Claim, Volumes, data_directory};
-use crate::agent::runtime::{EngineVolume, RuntimeError};
-use crate::api::control::Pipe;
-use crate::framing;
-use crate::message::volume::{
-    ARCHIVE_CHUNK_BYTES, ArchiveError, ArchiveMessage, Quiesce, VolumeUser,
-};
 
-impl From<io::Error> for ArchiveError {
-    fn from(error: io::Error) -> Self {
-        Self::Failed(error.to_string())
-    }
-}
-
-impl From<RuntimeError> for ArchiveError {
-    fn from(error: RuntimeError) -> Self {
-        Self::Failed(error.to_string())
-    }
-}
-
-impl From<Error> for ArchiveError {
-    fn from(error: Error) -> Self {
-        match error {
-            Error::Invalid(_) => Self::Invalid(error.to_string()),
-            _ => Self::Failed(error.to_string()),
-        }
+fn archive_error(error: Error) -> ArchiveError {
+    match error {
+        Error::Invalid(_) => ArchiveError::Invalid(error.to_string()),
+        _ => ArchiveError::Failed(error.to_string()),
     }
 }
 
@@ -76,7 +62,7 @@ fn out_of_order() -> io::Error {
 
 impl Volumes {
     /// Serves one backup or restore. It must not be cancelled, because it unpauses containers at its end.
-    pub(crate) async fn serve_archive(self: Arc<Self>, stream: Pipe) {
+    pub async fn serve_archive(self: Arc<Self>, stream: Pipe) {
         let (reader, writer) = tokio::io::split(stream);
         let manager = Manager {
             reader: Arc::new(reader.into()),
@@ -153,7 +139,7 @@ impl Volumes {
             };
             swarmr_volume::archive::write(&root, &mut output).map(|()| output.last)
         });
-        let last = last.await?;
+        let last = last.await.map_err(archive_error)?;
         self.check_quiet(name, allowed).await?;
         Ok(manager.send(&ArchiveMessage::Data(last)).await?)
     }
@@ -232,7 +218,7 @@ impl Volumes {
             return Ok(None);
         };
         let root = data_directory(&volume).map_err(ArchiveError::Conflict)?;
-        if !force && !swarmr_volume::is_empty(&root)? {
+        if !force && !swarmr_volume::is_empty(&root).map_err(archive_error)? {
             return Err(ArchiveError::Conflict(format!(
                 "volume {name} is not empty; use --force to replace its content"
             )));
@@ -262,7 +248,7 @@ impl Volumes {
                 },
             )
         });
-        let staged = Arc::new(staged.await?);
+        let staged = Arc::new(staged.await.map_err(archive_error)?);
         let committed = async {
             manager.synchronize(&[]).await?;
             self.check_unused(name)
@@ -277,7 +263,8 @@ impl Volumes {
             drop((staged, claim));
             Ok(())
         })
-        .await?;
+        .await
+        .map_err(archive_error)?;
         result
     }
 
@@ -291,7 +278,7 @@ impl Volumes {
         let existing = self.replaceable(name, force).await?;
         let exchange = |root: PathBuf| blocking::run(move |_| staged.commit(&root));
         if let Some(root) = existing {
-            return Ok(exchange(root).await?);
+            return exchange(root).await.map_err(archive_error);
         }
         let created = self
             .runtime
@@ -301,7 +288,7 @@ impl Volumes {
         if exchanged.is_err() {
             self.runtime.remove_volume(name).await?;
         }
-        Ok(exchanged?)
+        exchanged.map_err(archive_error)
     }
 }
 

@@ -2,11 +2,10 @@
 
 use std::io;
 
+use swarmr_io::framing::unless_stalled;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
-
-use crate::framing::unless_stalled;
 
 /// Lets a blocking thread wait for futures until its work is cancelled.
 #[derive(Clone)]

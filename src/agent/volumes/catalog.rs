@@ -6,16 +6,16 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::{FutureExt as _, StreamExt as _};
+use swarmr_protocol::volume::{HeldVolume, VolumeUser};
+use swarmr_runtime::{EngineVolume, Runtime, RuntimeError};
+use swarmr_spec::volume::is_network_storage;
+use swarmr_state::objects::node::NodeDescription;
+use swarmr_state::objects::volume::{NODE_VOLUMES_MAX, NodeVolume};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{sleep, timeout};
 
 use super::Volumes;
-use crate::agent::backoff::Backoff;
-use crate::agent::runtime::{EngineVolume, Runtime, RuntimeError};
-use crate::message::volume::{HeldVolume, VolumeUser};
-use crate::spec::volume::is_network_storage;
-use crate::state::node::NodeDescription;
-use crate::state::volume::{NODE_VOLUMES_MAX, NodeVolume};
+use crate::backoff::Backoff;
 
 /// Between two listings without an event, in case one was lost.
 const REFRESH_EVERY: Duration = Duration::from_secs(60);
@@ -28,9 +28,7 @@ const SIZES_WITHIN: Duration = Duration::from_secs(3);
 static MEASURING: Semaphore = Semaphore::const_new(2);
 
 /// The named volumes of an engine, as a node's description lists them.
-pub(crate) async fn described_volumes(
-    runtime: &dyn Runtime,
-) -> Result<Vec<NodeVolume>, RuntimeError> {
+pub async fn described_volumes(runtime: &dyn Runtime) -> Result<Vec<NodeVolume>, RuntimeError> {
     let mut volumes = named(runtime).await?;
     if volumes.len() > NODE_VOLUMES_MAX {
         // Those of tasks matter most.
@@ -66,7 +64,7 @@ impl Volumes {
     /// Keeps the volumes in the node's description current. While the engine does not answer, the
     /// last list stays. This is separate from the engine's watcher, because a volume plugin that hangs
     /// must not hold up containers.
-    pub(in crate::agent) async fn report(self: Arc<Self>, machine: watch::Sender<NodeDescription>) {
+    pub(crate) async fn report(self: Arc<Self>, machine: watch::Sender<NodeDescription>) {
         let mut backoff = Backoff::new(RETRY.0, RETRY.1);
         let reporting = async {
             loop {
@@ -104,7 +102,7 @@ impl Volumes {
     }
 
     /// The named volumes, with their sizes and containers.
-    pub(crate) async fn list(&self) -> Result<Vec<HeldVolume>, RuntimeError> {
+    pub async fn list(&self) -> Result<Vec<HeldVolume>, RuntimeError> {
         let runtime = &*self.runtime;
         let (volumes, mut users) = tokio::try_join!(named(runtime), runtime.volume_users(None))?;
         let paths = volumes
@@ -125,7 +123,7 @@ impl Volumes {
 
     /// Removes a volume, and first the containers of ended tasks, which would make the engine refuse.
     /// A volume that does not exist is success.
-    pub(crate) async fn remove(&self, name: &str) -> Result<(), RuntimeError> {
+    pub async fn remove(&self, name: &str) -> Result<(), RuntimeError> {
         self.check_not_moving(name).map_err(RuntimeError::Refused)?;
         let _claim = self.claim(name).map_err(RuntimeError::Refused)?;
         let users = self.users(name).await?;

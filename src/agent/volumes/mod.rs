@@ -19,17 +19,17 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use swarmr_net::quic::Pool;
+use swarmr_protocol::volume::VolumeUser;
+use swarmr_runtime::{EngineVolume, Runtime};
+use swarmr_spec::NodeId;
+use swarmr_state::objects::volume::{AssignedTransfer, TransferReport};
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
 use self::pause::Pauser;
-use super::board::Board;
-use super::runtime::{EngineVolume, Runtime};
-use crate::message::volume::VolumeUser;
-use crate::spec::NodeId;
-use crate::state::volume::{AssignedTransfer, TransferReport};
+use crate::task::status_table::Board;
 
-pub(crate) use catalog::described_volumes;
+pub use catalog::described_volumes;
 
 /// Live passes that a node receives at a time. Final passes never wait, because their tasks are stopped.
 const LIVE_PASSES: usize = 4;
@@ -39,7 +39,7 @@ const UNPAUSE_WITHIN: Duration = Duration::from_secs(3);
 type TransferKey = (String, u64);
 
 #[derive(Debug)]
-pub(crate) struct Volumes {
+pub struct Volumes {
     node: NodeId,
     runtime: Arc<dyn Runtime>,
     board: Arc<Board>,
@@ -75,7 +75,7 @@ impl Drop for Claim {
 
 impl Volumes {
     /// `directory` is the agent's own. All work ends with `stop`.
-    pub(super) fn new(
+    pub(crate) fn new(
         node: NodeId,
         (runtime, board): (Arc<dyn Runtime>, Arc<Board>),
         pool: Option<Pool>,
@@ -99,7 +99,7 @@ impl Volumes {
     }
 
     /// Takes the transfers of an assignment that has just come from a leader.
-    pub(super) fn assign(&self, transfers: &[AssignedTransfer]) {
+    pub(crate) fn assign(&self, transfers: &[AssignedTransfer]) {
         self.transfers.send_if_modified(|known| {
             let is_changed = known != transfers;
             if is_changed {
@@ -120,7 +120,7 @@ impl Volumes {
     }
 
     /// Unpauses the containers that a previous process left paused, and at the end those of this one.
-    pub(super) async fn recover(self: Arc<Self>) {
+    pub(crate) async fn recover(self: Arc<Self>) {
         self.stop.run_until_cancelled(self.pauser.recover()).await;
         self.stop.cancelled().await;
         // If the engine does not answer, the next process does it.

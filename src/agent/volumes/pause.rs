@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 
+use swarmr_protocol::volume::VolumeUser;
+use swarmr_runtime::Runtime;
 use tokio::sync::{Mutex, MutexGuard};
 
-use crate::agent::backoff::Backoff;
-use crate::agent::runtime::Runtime;
-use crate::message::volume::VolumeUser;
+use crate::backoff::Backoff;
 
 const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
 

@@ -5,8 +5,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use swarmr_io::framing;
 use swarmr_net::in_words;
 use swarmr_net::quic::Duplex;
+use swarmr_protocol::VOLUME;
+use swarmr_protocol::volume::{TransferRefusal, TransferReply, TransferRequest};
+use swarmr_runtime::{EngineVolume, RuntimeError};
+use swarmr_state::objects::volume::{Pass, TransferReport, TransferStatus};
 use swarmr_volume::Error;
 use swarmr_volume::sync::{Progress, Summary, Target};
 use tokio::sync::Mutex;
@@ -14,12 +19,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::{TransferKey, Volumes, blocking, data_directory, find};
-use crate::agent::backoff::Backoff;
-use crate::agent::runtime::{EngineVolume, RuntimeError};
-use crate::framing;
-use crate::message::VOLUME;
-use crate::message::volume::{TransferRefusal, TransferReply, TransferRequest};
-use crate::state::volume::{Pass, TransferReport, TransferStatus};
+use crate::backoff::Backoff;
 
 const DIAL_WITHIN: Duration = Duration::from_secs(3);
 /// For the source to accept a round, which includes calls to its engine.
@@ -87,7 +87,7 @@ fn unreachable_source(error: &(impl std::error::Error + 'static)) -> Failure {
 
 impl Volumes {
     /// Receives the volumes that are assigned to this node as their target.
-    pub(in crate::agent) async fn receive_transfers(self: Arc<Self>) {
+    pub(crate) async fn receive_transfers(self: Arc<Self>) {
         let (mut transfers, mut tasks) = (self.transfers.subscribe(), JoinSet::new());
         let mut started = BTreeSet::new();
         loop {

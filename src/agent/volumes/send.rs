@@ -6,17 +6,17 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use swarmr_io::framing;
 use swarmr_net::quic::{Connection, Duplex};
+use swarmr_protocol::volume::{TransferRefusal, TransferReply, TransferRequest};
+use swarmr_runtime::EngineVolume;
+use swarmr_spec::NodeId;
+use swarmr_state::objects::volume::{AssignedTransfer, Pass};
 use swarmr_volume::sync::{Round, Source};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::{TransferKey, Volumes, blocking, data_directory, find, lock};
-use crate::agent::runtime::EngineVolume;
-use crate::framing;
-use crate::message::volume::{TransferRefusal, TransferReply, TransferRequest};
-use crate::spec::NodeId;
-use crate::state::volume::{AssignedTransfer, Pass};
 
 /// For the request, and for this node's assignment to catch up with the target's.
 const REQUEST_WITHIN: Duration = Duration::from_secs(3);
@@ -46,7 +46,7 @@ impl Requested {
 
 impl Volumes {
     /// Serves a target's connection, with one stream for each round.
-    pub(crate) async fn serve_transfers(self: Arc<Self>, connection: Connection) {
+    pub async fn serve_transfers(self: Arc<Self>, connection: Connection) {
         let Some(peer) = connection.peer().node_id().and_then(|id| id.parse().ok()) else {
             return connection.close("the peer is not a node");
         };

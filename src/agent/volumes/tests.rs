@@ -6,14 +6,14 @@ use std::time::SystemTime;
 
 use swarmr_net::identity::{Ca, NodeIdentity, NodeKey, Role};
 use swarmr_net::quic::{Access, Credentials, Door, PoolOptions, Router};
+use swarmr_protocol::VOLUME;
+use swarmr_runtime::container::{ContainerWant, Networking};
+use swarmr_runtime::fake::FakeRuntime;
+use swarmr_spec::{ClusterId, ContainerSpec, parse};
+use swarmr_state::objects::volume::{Pass, TransferStatus};
 use tokio::time::timeout;
 
 use super::*;
-use crate::agent::FakeRuntime;
-use crate::agent::container::{ContainerWant, Networking};
-use crate::message::VOLUME;
-use crate::spec::{ClusterId, ContainerSpec, parse};
-use crate::state::volume::{Pass, TransferStatus};
 
 struct Node {
     volumes: Arc<Volumes>,

@@ -2,17 +2,19 @@
 
 use std::sync::Arc;
 
+use swarmr_runtime::confinement::Confinement;
+use swarmr_runtime::container::ContainerWant;
+use swarmr_runtime::{Phase, RuntimeError};
+use swarmr_state::objects::node::NodeDescription;
+use swarmr_state::objects::task::ContainerStatus;
+
 use super::Worker;
+use super::container::{container_want, fields};
 use super::image::Image;
-use crate::agent::Confinement;
-use crate::agent::container::{ContainerWant, container_want, fields};
-use crate::agent::files::{FileError, container_files};
-use crate::agent::order::Order;
-use crate::agent::runtime::{Phase, RuntimeError};
-use crate::agent::sockets::SocketError;
-use crate::agent::step::Sight;
-use crate::state::node::NodeDescription;
-use crate::state::task::ContainerStatus;
+use super::sockets::SocketError;
+use crate::task::config::Order;
+use crate::task::files::{FileError, container_files};
+use crate::task::step::Sight;
 
 impl Worker {
     pub(super) async fn create(&mut self, order: &Arc<Order>) {

@@ -2,13 +2,13 @@
 
 use std::future::pending;
 
+use swarmr_state::objects::task::{PreparationDelay, TaskState};
 use tokio::sync::watch;
 
 use super::Worker;
-use crate::agent::images::Images;
-use crate::agent::order::{Order, Wanted};
-use crate::agent::step::News;
-use crate::state::task::{PreparationDelay, TaskState};
+use crate::images::Images;
+use crate::task::config::{Order, Wanted};
+use crate::task::step::News;
 
 impl Worker {
     /// Returns when the leader ends the delay, or an image that the task lacked has arrived.

@@ -1,11 +1,12 @@
 //! Distinguishes a container that completed from one that exited with 0 because the engine stopped it.
 
+use swarmr_runtime::{ExitRecord, Phase};
+use swarmr_spec::{Nanos, Timestamp};
+use swarmr_state::assignment::Want;
+
 use super::Worker;
-use crate::agent::order::Order;
-use crate::agent::runtime::{ExitRecord, Phase};
-use crate::agent::step::{INTERRUPTED, Sight};
-use crate::spec::{Nanos, Timestamp};
-use crate::state::assignment::Want;
+use crate::task::config::Order;
+use crate::task::step::{INTERRUPTED, Sight};
 
 /// Added to the grace period: an earlier signal, such as one to reload, did not cause the exit.
 const SIGNAL_SLACK: Nanos = Nanos::from_secs(30);

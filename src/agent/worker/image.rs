@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
+use swarmr_runtime::{PullPolicy, RuntimeError};
+use swarmr_state::assignment::{AssignedLogin, Want};
+use swarmr_state::objects::task::TaskState;
 use tokio::sync::watch;
 
 use super::Worker;
-use crate::agent::images::{ImageWant, ObtainedImage};
-use crate::agent::order::{Order, Wanted};
-use crate::agent::registry::{self, Login};
-use crate::agent::runtime::{PullPolicy, RuntimeError};
-use crate::state::assignment::{AssignedLogin, Want};
-use crate::state::task::TaskState;
+use crate::images::registry::{self, Login};
+use crate::images::{ImageWant, ObtainedImage};
+use crate::task::config::{Order, Wanted};
 
 /// The state of the current container's image.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,11 +1,12 @@
 //! Inspects a task's container and records its state in the task status table.
 
+use swarmr_runtime::{ContainerView, LABEL_CLUSTER, LABEL_TASK, Phase};
+use swarmr_state::objects::container::ContainerId;
+use swarmr_state::objects::task::{ContainerStatus, TaskState};
+
 use super::Worker;
-use crate::agent::order::Wanted;
-use crate::agent::runtime::{ContainerView, LABEL_CLUSTER, LABEL_TASK, Phase};
-use crate::agent::step::Sight;
-use crate::state::container::ContainerId;
-use crate::state::task::{ContainerStatus, TaskState};
+use crate::task::config::Wanted;
+use crate::task::step::Sight;
 
 impl Worker {
     pub(super) async fn observe(&mut self, wanted: &Wanted) {

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use swarmr_runtime::RuntimeError;
+
 use super::Worker;
-use crate::agent::closing::let_accept;
-use crate::agent::order::Order;
-use crate::agent::runtime::RuntimeError;
-use crate::agent::step::Sight;
+use super::accept_drain::let_accept;
+use crate::task::config::Order;
+use crate::task::step::Sight;
 
 /// The stop grace period of a container whose task is no longer assigned.
 const ORPHAN_GRACE: Duration = Duration::from_secs(10);

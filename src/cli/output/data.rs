@@ -6,8 +6,7 @@ use serde::de::{MapAccess, SeqAccess, Visitor};
 use serde::ser::{SerializeMap as _, SerializeSeq as _};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Number;
-
-use crate::spec::service::Labels;
+use swarmr_spec::service::Labels;
 
 /// One JSON value.
 #[derive(Debug, Clone, PartialEq, Default)]

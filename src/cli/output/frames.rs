@@ -1,9 +1,9 @@
 //! Docker's stream format, which multiplexes a container's stdout and stderr.
 
 use bytes::BytesMut;
+use swarmr_client::ClientError;
 
-use crate::api::client::ClientError;
-use crate::cli::failure::{Exit, Failure};
+use super::failure::{Exit, Failure};
 
 /// Size of a frame header: the stream number, three zero bytes and a big-endian length.
 const HEADER_BYTES: usize = 8;

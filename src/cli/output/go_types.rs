@@ -4,10 +4,10 @@
 //! an empty object is true, and durations and times print in Go's notation. [`TYPES`] records those structs.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use swarmr_spec::{Nanos, Timestamp};
+use swarmr_template::{Field, MissingKey, Value};
 
 use super::data::Data;
-use crate::spec::{Nanos, Timestamp};
-use crate::template::{Field, MissingKey, Value};
 
 /// For objects that Docker does not have.
 pub(crate) const ANY: &str = "any";

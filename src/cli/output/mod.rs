@@ -1,20 +1,20 @@
 //! Output formatting for commands: tables, JSON, templates, ages and sizes.
 
 pub(crate) mod data;
+pub(crate) mod failure;
 pub(crate) mod format;
 pub(crate) mod frames;
 pub(crate) mod go_types;
 pub(crate) mod inspect;
 pub(crate) mod table;
 pub(crate) mod template;
+pub(crate) mod terminal;
 
 use std::borrow::Cow;
 use std::fmt;
 
 // These are shared with the web UI.
-pub(crate) use crate::words::{
-    age, capitalised, familiar_image, natural, ports, short_id, size, word,
-};
+pub(crate) use swarmr_api_types::format::{capitalised, familiar_image, short_id, size, word};
 
 /// Builds a string with a closure that uses `write!`.
 pub(crate) fn text(write: impl FnOnce(&mut String) -> fmt::Result) -> String {

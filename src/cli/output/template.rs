@@ -1,8 +1,9 @@
 //! The templates of `--format`, over the rows of lists and over the API's objects.
 
+use swarmr_template::{Environment, FaultKind, Field, Limits, MissingKey, Syntax, Value};
+
 use super::data::Data;
 use super::go_types;
-use crate::template::{self, Environment, FaultKind, Field, Limits, MissingKey, Syntax, Value};
 
 const LIMITS: Limits = Limits {
     steps: 50_000_000,
@@ -14,12 +15,12 @@ const LIMITS: Limits = Limits {
 pub(crate) const LABEL: &str = "Label";
 
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Template(template::Template);
+pub(crate) struct Template(swarmr_template::Template);
 
 /// Why a template cannot be parsed or rendered.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("template parsing error: {0}")]
-pub(crate) struct TemplateError(#[from] template::Error);
+pub(crate) struct TemplateError(#[from] swarmr_template::Error);
 
 impl Template {
     pub(crate) fn parse(text: &str) -> Result<Self, TemplateError> {
@@ -27,7 +28,7 @@ impl Template {
             has_text_escapes: true,
             ..Syntax::default()
         };
-        Ok(Self(template::Template::parse(text, syntax)?))
+        Ok(Self(swarmr_template::Template::parse(text, syntax)?))
     }
 
     /// Refuses fields that a list does not have, even if it has no rows.

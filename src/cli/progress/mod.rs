@@ -10,15 +10,15 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Args;
+use swarmr_api_types::service::{HoldWord, UpdateStatus};
+use swarmr_api_types::{Node, Service, Task};
+use swarmr_spec::{Mode, Nanos, Schedule, parse};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::Instant;
 
-use super::context::{Context, filters};
-use super::failure::{Exit, Failure};
-use super::output::word;
-use crate::api::wire::service::{HoldWord, UpdateStatus};
-use crate::api::wire::{Node, Service, Task};
-use crate::spec::{Mode, Nanos, Schedule, parse};
+use crate::connect::context::{Context, filters};
+use crate::output::failure::{Exit, Failure};
+use crate::output::word;
 pub(crate) use decide::Line;
 pub(crate) use draw::Painter;
 

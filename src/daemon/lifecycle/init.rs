@@ -3,23 +3,23 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use swarmr_control::daemon::{InitRequest, LifecycleError};
 use swarmr_net::identity::{Ca, NodeIdentity, NodeKey, Role as CertificateRole, Token};
 use swarmr_net::in_words;
 use swarmr_net::quic::{Credentials, Door};
+use swarmr_spec::network::{DEFAULT_POOL, Subnet};
+use swarmr_spec::{ClusterId, Nanos, NetworkId, NodeId, Role, UnlockKey};
+use swarmr_state::Level;
+use swarmr_state::command::{AddNode, InitCluster};
+use swarmr_state::objects::certificate::USUAL_LIFE;
+use swarmr_state::objects::cluster::{Authority, JoinTokens};
+use swarmr_state::objects::node::NodeState;
 use tokio::time::timeout;
 
-use super::{Place, bind, failed, fresh_id};
-use crate::api::control::{InitRequest, LifecycleError};
-use crate::daemon::disk::Settings;
-use crate::daemon::node::Node;
-use crate::daemon::{Daemon, STOP_DEADLINE};
-use crate::spec::network::{DEFAULT_POOL, Subnet};
-use crate::spec::{ClusterId, Nanos, NetworkId, NodeId, Role, UnlockKey};
-use crate::state::Level;
-use crate::state::certificate::USUAL_LIFE;
-use crate::state::cluster::{Authority, JoinTokens};
-use crate::state::command::{AddNode, InitCluster};
-use crate::state::node::NodeState;
+use super::{Place, bind, failed};
+use crate::node::{Node, fresh_id};
+use crate::storage::disk::Settings;
+use crate::{Daemon, STOP_DEADLINE};
 
 const FIRST_RAFT_ID: u64 = 1;
 /// Deadline for the first node to be marked ready by its own manager.
@@ -27,7 +27,7 @@ const READY_DEADLINE: Duration = Duration::from_secs(5);
 const DEFAULT_DATA_PATH_PORT: u16 = 4789;
 
 impl Daemon {
-    pub(in crate::daemon) async fn init_cluster(
+    pub(crate) async fn init_cluster(
         &self,
         mut request: InitRequest,
     ) -> Result<NodeId, LifecycleError> {

@@ -5,22 +5,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use swarmr_control::daemon::{JoinRequest, LifecycleError};
+use swarmr_io::clock::timestamp;
 use swarmr_net::identity::{NodeIdentity, NodeKey, Token};
 use swarmr_net::in_words;
 use swarmr_net::quic::{Door, call};
+use swarmr_protocol::join::{self, AdmitReply, AdmitRequest, Grant, JoinReply};
+use swarmr_protocol::{ADMIT, ANSWER_BYTES_MAX, JOIN};
+use swarmr_spec::{Nanos, NodeId, Role, Timestamp};
+use swarmr_state::Level;
+use swarmr_state::assignment::ManagerAddr;
+use swarmr_state::encoding::codec;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::{Addresses, addresses, bind, failed, invalid};
-use crate::api::control::{JoinRequest, LifecycleError};
-use crate::clock::timestamp;
-use crate::daemon::disk::Settings;
-use crate::daemon::node::Node;
-use crate::daemon::{Daemon, STOP_DEADLINE, address, certificate};
-use crate::message::join::{self, AdmitReply, AdmitRequest, Grant, JoinReply};
-use crate::message::{ADMIT, ANSWER_BYTES_MAX, JOIN};
-use crate::spec::{Nanos, NodeId, Role, Timestamp};
-use crate::state::assignment::ManagerAddr;
-use crate::state::{Level, codec};
+use crate::host::address;
+use crate::node::{Node, certificate};
+use crate::storage::disk::Settings;
+use crate::{Daemon, STOP_DEADLINE};
 
 /// Deadline for reaching the manager, which responds quickly or not at all.
 const JOIN_DEADLINE: Duration = Duration::from_secs(5);
@@ -33,7 +35,7 @@ const PROMOTION_DEADLINE: Duration = Duration::from_secs(15);
 const MOST_APART: Nanos = Nanos::from_secs(3600);
 
 impl Daemon {
-    pub(in crate::daemon) async fn join_cluster(
+    pub(crate) async fn join_cluster(
         &self,
         request: JoinRequest,
     ) -> Result<NodeId, LifecycleError> {

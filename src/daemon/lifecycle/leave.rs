@@ -3,15 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarmr_control::daemon::LifecycleError;
+use swarmr_manager::peers::ask;
+use swarmr_protocol::control::{Answer, Ask};
+use swarmr_spec::Role;
 use tokio::time::Instant;
 
 use super::failed;
-use crate::api::control::LifecycleError;
-use crate::daemon::node::Node;
-use crate::daemon::{Daemon, STOP_DEADLINE, group};
-use crate::manager::peers::ask;
-use crate::message::control::{Answer, Ask};
-use crate::spec::Role;
+use crate::node::{Node, group};
+use crate::{Daemon, STOP_DEADLINE};
 
 /// Deadline for the cluster to remove a manager from the Raft group.
 const LEAVE_DEADLINE: Duration = Duration::from_secs(15);
@@ -19,7 +19,7 @@ const LEAVE_DEADLINE: Duration = Duration::from_secs(15);
 const ASK_DEADLINE: Duration = Duration::from_secs(5);
 
 impl Daemon {
-    pub(in crate::daemon) async fn leave_cluster(&self, force: bool) -> Result<(), LifecycleError> {
+    pub(crate) async fn leave_cluster(&self, force: bool) -> Result<(), LifecycleError> {
         if !force {
             self.await_demotion().await;
         }
@@ -65,7 +65,7 @@ impl Daemon {
 
     /// Stops the node and removes everything of the cluster's from the engine. The state directory
     /// is kept.
-    pub(in crate::daemon) async fn retire(&self, node: Arc<Node>) {
+    pub(crate) async fn retire(&self, node: Arc<Node>) {
         self.node.send_replace(None);
         let cluster = node.cluster;
         node.stop(STOP_DEADLINE).await;

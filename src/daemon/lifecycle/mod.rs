@@ -1,10 +1,12 @@
 //! Cluster membership of this node: init, join, resuming after a restart, recovery and leave.
 
+pub(crate) mod clone_detection;
 mod init;
 mod join;
 mod leave;
 mod recover;
 mod restore;
+mod shutdown;
 mod unlock;
 
 use std::io;
@@ -13,29 +15,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use swarmr_control::daemon::LifecycleError;
 use swarmr_net::identity::NodeIdentity;
 use swarmr_net::in_words;
 use swarmr_net::quic::{BindError, Credentials, Door};
+use swarmr_spec::NodeId;
+use swarmr_state::Level;
+use swarmr_state::assignment::ManagerAddr;
 use tokio::time::Instant;
 
-use super::Daemon;
-use super::address::{self, AddressError};
-use super::disk::Settings;
-use super::node::{Node, NodeParts};
-use super::readdress::readdress;
-use crate::api::control::LifecycleError;
-use crate::spec::NodeId;
-use crate::state::Level;
-use crate::state::assignment::ManagerAddr;
+use crate::Daemon;
+use crate::host::address::{self, AddressError};
+use crate::node::readdress::readdress;
+use crate::node::{Node, NodeParts};
+use crate::storage::disk::Settings;
 
 /// How long to wait for the port to be released after leaving a cluster.
 const RELEASE_DEADLINE: Duration = Duration::from_secs(1);
 const RELEASE_POLL: Duration = Duration::from_millis(20);
-
-/// Returns 128 random bits.
-pub(super) fn fresh_id() -> u128 {
-    rand::random()
-}
 
 /// A node's listen and advertise addresses.
 struct Addresses {
@@ -45,7 +42,7 @@ struct Addresses {
 
 impl Daemon {
     /// Rejoins the cluster that the state directory records, after a restart.
-    pub(super) async fn resume(&self) -> anyhow::Result<()> {
+    pub(crate) async fn resume(&self) -> anyhow::Result<()> {
         let Some(mut settings) = self.disk.load_settings()? else {
             return Ok(());
         };

@@ -3,21 +3,22 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarmr_control::daemon::{InitRequest, LifecycleError};
+use swarmr_manager::Manager;
+use swarmr_manager::force_new_cluster::{self, Left};
 use swarmr_raft::ReadError;
+use swarmr_spec::network::Subnet;
+use swarmr_spec::{Availability, NodeId, Role};
+use swarmr_state::assignment::ManagerAddr;
+use swarmr_state::command::AddNode;
+use swarmr_state::{Level, State};
 use tokio::time::timeout;
 
 use super::{failed, invalid};
-use crate::api::control::{InitRequest, LifecycleError};
-use crate::daemon::disk::Settings;
-use crate::daemon::node::Node;
-use crate::daemon::{Daemon, address, group};
-use crate::manager::Manager;
-use crate::manager::anew::{self, Left};
-use crate::spec::network::Subnet;
-use crate::spec::{Availability, NodeId, Role};
-use crate::state::assignment::ManagerAddr;
-use crate::state::command::AddNode;
-use crate::state::{Level, State};
+use crate::Daemon;
+use crate::host::address;
+use crate::node::{Node, group};
+use crate::storage::disk::Settings;
 
 /// Deadline for the quorum check. A live majority responds sooner, even during an election.
 const QUORUM_PATIENCE: Duration = Duration::from_secs(3);
@@ -25,7 +26,7 @@ const QUORUM_PATIENCE: Duration = Duration::from_secs(3);
 impl Daemon {
     /// Makes this manager the only one, with the state on its disk. Containers on all nodes keep
     /// running.
-    pub(in crate::daemon) async fn recover_cluster(
+    pub(crate) async fn recover_cluster(
         &self,
         request: &InitRequest,
     ) -> Result<NodeId, LifecycleError> {
@@ -92,7 +93,7 @@ impl Daemon {
                 dir: &log,
                 raft_id: former,
             };
-            anew::begin(left, &into, sealing.as_ref(), me, now)
+            force_new_cluster::begin(left, &into, sealing.as_ref(), me, now)
         });
         let raft_id = begun
             .await

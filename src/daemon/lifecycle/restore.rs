@@ -2,22 +2,23 @@
 
 use std::sync::Arc;
 
+use swarmr_control::daemon::{LifecycleError, RestoreRequest};
+use swarmr_manager::authority;
+use swarmr_manager::force_new_cluster::{self, Left};
 use swarmr_net::identity::{NodeIdentity, NodeKey};
 use swarmr_net::in_words;
 use swarmr_net::quic::{Credentials, Door};
+use swarmr_spec::{Availability, NodeId, Role};
+use swarmr_state::command::AddNode;
+use swarmr_state::{Cluster, Level, State};
 
-use super::{Place, bind, failed, fresh_id};
-use crate::api::control::{LifecycleError, RestoreRequest};
-use crate::daemon::Daemon;
-use crate::daemon::disk::Settings;
-use crate::manager::anew::{self, Left};
-use crate::manager::authority;
-use crate::spec::{Availability, NodeId, Role};
-use crate::state::command::AddNode;
-use crate::state::{Cluster, Level, State};
+use super::{Place, bind, failed};
+use crate::Daemon;
+use crate::node::fresh_id;
+use crate::storage::disk::Settings;
 
 impl Daemon {
-    pub(in crate::daemon) async fn restore_cluster(
+    pub(crate) async fn restore_cluster(
         &self,
         request: RestoreRequest,
     ) -> Result<NodeId, LifecycleError> {
@@ -56,7 +57,7 @@ impl Daemon {
                 term: backup.term,
                 state: &backup.state,
             };
-            anew::begin(left, &into, sealing.as_ref(), me, now)
+            force_new_cluster::begin(left, &into, sealing.as_ref(), me, now)
         });
         let begun = begun.await.map_err(|error| failed(error.to_string()))?;
         let made = match begun {

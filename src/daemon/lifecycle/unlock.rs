@@ -3,17 +3,18 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use swarmr_control::daemon::LifecycleError;
+use swarmr_spec::UnlockKey;
+use swarmr_state::Level;
+
 use super::failed;
-use crate::api::control::LifecycleError;
-use crate::daemon::Daemon;
-use crate::spec::UnlockKey;
-use crate::state::Level;
+use crate::Daemon;
 
 /// Delay after a wrong key, before the next one is checked.
 const WRONG_KEY_PAUSE: Duration = Duration::from_secs(1);
 
 impl Daemon {
-    pub(in crate::daemon) fn is_locked(&self) -> bool {
+    pub(crate) fn is_locked(&self) -> bool {
         self.locked.load(Ordering::Relaxed)
     }
 
@@ -25,10 +26,7 @@ impl Daemon {
         );
     }
 
-    pub(in crate::daemon) async fn unlock_cluster(
-        &self,
-        key: UnlockKey,
-    ) -> Result<(), LifecycleError> {
+    pub(crate) async fn unlock_cluster(&self, key: UnlockKey) -> Result<(), LifecycleError> {
         let _one_at_a_time = self.lifecycle.write().await;
         if !self.is_locked() {
             return Err(LifecycleError::NotLocked);

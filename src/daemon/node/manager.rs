@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use swarmr_manager::{Manager, ManagerConfig};
 use swarmr_raft::Timing;
+use swarmr_state::objects::level::NotUnderstood;
+use swarmr_state::{Level, State};
 
 use super::Node;
-use crate::daemon::loads::Meters;
-use crate::daemon::{keyring, lifecycle};
-use crate::manager::{Manager, ManagerConfig};
-use crate::state::level::NotUnderstood;
-use crate::state::{Level, State};
+use crate::peers::loads::Meters;
+use crate::storage::keyring;
 
 /// The lease to use until all managers have a later release. Leaders of the first release serve
 /// lease reads for nearly this long, so no member may vote for another earlier.
@@ -19,10 +19,7 @@ const FIRST_LEASE: Duration = Duration::from_millis(200);
 
 impl Node {
     /// Starts the manager with this Raft ID. Does nothing if one is already running.
-    pub(in crate::daemon) async fn start_manager(
-        &self,
-        raft_id: u64,
-    ) -> anyhow::Result<Arc<Manager>> {
+    pub(crate) async fn start_manager(&self, raft_id: u64) -> anyhow::Result<Arc<Manager>> {
         let _one_at_a_time = self.changing.lock().await;
         match self.manager() {
             Some(manager) => Ok(manager),
@@ -52,7 +49,7 @@ impl Node {
             raft_id,
             dir: self.disk.raft(),
             timing,
-            fresh_id: lifecycle::fresh_id,
+            fresh_id: super::fresh_id,
             sealing,
             introduced: self.introduced.clone(),
         };
@@ -98,10 +95,7 @@ impl Node {
 
     /// Upgrades this node's disk to `level`, after which no older swarmr can use it. Continues if
     /// the caller is cancelled.
-    pub(in crate::daemon) async fn prepare_level(
-        self: &Arc<Self>,
-        level: Level,
-    ) -> Result<(), String> {
+    pub(crate) async fn prepare_level(self: &Arc<Self>, level: Level) -> Result<(), String> {
         if level > Level::NEWEST {
             return Err(NotUnderstood(level).to_string());
         }
@@ -134,7 +128,7 @@ impl Node {
     }
 
     /// Stops the manager and deletes its log.
-    pub(in crate::daemon) async fn stop_manager(&self) -> anyhow::Result<()> {
+    pub(crate) async fn stop_manager(&self) -> anyhow::Result<()> {
         let _one_at_a_time = self.changing.lock().await;
         if !self.end_manager().await {
             return Ok(());
@@ -146,7 +140,7 @@ impl Node {
 
     /// Stops a manager whose group was replaced. Its log is moved aside, because the new group may
     /// have continued without its entries.
-    pub(in crate::daemon) async fn retire_manager(&self) -> anyhow::Result<()> {
+    pub(crate) async fn retire_manager(&self) -> anyhow::Result<()> {
         let _one_at_a_time = self.changing.lock().await;
         if !self.end_manager().await {
             return Ok(());
@@ -158,7 +152,7 @@ impl Node {
     }
 
     /// Stops the manager and leaves its files in place.
-    pub(in crate::daemon) async fn halt_manager(&self) {
+    pub(crate) async fn halt_manager(&self) {
         let _one_at_a_time = self.changing.lock().await;
         self.end_manager().await;
     }
@@ -173,7 +167,7 @@ impl Node {
     }
 
     /// Applies the latest state's lock setting to this manager's keys synchronously.
-    pub(in crate::daemon) fn follow_lock(&self) -> anyhow::Result<()> {
+    pub(crate) fn follow_lock(&self) -> anyhow::Result<()> {
         let state = self.manager().map(|manager| manager.state());
         state.map_or(Ok(()), |state| keyring::follow(&self.disk, &state))
     }

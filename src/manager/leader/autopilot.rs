@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
+use swarmr_plan::{Outlook, Voters, choose_managers};
+use swarmr_spec::{NodeId, NodeSpec};
+use swarmr_state::command::Op;
+use swarmr_state::{Reply, State};
 use tokio_util::sync::CancellationToken;
 
-use crate::manager::store::Store;
-use crate::plan::{Outlook, Voters, choose_managers};
-use crate::spec::{NodeId, NodeSpec};
-use crate::state::command::Op;
-use crate::state::{Reply, State};
+use crate::store::Store;
 
 /// Delay after an attempted role change, whether or not it succeeded.
 const AGAIN_AFTER: Duration = Duration::from_millis(300);

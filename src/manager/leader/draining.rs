@@ -10,14 +10,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use swarmr_spec::TaskId;
+use swarmr_state::State;
+use swarmr_state::assignment::Stamp;
+use swarmr_state::objects::node::NodeState;
+use swarmr_state::objects::task::{DesiredState, TaskState};
 use tokio::time::Instant;
 
 use super::sessions::Sessions;
-use crate::spec::TaskId;
-use crate::state::State;
-use crate::state::assignment::Stamp;
-use crate::state::node::NodeState;
-use crate::state::task::{DesiredState, TaskState};
 
 /// How long a node that does not confirm can delay a stop. A node that is merely busy confirms
 /// within this time.

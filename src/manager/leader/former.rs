@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
+use swarmr_protocol::control::{Answer, Ask};
+use swarmr_state::command::Op;
+use swarmr_state::objects::cluster::FormerManager;
 use tokio_util::sync::CancellationToken;
 
-use crate::manager::peers::ask;
-use crate::manager::store::Store;
-use crate::message::control::{Answer, Ask};
-use crate::state::cluster::FormerManager;
-use crate::state::command::Op;
+use crate::peers::ask;
+use crate::store::Store;
 
 const EVERY: Duration = Duration::from_secs(1);
 /// Deadline for the response. The manager stops its member of the old group before it responds.

@@ -1,13 +1,13 @@
 //! The leader's handling of events from agent sessions.
 
+use swarmr_access::nodes;
+use swarmr_protocol::session::ToManager;
+use swarmr_spec::NodeId;
+use swarmr_state::objects::node::NodeDescription;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::{Event, INBOX, Leader};
-use crate::access::nodes;
-use crate::message::session::ToManager;
-use crate::spec::NodeId;
-use crate::state::node::NodeDescription;
 
 impl Leader {
     /// Handles `first` and the session events that are already queued behind it.

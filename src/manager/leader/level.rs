@@ -5,14 +5,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarmr_protocol::control::{Answer, Ask};
+use swarmr_spec::NodeId;
+use swarmr_state::command::{Op, RaiseLevel};
+use swarmr_state::{Level, Named as _, Reply, State};
 use tokio_util::sync::CancellationToken;
 
-use crate::manager::peers::ask;
-use crate::manager::store::Store;
-use crate::message::control::{Answer, Ask};
-use crate::spec::NodeId;
-use crate::state::command::{Op, RaiseLevel};
-use crate::state::{Level, Named as _, Reply, State};
+use crate::peers::ask;
+use crate::store::Store;
 
 /// Delay before retrying, after a manager was unreachable or a node changed concurrently.
 const RETRY_AFTER: Duration = Duration::from_millis(500);

@@ -10,14 +10,13 @@ use std::time::Duration;
 
 use swarmr_net::gossip;
 use swarmr_net::membership::{Absence, View};
+use swarmr_spec::{ClusterSpec, Nanos, NodeId};
+use swarmr_state::command::{NodeObservation, Op};
+use swarmr_state::objects::fence::FENCED_AFTER;
+use swarmr_state::objects::node::{Node, NodeDescription, NodeState, NodeStatus};
+use swarmr_state::{Level, State};
 use tokio::sync::watch;
 use tokio::time::Instant;
-
-use crate::spec::{ClusterSpec, Nanos, NodeId};
-use crate::state::command::{NodeObservation, Op};
-use crate::state::fence::FENCED_AFTER;
-use crate::state::node::{Node, NodeDescription, NodeState, NodeStatus};
-use crate::state::{Level, State};
 
 /// A session that is silent for this long confirms gossip. Agents send a heartbeat every 250 ms, or
 /// every 700 ms on the leader's own node.
@@ -39,7 +38,7 @@ const HEARD_ELSEWHERE: Duration = Duration::from_secs(20);
 
 /// The liveness of each node, as observed in this term.
 #[derive(Debug)]
-pub(in crate::manager) struct Liveness {
+pub(crate) struct Liveness {
     /// The gossip view of the leader's own node.
     view: watch::Receiver<Arc<View>>,
     /// The time of the last check, or the start of the term. An unknown node has joined since then.
@@ -65,10 +64,7 @@ struct Known {
 
 impl Liveness {
     /// `former` is the previous leader, if it was replaced for being unresponsive.
-    pub(in crate::manager) fn new(
-        view: watch::Receiver<Arc<View>>,
-        former: Option<NodeId>,
-    ) -> Self {
+    pub(crate) fn new(view: watch::Receiver<Arc<View>>, former: Option<NodeId>) -> Self {
         let began = Instant::now();
         let silent = |node| {
             let known = Known {

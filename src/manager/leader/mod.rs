@@ -5,6 +5,8 @@
 //! rebuilds sessions and liveness itself.
 
 mod autopilot;
+mod clones;
+mod disk_pressure;
 mod draining;
 mod former;
 mod hearing;
@@ -12,42 +14,40 @@ mod level;
 mod liveness;
 mod members;
 mod reporter;
-mod room;
 mod rotation;
 mod scaling;
 mod sessions;
 mod transfers;
-mod twins;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarmr_io::clock::Clock;
+use swarmr_plan::Agenda;
+use swarmr_protocol::session::ToManager;
+use swarmr_spec::NodeId;
+use swarmr_state::assignment::Stamp;
+use swarmr_state::command::{NodeObservation, Op};
+use swarmr_state::objects::node::NodeState;
+use swarmr_state::{Level, Reply, State};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use self::clones::Twins;
 use self::draining::Draining;
 use self::reporter::Reporter;
 use self::scaling::Calls;
 use self::sessions::Sessions;
 use self::transfers::TransferReporter;
-use self::twins::Twins;
-use super::loads::LoadReader;
-use super::store::{HereError, Store};
-use super::tally::Stage;
-use crate::clock::Clock;
-use crate::message::session::ToManager;
-use crate::plan::Agenda;
-use crate::spec::NodeId;
-use crate::state::assignment::Stamp;
-use crate::state::command::{NodeObservation, Op};
-use crate::state::node::NodeState;
-use crate::state::{Level, Reply, State};
+use crate::loads::LoadReader;
+use crate::metrics::Stage;
+use crate::store::{HereError, Store};
 
-pub(super) use self::liveness::Liveness;
-pub(super) use self::sessions::{Outbox, SessionId};
+pub(crate) use self::liveness::Liveness;
+pub(crate) use self::sessions::{Outbox, SessionId};
 
 /// Capacity of the session event queue: enough for a burst from every node of a large cluster.
 const INBOX: usize = 4_096;
@@ -58,7 +58,7 @@ const RETRY_AFTER: Duration = Duration::from_millis(50);
 
 /// An event from a session to the leader's loop.
 #[derive(Debug)]
-pub(super) enum Event {
+pub(crate) enum Event {
     Opened {
         node: NodeId,
         session: SessionId,
@@ -82,12 +82,12 @@ pub(super) enum Event {
 
 /// The sessions' handle to the current term's loop.
 #[derive(Debug, Clone)]
-pub(super) struct LeaderHandle {
-    pub(super) inbox: mpsc::Sender<Event>,
+pub(crate) struct LeaderHandle {
+    pub(crate) inbox: mpsc::Sender<Event>,
 }
 
 /// The leader's state for one term.
-pub(super) struct Leader {
+pub(crate) struct Leader {
     store: Store,
     clock: Arc<dyn Clock>,
     term: u64,
@@ -111,7 +111,7 @@ pub(super) struct Leader {
 }
 
 /// Spawns the leader's tasks, which run until `over` is cancelled. Returns the handle for sessions.
-pub(super) fn lead(
+pub(crate) fn lead(
     store: Store,
     clock: Arc<dyn Clock>,
     term: u64,
@@ -129,7 +129,7 @@ pub(super) fn lead(
     tracker.spawn(autopilot::run(store.clone(), over.clone()));
     tracker.spawn(former::run(store.clone(), term, over.clone()));
     tracker.spawn(rotation::run(store.clone(), over.clone()));
-    tracker.spawn(room::run(store.clone(), me, over.clone()));
+    tracker.spawn(disk_pressure::run(store.clone(), me, over.clone()));
     tracker.spawn(level::run(store.clone(), me, over.clone()));
     tracker.spawn(scaling::run(store.clone(), loads, called, over.clone()));
     let leader = Leader {

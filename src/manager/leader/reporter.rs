@@ -1,13 +1,13 @@
 //! Proposes the agents' task status reports in batches. The next batch accumulates while one is
 //! being committed.
 
+use swarmr_state::command::{Op, TaskReport};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::HereError;
-use crate::manager::store::Store;
-use crate::state::command::{Op, TaskReport};
+use crate::store::Store;
 
 /// Capacity of the report queue. Reports that do not fit are dropped, and the agent resends them on
 /// its next session.

@@ -5,12 +5,12 @@
 use std::time::Duration;
 
 use swarmr_net::identity::{Ca, Token};
+use swarmr_spec::Timestamp;
+use swarmr_state::State;
+use swarmr_state::command::Op;
 use tokio_util::sync::CancellationToken;
 
-use crate::manager::store::Store;
-use crate::spec::Timestamp;
-use crate::state::State;
-use crate::state::command::Op;
+use crate::store::Store;
 
 /// Delay before retrying a failed proposal.
 const RETRY_AFTER: Duration = Duration::from_millis(300);

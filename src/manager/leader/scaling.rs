@@ -6,16 +6,16 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use swarmr_plan::{autoscale, wake};
+use swarmr_spec::ServiceId;
+use swarmr_state::command::{Op, ServiceScaling};
+use swarmr_state::{Reply, State};
 use tokio::sync::mpsc;
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
-use crate::manager::loads::LoadReader;
-use crate::manager::store::Store;
-use crate::plan::{autoscale, wake};
-use crate::spec::ServiceId;
-use crate::state::command::{Op, ServiceScaling};
-use crate::state::{Reply, State};
+use crate::loads::LoadReader;
+use crate::store::Store;
 
 /// Polling interval, equal to the nodes' sampling interval.
 const LOOK_EVERY: Duration = Duration::from_secs(5);

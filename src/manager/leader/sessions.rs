@@ -5,23 +5,22 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use swarmr_protocol::session::ToAgent;
+use swarmr_spec::NodeId;
+use swarmr_state::assignment::{Assignment, Stamp};
+use swarmr_state::encoding::codec;
 use tokio::sync::watch;
 
-use crate::message::session::ToAgent;
-use crate::spec::NodeId;
-use crate::state::assignment::{Assignment, Stamp};
-use crate::state::codec;
-
 /// Distinguishes a node's sessions. A node that reconnects briefly has two.
-pub(in crate::manager) type SessionId = u64;
+pub(crate) type SessionId = u64;
 /// The pending messages for a node. A slow node skips some, which is harmless because only the
 /// newest of each kind matters.
 #[derive(Debug, Clone, Default)]
-pub(in crate::manager) struct Outbox {
+pub(crate) struct Outbox {
     /// The node's assignment, encoded as a frame.
-    pub(in crate::manager) assignment: Arc<watch::Sender<Option<Bytes>>>,
+    pub(crate) assignment: Arc<watch::Sender<Option<Bytes>>>,
     /// The send time of the node's newest granted lease request for strict services.
-    pub(in crate::manager) may_run: Arc<watch::Sender<Option<u64>>>,
+    pub(crate) may_run: Arc<watch::Sender<Option<u64>>>,
 }
 
 /// All sessions, by node.

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use swarmr_spec::NodeId;
+use swarmr_state::objects::volume::{TransferReport, TransferStatus};
+use swarmr_state::{Op, State};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::HereError;
-use crate::manager::store::Store;
-use crate::spec::NodeId;
-use crate::state::volume::{TransferReport, TransferStatus};
-use crate::state::{Op, State};
+use crate::store::Store;
 
 /// The longest error text that is replicated.
 const ERROR_BYTES_MAX: usize = 1 << 10;

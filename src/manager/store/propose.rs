@@ -4,14 +4,15 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use swarmr_protocol::control::{Answer, Ask};
+use swarmr_protocol::status::{ProposeError, Unavailable};
 use swarmr_raft::ReadError;
+use swarmr_state::encoding::codec;
+use swarmr_state::{Command, Op, Origin, Rejected, Reply};
 use tokio::time::{Instant, sleep_until};
 
 use super::{LEADER_PATIENCE, Leader, PATIENCE, Store};
-use crate::api::control::{ProposeError, Unavailable};
-use crate::manager::peers::{AskError, ask, connect};
-use crate::message::control::{Answer, Ask};
-use crate::state::{Command, Op, Origin, Rejected, Reply, codec};
+use crate::peers::{AskError, ask, connect};
 
 /// A proposal that Raft has not refused within this time has been appended. Slightly more than the
 /// longest election timeout.
@@ -19,14 +20,14 @@ const UNTAKEN: Duration = Duration::from_millis(700);
 
 /// An operation and the client request that it came from.
 #[derive(Debug, Clone)]
-pub(in crate::manager) struct Proposal {
-    pub(in crate::manager) op: Op,
-    pub(in crate::manager) origin: Option<Box<Origin>>,
+pub(crate) struct Proposal {
+    pub(crate) op: Op,
+    pub(crate) origin: Option<Box<Origin>>,
 }
 
 /// An error proposing on the local Raft member.
 #[derive(Debug)]
-pub(in crate::manager) enum HereError {
+pub(crate) enum HereError {
     /// Not applied.
     NotLeader,
     /// Not applied: this leader has no contact with a majority.
@@ -51,11 +52,7 @@ impl Store {
     /// Proposes an operation from any manager. If the leader is lost before it responds, the
     /// operation is retried on the next one. With an origin it is still applied only once. Without
     /// one, the IDs and versions in the operation detect the duplicate.
-    pub(crate) async fn propose(
-        &self,
-        op: Op,
-        origin: Option<Origin>,
-    ) -> Result<Reply, ProposeError> {
+    pub async fn propose(&self, op: Op, origin: Option<Origin>) -> Result<Reply, ProposeError> {
         let proposal = Proposal {
             op,
             origin: origin.map(Box::new),
@@ -208,13 +205,13 @@ impl Store {
     }
 
     /// Proposes an internal operation. Works only on the leader.
-    pub(in crate::manager) async fn propose_here(&self, op: Op) -> Result<(Reply, u64), HereError> {
+    pub(crate) async fn propose_here(&self, op: Op) -> Result<(Reply, u64), HereError> {
         self.propose_for(Proposal { op, origin: None }).await
     }
 
     /// Timestamps and proposes an operation on the leader, provided that all managers understand
     /// it.
-    pub(in crate::manager) async fn propose_for(
+    pub(crate) async fn propose_for(
         &self,
         mut proposal: Proposal,
     ) -> Result<(Reply, u64), HereError> {
@@ -294,9 +291,10 @@ fn settle(op: &Op, reply: Reply, lost: String) -> Result<Reply, ProposeError> {
 
 #[cfg(test)]
 mod tests {
+    use swarmr_spec::NetworkId;
+    use swarmr_state::objects::rejected::Kind;
+
     use super::*;
-    use crate::spec::NetworkId;
-    use crate::state::rejected::Kind;
 
     #[test]
     fn what_a_lost_attempt_did_is_no_reason_to_refuse_the_next_one() {

@@ -2,10 +2,11 @@
 
 use std::fmt;
 
+use swarmr_spec::Nanos;
+use swarmr_spec::extension::Bounds;
+use swarmr_state::command::ServiceScaling;
+
 use super::Need;
-use crate::spec::Nanos;
-use crate::spec::extension::Bounds;
-use crate::state::command::ServiceScaling;
 
 /// The recommended replica count of a service, and the reasons for it.
 #[derive(Debug, Clone, PartialEq)]
@@ -43,7 +44,7 @@ pub enum Restraint {
 }
 
 impl Advice {
-    pub(super) fn new(present: u64, bounds: Bounds, needs: Vec<Need>, is_idle: bool) -> Self {
+    pub fn new(present: u64, bounds: Bounds, needs: Vec<Need>, is_idle: bool) -> Self {
         let highest = needs.iter().filter_map(|need| need.replicas).max();
         let all_tell = needs.iter().all(|need| need.replicas.is_some());
         let has_work = |need: &Need| need.is_told && need.mean != Some(0.0);
@@ -71,13 +72,13 @@ impl Advice {
     }
 
     /// Overrides the recommendation for the given reason.
-    pub(super) fn hold(&mut self, replicas: u64, why: Restraint) {
+    pub fn hold(&mut self, replicas: u64, why: Restraint) {
         self.replicas = replicas.min(self.bounds.max);
         self.held = Some(why);
     }
 
     /// Returns a short reason for the change of the replica count.
-    pub(super) fn why(&self, window: Nanos) -> String {
+    pub fn why(&self, window: Nanos) -> String {
         let asks = |need: &&Need| need.replicas.is_some();
         let highest = self.needs.iter().filter(asks).max_by_key(|it| it.replicas);
         let (to, Bounds { min, max }) = (self.replicas, self.bounds);

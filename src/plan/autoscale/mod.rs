@@ -7,17 +7,17 @@
 //! leader continues where the old one stopped.
 
 mod advice;
+mod capacity;
 mod needs;
-mod room;
 
 use std::collections::BTreeMap;
 
 pub use advice::{Advice, Restraint};
 pub use needs::Need;
 
-use crate::spec::{Nanos, ServiceId, TaskId, Timestamp};
-use crate::state::command::ServiceScaling;
-use crate::state::{Service, State};
+use swarmr_spec::{Nanos, ServiceId, TaskId, Timestamp};
+use swarmr_state::command::ServiceScaling;
+use swarmr_state::{Service, State};
 
 /// Within one period, the replica count may double or grow by `ADDED`, whichever is more.
 const PERIOD: Nanos = Nanos::from_secs(15);
@@ -74,7 +74,7 @@ pub fn autoscale(
         if advice.replicas > most {
             advice.hold(most, Restraint::Pace);
         }
-        let (most, why) = room::placeable(state, service, advice.replicas, now);
+        let (most, why) = capacity::placeable(state, service, advice.replicas, now);
         if most < advice.replicas {
             advice.hold(most.max(present), Restraint::NoRoom(why));
         }

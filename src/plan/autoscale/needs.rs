@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use swarmr_spec::extension::{Autoscale, Measure};
+use swarmr_spec::{Nanos, Timestamp};
+use swarmr_state::objects::task::Slot;
+use swarmr_state::{Service, State, Task};
+
 use super::{Figures, Measured};
-use crate::spec::extension::{Autoscale, Measure};
-use crate::spec::{Nanos, Timestamp};
-use crate::state::task::Slot;
-use crate::state::{Service, State, Task};
 
 /// Relative deviation from the target within which the replica count is left unchanged.
 const TOLERANCE: f64 = 0.1;

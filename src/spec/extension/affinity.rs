@@ -5,8 +5,8 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::spec::nullable::{is_default, nullable};
-use crate::spec::service::Labels;
+use crate::nullable::{is_default, nullable};
+use crate::service::Labels;
 
 /// Places tasks near to, or apart from, the tasks of the services that have these labels.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]

@@ -6,10 +6,10 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::spec::nullable::{is_default, nullable};
-use crate::spec::schedule::Clock;
-use crate::spec::service::Resources;
-use crate::spec::{Nanos, ServiceSpec, Timestamp};
+use crate::nullable::{is_default, nullable};
+use crate::schedule::Clock;
+use crate::service::Resources;
+use crate::{Nanos, ServiceSpec, Timestamp};
 
 /// `Swarmr.Autoscale`: the replica bounds of a replicated service and the target load per task.
 /// Changing these settings does not replace tasks.

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::spec::nullable::{is_default, nullable};
-use crate::spec::service::Labels;
+use crate::nullable::{is_default, nullable};
+use crate::service::Labels;
 
 /// `Swarmr.Connections`: load balancing for the service's virtual IP and its ports in the routing
 /// mesh. Changing these settings does not replace tasks.

@@ -6,8 +6,8 @@ use std::str::FromStr;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::spec::nullable::is_default;
-use crate::spec::parse::ParseError;
+use crate::nullable::is_default;
+use crate::parse::ParseError;
 
 /// One entry of `DependsOn`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::spec::device::DeviceRequest;
-use crate::spec::nullable::{is_default, nullable};
-use crate::spec::service::Labels;
+use crate::device::DeviceRequest;
+use crate::nullable::{is_default, nullable};
+use crate::service::Labels;
 
 /// `HostConfig` of a container, as far as Docker's services cannot say it. Each key is the engine's and
 /// means what it means there; what is left out is as the engine has it.

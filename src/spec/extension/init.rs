@@ -6,10 +6,10 @@ use std::str::FromStr;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::spec::ContainerSpec;
-use crate::spec::nullable::{is_default, nullable};
-use crate::spec::parse::ParseError;
-use crate::spec::service::Labels;
+use crate::ContainerSpec;
+use crate::nullable::{is_default, nullable};
+use crate::parse::ParseError;
+use crate::service::Labels;
 
 /// One entry of `InitContainers`. It runs to completion on the task's node, with the task's
 /// networks and mounts, before the next init container or the main container starts. If it fails,
@@ -116,7 +116,7 @@ mod tests {
             args: vec!["serve".to_owned()],
             env: vec!["A=1".to_owned()],
             user: "app".to_owned(),
-            healthcheck: Some(crate::spec::container::Healthcheck::default()),
+            healthcheck: Some(crate::container::Healthcheck::default()),
             ..ContainerSpec::default()
         };
         let mut init: InitContainer = "one=tools:1,check".parse().unwrap();

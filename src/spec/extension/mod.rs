@@ -19,10 +19,10 @@ use serde::{Deserialize, Serialize};
 
 use self::dependency::Dependency;
 use self::init::InitContainer;
-use super::device::{DeviceMapping, DeviceRequest};
-use super::nullable::{is_default, nullable};
-use super::schedule::Schedule;
-use super::service::{PortConfig, PublishMode};
+use crate::device::{DeviceMapping, DeviceRequest};
+use crate::nullable::{is_default, nullable};
+use crate::schedule::Schedule;
+use crate::service::{PortConfig, PublishMode};
 
 pub use affinity::{AffinityRule, Strategy, Strength};
 pub use autoscale::{Autoscale, Bounds, Measure, MetricTarget, MetricsEndpoint, ScheduledBounds};

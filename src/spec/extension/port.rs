@@ -6,8 +6,8 @@ use std::net::IpAddr;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::spec::nullable::{is_default, nullable};
-use crate::spec::service::{PortConfig, Protocol, PublishMode};
+use crate::nullable::{is_default, nullable};
+use crate::service::{PortConfig, Protocol, PublishMode};
 
 /// One entry of `Swarmr.Ports`. The first four fields identify the `EndpointSpec.Ports` entry that
 /// it extends.

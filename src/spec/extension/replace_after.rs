@@ -7,8 +7,8 @@ use std::str::FromStr;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
-use crate::spec::Nanos;
-use crate::spec::parse::{self, ParseError};
+use crate::Nanos;
+use crate::parse::{self, ParseError};
 
 /// `--replace-after`. In JSON it is a number of nanoseconds, or `"never"`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,8 +64,8 @@ impl JsonSchema for ReplaceAfter {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
-    use crate::state::codec;
 
     #[test]
     fn it_is_a_duration_or_never_in_every_format() {
@@ -74,8 +74,11 @@ mod tests {
             assert_eq!(value.to_string(), text);
             assert_eq!(serde_json::to_string(&value).unwrap(), json);
             assert_eq!(serde_json::from_str::<ReplaceAfter>(json).unwrap(), value);
-            let stored = codec::encode(&value).unwrap();
-            assert_eq!(codec::decode::<ReplaceAfter>(&stored).unwrap(), value);
+            let stored = rmp_serde::to_vec_named(&value).unwrap();
+            assert_eq!(
+                rmp_serde::from_slice::<ReplaceAfter>(&stored).unwrap(),
+                value
+            );
         }
         assert!("-1s".parse::<ReplaceAfter>().is_err());
         assert!("soon".parse::<ReplaceAfter>().is_err());

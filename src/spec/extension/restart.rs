@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::spec::{Nanos, RestartPolicy};
+use crate::{Nanos, RestartPolicy};
 
 /// `Swarmr.Restart`: restart backoff. Changing these settings does not replace tasks.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
@@ -46,7 +46,7 @@ impl Backoff {
 
     /// Docker's delay is constant. It stays constant here if attempts are limited, because users
     /// choose their restart windows on that basis. Without a limit, it doubles by default.
-    pub(crate) fn new(policy: &RestartPolicy, extension: Option<&RestartExtension>) -> Self {
+    pub fn new(policy: &RestartPolicy, extension: Option<&RestartExtension>) -> Self {
         let first = policy.delay();
         let longest = extension.and_then(|it| it.max_delay);
         let factor = extension.and_then(|it| it.backoff);

@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::Step;
-use crate::spec::Nanos;
+use crate::Nanos;
 
 /// `Swarmr.Update` and `Swarmr.Rollback`. Changing these settings does not replace tasks.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]

@@ -5,8 +5,8 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-use crate::spec::Nanos;
-use crate::spec::parse::{self, ParseError};
+use crate::Nanos;
+use crate::parse::{self, ParseError};
 
 /// A step such as `10%`, `3` or `10%:5m`: the number of slots that have the new spec, and an
 /// optional delay after which the next step starts automatically.

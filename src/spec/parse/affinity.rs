@@ -1,8 +1,8 @@
 //! `--affinity` and `--anti-affinity`.
 
 use super::ParseError;
-use crate::spec::extension::{AffinityRule, Strength};
-use crate::spec::topology::Topology;
+use crate::extension::{AffinityRule, Strength};
+use crate::topology::Topology;
 
 /// Parses `LABEL=VALUE[,LABEL=VALUE…][,topology=KEY][,required|preferred]`. Labels may also be
 /// written as `service.labels.LABEL==VALUE`. The topology defaults to `node.hostname`.

@@ -1,10 +1,10 @@
 //! `--autoscale`, `--autoscale-schedule` and the equivalent service labels.
 
 use super::{ParseError, count, duration, fields};
-use crate::spec::ServiceSpec;
-use crate::spec::extension::{Autoscale, MetricTarget, MetricsEndpoint, ScheduledBounds};
-use crate::spec::schedule::Clock;
-use crate::spec::service::Labels;
+use crate::ServiceSpec;
+use crate::extension::{Autoscale, MetricTarget, MetricsEndpoint, ScheduledBounds};
+use crate::schedule::Clock;
+use crate::service::Labels;
 
 /// Service labels for clients that cannot set `Swarmr.Autoscale`. They use the command-line syntax,
 /// with schedules separated by `;`.

@@ -1,7 +1,7 @@
 //! `--device`, `--gpus`, and the rules for which devices a node offers.
 
 use super::{ParseError, fields};
-use crate::spec::device::{DeviceKind, DeviceMapping, DeviceRequest};
+use crate::device::{DeviceKind, DeviceMapping, DeviceRequest};
 
 /// Parses `PATH[:TARGET[:PERMISSIONS]]`, as `docker run` does.
 pub fn device(text: &str) -> Result<DeviceMapping, ParseError> {

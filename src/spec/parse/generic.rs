@@ -1,7 +1,7 @@
 //! `--generic-resource`, for task reservations and node resources.
 
 use super::ParseError;
-use crate::spec::generic::GenericResource;
+use crate::generic::GenericResource;
 
 /// Parses a task's reservation: `KIND=COUNT`, or `KIND=NAME` for a named resource.
 pub fn generic_resource(text: &str) -> Result<GenericResource, ParseError> {

@@ -37,7 +37,7 @@ pub fn of_block_device<T>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::spec::parse::bytes;
+    use crate::parse::bytes;
 
     #[test]
     fn lengths_of_time_are_microseconds_unless_they_have_a_unit() {

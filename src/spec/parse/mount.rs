@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use serde_json::{Map, Value, json};
 
 use super::{ParseError, fields, quantity, truth};
-use crate::spec::container::Mount;
-use crate::spec::volume::PIN_LABEL;
+use crate::container::Mount;
+use crate::volume::PIN_LABEL;
 
 const KINDS: [&str; 6] = ["volume", "bind", "tmpfs", "npipe", "cluster", "image"];
 const PROPAGATIONS: [&str; 6] = [

@@ -2,9 +2,9 @@
 //! `SERVICE=REPLICAS`.
 
 use super::{ParseError, fields};
-use crate::spec::container::Ulimit;
-use crate::spec::service::{NetworkAttachmentConfig, PlacementPreference, SpreadOver};
-use crate::spec::topology::Topology;
+use crate::container::Ulimit;
+use crate::service::{NetworkAttachmentConfig, PlacementPreference, SpreadOver};
+use crate::topology::Topology;
 
 /// A config or a secret to mount: `name`, or `source=…,target=…,uid=…,gid=…,mode=…`.
 #[derive(Debug, Clone, PartialEq, Eq)]

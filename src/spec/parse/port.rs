@@ -3,8 +3,8 @@
 use std::net::IpAddr;
 
 use super::{ParseError, fields};
-use crate::spec::extension::{PortExtension, ProxyProtocol};
-use crate::spec::service::{PortConfig, Protocol, PublishMode};
+use crate::extension::{PortExtension, ProxyProtocol};
+use crate::service::{PortConfig, Protocol, PublishMode};
 
 /// The port or range of ports that one `--publish` requests.
 #[derive(Debug, Clone, PartialEq, Eq)]

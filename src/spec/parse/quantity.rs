@@ -1,7 +1,7 @@
 //! Numbers with units: durations, sizes, CPUs, ratios.
 
 use super::ParseError;
-use crate::spec::time::Nanos;
+use crate::time::Nanos;
 
 /// Parses a non-negative duration as a sum of numbers with units: `1h30m`, `1.5s`, `200ms` or `0`.
 pub fn duration(text: &str) -> Result<Nanos, ParseError> {

@@ -16,7 +16,7 @@ use jiff::civil::{Date, DateTime};
 use jiff::tz::{AmbiguousOffset, TimeZone, TimeZoneDatabase};
 
 use super::cron::{Cron, CronError};
-use crate::spec::Timestamp;
+use crate::Timestamp;
 
 /// The bundled time zone database.
 static ZONES: LazyLock<TimeZoneDatabase> = LazyLock::new(TimeZoneDatabase::bundled);

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::nullable::{is_default, nullable};
-use super::time::Nanos;
+use crate::nullable::{is_default, nullable};
+use crate::time::Nanos;
 
 pub use clock::{Clock, ClockError};
 pub use cron::{Cron, CronError};

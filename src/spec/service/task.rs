@@ -6,10 +6,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::Labels;
-use crate::spec::container::ContainerSpec;
-use crate::spec::generic::GenericResource;
-use crate::spec::nullable::{is_default, nullable};
-use crate::spec::policy::RestartPolicy;
+use crate::container::ContainerSpec;
+use crate::generic::GenericResource;
+use crate::nullable::{is_default, nullable};
+use crate::policy::RestartPolicy;
 
 /// `TaskSpec` of the Engine API: the template for the service's tasks.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]

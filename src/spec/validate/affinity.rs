@@ -1,8 +1,8 @@
 //! What can be wrong with the rules that keep tasks together or apart.
 
 use super::Findings;
-use crate::spec::extension::AffinityRule;
-use crate::spec::topology::Topology;
+use crate::extension::AffinityRule;
+use crate::topology::Topology;
 
 pub(super) fn check_affinities(name: &str, rules: &[AffinityRule], found: &mut Findings) {
     for (place, rule) in rules.iter().enumerate() {

@@ -2,11 +2,11 @@
 
 use super::extension::check_known;
 use super::{Findings, MAX_REPLICAS, quoted};
-use crate::spec::extension::{Autoscale, Bounds, Measure, ScheduledBounds};
-use crate::spec::network::is_nodes_own;
-use crate::spec::schedule::{Clock, ClockError};
-use crate::spec::service::{Protocol, PublishMode};
-use crate::spec::{Mode, ServiceSpec};
+use crate::extension::{Autoscale, Bounds, Measure, ScheduledBounds};
+use crate::network::is_nodes_own;
+use crate::schedule::{Clock, ClockError};
+use crate::service::{Protocol, PublishMode};
+use crate::{Mode, ServiceSpec};
 
 const FIELD: &str = "Swarmr.Autoscale";
 /// Of a reservation more than all may be used.
@@ -178,7 +178,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::spec::validate::validate;
+    use crate::validate::validate;
 
     fn problems(autoscale: &Value, more: Value) -> Vec<String> {
         let mut spec = json!({

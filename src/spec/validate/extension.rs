@@ -8,10 +8,10 @@ use super::autoscale::check_autoscale;
 use super::host::check_host_config;
 use super::inventory::{check_device_requests, check_devices};
 use super::ports::check_ports;
-use crate::spec::extension::{
+use crate::extension::{
     Connections, Extension, ReplaceAfter, RestartExtension, RollingExtension, StepSize,
 };
-use crate::spec::{Mode, RestartPolicy, ServiceSpec, UpdateOrder};
+use crate::{Mode, RestartPolicy, ServiceSpec, UpdateOrder};
 
 const MOST_REVISIONS: u64 = 100;
 

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use super::{
     Findings, MAX_CONFIG_BYTES, MAX_FILE_NAME_LENGTH, Problem, SECRET_BYTES_LIMIT, is_name_char,
 };
-use crate::spec::config::Templating;
-use crate::spec::file::{FileKind, FileReference};
-use crate::spec::{ConfigSpec, ContainerSpec, SecretSpec, template};
+use crate::config::Templating;
+use crate::file::{FileKind, FileReference};
+use crate::{ConfigSpec, ContainerSpec, SecretSpec, template};
 
 /// Everything that is wrong with a config.
 pub fn validate_config(spec: &ConfigSpec) -> Vec<Problem> {

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use super::Findings;
 use super::extension::check_known;
-use crate::spec::ServiceSpec;
-use crate::spec::extension::HostConfig;
+use crate::ServiceSpec;
+use crate::extension::HostConfig;
 
 const AT: &str = "Swarmr.HostConfig";
 /// Of the kernel's scheduler for block devices.

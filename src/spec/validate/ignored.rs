@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use super::{Findings, quoted};
-use crate::spec::ContainerSpec;
+use crate::ContainerSpec;
 
 const AT: &str = "TaskTemplate.ContainerSpec";
 

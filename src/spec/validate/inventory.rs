@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use super::Findings;
-use crate::spec::device::{DeviceMapping, DeviceRequest};
-use crate::spec::generic::GenericResource;
-use crate::spec::parse::is_permissions;
+use crate::device::{DeviceMapping, DeviceRequest};
+use crate::generic::GenericResource;
+use crate::parse::is_permissions;
 
 pub(super) fn check_generic(kind: &str, resources: &[GenericResource], found: &mut Findings) {
     let mut seen = BTreeSet::new();

@@ -1,8 +1,8 @@
 //! What can be wrong with a job and its schedule.
 
 use super::Findings;
-use crate::spec::schedule::ClockError;
-use crate::spec::{Mode, Schedule, ServiceSpec};
+use crate::schedule::ClockError;
+use crate::{Mode, Schedule, ServiceSpec};
 
 pub(super) fn check_job(spec: &ServiceSpec, found: &mut Findings) {
     if let Some(schedule) = spec.schedule() {
@@ -93,7 +93,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::spec::validate::{validate, warnings};
+    use crate::validate::{validate, warnings};
 
     fn problems(mode: &serde_json::Value, schedule: &serde_json::Value) -> Vec<String> {
         let spec = json!({

@@ -3,9 +3,9 @@
 use serde_json::Value;
 
 use super::{Findings, Problem, is_name_char, quoted};
-use crate::spec::ServiceSpec;
-use crate::spec::container::Mount;
-use crate::spec::template::invalid_placeholder;
+use crate::ServiceSpec;
+use crate::container::Mount;
+use crate::template::invalid_placeholder;
 
 const CONTAINER: &str = "TaskTemplate.ContainerSpec";
 
@@ -32,7 +32,7 @@ pub(super) fn check_launch(spec: &ServiceSpec, found: &mut Findings) {
 
 /// Removes the problems of this module that `stored` has too. Earlier releases accepted such
 /// services, and they must remain scalable and fixable one step at a time.
-pub(crate) fn allow_stored(problems: &mut Vec<Problem>, stored: &ServiceSpec) {
+pub fn allow_stored(problems: &mut Vec<Problem>, stored: &ServiceSpec) {
     let mut known = Findings::default();
     check_launch(stored, &mut known);
     for known in known.problems {
@@ -95,7 +95,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::spec::validate::{validate, warnings};
+    use crate::validate::{validate, warnings};
 
     fn spec(mut container: Value) -> ServiceSpec {
         container["Image"] = json!("app:1");

@@ -24,13 +24,14 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::Nanos;
+use crate::Nanos;
 
 pub use files::{template_warnings, validate_config, validate_secret};
-pub(crate) use launch::allow_stored;
+pub use launch::allow_stored;
 pub use objects::{network_warnings, validate_local_network, validate_network, validate_node};
 pub use service::{validate, warnings};
-pub(crate) use shown::{quoted, quoted_with};
+pub(crate) use shown::quoted;
+pub use shown::quoted_with;
 
 /// Docker's floor: a container below it does not start.
 pub const MIN_MEMORY_BYTES: i64 = 4 << 20;

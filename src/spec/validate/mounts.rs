@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use super::Findings;
-use crate::spec::ServiceSpec;
-use crate::spec::container::Mount;
-use crate::spec::nullable::is_trivial;
-use crate::spec::volume::{NameScope, PIN_LABEL};
+use crate::ServiceSpec;
+use crate::container::Mount;
+use crate::nullable::is_trivial;
+use crate::volume::{NameScope, PIN_LABEL};
 
 /// Kinds of mounts that Docker knows and no node here can make.
 const UNMOUNTABLE: [(&str, &str); 2] = [

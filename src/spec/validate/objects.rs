@@ -3,10 +3,10 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use super::{Findings, MAX_LABEL_LENGTH, Problem, is_name_char, quoted};
-use crate::spec::local_network::LocalNetworkSpec;
-use crate::spec::network::{IpamConfig, Subnet, is_nodes_own};
-use crate::spec::subnet6::Subnet6;
-use crate::spec::{NetworkSpec, NodeSpec};
+use crate::local_network::LocalNetworkSpec;
+use crate::network::{IpamConfig, Subnet, is_nodes_own};
+use crate::subnet6::Subnet6;
+use crate::{NetworkSpec, NodeSpec};
 
 const MTU: &str = "com.docker.network.driver.mtu";
 /// RFC 791 and RFC 8200, section 5: what every link carries.

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use super::Findings;
-use crate::spec::ServiceSpec;
-use crate::spec::extension::{Extension, PortExtension, overlap};
-use crate::spec::service::{Protocol, PublishMode};
+use crate::ServiceSpec;
+use crate::extension::{Extension, PortExtension, overlap};
+use crate::service::{Protocol, PublishMode};
 
 pub(super) fn check_ports(spec: &ServiceSpec, extension: &Extension, found: &mut Findings) {
     // A range can have thousands of ports, so they are counted once.

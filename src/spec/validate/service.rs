@@ -14,13 +14,12 @@ use super::{
     Findings, MAX_LABEL_LENGTH, MAX_NANO_CPUS, MAX_REPLICAS, MIN_MEMORY_BYTES, MIN_NANO_CPUS,
     Problem, is_name_char, quoted,
 };
-use crate::spec::constraint::{Constraint, ParseConstraintError};
-use crate::spec::container::{ContainerSpec, Healthcheck};
-use crate::spec::image;
-use crate::spec::policy::{RestartPolicy, UpdateConfig};
-use crate::spec::service::{EndpointMode, Placement, PublishMode, ResourceRequirements, Resources};
-use crate::spec::topology::Topology;
-use crate::spec::{Mode, Nanos, ServiceSpec};
+use crate::constraint::{Constraint, ParseConstraintError};
+use crate::container::{ContainerSpec, Healthcheck};
+use crate::policy::{RestartPolicy, UpdateConfig};
+use crate::service::{EndpointMode, Placement, PublishMode, ResourceRequirements, Resources};
+use crate::topology::Topology;
+use crate::{Mode, Nanos, ServiceSpec, image};
 
 /// Everything that is wrong with a service; empty when nothing is.
 pub fn validate(spec: &ServiceSpec) -> Vec<Problem> {

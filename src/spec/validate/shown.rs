@@ -16,7 +16,7 @@ pub(crate) fn quoted(name: &str) -> String {
 }
 
 /// The same, with the first character that is not allowed and its place, from 1.
-pub(crate) fn quoted_with(name: &str, is_allowed: impl Fn(char) -> bool) -> String {
+pub fn quoted_with(name: &str, is_allowed: impl Fn(char) -> bool) -> String {
     let mut characters = name.chars().enumerate();
     match characters.find(|(_, character)| !is_allowed(*character)) {
         Some((place, wrong)) => {

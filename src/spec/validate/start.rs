@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::{Findings, is_name_char};
-use crate::spec::extension::Extension;
-use crate::spec::image;
+use crate::extension::Extension;
+use crate::image;
 
 pub(super) fn check_dependencies(name: &str, extension: &Extension, found: &mut Findings) {
     let mut seen = BTreeSet::new();

@@ -7,10 +7,15 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
-use crate::spec::{NetworkId, NodeId};
-use crate::state::host_network::{BlockedNetwork, Prefix};
-use crate::state::network::Holder;
-use crate::state::{Level, Named as _, Network, Node, State, tunnel};
+use swarmr_spec::{NetworkId, NodeId};
+
+use crate::State;
+use crate::objects::host_network::{BlockedNetwork, Prefix};
+use crate::objects::level::Level;
+use crate::objects::network::{Holder, Network};
+use crate::objects::node::Node;
+use crate::objects::tunnel;
+use crate::store::find::Named as _;
 
 /// Ranges that no overlay can use, whatever the hosts report.
 const RESERVED: [(IpAddr, u8, &str); 7] = [
@@ -100,9 +105,7 @@ impl State {
 
     /// Recomputes which networks each node cannot install. Returns the nodes for which that
     /// changed, with their previous values.
-    pub(in crate::state) fn refresh_blocked_networks(
-        &mut self,
-    ) -> Vec<(NodeId, Option<Arc<Node>>)> {
+    pub(crate) fn refresh_blocked_networks(&mut self) -> Vec<(NodeId, Option<Arc<Node>>)> {
         if self.level() < Level::THIRD {
             return Vec::new();
         }

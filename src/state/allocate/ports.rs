@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use crate::spec::service::{PortConfig, Protocol, PublishMode};
-use crate::spec::{ServiceId, ServiceSpec};
-use crate::state::State;
-use crate::state::rejected::Rejected;
+use swarmr_spec::service::{PortConfig, Protocol, PublishMode};
+use swarmr_spec::{ServiceId, ServiceSpec};
+
+use crate::State;
+use crate::objects::rejected::Rejected;
 
 /// The range for services that request any free port, the same as Docker's.
 const DYNAMIC_PORTS: std::ops::RangeInclusive<u16> = 30_000..=32_767;

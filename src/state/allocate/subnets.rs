@@ -3,13 +3,15 @@
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
+use swarmr_spec::NetworkSpec;
+use swarmr_spec::network::{DEFAULT_POOL, Subnet};
+use swarmr_spec::subnet6::Subnet6;
+
 use super::conflicts::UsedRanges;
-use crate::spec::NetworkSpec;
-use crate::spec::network::{DEFAULT_POOL, Subnet};
-use crate::spec::subnet6::Subnet6;
-use crate::state::host_network::Prefix;
-use crate::state::rejected::Rejected;
-use crate::state::{Level, State};
+use crate::State;
+use crate::objects::host_network::Prefix;
+use crate::objects::level::Level;
+use crate::objects::rejected::Rejected;
 
 /// VNIs of overlay networks: Docker's range.
 const FIRST_VNI: u32 = 4_096;

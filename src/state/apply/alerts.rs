@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use swarmr_spec::Timestamp;
+
 use super::Applied;
-use crate::spec::Timestamp;
-use crate::state::State;
-use crate::state::alert::{Alert, AlertKey};
-use crate::state::command::Reply;
+use crate::State;
+use crate::command::Reply;
+use crate::objects::alert::{Alert, AlertKey};
 
 impl State {
     pub(super) fn change_alerts(

@@ -2,13 +2,15 @@
 
 use std::sync::Arc;
 
+use swarmr_spec::remote::ClientRole;
+use swarmr_spec::{ClientId, Timestamp};
+
 use super::{Applied, not_found};
-use crate::spec::remote::ClientRole;
-use crate::spec::{ClientId, Timestamp};
-use crate::state::command::Reply;
-use crate::state::object::Meta;
-use crate::state::rejected::{Kind, Rejected};
-use crate::state::{Client, State};
+use crate::State;
+use crate::command::Reply;
+use crate::objects::client::Client;
+use crate::objects::meta::Meta;
+use crate::objects::rejected::{Kind, Rejected};
 
 impl State {
     pub(super) fn create_client(

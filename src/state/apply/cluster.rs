@@ -2,17 +2,18 @@
 
 use std::sync::Arc;
 
+use swarmr_spec::{ClusterSpec, NetworkSpec, Timestamp, UnlockKey};
+
 use super::{Applied, check_version};
-use crate::spec::{ClusterSpec, NetworkSpec, Timestamp, UnlockKey};
-use crate::state::cluster::JoinTokens;
-use crate::state::command::{InitCluster, Reply};
-use crate::state::level::Level;
-use crate::state::object::Meta;
-use crate::state::rejected::{Kind, Rejected};
-use crate::state::{Cluster, State};
+use crate::State;
+use crate::command::{InitCluster, Reply};
+use crate::objects::cluster::{Cluster, JoinTokens};
+use crate::objects::level::Level;
+use crate::objects::meta::Meta;
+use crate::objects::rejected::{Kind, Rejected};
 
 impl State {
-    pub(super) fn init_cluster(&mut self, index: u64, at: Timestamp, init: InitCluster) -> Applied {
+    pub fn init_cluster(&mut self, index: u64, at: Timestamp, init: InitCluster) -> Applied {
         if self.cluster.is_some() {
             return Err(Rejected::ClusterExists);
         }

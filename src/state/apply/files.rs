@@ -3,17 +3,19 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use swarmr_spec::file::{FileId, FileReference};
+use swarmr_spec::{ServiceId, ServiceSpec, Timestamp};
+
 use super::{Applied, check_version, not_found};
-use crate::spec::file::{FileId, FileReference};
-use crate::spec::{ServiceId, ServiceSpec, Timestamp};
-use crate::state::command::Reply;
-use crate::state::files::{File, FileSpec, Files};
-use crate::state::object::Meta;
-use crate::state::rejected::{Kind, Rejected};
-use crate::state::{Service, State};
+use crate::State;
+use crate::command::Reply;
+use crate::objects::files::{File, FileSpec, Files};
+use crate::objects::meta::Meta;
+use crate::objects::rejected::{Kind, Rejected};
+use crate::objects::service::Service;
 
 impl<S: FileSpec> Files<S> {
-    pub(super) fn create(&mut self, index: u64, at: Timestamp, id: S::Id, spec: S) -> Applied {
+    pub fn create(&mut self, index: u64, at: Timestamp, id: S::Id, spec: S) -> Applied {
         // A retry whose first reply was lost.
         if let Some(made) = self.all.get(&id) {
             return Ok(Reply::Written {
@@ -42,7 +44,7 @@ impl<S: FileSpec> Files<S> {
         self.all.insert(id, Arc::new(file));
     }
 
-    pub(super) fn update(
+    pub fn update(
         &mut self,
         index: u64,
         at: Timestamp,
@@ -92,7 +94,7 @@ fn immutable<S: FileSpec>(file: &File<S>) -> Rejected {
 }
 
 /// Selects the table of secrets or of configs.
-type Shelf<S> = fn(&mut State) -> &mut Files<S>;
+pub(super) type Shelf<S> = fn(&mut State) -> &mut Files<S>;
 
 /// A new payload for a secret or config.
 pub(super) struct Renewal<S: FileSpec> {
@@ -165,7 +167,7 @@ impl State {
     }
 
     /// Removes all versions of a file, unless a service uses one of them.
-    pub(super) fn remove_file<S: FileSpec>(&mut self, shelf: Shelf<S>, id: S::Id) -> Applied {
+    pub fn remove_file<S: FileSpec>(&mut self, shelf: Shelf<S>, id: S::Id) -> Applied {
         let files = shelf(self);
         let file = files.all.get(&id).ok_or_else(|| not_found(S::KIND, &id))?;
         let name = file.spec.name().to_owned();

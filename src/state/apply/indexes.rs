@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use imbl::OrdSet;
+use swarmr_spec::{NodeId, ServiceId};
 
-use crate::spec::{NodeId, ServiceId};
-use crate::state::State;
+use crate::State;
 
 impl State {
     /// Rebuilds the indexes from the tables, for example after loading a snapshot.
-    pub(in crate::state) fn rebuild_indexes(&mut self) {
+    pub(crate) fn rebuild_indexes(&mut self) {
         let index = self.index;
         self.tasks = self.tasks.iter().cloned().collect();
         (self.drained, self.down, self.blocked) = Default::default();

@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use swarmr_spec::schedule::Concurrency;
+use swarmr_spec::{RequestId, Schedule, ServiceId, ServiceSpec, Timestamp};
+
 use super::Applied;
-use crate::spec::schedule::Concurrency;
-use crate::spec::{RequestId, Schedule, ServiceId, ServiceSpec, Timestamp};
-use crate::state::command::Reply;
-use crate::state::job::{Cause, Job, completed_by_run, records_kept};
-use crate::state::rejected::Rejected;
-use crate::state::{Service, State};
+use crate::State;
+use crate::command::Reply;
+use crate::objects::job::{Cause, Job, completed_by_run, records_kept};
+use crate::objects::rejected::Rejected;
+use crate::objects::service::Service;
 
 impl State {
     /// Starts a run now, regardless of the schedule. The concurrency policy still applies.

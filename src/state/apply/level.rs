@@ -2,14 +2,16 @@
 
 use std::sync::Arc;
 
+use swarmr_spec::Timestamp;
+
 use super::Applied;
-use crate::spec::Timestamp;
-use crate::state::command::{RaiseLevel, Reply};
-use crate::state::rejected::{Kind, Rejected};
-use crate::state::{Level, State};
+use crate::State;
+use crate::command::{RaiseLevel, Reply};
+use crate::objects::level::Level;
+use crate::objects::rejected::{Kind, Rejected};
 
 impl State {
-    pub(super) fn raise_level(&mut self, index: u64, at: Timestamp, raise: RaiseLevel) -> Applied {
+    pub fn raise_level(&mut self, index: u64, at: Timestamp, raise: RaiseLevel) -> Applied {
         let cluster = self.cluster.as_mut().ok_or(Rejected::NoCluster)?;
         if raise.level <= cluster.level {
             return Ok(Reply::Done);

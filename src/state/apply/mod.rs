@@ -15,7 +15,9 @@ mod outfit;
 mod plan;
 mod recovery;
 mod registries;
+mod registry_auth;
 mod reports;
+mod required_level;
 mod rollback;
 mod rotation;
 mod scaling;
@@ -29,13 +31,14 @@ mod webhooks;
 
 use std::ops::RangeInclusive;
 
-use super::State;
-use super::command::{Command, Op, Reply, ServiceChange};
-use super::rejected::{Kind, Rejected};
-use crate::spec::{Nanos, Timestamp};
+use swarmr_spec::{Nanos, Timestamp};
+
+use crate::State;
+use crate::command::{Command, Op, Reply, ServiceChange};
+use crate::objects::rejected::{Kind, Rejected};
 use files::Renewal;
 
-type Applied = Result<Reply, Rejected>;
+pub(crate) type Applied = Result<Reply, Rejected>;
 
 impl State {
     /// Applies the command of log entry `index`. A client's operation takes effect once, however
@@ -226,7 +229,7 @@ impl State {
     }
 }
 
-pub(super) fn not_found(kind: Kind, id: &impl ToString) -> Rejected {
+pub(crate) fn not_found(kind: Kind, id: &impl ToString) -> Rejected {
     Rejected::NotFound {
         kind,
         name: id.to_string(),
@@ -234,7 +237,7 @@ pub(super) fn not_found(kind: Kind, id: &impl ToString) -> Rejected {
 }
 
 /// Rejects a write whose `sent` version is not in the `current` range.
-pub(super) fn check_version(
+pub(crate) fn check_version(
     kind: Kind,
     name: &str,
     current: RangeInclusive<u64>,

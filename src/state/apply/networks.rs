@@ -2,17 +2,20 @@
 
 use std::sync::Arc;
 
+use swarmr_spec::local_network::LocalNetworkSpec;
+use swarmr_spec::{NetworkId, NetworkSpec, Timestamp};
+
 use super::{Applied, not_found};
-use crate::spec::local_network::LocalNetworkSpec;
-use crate::spec::{NetworkId, NetworkSpec, Timestamp};
-use crate::state::command::Reply;
-use crate::state::network::Holder;
-use crate::state::object::Meta;
-use crate::state::rejected::{Kind, Rejected};
-use crate::state::{LocalNetwork, State, Task};
+use crate::State;
+use crate::command::Reply;
+use crate::objects::local_network::LocalNetwork;
+use crate::objects::meta::Meta;
+use crate::objects::network::Holder;
+use crate::objects::rejected::{Kind, Rejected};
+use crate::objects::task::Task;
 
 impl State {
-    pub(super) fn create_network(
+    pub fn create_network(
         &mut self,
         index: u64,
         at: Timestamp,
@@ -40,7 +43,7 @@ impl State {
         Ok(Reply::Written { version: index })
     }
 
-    pub(super) fn create_local_network(
+    pub fn create_local_network(
         &mut self,
         index: u64,
         at: Timestamp,
@@ -72,7 +75,7 @@ impl State {
         }
     }
 
-    pub(super) fn remove_network(&mut self, id: NetworkId) -> Applied {
+    pub fn remove_network(&mut self, id: NetworkId) -> Applied {
         let network = self.any_network(id);
         let network = network.ok_or_else(|| not_found(Kind::Network, &id))?;
         if let Some(by) = self.network_user(id) {

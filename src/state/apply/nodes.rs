@@ -4,18 +4,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+use swarmr_spec::constraint::Constraint;
+use swarmr_spec::{Availability, Mode, Nanos, NodeId, NodeSpec, Role, ServiceId, Timestamp};
+
 use super::{Applied, check_version, not_found};
-use crate::spec::constraint::Constraint;
-use crate::spec::{Availability, Mode, Nanos, NodeId, NodeSpec, Role, ServiceId, Timestamp};
-use crate::state::command::{AddNode, NodeObservation, Reply};
-use crate::state::node::{NodeState, NodeStatus, RaftMember, Shutdown};
-use crate::state::object::Meta;
-use crate::state::rejected::{Kind, Rejected};
-use crate::state::task::{DesiredState, TaskState};
-use crate::state::{Level, Node, Service, State, tunnel};
+use crate::State;
+use crate::command::{AddNode, NodeObservation, Reply};
+use crate::objects::level::Level;
+use crate::objects::meta::Meta;
+use crate::objects::node::{Node, NodeState, NodeStatus, RaftMember, Shutdown};
+use crate::objects::rejected::{Kind, Rejected};
+use crate::objects::service::Service;
+use crate::objects::task::{DesiredState, TaskState};
+use crate::objects::tunnel;
 
 impl State {
-    pub(super) fn add_node(&mut self, index: u64, at: Timestamp, add: AddNode) -> Applied {
+    pub fn add_node(&mut self, index: u64, at: Timestamp, add: AddNode) -> Applied {
         if self.nodes.contains_key(&add.id) {
             return Err(Rejected::NameTaken {
                 kind: Kind::Node,
@@ -240,7 +244,7 @@ impl State {
         Ok(Reply::Done)
     }
 
-    pub(super) fn note_silences(&mut self, index: u64, silences: Vec<(NodeId, Nanos)>) -> Reply {
+    pub fn note_silences(&mut self, index: u64, silences: Vec<(NodeId, Nanos)>) -> Reply {
         let mut changed = Vec::new();
         for (id, silence) in silences {
             if let Some(node) = self.nodes.get_mut(&id).filter(|node| node.is_down()) {

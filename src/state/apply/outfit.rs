@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
-use crate::spec::{NetworkId, NodeId, ServiceId, TaskId, Timestamp};
-use crate::state::claims::{Ask, Claims};
-use crate::state::task::{Attachment, Slot, TaskState};
-use crate::state::usage::Reserved;
-use crate::state::{Service, State, Task};
+use swarmr_spec::{NetworkId, NodeId, ServiceId, TaskId, Timestamp};
+
+use crate::State;
+use crate::objects::claims::{Ask, Claims};
+use crate::objects::service::Service;
+use crate::objects::task::{Attachment, Slot, Task, TaskState};
+use crate::objects::usage::Reserved;
 
 /// The allocation requirements of one spec version, cached across the tasks of a plan.
 #[derive(Debug)]

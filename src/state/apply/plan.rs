@@ -3,14 +3,15 @@
 
 use std::sync::Arc;
 
+use swarmr_spec::{NodeId, ServiceId, TaskId, Timestamp};
+
 use super::outfit::{Outfit, Refused, put_on};
-use crate::spec::{NodeId, ServiceId, TaskId, Timestamp};
-use crate::state::command::{Change, NewTask, Reply};
-use crate::state::object::Meta;
-use crate::state::service::{Rollout, RolloutState};
-use crate::state::task::{DesiredState, Waiting};
-use crate::state::volume::BindCause;
-use crate::state::{State, Task};
+use crate::State;
+use crate::command::{Change, NewTask, Reply};
+use crate::objects::meta::Meta;
+use crate::objects::service::{Rollout, RolloutState};
+use crate::objects::task::{DesiredState, Task, Waiting};
+use crate::objects::volume::BindCause;
 
 impl State {
     pub(super) fn apply_plan(&mut self, index: u64, at: Timestamp, changes: Vec<Change>) -> Reply {

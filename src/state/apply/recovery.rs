@@ -2,17 +2,18 @@
 
 use std::sync::Arc;
 
+use swarmr_spec::{NodeId, Role, Timestamp};
+
 use super::{Applied, not_found};
-use crate::spec::{NodeId, Role, Timestamp};
-use crate::state::State;
-use crate::state::cluster::FormerManager;
-use crate::state::command::{Recovery, Reply};
-use crate::state::rejected::{Kind, Rejected};
+use crate::State;
+use crate::command::{Recovery, Reply};
+use crate::objects::cluster::FormerManager;
+use crate::objects::rejected::{Kind, Rejected};
 
 impl State {
     /// Makes this manager the only Raft member. The other managers keep their role: one that
     /// returns is notified that its old group is gone, and joins the new one.
-    pub(super) fn recover(&mut self, index: u64, at: Timestamp, recovery: Recovery) -> Applied {
+    pub fn recover(&mut self, index: u64, at: Timestamp, recovery: Recovery) -> Applied {
         let cluster = self.cluster.as_mut().ok_or(Rejected::NoCluster)?;
         let Recovery { node, raft_id } = recovery;
         let me = node.id;

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use swarmr_spec::Timestamp;
+
 use super::{Applied, not_found};
-use crate::spec::Timestamp;
-use crate::state::State;
-use crate::state::command::Reply;
-use crate::state::object::Meta;
-use crate::state::registry::{Credential, Registry};
-use crate::state::rejected::Kind;
+use crate::State;
+use crate::command::Reply;
+use crate::objects::meta::Meta;
+use crate::objects::registry::{Credential, Registry};
+use crate::objects::rejected::Kind;
 
 impl State {
     pub(super) fn set_registry(

@@ -1,18 +1,14 @@
 //! Applies task status reports from agents.
 
+use swarmr_spec::Timestamp;
+
 use super::Applied;
-use crate::spec::Timestamp;
-use crate::state::command::{Reply, TaskReport};
-use crate::state::task::TaskState;
-use crate::state::{State, Task};
+use crate::State;
+use crate::command::{Reply, TaskReport};
+use crate::objects::task::{Task, TaskState};
 
 impl State {
-    pub(super) fn report(
-        &mut self,
-        index: u64,
-        at: Timestamp,
-        reports: Vec<TaskReport>,
-    ) -> Applied {
+    pub fn report(&mut self, index: u64, at: Timestamp, reports: Vec<TaskReport>) -> Applied {
         for report in reports {
             let news = self.tasks.get(report.task).is_some_and(|task| {
                 task.node == Some(report.node)

@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
+use swarmr_spec::{ServiceId, ServiceSpec, Timestamp};
+
 use super::{Applied, check_version, jobs};
-use crate::spec::{ServiceId, ServiceSpec, Timestamp};
-use crate::state::command::Reply;
-use crate::state::job::completed_by_run;
-use crate::state::rejected::{Kind, Rejected};
-use crate::state::revision::RevisionCause;
-use crate::state::service::{Previous, Rollout, RolloutState};
-use crate::state::{Service, State};
+use crate::State;
+use crate::command::Reply;
+use crate::objects::job::completed_by_run;
+use crate::objects::rejected::{Kind, Rejected};
+use crate::objects::revision::RevisionCause;
+use crate::objects::service::{Previous, Rollout, RolloutState, Service};
 
 /// The target and the cause of a rollback.
 struct Return<'a> {
@@ -72,7 +73,7 @@ impl State {
 
     /// Rolls back automatically after a failed update. This clears the previous spec, so that the
     /// service cannot oscillate.
-    pub(in crate::state) fn start_rollback(
+    pub(crate) fn start_rollback(
         &mut self,
         index: u64,
         at: Timestamp,

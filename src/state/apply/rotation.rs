@@ -2,16 +2,18 @@
 
 use std::sync::Arc;
 
+use swarmr_spec::{ClusterSpec, Nanos, Timestamp};
+
 use super::Applied;
-use crate::spec::{ClusterSpec, Nanos, Timestamp};
-use crate::state::certificate::Revocation;
-use crate::state::cluster::JoinTokens;
-use crate::state::command::Reply;
-use crate::state::level::Level;
-use crate::state::rejected::Rejected;
-use crate::state::rotation::{FormerRoot, RootChange, Rotation};
-use crate::state::token::with_digest;
-use crate::state::{Node, State};
+use crate::State;
+use crate::command::Reply;
+use crate::objects::certificate::Revocation;
+use crate::objects::cluster::JoinTokens;
+use crate::objects::level::Level;
+use crate::objects::node::Node;
+use crate::objects::rejected::Rejected;
+use crate::objects::rotation::{FormerRoot, RootChange, Rotation};
+use crate::objects::token::with_digest;
 
 /// How long nodes with certificates only under the old root stay revoked after a rotation, so that
 /// every node has time to stop trusting that root.

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use crate::spec::Timestamp;
-use crate::state::State;
-use crate::state::command::{Reply, ServiceScaling};
+use swarmr_spec::Timestamp;
+
+use crate::State;
+use crate::command::{Reply, ServiceScaling};
 
 impl State {
     pub(super) fn scale_services(

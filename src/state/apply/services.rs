@@ -3,21 +3,23 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use swarmr_spec::extension::Rebalance;
+use swarmr_spec::network::is_nodes_own;
+use swarmr_spec::service::Mode;
+use swarmr_spec::{NetworkId, ServiceId, ServiceSpec, Timestamp};
+
 use super::{Applied, check_version, jobs, not_found};
-use crate::spec::extension::Rebalance;
-use crate::spec::network::is_nodes_own;
-use crate::spec::service::Mode;
-use crate::spec::{NetworkId, ServiceId, ServiceSpec, Timestamp};
-use crate::state::command::Reply;
-use crate::state::job::completed_by_run;
-use crate::state::login::Logins;
-use crate::state::object::Meta;
-use crate::state::rejected::{Kind, Rejected};
-use crate::state::revision::RevisionCause;
-use crate::state::scaling::Scaling;
-use crate::state::service::{Endpoint, Hold, Previous, Rollout, RolloutState};
-use crate::state::task::DesiredState;
-use crate::state::{Job, Level, Service, State};
+use crate::State;
+use crate::command::Reply;
+use crate::objects::job::{Job, completed_by_run};
+use crate::objects::level::Level;
+use crate::objects::meta::Meta;
+use crate::objects::registry_auth::Logins;
+use crate::objects::rejected::{Kind, Rejected};
+use crate::objects::revision::RevisionCause;
+use crate::objects::scaling::Scaling;
+use crate::objects::service::{Endpoint, Hold, Previous, Rollout, RolloutState, Service};
+use crate::objects::task::DesiredState;
 
 impl State {
     /// Follows the spellings that begin some name, so that the cost does not grow with the number of services.
@@ -308,7 +310,7 @@ impl State {
     }
 
     /// Keeps in mind whether the service is to be evened out whenever there is a chance.
-    pub(in crate::state) fn index_balance(&mut self, id: ServiceId) {
+    pub(crate) fn index_balance(&mut self, id: ServiceId) {
         let wants = self.services.get(&id).is_some_and(|service| {
             let extension = service.spec.swarmr.as_ref();
             service.rebalance || extension.is_some_and(|it| it.rebalance == Some(Rebalance::Auto))
@@ -321,7 +323,7 @@ impl State {
     }
 
     /// Forgets specs that no task, no run and no rollback refers to any more.
-    pub(in crate::state) fn drop_unused_specs(&mut self, id: ServiceId) {
+    pub(crate) fn drop_unused_specs(&mut self, id: ServiceId) {
         let mut used: BTreeSet<u64> = self.tasks_of(id).map(|task| task.spec_version).collect();
         let job = self
             .services

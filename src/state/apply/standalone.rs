@@ -4,15 +4,17 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+use swarmr_spec::{NetworkId, NodeId};
+
 use super::{Applied, not_found};
-use crate::spec::{NetworkId, NodeId};
-use crate::state::command::Reply;
-use crate::state::network::Holder;
-use crate::state::rejected::{Kind, Rejected};
-use crate::state::standalone::{
+use crate::State;
+use crate::command::Reply;
+use crate::objects::network::{Holder, Network};
+use crate::objects::rejected::{Kind, Rejected};
+use crate::objects::standalone::{
     ATTACHMENTS_PER_NODE_MAX, AttachRequest, AttachmentChanges, NodeAttachments, Reservation,
 };
-use crate::state::{FindError, Network, State};
+use crate::store::find::FindError;
 
 impl State {
     pub(super) fn reserve_attachment(

@@ -3,12 +3,13 @@
 
 use std::sync::Arc;
 
+use swarmr_spec::{Mode, ServiceId, Timestamp};
+
 use super::Applied;
-use crate::spec::{Mode, ServiceId, Timestamp};
-use crate::state::command::{Reply, Steer};
-use crate::state::rejected::Rejected;
-use crate::state::service::{Hold, Rollout, RolloutState};
-use crate::state::{Service, State};
+use crate::State;
+use crate::command::{Reply, Steer};
+use crate::objects::rejected::Rejected;
+use crate::objects::service::{Hold, Rollout, RolloutState, Service};
 
 impl State {
     pub(super) fn steer_service(

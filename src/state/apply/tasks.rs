@@ -1,17 +1,18 @@
 //! Creates, updates and deletes tasks, and propagates the consequences.
 
-use crate::spec::{ServiceId, TaskId, Timestamp};
-use crate::state::command::NewTask;
-use crate::state::object::Meta;
-use crate::state::task::{DesiredState, TaskState, TaskStatus};
-use crate::state::text::Text;
-use crate::state::usage::{Reserved, Share};
-use crate::state::{State, Task};
+use swarmr_spec::{ServiceId, TaskId, Timestamp};
+
+use crate::State;
+use crate::command::NewTask;
+use crate::encoding::text::Text;
+use crate::objects::meta::Meta;
+use crate::objects::task::{DesiredState, Task, TaskState, TaskStatus};
+use crate::objects::usage::{Reserved, Share};
 
 impl State {
     /// Updates a task and everything that depends on it. Returns `false` if the task does not
     /// exist.
-    pub(in crate::state) fn change_task(
+    pub(crate) fn change_task(
         &mut self,
         index: u64,
         at: Timestamp,
@@ -51,7 +52,7 @@ impl State {
     }
 
     /// Marks for reconciliation the services with tasks that have no node or must leave theirs.
-    pub(in crate::state) fn touch_waiting(&mut self, index: u64) {
+    pub(crate) fn touch_waiting(&mut self, index: u64) {
         // Once per command is enough. A service that starts waiting later in the same command is
         // marked by that change.
         if !self.touched.begins_to_tell(index) {
@@ -67,7 +68,7 @@ impl State {
         }
     }
 
-    pub(in crate::state) fn delete_task(&mut self, index: u64, id: TaskId) -> bool {
+    pub(crate) fn delete_task(&mut self, index: u64, id: TaskId) -> bool {
         let Some(task) = self.tasks.remove(id) else {
             return false;
         };

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use swarmr_spec::{Timestamp, TokenId};
+
 use super::{Applied, not_found};
-use crate::spec::{Timestamp, TokenId};
-use crate::state::State;
-use crate::state::command::{AddNode, Reply};
-use crate::state::rejected::{Kind, Rejected};
-use crate::state::token::JoinToken;
+use crate::State;
+use crate::command::{AddNode, Reply};
+use crate::objects::rejected::{Kind, Rejected};
+use crate::objects::token::JoinToken;
 
 /// Maximum number of valid tokens. Expired and used-up tokens are deleted when a new one is
 /// created.

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use swarmr_spec::Timestamp;
+
 use super::{Applied, not_found};
-use crate::spec::Timestamp;
-use crate::state::State;
-use crate::state::command::Reply;
-use crate::state::object::Meta;
-use crate::state::rejected::{Kind, Rejected};
-use crate::state::webhook::{Delivered, Webhook, WebhookWant};
+use crate::State;
+use crate::command::Reply;
+use crate::objects::meta::Meta;
+use crate::objects::rejected::{Kind, Rejected};
+use crate::objects::webhook::{Delivered, Webhook, WebhookWant};
 
 /// Maximum number of webhooks. The leader delivers to each of them.
 const MOST: usize = 100;

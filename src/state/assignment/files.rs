@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use swarmr_spec::config::Templating;
+use swarmr_spec::file::FileId;
+use swarmr_spec::secret::SecretPayload;
+use swarmr_spec::{ServiceId, ServiceSpec};
 
-use crate::spec::config::Templating;
-use crate::spec::file::FileId;
-use crate::spec::secret::SecretPayload;
-use crate::spec::{ServiceId, ServiceSpec};
-use crate::state::task::{DesiredState, TaskState};
-use crate::state::{State, Task};
+use crate::State;
+use crate::objects::task::{DesiredState, Task, TaskState};
 
 /// Limit on the payloads in one assignment: half of a session's maximum message size.
 const BYTES_MAX: usize = 32 << 20;

@@ -5,13 +5,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use swarmr_spec::ServiceId;
+use swarmr_spec::secret::SecretPayload;
 
 use super::files::is_waiting;
-use crate::spec::ServiceId;
-use crate::spec::secret::SecretPayload;
-use crate::state::login::registries;
-use crate::state::registry::Credential;
-use crate::state::{Service, State, Task};
+use crate::State;
+use crate::objects::registry::Credential;
+use crate::objects::registry_auth::registries;
+use crate::objects::service::Service;
+use crate::objects::task::Task;
 
 /// Registry credentials for the images of a service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

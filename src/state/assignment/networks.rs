@@ -4,18 +4,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 use serde::{Deserialize, Serialize};
+use swarmr_spec::extension::Autoscale;
+use swarmr_spec::network::Subnet;
+use swarmr_spec::nullable::is_default;
+use swarmr_spec::service::{PortConfig, Protocol};
+use swarmr_spec::subnet6::Subnet6;
+use swarmr_spec::template::{TemplateFields, expand};
+use swarmr_spec::{NetworkId, NetworkSpec, NodeId, ServiceId, TaskId};
 
-use crate::spec::extension::Autoscale;
-use crate::spec::network::Subnet;
-use crate::spec::nullable::is_default;
-use crate::spec::service::{PortConfig, Protocol};
-use crate::spec::subnet6::Subnet6;
-use crate::spec::template::{TemplateFields, expand};
-use crate::spec::{NetworkId, NetworkSpec, NodeId, ServiceId, TaskId};
-use crate::state::network::{Held, Holder};
-use crate::state::standalone::{AttachedContainer, NAME_BYTES_MAX};
-use crate::state::task::{DesiredState, Slot, TaskState};
-use crate::state::{Level, Meta, Network, Node, Service, State, Task};
+use crate::State;
+use crate::objects::level::Level;
+use crate::objects::meta::Meta;
+use crate::objects::network::{Held, Holder, Network};
+use crate::objects::node::Node;
+use crate::objects::service::Service;
+use crate::objects::standalone::{AttachedContainer, NAME_BYTES_MAX};
+use crate::objects::task::{DesiredState, Slot, Task, TaskState};
 
 /// Characters of a container id that Docker shows, and resolves in DNS.
 pub const SHORT_ID: usize = 12;

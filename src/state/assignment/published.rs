@@ -4,12 +4,13 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use swarmr_spec::extension::ProxyProtocol;
+use swarmr_spec::nullable::is_default;
+use swarmr_spec::service::{Protocol, PublishMode};
+use swarmr_spec::{NetworkId, ServiceId};
 
-use crate::spec::extension::ProxyProtocol;
-use crate::spec::nullable::is_default;
-use crate::spec::service::{Protocol, PublishMode};
-use crate::spec::{NetworkId, ServiceId};
-use crate::state::{State, Task};
+use crate::State;
+use crate::objects::task::Task;
 
 /// A port that is published on every node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,7 +39,7 @@ pub struct PublishedPort {
 }
 
 impl State {
-    pub(super) fn published_ports(&self) -> Vec<PublishedPort> {
+    pub fn published_ports(&self) -> Vec<PublishedPort> {
         let mut published = Vec::new();
         for service in self.services() {
             let Some(network) = self.mesh_network(service) else {

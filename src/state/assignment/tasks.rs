@@ -4,13 +4,15 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use swarmr_spec::device::Device;
+use swarmr_spec::generic::GenericResource;
+use swarmr_spec::service::{PortConfig, PublishMode};
+use swarmr_spec::{ServiceId, ServiceSpec, TaskId};
 
-use crate::spec::device::Device;
-use crate::spec::generic::GenericResource;
-use crate::spec::service::{PortConfig, PublishMode};
-use crate::spec::{ServiceId, ServiceSpec, TaskId};
-use crate::state::task::{Attachment, DesiredState, PreparationDelay, Slot};
-use crate::state::{Level, Node, State, Task};
+use crate::State;
+use crate::objects::level::Level;
+use crate::objects::node::Node;
+use crate::objects::task::{Attachment, DesiredState, PreparationDelay, Slot, Task};
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct AssignedSpec {

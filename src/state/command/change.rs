@@ -2,12 +2,12 @@
 //! command.
 
 use serde::{Deserialize, Serialize};
+use swarmr_spec::{NodeId, ServiceId, TaskId, Timestamp};
 
-use crate::spec::{NodeId, ServiceId, TaskId, Timestamp};
-use crate::state::job::Job;
-use crate::state::rare::Rare;
-use crate::state::service::Rollout;
-use crate::state::task::{DesiredState, Displaced, Gate, Restarts, Slot, TaskState, Waiting};
+use crate::encoding::rare::Rare;
+use crate::objects::job::Job;
+use crate::objects::service::Rollout;
+use crate::objects::task::{DesiredState, Displaced, Gate, Restarts, Slot, TaskState, Waiting};
 
 /// An atomic edit by the planner. Each is validated against the current state and skipped if it is
 /// stale, after which the planner reconciles again. Edits that must apply together are a single

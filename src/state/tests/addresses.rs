@@ -2,17 +2,17 @@
 
 use std::collections::BTreeSet;
 
+use swarmr_spec::NetworkSpec;
+use swarmr_spec::network::IpamConfig;
+use swarmr_spec::service::PublishMode;
+use swarmr_spec::subnet6::Subnet6;
+
 use super::rules::{create_network, create_spec, rejected};
 use super::*;
-use crate::spec::NetworkSpec;
-use crate::spec::network::IpamConfig;
-use crate::spec::service::PublishMode;
-use crate::spec::subnet6::Subnet6;
-use crate::state::Change;
-use crate::state::command::TaskReport;
-use crate::state::network::{Holder, Layout};
-use crate::state::rejected::Rejected;
-use crate::state::task::{ContainerStatus, TaskState, Waiting};
+use crate::command::{Change, TaskReport};
+use crate::objects::network::{Holder, Layout};
+use crate::objects::rejected::Rejected;
+use crate::objects::task::{ContainerStatus, TaskState, Waiting};
 
 #[test]
 fn a_task_has_its_addresses_from_its_placement_to_its_end() {
@@ -138,7 +138,7 @@ fn connections_over_ipv6_go_to_tasks_that_take_them() {
             container: Some(container),
         }]));
     }
-    let stamp = crate::state::assignment::Stamp::default();
+    let stamp = crate::assignment::Stamp::default();
     let assignment = log.state.assignment(node(1), stamp, &BTreeSet::new());
     let port = &assignment.unwrap().published[0];
     assert_eq!(port.backends.len(), 2);

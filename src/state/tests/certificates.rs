@@ -1,15 +1,16 @@
 //! Root rotation and node revocation.
 
+use swarmr_spec::Nanos;
+
 use super::rules::rejected;
 use super::tokens::token;
 use super::*;
-use crate::spec::Nanos;
-use crate::state::assignment::Stamp;
-use crate::state::certificate::NodeCertificate;
-use crate::state::command::{NodeObservation, Recovery};
-use crate::state::node::{NodeState, NodeStatus};
-use crate::state::rejected::Rejected;
-use crate::state::rotation::{NextRoot, RootChange};
+use crate::assignment::Stamp;
+use crate::command::{NodeObservation, Recovery};
+use crate::objects::certificate::NodeCertificate;
+use crate::objects::node::{NodeState, NodeStatus};
+use crate::objects::rejected::Rejected;
+use crate::objects::rotation::{NextRoot, RootChange};
 
 fn root(name: &str) -> RootChange {
     RootChange::Replace(NextRoot {
@@ -22,7 +23,7 @@ fn root(name: &str) -> RootChange {
 }
 
 impl Log {
-    fn cluster(&self) -> &crate::state::Cluster {
+    fn cluster(&self) -> &crate::objects::cluster::Cluster {
         self.state.cluster().expect("a cluster")
     }
 
@@ -68,7 +69,7 @@ impl Log {
         }]));
     }
 
-    fn trusts(&self, id: u128) -> crate::state::certificate::AssignedTrust {
+    fn trusts(&self, id: u128) -> crate::objects::certificate::AssignedTrust {
         let assignment = self
             .state
             .assignment(node(id), Stamp::default(), &[].into());
@@ -289,7 +290,7 @@ fn another_life_of_certificates_is_told_at_once_and_other_settings_are_not() {
     };
     assert_eq!(update(None, 3), 0);
     // Docker's client sends the default when the user specified nothing.
-    assert_eq!(update(Some(crate::state::certificate::USUAL_LIFE), 4), 0);
+    assert_eq!(update(Some(crate::objects::certificate::USUAL_LIFE), 4), 0);
     let since = update(Some(Nanos::from_secs(3_600)), 4);
     assert!(since > 0);
     assert_eq!(update(Some(Nanos::from_secs(3_600)), 5), since);

@@ -1,10 +1,11 @@
 //! Remote clients: registration, expiry and persistence in snapshots.
 
+use swarmr_spec::ClientId;
+use swarmr_spec::remote::ClientRole;
+
 use super::rules::rejected;
 use super::*;
-use crate::spec::ClientId;
-use crate::spec::remote::ClientRole;
-use crate::state::rejected::{Kind, Rejected};
+use crate::objects::rejected::{Kind, Rejected};
 
 fn client(id: u128, expires_at: i64) -> Op {
     Op::CreateClient {

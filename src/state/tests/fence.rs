@@ -1,9 +1,11 @@
 //! Fencing of unresponsive nodes that may still run a strict task.
 
+use swarmr_spec::Timestamp;
+
 use super::{Log, named, node, service, task};
-use crate::spec::Timestamp;
-use crate::state::node::NodeState;
-use crate::state::{Op, Rejected, Reply};
+use crate::command::{Op, Reply};
+use crate::objects::node::NodeState;
+use crate::objects::rejected::Rejected;
 
 /// A strict service with its task on node 2.
 fn strict() -> Log {

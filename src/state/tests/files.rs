@@ -3,17 +3,17 @@
 use std::collections::BTreeSet;
 
 use serde_json::json;
+use swarmr_spec::file::FileId;
+use swarmr_spec::secret::SecretPayload;
+use swarmr_spec::{SecretId, SecretSpec};
 
 use super::rules::rejected;
 use super::*;
-use crate::spec::file::FileId;
-use crate::spec::secret::SecretPayload;
-use crate::spec::{SecretId, SecretSpec};
-use crate::state::assignment::Stamp;
-use crate::state::check::check;
-use crate::state::command::{ServiceChange, Steer};
-use crate::state::rejected::{Kind, Rejected};
-use crate::state::task::TaskState;
+use crate::assignment::Stamp;
+use crate::command::{ServiceChange, Steer};
+use crate::objects::rejected::{Kind, Rejected};
+use crate::objects::task::TaskState;
+use crate::store::check::check;
 
 pub(super) fn secret(id: u128) -> SecretId {
     SecretId::from_bits(id)

@@ -2,15 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use super::{Log, add_node, begun_by, named, network, node, on_network, publishing};
-use crate::spec::network::{DEFAULT_POOL, Ipam, IpamConfig, Subnet};
-use crate::spec::service::PublishMode;
-use crate::spec::{NetworkSpec, Role};
-use crate::state::assignment::Stamp;
-use crate::state::check::check;
-use crate::state::command::{AddNode, InitCluster, NodeObservation};
-use crate::state::host_network::{HostNetwork, HostRoute};
-use crate::state::{Op, Reply};
+use swarmr_spec::network::{DEFAULT_POOL, Ipam, IpamConfig, Subnet};
+use swarmr_spec::service::PublishMode;
+use swarmr_spec::{NetworkSpec, Role};
+
+use super::{Log, named, network, node, on_network, publishing};
+use crate::assignment::Stamp;
+use crate::command::{AddNode, InitCluster, NodeObservation, Op, Reply};
+use crate::objects::host_network::{HostNetwork, HostRoute};
+use crate::store::check::check;
+use crate::testing::{add_node, begun_by};
 
 fn with_routes(id: u128, role: Role, routes: &[&str]) -> AddNode {
     let route = |text: &&str| HostRoute {

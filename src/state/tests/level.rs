@@ -1,12 +1,13 @@
 //! Managers of several releases in one cluster.
 
+use swarmr_spec::{NodeSpec, TokenId};
+
 use super::rules::rejected;
 use super::*;
-use crate::spec::{NodeSpec, TokenId};
-use crate::state::command::{NodeObservation, RaiseLevel};
-use crate::state::level::{Level, NotUnderstood};
-use crate::state::node::NodeState;
-use crate::state::rejected::Rejected;
+use crate::command::{NodeObservation, RaiseLevel};
+use crate::objects::level::{Level, NotUnderstood};
+use crate::objects::node::NodeState;
+use crate::objects::rejected::Rejected;
 
 /// Returns a cluster of managers that predate format levels.
 fn older_managers(count: u128) -> Log {

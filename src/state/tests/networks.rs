@@ -1,15 +1,15 @@
 //! Networks, ports, and how both appear in assignments.
 
+use swarmr_spec::NetworkSpec;
+use swarmr_spec::extension::{Connections, PortExtension};
+
 use super::rules::{create_network, create_spec, rejected, update};
 use super::*;
-use crate::spec::NetworkSpec;
-use crate::spec::extension::{Connections, PortExtension};
-use crate::state::Change;
-use crate::state::assignment::Stamp;
-use crate::state::check::check;
-use crate::state::command::ServiceChange;
-use crate::state::node::NodeState;
-use crate::state::rejected::Rejected;
+use crate::assignment::Stamp;
+use crate::command::{Change, ServiceChange};
+use crate::objects::node::NodeState;
+use crate::objects::rejected::Rejected;
+use crate::store::check::check;
 
 #[test]
 fn subnets_do_not_overlap() {

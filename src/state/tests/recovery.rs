@@ -2,8 +2,8 @@
 
 use super::rules::rejected;
 use super::*;
-use crate::state::command::Recovery;
-use crate::state::rejected::Rejected;
+use crate::command::Recovery;
+use crate::objects::rejected::Rejected;
 
 impl Log {
     fn manager(&mut self, id: u128, raft_id: u64) {
@@ -101,7 +101,7 @@ fn who_was_lost_once_and_is_the_one_left_now_is_a_former_manager_no_more() {
 fn a_removed_one_is_turned_away_when_it_knows_that_its_group_is_over() {
     let mut log = three_managers();
     log.recover(1);
-    log.observe(2, crate::state::node::NodeState::Down);
+    log.observe(2, crate::objects::node::NodeState::Down);
     log.apply(Op::RemoveNode {
         id: node(2),
         force: true,

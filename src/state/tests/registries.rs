@@ -1,10 +1,11 @@
 //! Cluster-wide registry credentials, used for services that have none of their own.
 
+use swarmr_spec::secret::SecretPayload;
+
 use super::*;
-use crate::spec::secret::SecretPayload;
-use crate::state::Login;
-use crate::state::assignment::{AssignedLogin, Stamp};
-use crate::state::registry::Credential;
+use crate::assignment::{AssignedLogin, Stamp};
+use crate::objects::registry::Credential;
+use crate::objects::registry_auth::Login;
 
 fn known(registry: &str, password: &'static str) -> Op {
     Op::SetRegistry {

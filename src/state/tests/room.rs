@@ -1,9 +1,9 @@
 //! Managers whose disks are nearly full.
 
 use super::*;
-use crate::state::command::{NodeObservation, Steer};
-use crate::state::condition::{Condition, Scarce, Shortage};
-use crate::state::node::NodeState;
+use crate::command::{NodeObservation, Steer};
+use crate::objects::condition::{Condition, Scarce, Shortage};
+use crate::objects::node::NodeState;
 
 impl Log {
     /// A cluster with managers 1 to `count`, all of them ready.

@@ -1,13 +1,14 @@
 //! Rules for the cluster and its nodes, and helpers that the other tests share.
 
+use swarmr_spec::NetworkSpec;
+
 use super::*;
-use crate::spec::NetworkSpec;
-use crate::state::check::check;
-use crate::state::command::ServiceChange;
-use crate::state::network::Held;
-use crate::state::node::NodeState;
-use crate::state::rejected::Rejected;
-use crate::state::task::TaskState;
+use crate::command::ServiceChange;
+use crate::objects::network::Held;
+use crate::objects::node::NodeState;
+use crate::objects::rejected::Rejected;
+use crate::objects::task::TaskState;
+use crate::store::check::check;
 
 pub(super) fn update(log: &mut Log, id: u128, change: ServiceChange) -> Reply {
     let version = log.version_of(id);
@@ -25,9 +26,9 @@ pub(super) fn create_network(log: &mut Log, id: u128, name: &str, subnet: &str) 
         ..NetworkSpec::default()
     };
     if !subnet.is_empty() {
-        spec.ipam.config = vec![crate::spec::network::IpamConfig {
+        spec.ipam.config = vec![swarmr_spec::network::IpamConfig {
             subnet: subnet.to_owned(),
-            ..crate::spec::network::IpamConfig::default()
+            ..swarmr_spec::network::IpamConfig::default()
         }];
     }
     create_spec(log, id, spec)
@@ -136,8 +137,8 @@ fn check_finds_what_is_wrong() {
         !check(&state).is_empty()
     };
     assert!(broken(&|state| {
-        let at = crate::state::Meta::new(1, Timestamp(1));
-        let stray = crate::state::Task::new(new_task(state, 9, 9, 1), at);
+        let at = crate::objects::meta::Meta::new(1, Timestamp(1));
+        let stray = crate::objects::task::Task::new(new_task(state, 9, 9, 1), at);
         state.tasks.insert(std::sync::Arc::new(stray));
     }));
     assert!(broken(&|state| {
@@ -151,7 +152,7 @@ fn check_finds_what_is_wrong() {
         std::sync::Arc::make_mut(service).specs.clear();
     }));
     assert!(broken(&|state| {
-        state.tasks = super::super::tasks::Tasks::default();
+        state.tasks = crate::store::tasks::Tasks::default();
         state.rebuild_indexes();
     }));
     assert!(broken(&|state| {

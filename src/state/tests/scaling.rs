@@ -1,13 +1,14 @@
 //! Autoscaling and its interaction with manual updates.
 
+use swarmr_spec::Mode;
+use swarmr_spec::extension::Autoscale;
+use swarmr_spec::service::Replicated;
+
 use super::rules::update;
 use super::*;
-use crate::spec::Mode;
-use crate::spec::extension::Autoscale;
-use crate::spec::service::Replicated;
-use crate::state::check::check;
-use crate::state::command::{ServiceChange, ServiceScaling};
-use crate::state::scaling::Peak;
+use crate::command::{ServiceChange, ServiceScaling};
+use crate::objects::scaling::Peak;
+use crate::store::check::check;
 
 fn of(replicas: Option<u64>, image_name: &str) -> ServiceSpec {
     let mut spec = image(named("web"), image_name);

@@ -2,12 +2,11 @@
 
 use super::rules::{create_network, rejected, update};
 use super::*;
-use crate::state::Change;
-use crate::state::assignment::{Stamp, Want};
-use crate::state::check::check;
-use crate::state::command::{ServiceChange, Steer};
-use crate::state::rejected::{Kind, Rejected};
-use crate::state::service::{Rollout, RolloutState};
+use crate::assignment::{Stamp, Want};
+use crate::command::{Change, ServiceChange, Steer};
+use crate::objects::rejected::{Kind, Rejected};
+use crate::objects::service::{Rollout, RolloutState};
+use crate::store::check::check;
 
 fn first_rollout(log: &Log) -> Rollout {
     let found = log.state.service(service(1)).unwrap();
@@ -107,7 +106,7 @@ fn a_change_of_scale_is_no_rollout_and_a_change_of_image_is() {
     let first = log.state.service(service(1)).unwrap().spec_version;
     let mut scaled = image(named("web"), "a");
     scaled.mode =
-        crate::spec::Mode::Replicated(crate::spec::service::Replicated { replicas: Some(5) });
+        swarmr_spec::Mode::Replicated(swarmr_spec::service::Replicated { replicas: Some(5) });
     update(&mut log, 1, ServiceChange::Spec(scaled));
     let found = log.state.service(service(1)).unwrap();
     assert_eq!((found.spec_version, &found.rollout), (first, &None));
@@ -154,7 +153,7 @@ fn scaling_in_the_middle_of_an_update_does_not_change_what_a_rollback_returns_to
     update(&mut log, 1, ServiceChange::Spec(image(named("web"), "b")));
     let mut scaled = image(named("web"), "b");
     scaled.mode =
-        crate::spec::Mode::Replicated(crate::spec::service::Replicated { replicas: Some(5) });
+        swarmr_spec::Mode::Replicated(swarmr_spec::service::Replicated { replicas: Some(5) });
     update(&mut log, 1, ServiceChange::Spec(scaled));
     update(&mut log, 1, ServiceChange::RollBack);
     let found = log.state.service(service(1)).unwrap();
@@ -187,7 +186,7 @@ fn a_change_of_policy_resumes_a_paused_update() {
         (found.state, found.failures, found.target)
     };
     assert_eq!(state(&log), (RolloutState::Paused, 3, version));
-    scaled.update_config = Some(crate::spec::policy::UpdateConfig::default());
+    scaled.update_config = Some(swarmr_spec::policy::UpdateConfig::default());
     update(&mut log, 1, ServiceChange::Spec(scaled));
     assert_eq!(state(&log), (RolloutState::Updating, 0, version));
 }

@@ -1,10 +1,10 @@
 //! Hosts that shut down and return.
 
+use swarmr_spec::{Nanos, Timestamp};
+
 use super::{Log, named, new_task, node, task};
-use crate::spec::{Nanos, Timestamp};
-use crate::state::command::NodeObservation;
-use crate::state::node::NodeState;
-use crate::state::{Change, Node, Op};
+use crate::command::{Change, NodeObservation, Op};
+use crate::objects::node::{Node, NodeState};
 
 fn shut_down(log: &mut Log) -> Node {
     log.apply(Op::NodeShutsDown {

@@ -3,13 +3,16 @@
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
+use swarmr_spec::local_network::LocalNetworkSpec;
+use swarmr_spec::{NetworkSpec, RequestId};
+
 use super::{Log, named, network, node, on_network};
-use crate::spec::local_network::LocalNetworkSpec;
-use crate::spec::{NetworkSpec, RequestId};
-use crate::state::assignment::{Assignment, Stamp};
-use crate::state::check::check;
-use crate::state::standalone::{AttachRequest, AttachedContainer, AttachmentChanges};
-use crate::state::{Op, Rejected, Reply, State};
+use crate::State;
+use crate::assignment::{Assignment, Stamp};
+use crate::command::{Op, Reply};
+use crate::objects::rejected::Rejected;
+use crate::objects::standalone::{AttachRequest, AttachedContainer, AttachmentChanges};
+use crate::store::check::check;
 
 /// Two nodes and the attachable overlay `app`, 10.0.0.16/28.
 fn cluster() -> Log {

@@ -1,11 +1,10 @@
 //! The effects of plans and reports on tasks.
 
 use super::*;
-use crate::state::Change;
-use crate::state::command::TaskReport;
-use crate::state::node::NodeState;
-use crate::state::service::{Rollout, RolloutState};
-use crate::state::task::TaskState;
+use crate::command::{Change, TaskReport};
+use crate::objects::node::NodeState;
+use crate::objects::service::{Rollout, RolloutState};
+use crate::objects::task::TaskState;
 
 #[test]
 fn plans_are_skipped_where_the_state_has_moved_on() {
@@ -135,8 +134,8 @@ fn what_was_never_placed_has_ended_once_it_is_not_wanted() {
 fn usage_follows_the_tasks() {
     let mut log = Log::started();
     let mut spec = publishing(named("web"), 8080, PublishMode::Host);
-    spec.task_template.resources = Some(crate::spec::service::ResourceRequirements {
-        reservations: Some(crate::spec::service::Resources {
+    spec.task_template.resources = Some(swarmr_spec::service::ResourceRequirements {
+        reservations: Some(swarmr_spec::service::Resources {
             nano_cpus: 5,
             ..Default::default()
         }),
@@ -151,5 +150,8 @@ fn usage_follows_the_tasks() {
     let usage = log.state.usage(node(1));
     assert_eq!((usage.active, usage.present, usage.nano_cpus), (0, 1, 5));
     log.report(task(1), TaskState::Shutdown);
-    assert_eq!(*log.state.usage(node(1)), crate::state::Usage::default());
+    assert_eq!(
+        *log.state.usage(node(1)),
+        crate::objects::usage::Usage::default()
+    );
 }

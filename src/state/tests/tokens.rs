@@ -1,10 +1,11 @@
 //! Join tokens with a use limit or an expiry.
 
+use swarmr_spec::TokenId;
+
 use super::rules::rejected;
 use super::*;
-use crate::spec::TokenId;
-use crate::state::rejected::Rejected;
-use crate::state::token::JoinToken;
+use crate::objects::rejected::Rejected;
+use crate::objects::token::JoinToken;
 
 pub(super) fn token(id: u128, uses: Option<u32>) -> JoinToken {
     JoinToken {

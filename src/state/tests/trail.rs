@@ -1,14 +1,15 @@
 //! Idempotent writes and the tamper-evident audit log.
 
+use swarmr_spec::{OperationId, TokenId};
+
 use super::*;
-use crate::spec::{OperationId, TokenId};
-use crate::state::audit::{examine, last_number, line, records};
-use crate::state::command::Steer;
-use crate::state::origin::{Origin, Refusal};
-use crate::state::record::Link;
-use crate::state::rejected::{Kind, Rejected};
-use crate::state::token::JoinToken;
-use crate::state::{Record, Trail};
+use crate::audit::file::{examine, last_number, line, records};
+use crate::audit::log::Trail;
+use crate::audit::record::{Link, Record};
+use crate::command::Steer;
+use crate::command::origin::{Origin, Refusal};
+use crate::objects::rejected::{Kind, Rejected};
+use crate::objects::token::JoinToken;
 
 fn origin(operation: u128) -> Origin {
     Origin {
@@ -131,7 +132,7 @@ fn actions_are_named_as_the_commands_are_and_tell_no_secret() {
     let drain = Op::UpdateNode {
         id: node(1),
         version: log.state.node(node(1)).unwrap().meta.version,
-        spec: crate::spec::NodeSpec {
+        spec: swarmr_spec::NodeSpec {
             role: Role::Manager,
             availability: Availability::Drain,
             ..Default::default()

@@ -1,10 +1,11 @@
 //! Replicated monitoring state: alerts, webhooks and the time of the last backup.
 
+use swarmr_spec::Nanos;
+use swarmr_spec::secret::SecretPayload;
+
 use super::*;
-use crate::spec::Nanos;
-use crate::spec::secret::SecretPayload;
-use crate::state::alert::{Alert, Severity};
-use crate::state::webhook::{Delivered, WebhookWant};
+use crate::objects::alert::{Alert, Severity};
+use crate::objects::webhook::{Delivered, WebhookWant};
 
 pub(super) fn alert(id: &str, about: &str) -> Alert {
     Alert {

@@ -6,11 +6,11 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::{Value, json};
+use swarmr_runtime::images::{Archive, ImageView};
 
 use super::*;
-use crate::agent::images::engine::{Archive, ImageView};
-use crate::agent::images::manifest::{Manifest, platform_of};
-use crate::agent::images::tar::{END, file_header, padding};
+use crate::images::manifest::{Manifest, platform_of};
+use crate::images::tar::{END, file_header, padding};
 
 /// A layer counts as compressed if it starts with this.
 const COMPRESSED: &[u8] = b"compressed:";
@@ -270,7 +270,7 @@ impl ImageEngine for Engine {
     async fn find_in_registry(
         &self,
         reference: &str,
-        _login: Option<&crate::spec::secret::SecretPayload>,
+        _login: Option<&swarmr_spec::secret::SecretPayload>,
     ) -> Result<(), RuntimeError> {
         match self
             .published

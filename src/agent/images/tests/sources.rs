@@ -1,7 +1,7 @@
 //! The source that a task's image comes from, with both image stores.
 
 use super::*;
-use crate::agent::images::records::Records;
+use crate::images::records::Records;
 
 /// A name that the registry has too.
 const PUBLIC: &str = "public:1";

@@ -1,10 +1,9 @@
 //! Decides the next change to the Raft group. Pure.
 
 use swarmr_raft::Member;
-
-use crate::spec::NodeId;
-use crate::state::State;
-use crate::state::node::{Node, NodeState};
+use swarmr_spec::NodeId;
+use swarmr_state::State;
+use swarmr_state::objects::node::{Node, NodeState};
 
 /// The next change to the group.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -108,11 +107,12 @@ pub(super) fn decide(state: &State, voters: &[Member], me: NodeId) -> Next {
 
 #[cfg(test)]
 mod tests {
+    use swarmr_spec::{NodeSpec, Role, Timestamp};
+    use swarmr_state::Command;
+    use swarmr_state::command::{AddNode, InitCluster, NodeObservation, Op, Recovery};
+    use swarmr_state::testing::{add_node, begun_by};
+
     use super::*;
-    use crate::spec::{NodeSpec, Role, Timestamp};
-    use crate::state::Command;
-    use crate::state::command::{AddNode, InitCluster, NodeObservation, Op, Recovery};
-    use crate::state::tests::{add_node, begun_by};
 
     fn id(number: u128) -> NodeId {
         NodeId::from_bits(number)

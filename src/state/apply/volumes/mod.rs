@@ -7,17 +7,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use imbl::OrdMap;
+use swarmr_spec::{NodeId, ServiceId, TaskId, Timestamp};
 
 use super::{Applied, not_found};
-use crate::spec::{NodeId, ServiceId, TaskId, Timestamp};
-use crate::state::command::Reply;
-use crate::state::object::Meta;
-use crate::state::rejected::{Kind, Rejected};
-use crate::state::task::TaskState;
-use crate::state::volume::{
+use crate::State;
+use crate::command::Reply;
+use crate::objects::level::Level;
+use crate::objects::meta::Meta;
+use crate::objects::node::Node;
+use crate::objects::rejected::{Kind, Rejected};
+use crate::objects::task::{Task, TaskState};
+use crate::objects::volume::{
     Affinity, BindCause, BindProgress, Binding, NodeVolume, Volume, VolumeAction,
 };
-use crate::state::{Level, Node, State, Task};
 
 impl State {
     pub(super) fn change_volume(
@@ -319,7 +321,7 @@ impl State {
         });
     }
 
-    pub(in crate::state) fn rebuild_volume_index(&mut self) {
+    pub(crate) fn rebuild_volume_index(&mut self) {
         self.volume_copies = OrdMap::new();
         for node in self.nodes.clone().values() {
             self.index_copies(node.id, &[], listed(Some(node)));

@@ -3,17 +3,19 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use swarmr_spec::{Availability, Nanos, NodeId, Timestamp};
+
 use super::refused;
-use crate::spec::{Availability, Nanos, NodeId, Timestamp};
-use crate::state::apply::{Applied, not_found};
-use crate::state::command::Reply;
-use crate::state::node::NodeState;
-use crate::state::rejected::{Kind, Rejected};
-use crate::state::usage::Reserved;
-use crate::state::volume::{
+use crate::State;
+use crate::apply::{Applied, not_found};
+use crate::command::Reply;
+use crate::objects::level::Level;
+use crate::objects::node::{Node, NodeState};
+use crate::objects::rejected::{Kind, Rejected};
+use crate::objects::usage::Reserved;
+use crate::objects::volume::{
     Affinity, BindCause, BindProgress, MoveResult, Pass, TransferReport, TransferStatus, VolumeMove,
 };
-use crate::state::{Level, Node, State};
 
 /// How long tasks stay stopped for a final pass that keeps failing.
 const FINAL_RETRIES_FOR: Nanos = Nanos::from_secs(60);
@@ -216,7 +218,7 @@ impl State {
             && !ports.any(|port| usage.has_port(port))
     }
 
-    pub(super) fn check_not_moving(&self, name: &str) -> Result<(), Rejected> {
+    pub fn check_not_moving(&self, name: &str) -> Result<(), Rejected> {
         let Some(moving) = self.volume_move(name) else {
             return Ok(());
         };
@@ -227,7 +229,7 @@ impl State {
         Err(refused(name, problem))
     }
 
-    pub(in crate::state::apply) fn report_transfer(
+    pub(in crate::apply) fn report_transfer(
         &mut self,
         index: u64,
         at: Timestamp,

@@ -2,16 +2,19 @@
 
 use std::collections::BTreeSet;
 
+use swarmr_spec::{NodeId, ServiceId, ServiceSpec, Timestamp};
+
 use super::refused;
-use crate::spec::{NodeId, ServiceId, ServiceSpec, Timestamp};
-use crate::state::rejected::Rejected;
-use crate::state::volume::{Affinity, BindCause, BindProgress, VolumeUse};
-use crate::state::{Level, Node, State};
+use crate::State;
+use crate::objects::level::Level;
+use crate::objects::node::Node;
+use crate::objects::rejected::Rejected;
+use crate::objects::volume::{Affinity, BindCause, BindProgress, VolumeUse};
 
 impl State {
     /// Refuses a spec whose tasks could not run on the node of their data. An update that changes
     /// neither mounts nor constraints is accepted, so a service that already waits can still be scaled.
-    pub(in crate::state::apply) fn check_volumes(
+    pub(in crate::apply) fn check_volumes(
         &self,
         id: ServiceId,
         spec: &ServiceSpec,
@@ -139,7 +142,7 @@ impl State {
     }
 
     /// Adjusts bindings to a service's new spec.
-    pub(in crate::state::apply) fn reconcile_bindings(
+    pub(in crate::apply) fn reconcile_bindings(
         &mut self,
         index: u64,
         at: Timestamp,

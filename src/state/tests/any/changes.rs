@@ -2,10 +2,9 @@
 
 use super::super::*;
 use super::{few, pick, version};
-use crate::state::Change;
-use crate::state::command::Steer;
-use crate::state::service::{Hold, Rollout, RolloutState};
-use crate::state::task::{TaskState, Waiting};
+use crate::command::{Change, Steer};
+use crate::objects::service::{Hold, Rollout, RolloutState};
+use crate::objects::task::{TaskState, Waiting};
 
 pub(super) const STATES: [TaskState; 13] = [
     TaskState::New,

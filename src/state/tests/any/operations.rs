@@ -1,22 +1,23 @@
 //! Generates arbitrary operations.
 
+use swarmr_spec::config::{ConfigSpec, Payload};
+use swarmr_spec::extension::Autoscale;
+use swarmr_spec::network::IpamConfig;
+use swarmr_spec::service::{Replicated, ResourceRequirements, Resources};
+use swarmr_spec::{ConfigId, Mode, NetworkSpec, NodeSpec, TokenId};
+
 use super::super::files::{secret, secret_spec, with_secret};
 use super::super::watching::{alert, create_webhook, delivered};
 use super::super::*;
 use super::changes::{STATES, some_change, some_id, some_steer};
 use super::{Dice, few, origin, pick, version};
-use crate::spec::config::{ConfigSpec, Payload};
-use crate::spec::extension::Autoscale;
-use crate::spec::network::IpamConfig;
-use crate::spec::service::{Replicated, ResourceRequirements, Resources};
-use crate::spec::{ConfigId, Mode, NetworkSpec, NodeSpec, TokenId};
-use crate::state::command::{
+use crate::command::origin::Refusal;
+use crate::command::{
     NodeObservation, RaiseLevel, Recovery, ServiceChange, ServiceScaling, TaskReport,
 };
-use crate::state::node::NodeState;
-use crate::state::origin::Refusal;
-use crate::state::rotation::{NextRoot, RootChange};
-use crate::state::token::JoinToken;
+use crate::objects::node::NodeState;
+use crate::objects::rotation::{NextRoot, RootChange};
+use crate::objects::token::JoinToken;
 
 fn some_spec(dice: [u8; 6]) -> ServiceSpec {
     let [name, look, net, port, mode, _] = dice;
@@ -79,7 +80,7 @@ pub(super) fn some_op(state: &State, (kind, dice): Dice) -> Op {
                 ),
                 ..NodeSpec::default()
             },
-            drain_limit: (c % 3 == 0).then_some(crate::spec::Nanos::from_secs(3)),
+            drain_limit: (c % 3 == 0).then_some(swarmr_spec::Nanos::from_secs(3)),
         },
         4 => Op::RemoveNode {
             id: node,
@@ -92,7 +93,7 @@ pub(super) fn some_op(state: &State, (kind, dice): Dice) -> Op {
         }]),
         5 if f % 4 == 0 => Op::NodeShutsDown {
             node,
-            limit: crate::spec::Nanos::from_secs(3),
+            limit: swarmr_spec::Nanos::from_secs(3),
         },
         5 | 6 => Op::ObserveNodes(vec![NodeObservation {
             node,

@@ -1,0 +1,378 @@
+//! The backend slots of every VIP and published port, and the element edits that a change of
+//! backends requires. Pure.
+//!
+//! A packet can be evaluated while the table changes, so a later lookup may already see the new
+//! elements. Anything that an old rule can still select therefore stays until the next change. A
+//! service that moves to a smaller class also stays in its previous class, which is matched later,
+//! and slots beyond the new count point to serving containers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use super::element::{Class, Edit, Element};
+use super::segment::Side;
+use super::subnets::Subnets;
+use super::{Address, PortBinding, PublishedWant, VipWant};
+
+/// Maximum length of the service name in an element's comment.
+const COMMENT_CHARS: usize = 60;
+
+/// A load-balanced destination.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Key<A> {
+    Service(A),
+    Port(PortBinding),
+}
+
+/// The kernel state for one key.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Placed<A> {
+    comment: String,
+    /// The container's port, for a published port.
+    target: u16,
+    class: Option<Class>,
+    /// The previous class, if it was larger.
+    trailing: Option<Class>,
+    /// The backend in each slot. Only the first `class.places` slots are picked.
+    places: Vec<A>,
+}
+
+/// The backend slots of all VIPs and published ports.
+#[derive(Debug)]
+pub(super) struct Places<A> {
+    subnets: Subnets<A>,
+    vips: Vec<VipWant<A>>,
+    published: Vec<PublishedWant<A>>,
+    shown: Vec<A>,
+    placed: BTreeMap<Key<A>, Placed<A>>,
+    /// Reference counts of VIPs and of serving containers.
+    addresses: BTreeMap<A, u32>,
+    backends: BTreeMap<A, u32>,
+    services: BTreeSet<Class>,
+    ports: BTreeSet<Class>,
+}
+
+/// The edits that result from a change of the desired state.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Change<A> {
+    pub(super) edits: Vec<Edit<A>>,
+    /// Some address is no longer a backend of any service or port.
+    pub(super) left: bool,
+}
+
+impl<A> Default for Places<A> {
+    fn default() -> Self {
+        Self {
+            subnets: Subnets::default(),
+            vips: Vec::new(),
+            published: Vec::new(),
+            shown: Vec::new(),
+            placed: BTreeMap::new(),
+            addresses: BTreeMap::new(),
+            backends: BTreeMap::new(),
+            services: BTreeSet::new(),
+            ports: BTreeSet::new(),
+        }
+    }
+}
+
+impl<A> Default for Change<A> {
+    fn default() -> Self {
+        Self {
+            edits: Vec::new(),
+            left: false,
+        }
+    }
+}
+
+impl<A: Address> Places<A> {
+    /// Updates the slots to match `side` and returns the edits. A backend that is on no overlay is
+    /// unreachable and is left out.
+    pub(super) fn follow(&mut self, side: &Side<'_, A>) -> Change<A> {
+        let mut change = Change::default();
+        let subnets = Subnets::of(&side.segments);
+        // A change of subnets can change the reachability of any backend.
+        let whole = self.subnets != subnets;
+        // Bridges answer for these addresses, whether or not a service uses them.
+        self.show(&side.shown, &mut change);
+        let (gone, come) = differing(&self.vips, &side.vips, whole);
+        let come = &side.vips[come];
+        let gone: Vec<_> = self.vips.splice(gone, come.iter().cloned()).collect();
+        let kept: BTreeSet<A> = come.iter().map(|it| it.address).collect();
+        for vip in gone.iter().filter(|it| !kept.contains(&it.address)) {
+            self.place(Key::Service(vip.address), None, &mut change);
+        }
+        // Addresses are looked up in the new subnets from here on.
+        self.subnets = subnets;
+        for vip in come {
+            self.place_vip(vip, &mut change);
+        }
+        let (gone, come) = differing(&self.published, &side.published, whole);
+        let come = &side.published[come];
+        let gone: Vec<_> = self.published.splice(gone, come.iter().cloned()).collect();
+        let kept: BTreeSet<_> = come.iter().map(PublishedWant::binding).collect();
+        for port in gone.iter().map(PublishedWant::binding) {
+            if !kept.contains(&port) {
+                self.place(Key::Port(port), None, &mut change);
+            }
+        }
+        for port in come {
+            self.place_port(port, &mut change);
+        }
+        change
+    }
+
+    /// Returns the classes that services and ports, respectively, are in or have been in.
+    pub(super) fn classes(&self) -> (&BTreeSet<Class>, &BTreeSet<Class>) {
+        (&self.services, &self.ports)
+    }
+
+    /// Returns all elements that should be in the kernel.
+    pub(super) fn elements(&self) -> Vec<Element<A>> {
+        let placed = self.placed.iter();
+        let placed = placed.flat_map(|(key, placed)| placed.elements(*key));
+        let addresses = self.addresses.keys().copied().map(Element::VipAddress);
+        let backends = self.backends.keys().copied().map(Element::OwnCall);
+        placed.chain(addresses).chain(backends).collect()
+    }
+
+    fn show(&mut self, shown: &[A], change: &mut Change<A>) {
+        if shown == self.shown {
+            return;
+        }
+        for address in shown {
+            count_up(&mut self.addresses, *address, Element::VipAddress, change);
+        }
+        for address in std::mem::replace(&mut self.shown, shown.to_vec()) {
+            count_down(&mut self.addresses, address, Element::VipAddress, change);
+        }
+    }
+
+    fn place_vip(&mut self, vip: &VipWant<A>, change: &mut Change<A>) {
+        let key = Key::Service(vip.address);
+        if !self.subnets.have(vip.address) {
+            return self.place(key, None, change);
+        }
+        let backends = vip.backends.iter().copied();
+        let reachable = backends.filter(|it| self.subnets.join(vip.address, *it));
+        let placed = self.arranged(key, reachable.collect(), vip.sticky, &vip.name, 0);
+        self.place(key, Some(placed), change);
+    }
+
+    fn place_port(&mut self, port: &PublishedWant<A>, change: &mut Change<A>) {
+        let key = Key::Port(port.binding());
+        let backends = port.backends.iter().copied();
+        let reachable = backends.filter(|it| self.subnets.have(*it)).collect();
+        let placed = self.arranged(key, reachable, port.sticky, &port.name, port.target_port);
+        self.place(key, Some(placed), change);
+    }
+
+    /// Computes the new slots for `key` from its current ones.
+    fn arranged(
+        &self,
+        key: Key<A>,
+        mut backends: Vec<A>,
+        sticky: bool,
+        name: &str,
+        target: u16,
+    ) -> Placed<A> {
+        backends.sort_unstable();
+        let before = self.placed.get(&key);
+        let (before_places, before_class) = match before {
+            Some(before) => (before.drawn(), before.class),
+            None => (&[][..], None),
+        };
+        // Sticky slots must be in the same order on every host. Otherwise each remaining backend
+        // keeps its slot.
+        let mut places = match sticky {
+            true => backends,
+            false => settled(before_places, backends),
+        };
+        let count = places.len();
+        let class = u32::try_from(count).ok().filter(|count| *count > 0);
+        let class = class.map(|places| Class { sticky, places });
+        if count > 0 {
+            for place in count..before_places.len() {
+                places.push(places[place % count]);
+            }
+        }
+        Placed {
+            comment: comment(name),
+            target,
+            class,
+            trailing: before_class.filter(|it| class.is_some_and(|class| class < *it)),
+            places,
+        }
+    }
+
+    /// Sets or removes the slots for `key` and records the edits.
+    fn place(&mut self, key: Key<A>, placed: Option<Placed<A>>, change: &mut Change<A>) {
+        let before = self.placed.remove(&key);
+        // Count the new references first, so that an address that stays in use never loses its
+        // element.
+        if let Some(placed) = &placed {
+            let classes = match key {
+                Key::Service(_) => &mut self.services,
+                Key::Port(_) => &mut self.ports,
+            };
+            classes.extend(placed.class);
+            if let Key::Service(address) = key {
+                count_up(&mut self.addresses, address, Element::VipAddress, change);
+            }
+            for address in placed.distinct() {
+                count_up(&mut self.backends, address, Element::OwnCall, change);
+            }
+        }
+        if let Some(before) = &before {
+            if let Key::Service(address) = key {
+                count_down(&mut self.addresses, address, Element::VipAddress, change);
+            }
+            for address in before.distinct() {
+                let gone = count_down(&mut self.backends, address, Element::OwnCall, change);
+                change.left |= gone;
+            }
+        }
+        if before != placed {
+            let elements = |it: &Option<Placed<A>>| -> BTreeSet<Element<A>> {
+                it.iter().flat_map(|it| it.elements(key)).collect()
+            };
+            let (old, new) = (elements(&before), elements(&placed));
+            let gone = old.difference(&new).cloned().map(Edit::Delete);
+            change.edits.extend(gone);
+            let come = new.difference(&old).cloned().map(Edit::Add);
+            change.edits.extend(come);
+        }
+        if let Some(placed) = placed {
+            self.placed.insert(key, placed);
+        }
+    }
+}
+
+impl<A: Address> Placed<A> {
+    /// Returns the slots that can be picked for new connections.
+    fn drawn(&self) -> &[A] {
+        let count = self.class.map_or(0, |class| class.places);
+        let count = usize::try_from(count).unwrap_or(usize::MAX);
+        self.places.get(..count).unwrap_or(&self.places)
+    }
+
+    fn distinct(&self) -> BTreeSet<A> {
+        self.drawn().iter().copied().collect()
+    }
+
+    fn elements(&self, key: Key<A>) -> Vec<Element<A>> {
+        let mut elements = Vec::new();
+        if let Key::Port(port) = key {
+            elements.push(Element::Held(port));
+        }
+        for class in self.class.into_iter().chain(self.trailing) {
+            let comment = self.comment.clone();
+            elements.push(match key {
+                Key::Service(address) => Element::Service {
+                    class,
+                    address,
+                    comment,
+                },
+                Key::Port(port) => Element::Port {
+                    class,
+                    port,
+                    comment,
+                },
+            });
+        }
+        for (place, address) in (0..).zip(&self.places) {
+            elements.push(match key {
+                Key::Service(service) => Element::Backend {
+                    service,
+                    place,
+                    address: *address,
+                },
+                Key::Port(port) => Element::PortBackend {
+                    port,
+                    place,
+                    address: *address,
+                    target: self.target,
+                },
+            });
+        }
+        elements
+    }
+}
+
+/// Assigns `backends` to slots with as few changes from `before` as possible.
+fn settled<A: Address>(before: &[A], backends: Vec<A>) -> Vec<A> {
+    let mut left: BTreeMap<A, usize> = BTreeMap::new();
+    for backend in &backends {
+        *left.entry(*backend).or_default() += 1;
+    }
+    let mut places: Vec<Option<A>> = before
+        .iter()
+        .take(backends.len())
+        .map(|backend| {
+            let count = left.get_mut(backend).filter(|count| **count > 0)?;
+            *count -= 1;
+            Some(*backend)
+        })
+        .collect();
+    places.resize(backends.len(), None);
+    let others = left
+        .into_iter()
+        .flat_map(|(backend, count)| std::iter::repeat_n(backend, count));
+    let mut others = others.collect::<Vec<_>>().into_iter();
+    let filled = places
+        .into_iter()
+        .map(|place| place.or_else(|| others.next()));
+    filled.flatten().collect()
+}
+
+/// Returns the range of each list between their common prefix and their common suffix.
+fn differing<T: PartialEq>(old: &[T], new: &[T], whole: bool) -> (Range<usize>, Range<usize>) {
+    if whole {
+        return (0..old.len(), 0..new.len());
+    }
+    let both = old.iter().zip(new);
+    let begin = both.take_while(|(old, new)| old == new).count();
+    let both = old[begin..].iter().rev().zip(new[begin..].iter().rev());
+    let end = both.take_while(|(old, new)| old == new).count();
+    (begin..old.len() - end, begin..new.len() - end)
+}
+
+fn count_up<A: Address>(
+    counts: &mut BTreeMap<A, u32>,
+    address: A,
+    element: fn(A) -> Element<A>,
+    change: &mut Change<A>,
+) {
+    let count = counts.entry(address).or_default();
+    *count += 1;
+    if *count == 1 {
+        change.edits.push(Edit::Add(element(address)));
+    }
+}
+
+/// Decrements the reference count and returns whether it reached zero.
+fn count_down<A: Address>(
+    counts: &mut BTreeMap<A, u32>,
+    address: A,
+    element: fn(A) -> Element<A>,
+    change: &mut Change<A>,
+) -> bool {
+    let Some(count) = counts.get_mut(&address) else {
+        return false;
+    };
+    *count -= 1;
+    let gone = *count == 0;
+    if gone {
+        counts.remove(&address);
+        change.edits.push(Edit::Delete(element(address)));
+    }
+    gone
+}
+
+fn comment(name: &str) -> String {
+    let plain = |it: &char| it.is_ascii_alphanumeric() || matches!(it, '.' | '_' | '-');
+    name.chars().filter(plain).take(COMMENT_CHARS).collect()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,242 @@
+//! Renders the desired state as an nftables table. Pure.
+
+use std::collections::BTreeSet;
+
+use super::element::{Class, Scope, Set};
+use super::guard::add_filters;
+use super::members::add_dispatch;
+use super::segment::{Segment, Side};
+use super::sleep::DOOR;
+use super::tunnel_guard::{add_tunnel_ports, add_tunnels};
+use super::ways::{add_masqueraded, add_narrow, add_return_path, add_self_calls, add_way_out};
+use super::{Address, Chain, Collection, Family, PortBinding, Ruleset};
+use crate::dns::LISTEN_PORT;
+
+/// Classes with up to this many slots always exist, so moving between them needs no new rule.
+const PREPARED: u32 = 16;
+/// The hash seed is the same on every host, so a client gets the same slot through any of them.
+const STICKY_SEED: u32 = 0x5357_524d;
+/// Published ports are not balanced on these addresses, so that the host's relay gets the
+/// connections. A container's reply could not reach a client there.
+const OWN6: &str = "{ ::1, fe80::/10 }";
+
+/// Renders the table for one address family, without the elements that
+/// [`Places`](super::places::Places) manages. `services` and `ports` are the classes in use.
+pub(super) fn render<A: Address>(
+    side: &Side<'_, A>,
+    (services, ports): (&BTreeSet<Class>, &BTreeSet<Class>),
+) -> Ruleset {
+    let mut ruleset = Ruleset {
+        family: A::FAMILY,
+        ..Ruleset::default()
+    };
+    add_inside(&side.segments, &mut ruleset);
+    add_services(services, &mut ruleset);
+    add_ports(Scope::Port, ports, &mut ruleset);
+    add_ports(Scope::Address, ports, &mut ruleset);
+    add_relayed(&side.relayed, &mut ruleset);
+    add_asleep(&side.asleep, &side.segments, &mut ruleset);
+    add_balancing(&side.segments, &mut ruleset);
+    add_self_calls(&mut ruleset);
+    add_masqueraded(&side.published, &mut ruleset);
+    add_return_path(&side.segments, &mut ruleset);
+    add_narrow(&side.segments, &mut ruleset);
+    add_way_out(&side.segments, &mut ruleset);
+    add_tunnel_ports(side, &mut ruleset);
+    if A::FAMILY == Family::V4 {
+        add_tunnels(side, &mut ruleset);
+    }
+    add_filters(side, &mut ruleset);
+    ruleset
+}
+
+/// Adds the sets of this host's bridges and addresses on the overlays.
+fn add_inside<A: Address>(segments: &[Segment<A>], ruleset: &mut Ruleset) {
+    let mut bridges = Collection::new("type ifname");
+    let mut internal = Collection::new("type ifname");
+    let mut within = Collection::new("type ifname . ifname");
+    let mut gateways = Collection::new(&format!("type {}", A::FAMILY.kind()));
+    for segment in segments {
+        bridges.insert(quoted(&segment.bridge));
+        within.insert([quoted(&segment.bridge), quoted(&segment.bridge)].join(" . "));
+        if segment.internal {
+            internal.insert(quoted(&segment.bridge));
+        }
+        gateways.insert(segment.gateway);
+    }
+    let named = [
+        ("bridges", bridges),
+        ("internal", internal),
+        ("within", within),
+        ("gateways", gateways),
+    ];
+    for (name, collection) in named {
+        ruleset.collections.insert(name.to_owned(), collection);
+    }
+    declare(Set::VipAddresses, ruleset);
+}
+
+/// Adds the rules that pick a backend slot for a VIP. No rule belongs to one service, because the
+/// kernel validates every rule of a table when one changes.
+fn add_services(classes: &BTreeSet<Class>, ruleset: &mut Ruleset) {
+    let ip = ruleset.family.word();
+    let mut rules = Vec::new();
+    for class in with_prepared(classes) {
+        let set = Set::Services(class);
+        declare(set, ruleset);
+        let number = drawn(class, ip);
+        rules.push(format!(
+            "{ip} daddr @{set} dnat to {ip} daddr . {number} map @{}",
+            Set::Backends
+        ));
+    }
+    declare(Set::Backends, ruleset);
+    let chains = &mut ruleset.chains;
+    chains.insert("services".to_owned(), Chain::plain(rules));
+}
+
+/// Adds the rules that pick a backend slot for a published port.
+fn add_ports(scope: Scope, classes: &BTreeSet<Class>, ruleset: &mut Ruleset) {
+    let ip = ruleset.family.word();
+    let key = scope.key(ip);
+    let mut rules = Vec::new();
+    for class in with_prepared(classes) {
+        let set = Set::Ports(scope, class);
+        declare(set, ruleset);
+        let number = drawn(class, ip);
+        rules.push(format!(
+            "{key} @{set} meta l4proto {{ tcp, udp, sctp }} \
+             dnat {ip} to {key} . {number} map @{}",
+            Set::PortBackends(scope)
+        ));
+    }
+    declare(Set::PortBackends(scope), ruleset);
+    declare(Set::Held(scope), ruleset);
+    let chains = &mut ruleset.chains;
+    chains.insert(format!("ports{scope}"), Chain::plain(rules));
+}
+
+fn with_prepared(classes: &BTreeSet<Class>) -> BTreeSet<Class> {
+    let prepared = (1..=PREPARED).map(|places| Class {
+        sticky: false,
+        places,
+    });
+    prepared.chain(classes.iter().copied()).collect()
+}
+
+/// Returns the expression that picks a slot. It is not round robin, because a client that
+/// alternates between two services would always get the same slot of each.
+fn drawn(class: Class, ip: &str) -> String {
+    let places = class.places;
+    match class.sticky {
+        true => format!("jhash {ip} saddr mod {places} seed {STICKY_SEED:#x}"),
+        false => format!("numgen random mod {places}"),
+    }
+}
+
+/// Adds the sets of ports that this host relays, which containers may connect to as well.
+fn add_relayed(relayed: &[PortBinding], ruleset: &mut Ruleset) {
+    let mut everywhere = Collection::new("type inet_service");
+    let mut at = Collection::new(&format!("type {} . inet_service", ruleset.family.kind()));
+    for binding in relayed {
+        match binding.address() {
+            None => everywhere.insert(binding.port),
+            Some(address) => at.insert(format!("{address} . {}", binding.port)),
+        }
+    }
+    let collections = &mut ruleset.collections;
+    collections.insert("relayed".to_owned(), everywhere);
+    collections.insert("relayed_at".to_owned(), at);
+}
+
+/// Adds the set of VIPs on which this host accepts connections itself. Each is paired with its
+/// network's bridge, because relayed traffic bypasses the isolation rules.
+fn add_asleep<A: Address>(asleep: &[A], segments: &[Segment<A>], ruleset: &mut Ruleset) {
+    let mut addresses = Collection::new(&format!("type ifname . {}", A::FAMILY.kind()));
+    for address in asleep {
+        let has = |segment: &&Segment<A>| (segment.first..=segment.last).contains(address);
+        if let Some(segment) = segments.iter().find(has) {
+            let bridge = quoted(&segment.bridge);
+            addresses.insert(format!("{bridge} . {address}"));
+        }
+    }
+    let collections = &mut ruleset.collections;
+    collections.insert("asleep".to_owned(), addresses);
+}
+
+pub(super) fn declare(set: Set, ruleset: &mut Ruleset) {
+    let collection = Collection::new(&set.kind(ruleset.family));
+    ruleset.collections.insert(set.to_string(), collection);
+}
+
+/// Adds the NAT chains that lead to a backend, for incoming packets and for the host's own, which
+/// use a different hook.
+fn add_balancing<A: Address>(segments: &[Segment<A>], ruleset: &mut Ruleset) {
+    let ip = ruleset.family.word();
+    let elsewhere = match ruleset.family {
+        Family::V4 => String::new(),
+        Family::V6 => format!("{ip} daddr != {OWN6} "),
+    };
+    let balance = Chain::plain([
+        format!("{ip} daddr @vip_addresses meta l4proto {{ tcp, udp, sctp }} goto services"),
+        format!(
+            "{} @{} fib daddr type local {elsewhere}goto ports{}",
+            Scope::Address.key(ip),
+            Set::Held(Scope::Address),
+            Scope::Address
+        ),
+        // Only the host's external addresses: a published port 53 must not shadow the resolver on a
+        // gateway.
+        format!(
+            "meta l4proto . th dport @held fib daddr type local {ip} daddr != @gateways \
+             {elsewhere}goto ports"
+        ),
+    ]);
+    // The resolver leaves port 53 to containers that bind it on the host.
+    let resolver = (ruleset.family == Family::V4).then(|| {
+        format!("ip daddr @gateways meta l4proto {{ tcp, udp }} th dport 53 dnat to :{LISTEN_PORT}")
+    });
+    let member = resolver.clone().into_iter().chain([
+        format!("{ip} daddr @vip_addresses jump balance"),
+        // Any port of a service that is scaled to zero. The host's own connections are refused
+        // instead, because the relay's connections would loop back to it.
+        format!("iifname . {ip} daddr @asleep meta l4proto tcp dnat to :{DOOR}"),
+    ]);
+    let overlay = [
+        add_dispatch("member_nat", segments, ruleset),
+        // A translation that changes nothing keeps later NAT chains away. The
+        // engine would otherwise serve its published ports at these addresses.
+        format!("dnat to {ip} daddr"),
+    ];
+    // Do not balance another host's packet to a loopback address. The kernel drops it unless it is
+    // translated.
+    let strange = (ruleset.family == Family::V4).then(|| "ip daddr 127.0.0.0/8 accept".to_owned());
+    let prerouting = strange.into_iter().chain([
+        format!("{ip} daddr @vip_addresses goto overlay_nat"),
+        format!("{ip} daddr @gateways goto overlay_nat"),
+        "iifname != @internal goto balance".to_owned(),
+    ]);
+    let output = resolver.into_iter().chain(["goto balance".to_owned()]);
+    ruleset.add_chains([
+        ("balance", balance),
+        ("member_nat", Chain::plain(member)),
+        ("overlay_nat", Chain::plain(overlay)),
+        (
+            "prerouting",
+            Chain::hooked("nat hook prerouting priority -101", prerouting),
+        ),
+        (
+            "output",
+            Chain::hooked("nat hook output priority -101", output),
+        ),
+    ]);
+}
+
+pub(super) fn quoted(name: &str) -> String {
+    // Device names come from the caller; a quote would end the string.
+    let plain: String = name.chars().filter(|it| *it != '"').collect();
+    format!("\"{plain}\"")
+}
+
+#[cfg(test)]
+pub(super) mod tests;

@@ -1,0 +1,234 @@
+//! Validation of nodes' reports. A node may report only on its own objects, and only as much as
+//! fits in the replicated state. An oversized log entry would block all other nodes' reports.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use swarmr_spec::NodeId;
+use swarmr_state::State;
+use swarmr_state::command::TaskReport;
+use swarmr_state::encoding::codec;
+use swarmr_state::objects::node::NodeDescription;
+use swarmr_state::objects::tunnel::TunnelKey;
+
+/// Maximum size of a description without its volumes. A node with hundreds of devices needs a third
+/// of this.
+const DESCRIPTION_BYTES_MAX: usize = 64 << 10;
+/// Maximum size of the volume list. A longer list is dropped, and the rest of the description is
+/// still recorded.
+const VOLUMES_BYTES_MAX: usize = 256 << 10;
+/// Maximum length of `HOST:PORT`. A host name has at most 255 bytes.
+const ADDRESS_BYTES_MAX: usize = 261;
+/// Maximum length of each text in a report. The rest is truncated.
+const TEXT_BYTES_MAX: usize = 4 << 10;
+/// Maximum length of a container ID, which normally has 64 characters.
+const CONTAINER_BYTES_MAX: usize = 128;
+
+/// Returns the latest report for each task that is assigned to the node, and drops the rest.
+pub fn own_reports(state: &State, node: NodeId, said: Vec<TaskReport>) -> Vec<TaskReport> {
+    let is_own = |report: &TaskReport| {
+        let task = state.task(report.task);
+        report.node == node && task.is_some_and(|task| task.node == Some(node))
+    };
+    let own = said.into_iter().filter(is_own);
+    let newest: BTreeMap<_, _> = own.map(|report| (report.task, report)).collect();
+    newest.into_values().map(shortened).collect()
+}
+
+fn shortened(mut report: TaskReport) -> TaskReport {
+    for text in [&mut report.message, &mut report.err] {
+        text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
+    }
+    let container = report.container.take();
+    report.container = container.filter(|it| it.id.to_string().len() <= CONTAINER_BYTES_MAX);
+    report
+}
+
+/// Validates a node's description, and removes tunnel keys that belong to another node, whose
+/// traffic would be lost. Returns `None` if the description is too large.
+pub fn own_description(
+    state: &State,
+    node: NodeId,
+    mut said: NodeDescription,
+) -> Option<NodeDescription> {
+    let known = state.node(node).map(|it| &it.description);
+    // Every node resends its description to a new leader.
+    if known == Some(&said) {
+        return Some(said);
+    }
+    let volumes = said.volumes.take();
+    if codec::encode(&said).ok()?.len() > DESCRIPTION_BYTES_MAX {
+        return None;
+    }
+    said.volumes =
+        volumes.filter(|it| codec::encode(it).is_ok_and(|it| it.len() <= VOLUMES_BYTES_MAX));
+    let known_end = known.and_then(|known| known.tunnel.as_ref());
+    if let Some(end) = &mut said.tunnel
+        && known_end != Some(&*end)
+    {
+        let others = state.nodes().filter(|it| it.id != node);
+        let ends = others.filter_map(|it| it.description.tunnel.as_ref());
+        let taken: BTreeSet<&TunnelKey> = ends.flat_map(|end| &end.keys).collect();
+        end.keys.retain(|key| !taken.contains(key));
+    }
+    Some(said)
+}
+
+/// Validates the address that a node advertises. Another node's address is harmless, because
+/// callers verify the certificate of the node that they intend to reach.
+pub fn own_address(said: String) -> Option<String> {
+    (said.len() <= ADDRESS_BYTES_MAX).then_some(said)
+}
+
+#[cfg(test)]
+mod tests {
+    use swarmr_spec::{Role, ServiceId, ServiceSpec, TaskId, Timestamp};
+    use swarmr_state::command::{NewTask, NodeObservation};
+    use swarmr_state::encoding::rare::Rare;
+    use swarmr_state::objects::node::NodeState;
+    use swarmr_state::objects::task::{ContainerStatus, DesiredState, Slot, TaskState};
+    use swarmr_state::objects::tunnel::TunnelEnd;
+    use swarmr_state::testing::{add_node, begun_by};
+    use swarmr_state::{Change, Command, Op, Reply};
+
+    use super::*;
+
+    const WEB: ServiceId = ServiceId::from_bits(1);
+
+    fn node(number: u64) -> NodeId {
+        NodeId::from_bits(number.into())
+    }
+
+    fn task(number: u64) -> TaskId {
+        TaskId::of(WEB, number)
+    }
+
+    fn apply(state: &mut State, op: Op) -> Reply {
+        let index = state.index() + 1;
+        state.apply(index, Command::new(Timestamp(1_000), op))
+    }
+
+    fn keys(digits: &[u64]) -> Option<TunnelEnd> {
+        let key = |digit: &u64| TunnelKey::try_from(digit.to_string().repeat(64)).unwrap();
+        Some(TunnelEnd {
+            port: 1,
+            keys: digits.iter().map(key).collect(),
+        })
+    }
+
+    fn described(digits: &[u64]) -> NodeDescription {
+        NodeDescription {
+            tunnel: keys(digits),
+            ..NodeDescription::default()
+        }
+    }
+
+    /// A cluster in which nodes 2 and 3 have the task and tunnel key with their own number.
+    fn state() -> State {
+        let mut state = State::default();
+        let first = begun_by(add_node(1, Role::Manager));
+        apply(&mut state, Op::InitCluster(Box::new(first)));
+        let spec = ServiceSpec {
+            name: "web".to_owned(),
+            ..ServiceSpec::default()
+        };
+        let create = Op::CreateService {
+            id: WEB,
+            spec: Box::new(spec),
+            login: None,
+        };
+        apply(&mut state, create);
+        for number in [2, 3] {
+            let mut add = add_node(number.into(), Role::Worker);
+            add.description.tunnel = keys(&[number]);
+            apply(&mut state, Op::AddNode(Box::new(add)));
+            let ready = NodeObservation {
+                node: node(number),
+                state: Some((NodeState::Ready, String::new())),
+                description: None,
+                addr: None,
+            };
+            apply(&mut state, Op::ObserveNodes(vec![ready]));
+            let new = NewTask {
+                id: task(number),
+                service: WEB,
+                slot: Slot::Replica(number),
+                spec_version: state.service(WEB).unwrap().spec_version,
+                node: Some(node(number)),
+                desired: DesiredState::Running,
+                gate: Rare::default(),
+                in_rollout: false,
+                in_move: false,
+                taken_at: None,
+                restarts: Rare::default(),
+            };
+            apply(&mut state, Op::Plan(vec![Change::CreateTask(new)]));
+            assert_eq!(state.task(task(number)).unwrap().node, Some(node(number)));
+        }
+        state
+    }
+
+    fn report(by: u64, of: u64, err: &str) -> TaskReport {
+        TaskReport {
+            node: node(by),
+            task: task(of),
+            state: TaskState::Failed,
+            at: Timestamp(2_000),
+            message: String::new(),
+            err: err.to_owned(),
+            container: Some(ContainerStatus {
+                id: err.into(),
+                pid: 0,
+                exit_code: 1,
+                takes_ipv6: false,
+                open_ports: Vec::new(),
+            }),
+        }
+    }
+
+    #[test]
+    fn a_node_speaks_of_its_own_tasks_and_not_for_long() {
+        let long = "é".repeat(TEXT_BYTES_MAX);
+        let said = vec![
+            report(2, 2, "first"),
+            report(2, 3, "of another"),
+            report(3, 3, "as another"),
+            report(2, 4, "of nobody"),
+            report(2, 2, &long),
+        ];
+        let taken = own_reports(&state(), node(2), said);
+        let [report] = taken.as_slice() else {
+            panic!("{taken:?}");
+        };
+        assert_eq!(report.task, task(2));
+        assert_eq!(report.err, long[..TEXT_BYTES_MAX]);
+        assert_eq!(report.container, None);
+    }
+
+    #[test]
+    fn a_node_has_no_tunnel_key_of_another() {
+        let mut state = state();
+        let taken = |state: &State, number, said: &[u64]| {
+            let description = own_description(state, node(number), described(said));
+            description.unwrap().tunnel
+        };
+        assert_eq!(taken(&state, 2, &[7, 3, 2]), keys(&[7, 2]));
+        assert_eq!(taken(&state, 3, &[3]), keys(&[3]), "it keeps its own");
+        let force = true;
+        let id = node(3);
+        apply(&mut state, Op::RemoveNode { id, force });
+        assert_eq!(taken(&state, 2, &[7, 3, 2]), keys(&[7, 3, 2]));
+    }
+
+    #[test]
+    fn who_says_too_much_of_itself_is_not_written_down() {
+        let hostname = "h".repeat(DESCRIPTION_BYTES_MAX);
+        let long = NodeDescription {
+            hostname: hostname.clone(),
+            ..described(&[2])
+        };
+        assert_eq!(own_description(&state(), node(2), long), None);
+        assert_eq!(own_address(hostname), None);
+        let usual = "192.0.2.2:2377".to_owned();
+        assert_eq!(own_address(usual.clone()), Some(usual));
+    }
+}

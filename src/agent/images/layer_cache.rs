@@ -1,0 +1,231 @@
+//! A cache of recently exported or downloaded layers, for other nodes to fetch.
+//!
+//! The layers are stored in unnamed files, which disappear however the process exits.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use nix::sys::statvfs::statvfs;
+use swarmr_protocol::image::{ImageLayer, LayerOffer};
+use swarmr_spec::{Digest, NodeId};
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout};
+
+use super::lease::Lease;
+
+/// A layer that is not requested for this long is evicted.
+const IDLE_MAX: Duration = Duration::from_secs(10 * 60);
+/// Maximum size of the cache. The least recently used layers are evicted first, and a layer that is
+/// being read stays on disk until the read ends.
+const BYTES_MAX: u64 = 8 << 30;
+/// The cache leaves at least `1 / FREE_PARTS_MIN` of the disk free.
+const FREE_PARTS_MIN: u64 = 20;
+
+/// The layer cache, keyed by digest.
+#[derive(Debug)]
+pub(super) struct Shelf {
+    folder: PathBuf,
+    layers: Mutex<BTreeMap<Digest, Arc<Layer>>>,
+}
+
+/// A cached layer, complete or still downloading.
+#[derive(Debug)]
+pub(super) struct Layer {
+    pub(super) is: ImageLayer,
+    pub(super) file: Arc<File>,
+    /// Number of bytes available from the start of the file.
+    there: watch::Sender<u64>,
+    lease: Mutex<Lease>,
+    used_at: Mutex<Instant>,
+}
+
+impl Shelf {
+    pub(super) const fn new(folder: PathBuf) -> Self {
+        Self {
+            folder,
+            layers: Mutex::new(BTreeMap::new()),
+        }
+    }
+
+    /// Creates an unnamed file for `bytes` bytes. Fails unless the disk has space for both the file
+    /// and the engine's copy.
+    pub(super) fn blank(&self, bytes: u64) -> io::Result<File> {
+        fs::DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(&self.folder)?;
+        has_room(&self.folder, bytes.saturating_mul(2))?;
+        tempfile::tempfile_in(&self.folder)
+    }
+
+    /// Adds an empty layer that is about to be downloaded.
+    pub(super) fn begin(&self, is: ImageLayer) -> io::Result<Arc<Layer>> {
+        let layer = Arc::new(Layer::new(is, Arc::new(self.blank(is.bytes)?), 0));
+        self.put(layer.clone());
+        Ok(layer)
+    }
+
+    /// Adds a complete layer.
+    pub(super) fn add(&self, is: ImageLayer, file: Arc<File>) {
+        self.put(Arc::new(Layer::new(is, file, is.bytes)));
+    }
+
+    fn put(&self, layer: Arc<Layer>) {
+        lock(&self.layers).insert(layer.is.digest, layer);
+        self.tidy(Instant::now());
+    }
+
+    pub(super) fn get(&self, digest: Digest) -> Option<Arc<Layer>> {
+        let layer = lock(&self.layers).get(&digest).cloned()?;
+        *lock(&layer.used_at) = Instant::now();
+        Some(layer)
+    }
+
+    pub(super) fn get_whole(&self, digest: Digest) -> Option<Arc<Layer>> {
+        self.get(digest).filter(|layer| layer.is_whole())
+    }
+
+    /// Removes a layer that is corrupt or will never be complete.
+    pub(super) fn discard(&self, layer: &Arc<Layer>) {
+        let mut layers = lock(&self.layers);
+        if layers
+            .get(&layer.is.digest)
+            .is_some_and(|it| Arc::ptr_eq(it, layer))
+        {
+            layers.remove(&layer.is.digest);
+        }
+    }
+
+    /// Evicts idle layers, then the least recently used ones while the cache is too large.
+    pub(super) fn tidy(&self, now: Instant) {
+        let mut layers = lock(&self.layers);
+        let idle = |layer: &Arc<Layer>| now.saturating_duration_since(*lock(&layer.used_at));
+        layers.retain(|_, layer| idle(layer) < IDLE_MAX);
+        let mut by_age: Vec<_> = layers.values().cloned().collect();
+        by_age.sort_by_key(|layer| idle(layer));
+        let mut bytes = 0;
+        for layer in by_age {
+            bytes += layer.is.bytes;
+            if bytes > BYTES_MAX && layer.is_whole() {
+                layers.remove(&layer.is.digest);
+            }
+        }
+    }
+}
+
+impl Layer {
+    fn new(is: ImageLayer, file: Arc<File>, there: u64) -> Self {
+        Self {
+            is,
+            file,
+            there: watch::Sender::new(there),
+            lease: Mutex::default(),
+            used_at: Mutex::new(Instant::now()),
+        }
+    }
+
+    pub(super) fn there(&self) -> u64 {
+        *self.there.borrow()
+    }
+
+    /// Waits up to `limit` for the first `end` bytes. Returns whether they are available.
+    pub(super) async fn wait(&self, end: u64, limit: Duration) -> bool {
+        let mut there = self.there.subscribe();
+        let coming = there.wait_for(|there| *there >= end);
+        timeout(limit, coming).await.is_ok_and(|came| came.is_ok())
+    }
+
+    pub(super) fn is_whole(&self) -> bool {
+        self.there() == self.is.bytes
+    }
+
+    pub(super) fn offer(&self, to: NodeId) -> LayerOffer {
+        let lease = lock(&self.lease);
+        LayerOffer {
+            bytes: self.there(),
+            is_whole: self.is_whole(),
+            is_busy: lease.is_held_against(to, Instant::now()),
+            served: lease.served(),
+        }
+    }
+
+    /// Returns whether node `to` may read the chunk that ends at `end`. Other nodes wait until it
+    /// has the whole layer.
+    pub(super) fn lease(&self, to: NodeId, end: u64) -> bool {
+        lock(&self.lease).take(to, Instant::now(), end >= self.is.bytes)
+    }
+
+    /// Makes the first `there` bytes available to other nodes.
+    pub(super) fn show(&self, there: u64) {
+        *lock(&self.used_at) = Instant::now();
+        self.there.send_replace(there);
+    }
+}
+
+fn has_room(folder: &Path, bytes: u64) -> io::Result<()> {
+    let disk = statvfs(folder)?;
+    let block = disk.fragment_size();
+    let spare = (disk.blocks() / FREE_PARTS_MIN).saturating_mul(block);
+    let free = disk.blocks_available().saturating_mul(block);
+    if free.saturating_sub(spare) >= bytes {
+        return Ok(());
+    }
+    Err(io::Error::other(format!(
+        "{} has {} MB free, an image needs {} MB there beside a spare {} MB: make room, for example with \
+         \"docker image prune\"",
+        folder.display(),
+        free / 1_000_000,
+        bytes / 1_000_000,
+        spare / 1_000_000,
+    )))
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    // Every critical section leaves the tables consistent, so poisoning can be ignored.
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn layer(number: u8, bytes: u64) -> ImageLayer {
+        ImageLayer {
+            digest: Digest::from_bytes([number; 32]),
+            bytes,
+        }
+    }
+
+    #[test]
+    fn what_nobody_wants_is_taken_away() {
+        let folder = tempfile::tempdir().unwrap();
+        let shelf = Shelf::new(folder.path().join("images"));
+        let (one, coming, huge) = (layer(1, 3), layer(2, 3), layer(3, BYTES_MAX));
+        shelf.add(one, Arc::new(shelf.blank(3).unwrap()));
+        let begun = shelf.begin(coming).unwrap();
+        shelf.tidy(Instant::now() + IDLE_MAX / 2);
+        assert!(shelf.get_whole(one.digest).is_some());
+        assert!(shelf.get_whole(coming.digest).is_none() && shelf.get(coming.digest).is_some());
+        begun.show(3);
+        assert!(shelf.get_whole(coming.digest).is_some());
+        shelf.add(huge, Arc::new(shelf.blank(0).unwrap()));
+        assert!(shelf.get(one.digest).is_none(), "too much is on the shelf");
+        assert!(shelf.get(huge.digest).is_some());
+        shelf.tidy(Instant::now() + IDLE_MAX);
+        assert!(shelf.get(huge.digest).is_none());
+        let named = fs::read_dir(folder.path().join("images")).unwrap();
+        assert_eq!(named.count(), 0);
+    }
+
+    #[test]
+    fn a_disk_is_never_filled() {
+        let folder = tempfile::tempdir().unwrap();
+        let refused = has_room(folder.path(), u64::MAX).unwrap_err().to_string();
+        assert!(refused.contains("make room"), "{refused}");
+    }
+}

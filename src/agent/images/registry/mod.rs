@@ -1,0 +1,122 @@
+//! Pulls images from registries with the credentials of the service or the cluster.
+
+mod refusal;
+mod throttling;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use swarmr_io::credential;
+use swarmr_runtime::{PullPolicy, Runtime, RuntimeError};
+use swarmr_spec::image;
+use swarmr_spec::secret::SecretPayload;
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+
+use self::refusal::explained;
+
+/// How long a credential helper's result is cached. Cloud providers issue passwords that last for
+/// hours.
+const FRESH: Duration = Duration::from_secs(300);
+
+/// The source of this node's credentials for a registry.
+#[derive(Debug, Clone)]
+pub(crate) enum Login {
+    /// Docker's `AuthConfig`, as JSON.
+    Known(SecretPayload),
+    /// The credentials come from `docker-credential-NAME`.
+    Helper { name: String, keyring: Arc<Keyring> },
+}
+
+/// A cache of credential helper results, by helper name and registry.
+///
+/// Calls are serialized per entry, so that many tasks starting together run the helper once, and a
+/// hung helper blocks only its own registry.
+#[derive(Debug, Default)]
+pub(crate) struct Keyring(Mutex<BTreeMap<(String, String), Answer>>);
+
+/// A cache entry, locked while its helper runs.
+type Answer = Arc<Mutex<Option<Said>>>;
+
+#[derive(Debug, Clone)]
+struct Said {
+    at: Instant,
+    auth: Option<SecretPayload>,
+}
+
+/// Makes an image available.
+pub(crate) async fn pull(
+    runtime: &dyn Runtime,
+    reference: &str,
+    policy: PullPolicy,
+    login: Option<&Login>,
+) -> Result<(), RuntimeError> {
+    let pull = |auth: Option<SecretPayload>| async move {
+        runtime.pull(reference, policy, auth.as_ref()).await
+    };
+    let pulled = with_login(reference, login, pull).await;
+    let Err(error) = pulled else { return Ok(()) };
+    let error = throttling::with_retry_after(reference, error).await;
+    Err(explained(reference, error))
+}
+
+/// Runs a request to the registry of `reference` with the credentials that `login` stands for.
+pub(crate) async fn with_login<F: Future<Output = Result<(), RuntimeError>>>(
+    reference: &str,
+    login: Option<&Login>,
+    request: impl Fn(Option<SecretPayload>) -> F,
+) -> Result<(), RuntimeError> {
+    let (name, keyring) = match login {
+        None => return request(None).await,
+        Some(Login::Known(auth)) => return request(Some(auth.clone())).await,
+        Some(Login::Helper { name, keyring }) => (name, keyring),
+    };
+    let began = Instant::now();
+    let registry = image::registry(reference);
+    let said = keyring.ask(name, registry, None).await?;
+    match request(said.auth).await {
+        // The cached password may have been rotated since.
+        Err(RuntimeError::NoSuchImage(_) | RuntimeError::Refused(_)) if said.at < began => {
+            request(keyring.ask(name, registry, Some(said.at)).await?.auth).await
+        }
+        result => result,
+    }
+}
+
+impl Keyring {
+    /// Returns the cached credentials if they are fresh and newer than `refused`, and otherwise
+    /// runs the helper.
+    async fn ask(
+        &self,
+        helper: &str,
+        registry: &str,
+        refused: Option<Instant>,
+    ) -> Result<Said, RuntimeError> {
+        let failed = |why: String| {
+            RuntimeError::Refused(format!(
+                "docker-credential-{helper} of this node gives no login at {registry}: {why}"
+            ))
+        };
+        let key = (helper.to_owned(), registry.to_owned());
+        let known = self.0.lock().await.entry(key).or_default().clone();
+        let mut known = known.lock().await;
+        if let Some(said) = &*known
+            && said.at.elapsed() < FRESH
+            && refused.is_none_or(|refused| said.at > refused)
+        {
+            return Ok(said.clone());
+        }
+        let answer = credential::ask_helper(helper, credential::server(registry)).await;
+        let login = answer.map_err(|error| failed(error.to_string()))?;
+        let auth = login.map(|login| login.to_json()).transpose();
+        let said = Said {
+            at: Instant::now(),
+            auth: auth
+                .map_err(|error| failed(error.to_string()))?
+                .map(SecretPayload::new),
+        };
+        *known = Some(said.clone());
+        Ok(said)
+    }
+}

@@ -1,0 +1,277 @@
+//! Image transfer tests, with nodes on the loopback interface and engines that only store images.
+
+mod engine;
+mod sources;
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::atomic::Ordering;
+use std::time::SystemTime;
+
+use bytes::Bytes;
+use futures::future::join_all;
+use swarmr_net::identity::{Ca, NodeIdentity, NodeKey, Role as Certified};
+use swarmr_net::quic::{Access, Credentials, Door, PoolOptions, Router, serve_calls};
+use swarmr_protocol::IMAGE;
+use swarmr_protocol::image::{Answer, Ask, Found, ImageLayer, LayerOffer};
+use swarmr_runtime::fake::FakeRuntime;
+use swarmr_spec::{ClusterId, NodeId, Role};
+use swarmr_state::assignment::{ManagerAddr, Stamp};
+use swarmr_state::encoding::codec;
+use swarmr_state::objects::certificate::AssignedTrust;
+use swarmr_state::objects::level::Level;
+use swarmr_state::objects::members::{ClusterMember, ClusterMembers};
+
+use self::engine::{Built, Engine};
+use super::draft::digest_of;
+use super::*;
+
+const NAME: &str = "missing:1";
+
+struct Node {
+    engine: Arc<Engine>,
+    images: Arc<Images>,
+    door: Door,
+    folder: tempfile::TempDir,
+}
+
+impl Node {
+    async fn obtain(&self) -> Result<Option<String>, RuntimeError> {
+        self.obtain_image(NAME).await.map(|obtained| obtained.name)
+    }
+
+    /// The registry has every image whose name does not contain `missing`.
+    async fn obtain_image(&self, reference: &str) -> Result<ObtainedImage, RuntimeError> {
+        let wanted = ImageWant {
+            service: ServiceId::from_bits(1),
+            reference: reference.to_owned(),
+            login: None,
+        };
+        let say = watch::Sender::new(String::new());
+        let runtime = FakeRuntime::default();
+        self.images.obtain(&runtime, &wanted, &say).await
+    }
+
+    /// Returns the number of nodes that have downloaded a layer from this one.
+    fn served(&self, layer: Digest) -> u32 {
+        let layer = self.images.shelf.get(layer);
+        layer.map_or(0, |layer| layer.offer(NodeId::from_bits(0)).served)
+    }
+}
+
+/// Creates the nodes of one cluster. The first is its manager.
+fn nodes(count: u128) -> Vec<Node> {
+    let cluster = ClusterId::from_bits(7);
+    let ca = Ca::create(&cluster.to_string(), SystemTime::now()).unwrap();
+    let doors: Vec<(NodeId, Door)> = (1..=count)
+        .map(|number| {
+            let id = NodeId::from_bits(number);
+            let key = NodeKey::generate().unwrap();
+            let (csr, name) = (key.csr().unwrap(), id.to_string());
+            let (day, now) = (Duration::from_secs(86_400), SystemTime::now());
+            let role = Certified::Worker;
+            let chain = ca
+                .issue(&csr, &name, role, &cluster.to_string(), day, now)
+                .unwrap();
+            let identity = NodeIdentity::from_pem(&chain, key, ca.root_pem()).unwrap();
+            let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+            (
+                id,
+                Door::bind(loopback, Credentials::new(identity).unwrap()).unwrap(),
+            )
+        })
+        .collect();
+    let members: Vec<ClusterMember> = doors
+        .iter()
+        .map(|(node, door)| ClusterMember {
+            node: *node,
+            addr: door.local_addr().ok(),
+        })
+        .collect();
+    let nodes = doors.into_iter();
+    nodes
+        .map(|(id, door)| node(cluster, id, door, &members))
+        .collect()
+}
+
+fn node(cluster: ClusterId, id: NodeId, door: Door, members: &[ClusterMember]) -> Node {
+    let pool = Pool::new(&door, PoolOptions::default());
+    for member in members {
+        pool.set_address(&member.node.to_string(), member.addr.unwrap());
+    }
+    let assignment = Assignment {
+        stamp: Stamp::default(),
+        cluster,
+        node: id,
+        role: Role::Worker,
+        managers: vec![ManagerAddr {
+            node: members[0].node,
+            addr: String::new(),
+        }],
+        specs: Vec::new(),
+        files: Vec::new(),
+        logins: Vec::new(),
+        tasks: Vec::new(),
+        networks: Vec::new(),
+        published: Vec::new(),
+        data_path_port: 4789,
+        data_path_addr: Ipv4Addr::LOCALHOST,
+        hostname: String::new(),
+        tunnel: None,
+        members: ClusterMembers(members.to_vec()),
+        trust: AssignedTrust::default(),
+        level: Level::default(),
+        host_access: false,
+        volume_transfers: Vec::new(),
+        node_addresses: Vec::new(),
+        local_networks: Vec::new(),
+        attachments: None,
+    };
+    let engine = Arc::new(Engine::default());
+    let sharing = ImageSharing {
+        engine: engine.clone(),
+        pool,
+    };
+    let folder = tempfile::tempdir().unwrap();
+    let told = watch::Sender::new(Some(Arc::new(assignment)));
+    let images = Images::new(
+        format!("h{id}"),
+        folder.path(),
+        Timestamp(0),
+        sharing,
+        told.subscribe(),
+    );
+    let images = Arc::new(images);
+    let serving = images.clone();
+    let router = Router::new().route(IMAGE, Access::Node, move |connection| {
+        serving.clone().serve(connection)
+    });
+    door.serve(router).unwrap();
+    Node {
+        engine,
+        images,
+        door,
+        folder,
+    }
+}
+
+#[tokio::test]
+async fn only_a_new_copy_of_a_missing_image_ends_the_wait_for_it() {
+    let nodes = nodes(3);
+    let image = Built::new(&[layer(1, 100)]);
+    nodes[1].engine.add(image.clone(), NAME);
+    nodes[0].engine.add(Built::new(&[layer(2, 100)]), "init:1");
+    let (references, polls) = (["init:1", NAME], Duration::from_millis(1_500));
+    // First another node gets it, then this one.
+    for loader in [2, 0] {
+        let mut arrival = Box::pin(nodes[0].images.arrival(&references));
+        nodes[loader].engine.add(Built::new(&[]), "unrelated:1");
+        assert!(tokio::time::timeout(polls, &mut arrival).await.is_err());
+        nodes[loader].engine.add(image.clone(), NAME);
+        let arrived = tokio::time::timeout(Duration::from_secs(60), arrival).await;
+        assert!(arrived.is_ok(), "loaded on node {loader}");
+    }
+}
+
+/// Generates a layer whose content differs from chunk to chunk.
+fn layer(seed: u8, bytes: usize) -> Bytes {
+    let byte = |at: usize| seed ^ u8::try_from((at / 1000) % 251).unwrap();
+    (0..bytes).map(byte).collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_node_gets_each_layer_once_and_not_all_from_the_first() {
+    let nodes = nodes(5);
+    let (base, app) = (layer(1, 5_300_000), layer(2, 70_000));
+    let image = Built::new(&[base.clone(), app.clone(), app.clone()]);
+    nodes[0].engine.add(image.clone(), NAME);
+    // This node already has the base layer, under another name.
+    nodes[4]
+        .engine
+        .add(Built::new(std::slice::from_ref(&base)), "base:1");
+    let obtained = join_all(nodes[1..].iter().map(Node::obtain)).await;
+    for (node, obtained) in nodes[1..].iter().zip(obtained) {
+        assert_eq!(obtained, Ok(Some(NAME.to_owned())));
+        let found = node.engine.find(NAME).await.unwrap().unwrap();
+        assert_eq!(found.id, image.id(), "it has its name there too");
+        assert_eq!(
+            node.engine.find("evil:1").await,
+            Ok(None),
+            "names are not taken over"
+        );
+    }
+    assert_eq!(nodes[0].engine.saved.load(Ordering::SeqCst), 1);
+    let served = |layer: &Bytes| -> Vec<u32> {
+        let digest = digest_of(layer);
+        nodes.iter().map(|node| node.served(digest)).collect()
+    };
+    assert_eq!(served(&app).iter().sum::<u32>(), 4, "{:?}", served(&app));
+    assert_eq!(served(&base).iter().sum::<u32>(), 3, "{:?}", served(&base));
+    assert!(
+        served(&base)[0] < 3,
+        "all came from the first: {:?}",
+        served(&base)
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn what_nobody_has_is_refused_with_what_to_do() {
+    let nodes = nodes(2);
+    let refused = nodes[1].obtain().await.unwrap_err().to_string();
+    assert!(
+        refused.contains("not found; no other node has it"),
+        "{refused}"
+    );
+    assert!(refused.contains("swarmr image load"), "{refused}");
+}
+
+/// Responds as a malicious node that claims to have everything and sends wrong data.
+async fn lie(ask: Ask, image: &Built) -> Answer {
+    match ask {
+        Ask::Find { .. } => Answer::Found(Box::new(Found {
+            image: image.id(),
+            hostname: "liar".to_owned(),
+            details: None,
+        })),
+        Ask::Describe { .. } => Answer::Described(Box::new(ImageContents {
+            config: Bytes::from_static(b"{\"rootfs\":{\"diff_ids\":[]}}"),
+            layers: vec![ImageLayer {
+                digest: image.digests()[0],
+                bytes: 7,
+            }],
+            manifests: Vec::new(),
+        })),
+        Ask::Offer { .. } => Answer::Offered(LayerOffer {
+            bytes: 0,
+            is_whole: true,
+            is_busy: false,
+            served: 0,
+        }),
+        Ask::Piece { .. } => Answer::Piece(image.layers[0].iter().map(|byte| !byte).collect()),
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_sends_something_else_is_not_believed() {
+    let nodes = nodes(3);
+    let image = Built::new(&[layer(3, 100_000)]);
+    nodes[1].engine.add(image.clone(), NAME);
+    let lying = image.clone();
+    let router = Router::new().route(IMAGE, Access::Node, move |connection| {
+        let image = lying.clone();
+        async move {
+            let answer = move |_, request: Bytes| {
+                let image = image.clone();
+                async move {
+                    let answer = lie(codec::decode(&request).unwrap(), &image).await;
+                    Bytes::from(codec::encode(&answer).unwrap())
+                }
+            };
+            serve_calls(connection, 8, 1 << 20, answer).await;
+        }
+    });
+    nodes[0].door.serve(router).unwrap();
+    assert_eq!(nodes[2].obtain().await, Ok(Some(NAME.to_owned())));
+    let found = nodes[2].engine.find(NAME).await.unwrap().unwrap();
+    assert_eq!(found.id, image.id());
+    assert_eq!(nodes[1].served(image.digests()[0]), 1);
+}

@@ -1,0 +1,360 @@
+//! Computes the desired state of the data path (overlays, load balancing and DNS) from an
+//! assignment. Pure.
+//!
+//! The managers' list of serving endpoints is reduced by local knowledge ([`Out`]). A dead
+//! container is removed immediately, before any manager learns of it, and an unresponsive node gets
+//! no new connections.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
+
+use swarmr_net::balance::{
+    BalanceWant, Protocol as NetProtocol, ProxyProtocol as NetProxyProtocol, PublishedWant, VipWant,
+};
+use swarmr_net::dns::Table;
+use swarmr_net::overlay::{
+    Mac, NetworkWant, OverlayWant, PeerWant, RemoteWant, Subnet as NetSubnet, Subnet6 as NetSubnet6,
+};
+use swarmr_net::tunnel::{DEVICE, PrivateKey};
+use swarmr_spec::NodeId;
+use swarmr_spec::engine_network::bridge_name;
+use swarmr_spec::extension::ProxyProtocol;
+use swarmr_spec::network::{Subnet, TUNNEL_PORT};
+use swarmr_spec::service::Protocol;
+use swarmr_spec::subnet6::Subnet6;
+use swarmr_state::assignment::{
+    AssignedNetwork, Assignment, NetworkEndpoint, NetworkService, PublishedPort, Want,
+};
+
+use super::gossip_health::{Out, Silence};
+use super::{backend_selection, names, tunnel};
+use crate::network_driver::NetworkWants;
+
+/// The path MTU to each node, in bytes.
+pub type Paths = BTreeMap<NodeId, u16>;
+
+/// The properties of a node, other than its assignment, that its data path depends on.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Underlay {
+    /// The MTU of overlays that specify none, in bytes: the underlay's MTU minus 50.
+    pub overlay_mtu: u32,
+    /// The measured path MTUs to other nodes, in bytes.
+    pub paths: Arc<Paths>,
+    /// The interface that receives packets of unencrypted overlays, or `None` for any.
+    pub device: Option<String>,
+    /// UDP port of the encrypted tunnels.
+    pub tunnel_port: u16,
+    /// This node's private tunnel keys, newest first.
+    pub tunnel_keys: Vec<PrivateKey>,
+    /// Whether to use user-space WireGuard even if the kernel supports it.
+    pub in_user_space: bool,
+    /// The node's advertised address is not on any of its interfaces.
+    pub is_behind_nat: bool,
+}
+
+impl Default for Underlay {
+    fn default() -> Self {
+        Self {
+            overlay_mtu: 1450,
+            paths: Arc::default(),
+            device: None,
+            tunnel_port: TUNNEL_PORT,
+            tunnel_keys: Vec::new(),
+            in_user_space: false,
+            is_behind_nat: false,
+        }
+    }
+}
+
+/// Removes the IPv6 subnets from an assignment if this host has no IPv6.
+pub(crate) fn spoken(mut assignment: Assignment, ipv6: bool) -> Assignment {
+    for network in assignment.networks.iter_mut().filter(|_| !ipv6) {
+        network.subnet6 = None;
+    }
+    assignment
+}
+
+/// Returns the desired state of the data path. Endpoints that `out` excludes get no connections,
+/// even if the managers still list them as serving.
+pub fn wants(assignment: &Assignment, out: &Out, underlay: &Underlay) -> NetworkWants {
+    let dead = addresses_of(assignment, |endpoint| out.dead.contains(&endpoint.task));
+    let suspected = addresses_of(assignment, |it| {
+        silence(it, out) == Some(Silence::Suspected)
+    });
+    let gone = addresses_of(assignment, |it| silence(it, out) == Some(Silence::Gone));
+    let shunned = [&dead | &gone, suspected];
+    let services = backend_selection::services(assignment);
+    NetworkWants {
+        tunnel: tunnel::want(assignment, underlay),
+        overlay: OverlayWant {
+            networks: assignment
+                .networks
+                .iter()
+                .map(|network| overlay(network, assignment, underlay))
+                .collect(),
+        },
+        balance: BalanceWant {
+            vips: assignment
+                .networks
+                .iter()
+                .flat_map(|network| vips(network, assignment.node, out))
+                .collect(),
+            published: assignment
+                .published
+                .iter()
+                .flat_map(|port| {
+                    let service = services.get(&(port.network, port.service));
+                    at_addresses(
+                        port,
+                        published(port, &shunned, service.copied(), assignment.node),
+                    )
+                })
+                .collect(),
+            held: assignment
+                .networks
+                .iter()
+                .flat_map(|network| &network.held)
+                .filter(|address| !dead.contains(address))
+                .copied()
+                .collect(),
+            waking: assignment
+                .networks
+                .iter()
+                .flat_map(|network| &network.services)
+                .filter(|service| service.wakes)
+                .filter_map(|service| service.virtual_address)
+                .collect(),
+            host_access: assignment.host_access,
+            node_addresses: assignment.node_addresses.clone(),
+            tunnel_ports: vec![assignment.data_path_port, underlay.tunnel_port],
+        },
+        restore_engine_rules: !assignment.networks.is_empty() || !assignment.tasks.is_empty(),
+        dns: Table {
+            networks: names::of(&assignment.networks, out),
+            callers: callers(assignment),
+            ..Table::default()
+        },
+    }
+}
+
+fn addresses_of(
+    assignment: &Assignment,
+    which: impl Fn(&NetworkEndpoint) -> bool,
+) -> BTreeSet<Ipv4Addr> {
+    let services = assignment.networks.iter().flat_map(|it| &it.services);
+    services
+        .flat_map(|service| &service.endpoints)
+        .filter(|endpoint| which(endpoint))
+        .map(|endpoint| endpoint.address)
+        .collect()
+}
+
+fn overlay(network: &AssignedNetwork, assignment: &Assignment, underlay: &Underlay) -> NetworkWant {
+    let vteps: BTreeMap<NodeId, Ipv4Addr> = network
+        .peers
+        .iter()
+        .map(|peer| (peer.node, peer.vtep))
+        .collect();
+    NetworkWant {
+        id: network.id.to_string(),
+        bridge: bridge_name(network.id),
+        vni: network.vni,
+        port: assignment.data_path_port,
+        local_vtep: local_vtep(network, assignment, underlay),
+        peer_sources: network.peer_sources.clone(),
+        underlay: match network.encrypted {
+            true => Some(DEVICE.to_owned()),
+            false => underlay.device.clone(),
+        },
+        mtu: overlay_mtu(network, underlay),
+        subnet: net_subnet(network.subnet),
+        subnet6: network.subnet6.map(net_subnet6),
+        gateway: network.gateway,
+        peers: network
+            .peers
+            .iter()
+            .map(|peer| PeerWant {
+                vtep: peer.vtep,
+                gateway: peer.gateway,
+            })
+            .collect(),
+        remotes: network
+            .services
+            .iter()
+            .flat_map(|service| &service.endpoints)
+            .filter_map(|endpoint| {
+                let vtep = vteps.get(&endpoint.node)?;
+                Some(RemoteWant::new(endpoint.address, *vtep))
+            })
+            .chain(network.containers.iter().filter_map(|(node, container)| {
+                let remote = RemoteWant::new(container.address?, *vteps.get(node)?);
+                let mac = container.mac.map_or(remote.mac, Mac);
+                Some(RemoteWant { mac, ..remote })
+            }))
+            .collect(),
+        vips: network
+            .services
+            .iter()
+            .filter_map(|service| service.virtual_address)
+            .collect(),
+        internal: network.internal,
+    }
+}
+
+/// Returns the local VXLAN address. Without a tunnel, an encrypted network has none and cannot
+/// send.
+fn local_vtep(network: &AssignedNetwork, assignment: &Assignment, underlay: &Underlay) -> Ipv4Addr {
+    match (network.encrypted, &assignment.tunnel) {
+        // The kernel chooses the source address, and the NAT translates it.
+        (false, _) if underlay.is_behind_nat => Ipv4Addr::UNSPECIFIED,
+        (false, _) => assignment.data_path_addr,
+        (true, Some(tunnel)) => tunnel.addr,
+        (true, None) => Ipv4Addr::UNSPECIFIED,
+    }
+}
+
+/// Returns the MTU of a network's bridge and tunnel: the user's setting, or else the largest that
+/// reaches all its peers.
+pub(crate) fn overlay_mtu(network: &AssignedNetwork, underlay: &Underlay) -> u32 {
+    if let Some(mtu) = network.mtu {
+        return mtu.into();
+    }
+    let peers = network.peers.iter();
+    let paths = peers.filter_map(|peer| underlay.paths.get(&peer.node));
+    let carried = paths.map(|path| u32::from(*path).saturating_sub(tunnel::OVERLAY_OVERHEAD));
+    let carried = carried.fold(underlay.overlay_mtu, u32::min);
+    let mtu = match network.encrypted {
+        true => carried.saturating_sub(tunnel::OVERHEAD),
+        false => carried,
+    };
+    // IPv6 requires an MTU of at least 1280.
+    let least = if network.subnet6.is_some() { 1_280 } else { 0 };
+    mtu.max(least)
+}
+
+pub(crate) fn net_subnet(subnet: Subnet) -> NetSubnet {
+    NetSubnet::new(subnet.base(), subnet.prefix()).expect("our prefixes are at most 32 too")
+}
+
+fn net_subnet6(subnet: Subnet6) -> NetSubnet6 {
+    NetSubnet6::new(subnet.base(), subnet.prefix()).expect("our prefixes are at most 128 too")
+}
+
+/// Returns the failure state of an endpoint's node, or `None` if it is responsive.
+pub(crate) fn silence(endpoint: &NetworkEndpoint, out: &Out) -> Option<Silence> {
+    out.silent.get(&endpoint.node).copied()
+}
+
+pub(crate) fn serving_addresses(service: &NetworkService, out: &Out) -> Vec<Ipv4Addr> {
+    let serving = |endpoint: &&NetworkEndpoint| {
+        endpoint.serving
+            && !out.dead.contains(&endpoint.task)
+            && silence(endpoint, out) != Some(Silence::Gone)
+    };
+    let (heard, suspected): (Vec<_>, Vec<_>) = service
+        .endpoints
+        .iter()
+        .filter(serving)
+        .partition(|endpoint| silence(endpoint, out).is_none());
+    // A suspected backend is better than none.
+    let best = if heard.is_empty() { suspected } else { heard };
+    best.into_iter().map(|endpoint| endpoint.address).collect()
+}
+
+fn vips<'a>(
+    network: &'a AssignedNetwork,
+    here: NodeId,
+    out: &'a Out,
+) -> impl Iterator<Item = VipWant> + 'a {
+    network.services.iter().filter_map(move |service| {
+        Some(VipWant {
+            name: format!("{} on {}", service.name, network.name),
+            address: service.virtual_address?,
+            backends: backend_selection::steered(serving_addresses(service, out), service, here),
+            sticky: service.sticky,
+        })
+    })
+}
+
+/// Builds a published port. Addresses in the first set of `shunned` are never used, and those in
+/// the second only if no other backend remains.
+fn published(
+    port: &PublishedPort,
+    shunned: &[BTreeSet<Ipv4Addr>; 2],
+    service: Option<&NetworkService>,
+    here: NodeId,
+) -> PublishedWant {
+    let [never, rather_not] = shunned;
+    let backends = port.backends.iter().filter(|it| !never.contains(it));
+    let (suspected, heard): (Vec<_>, Vec<_>) =
+        backends.copied().partition(|it| rather_not.contains(it));
+    let best = if heard.is_empty() { suspected } else { heard };
+    let backends = match service {
+        Some(service) => backend_selection::steered(best, service, here),
+        None => best,
+    };
+    let six = backends.iter().filter(|it| port.backends6.contains(it));
+    PublishedWant {
+        name: port.service_name.clone(),
+        protocol: match port.protocol {
+            Protocol::Tcp => NetProtocol::Tcp,
+            Protocol::Udp => NetProtocol::Udp,
+            Protocol::Sctp => NetProtocol::Sctp,
+        },
+        port: port.published,
+        host_ip: None,
+        target_port: port.target,
+        proxy: port.proxy_protocol.map(|version| match version {
+            ProxyProtocol::V1 => NetProxyProtocol::V1,
+            ProxyProtocol::V2 => NetProxyProtocol::V2,
+        }),
+        // Without a VIP, no connections are relayed.
+        service: service
+            .and_then(|service| service.virtual_address)
+            .unwrap_or(Ipv4Addr::UNSPECIFIED),
+        backends6: six.copied().collect(),
+        backends,
+        sticky: service.is_some_and(|service| service.sticky),
+        masquerade: port.masquerade,
+    }
+}
+
+/// Expands a port that is bound to specific host addresses into one entry per address.
+fn at_addresses(port: &PublishedPort, want: PublishedWant) -> Vec<PublishedWant> {
+    match &port.host_ips[..] {
+        [] => vec![want],
+        ips => {
+            let at = |ip: &IpAddr| PublishedWant {
+                host_ip: Some(*ip),
+                ..want.clone()
+            };
+            ips.iter().map(at).collect()
+        }
+    }
+}
+
+/// Maps each address of a local task to all networks that the task is attached to.
+fn callers(assignment: &Assignment) -> BTreeMap<Ipv4Addr, Vec<String>> {
+    let mut callers = BTreeMap::new();
+    // A stopped task, which is listed for its history, may have an address that a live task has
+    // reused. Insert the live tasks last, so that they win.
+    let (stopped, live): (Vec<_>, Vec<_>) = assignment
+        .tasks
+        .iter()
+        .partition(|task| matches!(task.want, Want::Stopped | Want::Removed));
+    for task in stopped.into_iter().chain(live) {
+        let networks: Vec<String> = task
+            .attachments
+            .iter()
+            .map(|attachment| attachment.network.to_string())
+            .collect();
+        for attachment in &task.attachments {
+            callers.insert(attachment.address, networks.clone());
+        }
+    }
+    callers
+}
+
+#[cfg(test)]
+pub(crate) mod tests;

@@ -1,0 +1,171 @@
+//! Tests of the DNS records, and of which clients see them.
+
+use swarmr_net::dns::Served;
+use swarmr_state::assignment::ServicePort;
+
+use super::*;
+
+#[test]
+fn names_stand_for_virtual_addresses_tasks_and_slots() {
+    let wants = made();
+    for name in ["web", "www"] {
+        assert_eq!(names(&wants, 0, name).unwrap(), [ip(1, 100)]);
+        let tasks = format!("tasks.{name}");
+        assert_eq!(names(&wants, 0, &tasks).unwrap(), [ip(1, 21), ip(1, 22)]);
+    }
+    assert_eq!(names(&wants, 0, "web.2").unwrap(), [ip(1, 22)]);
+    let container = format!("web.1.{}", TaskId::from_bits(1));
+    assert_eq!(names(&wants, 0, &container).unwrap(), [ip(1, 21)]);
+    // The name exists, but has no address while the task is not serving.
+    assert!(names(&wants, 0, "web.3").unwrap().is_empty());
+    // Without a VIP, the name resolves to the tasks.
+    assert_eq!(names(&wants, 1, "db").unwrap(), [ip(2, 24)]);
+    assert_eq!(names(&wants, 1, "web"), None);
+    let pointers = &wants.dns.networks[0].pointers;
+    assert_eq!(pointers[&ip(1, 100).into()], "web");
+    assert_eq!(pointers[&ip(1, 21).into()], container);
+}
+
+#[test]
+fn ports_say_which_tasks_serve_them() {
+    let mut assignment = assignment();
+    assignment.networks[0].services[0].ports = vec![ServicePort {
+        name: "http".to_owned(),
+        protocol: Protocol::Tcp,
+        target: 80,
+    }];
+    let dead = BTreeSet::from([TaskId::from_bits(1)]);
+    let served = |dead: &BTreeSet<TaskId>| {
+        let wants = wants(&assignment, &out(dead), &Underlay::default());
+        wants.dns.networks[0].served.clone()
+    };
+    let place = |task: u64| Served {
+        target: format!("web.{task}.{}", TaskId::from_bits(u128::from(task))),
+        port: 80,
+    };
+    let all = served(&BTreeSet::new());
+    for name in ["_80._tcp.web", "_http._tcp.web", "_http._tcp.www"] {
+        assert_eq!(all[name], [place(1), place(2)], "{name}");
+    }
+    assert_eq!(served(&dead)["_80._tcp.web"], [place(2)]);
+}
+
+#[test]
+fn an_alias_that_two_services_share_stands_for_both() {
+    let mut assignment = assignment();
+    let mut api = service("api", Some(ip(1, 101)));
+    api.aliases = vec!["www".to_owned()];
+    assignment.networks[0].services.push(api);
+    let wants = wants(&assignment, &Out::default(), &Underlay::default());
+    assert_eq!(names(&wants, 0, "www").unwrap(), [ip(1, 100), ip(1, 101)]);
+}
+
+#[test]
+fn a_caller_is_known_by_any_of_its_addresses_and_an_old_holder_by_none() {
+    let mut assignment = assignment();
+    // Another task has stopped, and task 1 has reused its address.
+    let mut stopped = assignment.tasks[0].clone();
+    stopped.id = TaskId::from_bits(u128::MAX);
+    stopped.want = Want::Stopped;
+    stopped.attachments.truncate(1);
+    assignment.tasks.push(stopped);
+    let wants = wants(&assignment, &Out::default(), &Underlay::default());
+    let both = [APP.to_string(), DB.to_string()];
+    assert_eq!(wants.dns.callers[&ip(1, 21)], both);
+    assert_eq!(wants.dns.callers[&ip(2, 21)], both);
+    assert_eq!(wants.dns.callers[&ip(1, 23)], [APP.to_string()]);
+    assert!(!wants.dns.callers.contains_key(&ip(1, 22)));
+}
+
+#[test]
+fn on_a_network_with_ipv6_every_name_stands_for_both_and_on_the_meshs_own_for_one() {
+    let mut assignment = assignment();
+    let app = &mut assignment.networks[0];
+    app.subnet6 = Some("fd00:1::/64".parse().unwrap());
+    let six = |last: u16| IpAddr::from([0xfd00, 1, 0, 0, 0, 0, 0, last]);
+    let made = wants(&assignment, &Out::default(), &Underlay::default());
+    let subnet6 = made.overlay.networks[0].subnet6;
+    assert_eq!(subnet6.unwrap().to_string(), "fd00:1::/64");
+    assert_eq!(made.overlay.networks[1].subnet6, None);
+    let both = vec![ip(1, 100).into(), six(100)];
+    assert_eq!(names(&made, 0, "web"), Some(both));
+    let tasks = vec![ip(1, 21).into(), ip(1, 22).into(), six(21), six(22)];
+    assert_eq!(names(&made, 0, "tasks.web"), Some(tasks));
+    assert_eq!(made.dns.networks[0].pointers[&six(100)], "web");
+    assert_eq!(made.balance.published[0].backends6, [ip(1, 22)]);
+
+    assignment.networks[0].ingress = true;
+    let made = wants(&assignment, &Out::default(), &Underlay::default());
+    assert_eq!(names(&made, 0, "web"), Some(vec![ip(1, 100).into()]));
+    assert!(made.overlay.networks[0].subnet6.is_some());
+
+    let without = spoken(assignment, false);
+    let made = wants(&without, &Out::default(), &Underlay::default());
+    assert_eq!(
+        made.overlay.networks[0].subnet6, None,
+        "a host without IPv6"
+    );
+    assert_eq!(without.networks.len(), 2);
+}
+
+fn addresses(third: u8, lasts: &[u8]) -> Vec<IpAddr> {
+    lasts.iter().map(|last| ip(third, *last).into()).collect()
+}
+
+fn wants_of(assignment: &Assignment) -> NetworkWants {
+    wants(assignment, &Out::default(), &Underlay::default())
+}
+
+#[test]
+fn a_starting_task_resolves_only_while_no_serving_task_has_the_name() {
+    let mut assignment = assignment();
+    let endpoints = &mut assignment.networks[0].services[0].endpoints;
+    endpoints[0].hostname = "Primary".to_owned();
+    endpoints[0].container = "0123456789ab".to_owned();
+    endpoints[2].hostname = "primary".to_owned();
+    endpoints[2].starting = true;
+    let made = wants_of(&assignment);
+    assert_eq!(names(&made, 0, "primary"), Some(addresses(1, &[21])));
+    assert_eq!(names(&made, 0, "0123456789ab"), Some(addresses(1, &[21])));
+    assert_eq!(names(&made, 0, "web.3"), Some(addresses(1, &[23])));
+    assert_eq!(names(&made, 0, "tasks.web"), Some(addresses(1, &[21, 22])));
+
+    assignment.networks[0].services[0].endpoints[0].serving = false;
+    let made = wants_of(&assignment);
+    assert_eq!(names(&made, 0, "primary"), Some(addresses(1, &[23])));
+}
+
+#[test]
+fn stacks_that_share_an_alias_each_get_their_own_service() {
+    let member = |stack: &str, last| NetworkService {
+        aliases: vec!["db".to_owned()],
+        stack: Some(stack.to_owned()),
+        ..service(&format!("{stack}_db"), Some(ip(1, last)))
+    };
+    let mut assignment = assignment();
+    assignment.networks[0].services = vec![member("shop", 101), member("blog", 102)];
+    let made = wants_of(&assignment);
+    let stacks = &made.dns.networks[0].stacks;
+    assert_eq!(stacks["shop"].names["db"], addresses(1, &[101]));
+    assert_eq!(stacks["blog"].names["db"], addresses(1, &[102]));
+    assert_eq!(names(&made, 0, "db"), Some(addresses(1, &[101, 102])));
+}
+
+#[test]
+fn a_standalone_container_is_routed_and_resolved_but_cannot_take_a_services_name() {
+    let container = swarmr_state::objects::standalone::AttachedContainer {
+        id: "abc".to_owned(),
+        network: APP,
+        address: Some(ip(1, 50)),
+        mac: None,
+        names: vec!["debug".to_owned(), "web".to_owned()],
+        running: true,
+    };
+    let mut assignment = assignment();
+    assignment.networks[0].containers = vec![(THERE, container)];
+    let made = wants_of(&assignment);
+    assert_eq!(names(&made, 0, "debug"), Some(addresses(1, &[50])));
+    assert_eq!(names(&made, 0, "web"), Some(addresses(1, &[100])));
+    let remote = RemoteWant::new(ip(1, 50), Ipv4Addr::new(192, 0, 2, 2));
+    assert!(made.overlay.networks[0].remotes.contains(&remote));
+}

@@ -1,0 +1,308 @@
+//! Detects and repairs drift in this node's networking: the engine's networks, the containers'
+//! attachments, and the data path.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use swarmr_io::clock::timestamp;
+use swarmr_net::datapath::{self, Part};
+use swarmr_protocol::examination::{Drift, Examination, Mended};
+use swarmr_runtime::{ContainerView, EngineNetwork, Phase, Runtime, RuntimeError};
+use swarmr_spec::engine_network::engine_name;
+use swarmr_spec::{ClusterId, NetworkId, TaskId};
+use swarmr_state::assignment::{Assignment, Want};
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout};
+
+use super::conflicts::without;
+use super::engine_networks;
+use super::health::probes::Prober;
+use super::progress::Signals;
+use crate::network_driver::NetworkDriver;
+
+/// How long repairs may take before the remaining drift is reported.
+const MEND_WITHIN: Duration = Duration::from_secs(10);
+/// The limit for all probes together.
+const PROBE_WITHIN: Duration = Duration::from_secs(30);
+/// Interval between checks during a repair.
+const LOOK_AGAIN: Duration = Duration::from_millis(250);
+
+/// The dependencies of a drift check.
+pub(crate) struct Examiner {
+    pub(crate) cluster: ClusterId,
+    pub(crate) runtime: Arc<dyn Runtime>,
+    pub(crate) driver: Arc<dyn NetworkDriver>,
+    pub(crate) assignment: watch::Receiver<Option<Arc<Assignment>>>,
+    pub(crate) signals: Arc<Signals>,
+    pub(crate) prober: Arc<Prober>,
+}
+
+impl fmt::Debug for Examiner {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Examiner").finish_non_exhaustive()
+    }
+}
+
+/// The result of one comparison with the desired state.
+#[derive(Default)]
+struct Look {
+    drift: Vec<Drift>,
+    mended: Vec<Mended>,
+    problems: Vec<String>,
+    encryption: String,
+}
+
+impl Examiner {
+    /// Checks for drift, and repairs it if `mend` is set.
+    pub(crate) async fn examine(&self, mend: bool) -> Examination {
+        let first = self.look().await;
+        let last = match mend && can_be_mended(&first.drift) {
+            true => Some(self.mend().await),
+            false => None,
+        };
+        let (mut remaining, problems) = match last {
+            Some(last) => (last.drift, last.problems),
+            None => (first.drift.clone(), first.problems),
+        };
+        let failed = self.probe().await;
+        remaining.extend(failed.iter().cloned());
+        Examination {
+            found: first.drift.into_iter().chain(failed).collect(),
+            remaining,
+            mended: first.mended,
+            encryption: first.encryption,
+            problems,
+        }
+    }
+
+    /// Tests the data path with real packets, and lists the networks that conflict with the host.
+    /// The node cannot repair either by itself.
+    async fn probe(&self) -> Vec<Drift> {
+        let peers = self.prober.probe_peers(self.prober.peer_targets());
+        let probes = async { tokio::join!(peers, self.prober.probe_ports()) };
+        let (peers, ports) = timeout(PROBE_WITHIN, probes).await.unwrap_or_else(|_| {
+            let fault = "the probes did not finish in time: many peers or ports do not reply";
+            (Vec::new(), vec![fault.to_owned()])
+        });
+        let failed = peers.into_iter().map(|(_, fault)| fault).chain(ports);
+        let progress = self.prober.progress.borrow();
+        let refused = progress.refused.iter();
+        let refused = refused.filter_map(|network| progress.problems.get(network).cloned());
+        let all = refused.map(|what| ("host-network", what));
+        all.chain(failed.map(|what| ("probe", what)))
+            .map(|(part, what)| Drift {
+                part: part.to_owned(),
+                what,
+            })
+            .collect()
+    }
+
+    /// Triggers a repair and waits for it. Returns the last comparison.
+    async fn mend(&self) -> Look {
+        let end = Instant::now() + MEND_WITHIN;
+        self.signals.doubted.notify_one();
+        loop {
+            tokio::time::sleep(LOOK_AGAIN).await;
+            let look = self.look().await;
+            let is_sure = look.problems.is_empty();
+            if is_sure && !can_be_mended(&look.drift) || Instant::now() >= end {
+                return look;
+            }
+        }
+    }
+
+    async fn look(&self) -> Look {
+        let mut look = Look::default();
+        match self.driver.compare().await {
+            Ok(comparison) => {
+                look.drift = comparison.found.into_iter().map(drift).collect();
+                look.mended = comparison.mended.into_iter().map(mended).collect();
+                look.problems = comparison.problems;
+                look.encryption = comparison
+                    .carried
+                    .map_or_else(String::new, |it| it.to_string());
+            }
+            Err(error) => look.problems.push(error.to_string()),
+        }
+        let assignment = self.assignment.borrow().clone();
+        let refused = self.prober.progress.borrow().refused.clone();
+        if let Some(assignment) = assignment.as_deref().map(|it| without(it, &refused))
+            && let Err(error) = self.look_at_engine(&assignment, &mut look.drift).await
+        {
+            look.problems.push(error.to_string());
+        }
+        look
+    }
+
+    async fn look_at_engine(
+        &self,
+        assignment: &Assignment,
+        found: &mut Vec<Drift>,
+    ) -> Result<(), RuntimeError> {
+        let networks = self.runtime.list_networks(self.cluster).await?;
+        found.extend(of_networks(assignment, &networks));
+        let mut views = Vec::new();
+        for container in self.runtime.list(self.cluster).await? {
+            let (Some(task), true) = (container.task, container.running) else {
+                continue;
+            };
+            if let Some(view) = self.runtime.inspect(&container.id).await? {
+                views.push((task, view));
+            }
+        }
+        found.extend(of_containers(assignment, &views));
+        Ok(())
+    }
+}
+
+/// Returns whether the node can repair any of the drift.
+///
+/// Containers are attached when they are created, and reattaching one would disrupt its clients.
+/// Only the operator can change the host's firewall.
+fn can_be_mended(found: &[Drift]) -> bool {
+    let left_alone = [Part::Container, Part::HostFirewall].map(|part| part.to_string());
+    found.iter().any(|drift| !left_alone.contains(&drift.part))
+}
+
+fn drift(drift: datapath::Drift) -> Drift {
+    Drift {
+        part: drift.part.to_string(),
+        what: drift.what,
+    }
+}
+
+fn mended(mended: datapath::Mended) -> Mended {
+    Mended {
+        at: timestamp(mended.at),
+        drift: drift(mended.drift),
+    }
+}
+
+/// Finds engine networks that are missing or left over.
+fn of_networks(assignment: &Assignment, found: &[EngineNetwork]) -> Vec<Drift> {
+    let part = Part::EngineNetwork.to_string();
+    let there: BTreeSet<NetworkId> = found.iter().filter_map(|it| it.network).collect();
+    let wanted = engine_networks::ids(assignment);
+    let overlays = assignment
+        .networks
+        .iter()
+        .map(|it| (it.id, it.name.as_str()));
+    let local = assignment
+        .local_networks
+        .iter()
+        .map(|it| (it.id, it.name()));
+    let missing = overlays
+        .chain(local)
+        .filter(|(id, _)| !there.contains(id))
+        .map(|(_, name)| format!("make the engine's network for {name}"));
+    let left_over = found
+        .iter()
+        .filter(|it| it.network.is_some_and(|id| !wanted.contains(&id)))
+        .map(|network| format!("remove the engine's network {}", network.name));
+    let what = missing.chain(left_over);
+    what.map(|what| Drift {
+        part: part.clone(),
+        what,
+    })
+    .collect()
+}
+
+/// Finds running containers whose addresses differ from those assigned to their tasks.
+fn of_containers(assignment: &Assignment, found: &[(TaskId, ContainerView)]) -> Vec<Drift> {
+    let mut drift = Vec::new();
+    for (task, view) in found {
+        let assigned = assignment.tasks.iter().find(|it| it.id == *task);
+        let live = assigned.filter(|it| !matches!(it.want, Want::Stopped | Want::Removed));
+        let (Some(assigned), Phase::Running(_)) = (live, &view.phase) else {
+            continue;
+        };
+        for attachment in &assigned.attachments {
+            let mut networks = assignment.networks.iter();
+            let Some(network) = networks.find(|it| it.id == attachment.network) else {
+                continue;
+            };
+            let name = engine_name(&network.name, network.id, network.internal);
+            let has = view.addresses.get(&name);
+            if has == Some(&attachment.address) {
+                continue;
+            }
+            let has = has.map_or_else(|| "no address".to_owned(), ToString::to_string);
+            drift.push(Drift {
+                part: Part::Container.to_string(),
+                what: format!(
+                    "replace task {task}: its container {} has {has} on {} instead of {}",
+                    view.name, network.name, attachment.address
+                ),
+            });
+        }
+    }
+    drift
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+    use std::net::Ipv4Addr;
+
+    use swarmr_runtime::Health;
+
+    use super::super::desired::tests::assignment;
+    use super::*;
+
+    #[test]
+    fn engine_networks_are_compared_by_what_they_carry() {
+        let assignment = assignment();
+        let network = |network, name: &str| EngineNetwork {
+            id: "e".to_owned(),
+            name: name.to_owned(),
+            network,
+        };
+        let all = assignment.networks.iter();
+        let mut there: Vec<_> = all.map(|it| network(Some(it.id), "x")).collect();
+        there.push(network(None, "not ours"));
+        assert_eq!(of_networks(&assignment, &there), []);
+        there[0] = network(Some(NetworkId::from_bits(77)), "old");
+        let found = of_networks(&assignment, &there);
+        let what: Vec<&str> = found.iter().map(|it| it.what.as_str()).collect();
+        let name = &assignment.networks[0].name;
+        let make = format!("make the engine's network for {name}");
+        assert_eq!(what, [&make, "remove the engine's network old"]);
+        assert!(can_be_mended(&found));
+    }
+
+    #[test]
+    fn a_container_with_another_address_is_told_and_left_alone() {
+        let assignment = assignment();
+        let live = |want| !matches!(want, Want::Stopped | Want::Removed);
+        let mut tasks = assignment.tasks.iter().filter(|it| live(it.want));
+        let task = tasks.find(|it| !it.attachments.is_empty()).unwrap();
+        let attachment = &task.attachments[0];
+        let mut networks = assignment.networks.iter();
+        let network = networks.find(|it| it.id == attachment.network).unwrap();
+        let name = engine_name(&network.name, network.id, network.internal);
+        let view = |address, phase| ContainerView {
+            id: "c".to_owned(),
+            name: "web.1".to_owned(),
+            labels: BTreeMap::new(),
+            phase,
+            pid: 1,
+            addresses: BTreeMap::from([(name.clone(), address)]),
+        };
+        let others = task.attachments.len() - 1;
+        let running = Phase::Running(Health::Unchecked);
+        let found = |view| of_containers(&assignment, &[(task.id, view)]);
+        assert_eq!(
+            found(view(attachment.address, running.clone())).len(),
+            others
+        );
+        let strange = Ipv4Addr::new(192, 0, 2, 1);
+        let told = found(view(strange, running));
+        assert_eq!(told.len(), others + 1);
+        assert!(told[0].what.contains("has 192.0.2.1 on"), "{told:?}");
+        assert!(!can_be_mended(&told));
+        // A container that is only created has no address yet.
+        assert_eq!(found(view(strange, Phase::Created)), []);
+    }
+}

@@ -1,0 +1,316 @@
+//! The engine networks that carry this node's overlays.
+//!
+//! They are created when assigned, verified again when their state is in doubt, and removed once
+//! they are unassigned and no container uses them. Engine calls run in the background, and the
+//! `Keeper` that owns this state is woken when one completes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use swarmr_runtime::{EngineNetwork, EngineNetworkWant, Runtime, RuntimeError};
+use swarmr_spec::engine_network::{bridge_name, engine_name};
+use swarmr_spec::{ClusterId, NetworkId};
+use swarmr_state::LocalNetwork;
+use swarmr_state::assignment::{AssignedNetwork, Assignment};
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use super::desired::{Paths, Underlay, overlay_mtu};
+use crate::backoff::Backoff;
+
+/// Initial and maximum backoff after a failure.
+const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
+
+pub(crate) struct Carriers {
+    cluster: ClusterId,
+    underlay: Underlay,
+    runtime: Arc<dyn Runtime>,
+    known: BTreeMap<NetworkId, Carrier>,
+    removing: BTreeSet<NetworkId>,
+    jobs: JoinSet<Done>,
+    /// The earliest time to check for networks that are no longer needed.
+    tidy_at: Option<Instant>,
+    listing: bool,
+}
+
+/// An engine network that the node needs.
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum DesiredNetwork {
+    Overlay(EngineNetworkWant),
+    Local(Arc<LocalNetwork>),
+}
+
+impl DesiredNetwork {
+    fn id(&self) -> NetworkId {
+        match self {
+            Self::Overlay(overlay) => overlay.network,
+            Self::Local(network) => network.id,
+        }
+    }
+}
+
+struct Carrier {
+    want: DesiredNetwork,
+    state: CarrierState,
+    backoff: Backoff,
+}
+
+enum CarrierState {
+    /// An engine call is in progress. `was_present` is set if it only verifies an existing network.
+    Asked {
+        was_present: bool,
+    },
+    Present,
+    /// The last call failed, and is retried at `until`.
+    Failed {
+        until: Instant,
+        reason: String,
+    },
+}
+
+enum Done {
+    Ensured(DesiredNetwork, Result<(), RuntimeError>),
+    Listed(Result<Vec<EngineNetwork>, RuntimeError>),
+    Removed(NetworkId, Result<(), RuntimeError>),
+}
+
+impl Carriers {
+    pub(crate) fn new(cluster: ClusterId, underlay: Underlay, runtime: Arc<dyn Runtime>) -> Self {
+        Self {
+            cluster,
+            underlay,
+            runtime,
+            known: BTreeMap::new(),
+            removing: BTreeSet::new(),
+            jobs: JoinSet::new(),
+            tidy_at: Some(Instant::now()),
+            listing: false,
+        }
+    }
+
+    /// Sets the paths for networks created from here on. The data path updates existing bridges.
+    pub(crate) fn set_paths(&mut self, paths: Arc<Paths>) {
+        self.underlay.paths = paths;
+    }
+
+    /// Starts creating the assigned networks that are neither present nor in progress.
+    pub(crate) fn follow(&mut self, assignment: &Assignment) {
+        let now = Instant::now();
+        let overlays = assignment.networks.iter();
+        let overlays = overlays.map(|network| DesiredNetwork::Overlay(self.want(network)));
+        let local = assignment.local_networks.iter().cloned();
+        let desired: Vec<_> = overlays.chain(local.map(DesiredNetwork::Local)).collect();
+        for want in desired {
+            let id = want.id();
+            if !self.removing.contains(&id) && self.is_due(&want, now) {
+                let backoff = self
+                    .known
+                    .remove(&id)
+                    .map_or_else(|| Backoff::new(RETRY.0, RETRY.1), |known| known.backoff);
+                self.ask(&want);
+                let state = CarrierState::Asked { was_present: false };
+                self.known.insert(
+                    id,
+                    Carrier {
+                        want,
+                        state,
+                        backoff,
+                    },
+                );
+            }
+        }
+        let assigned = ids(assignment);
+        if self.known.keys().any(|known| !assigned.contains(known)) {
+            self.known.retain(|known, _| assigned.contains(known));
+            self.tidy_at = Some(now);
+        }
+        if !self.listing && self.tidy_at.is_some_and(|at| at <= now) {
+            self.listing = true;
+            self.tidy_at = None;
+            let (runtime, cluster) = (self.runtime.clone(), self.cluster);
+            self.jobs
+                .spawn(async move { Done::Listed(runtime.list_networks(cluster).await) });
+        }
+    }
+
+    fn want(&self, network: &AssignedNetwork) -> EngineNetworkWant {
+        EngineNetworkWant {
+            name: engine_name(&network.name, network.id, network.internal),
+            bridge: bridge_name(network.id),
+            cluster: self.cluster,
+            network: network.id,
+            subnet: network.subnet,
+            gateway: network.gateway,
+            ipv6: network.subnet6.zip(network.twin(network.gateway)),
+            mtu: overlay_mtu(network, &self.underlay),
+            internal: network.internal,
+        }
+    }
+
+    fn is_due(&self, want: &DesiredNetwork, now: Instant) -> bool {
+        match self.known.get(&want.id()) {
+            None => true,
+            Some(carrier) if carrier.want != *want => true,
+            Some(carrier) => {
+                matches!(&carrier.state, CarrierState::Failed { until, .. } if *until <= now)
+            }
+        }
+    }
+
+    fn ask(&mut self, want: &DesiredNetwork) {
+        let (runtime, want) = (self.runtime.clone(), want.clone());
+        self.jobs.spawn(async move {
+            let result = match &want {
+                DesiredNetwork::Overlay(overlay) => runtime.ensure_network(overlay).await,
+                DesiredNetwork::Local(network) => runtime.ensure_local_network(network).await,
+            };
+            Done::Ensured(want, result)
+        });
+    }
+
+    /// Verifies every network with the engine again. A network that was present is assumed to stay
+    /// present until the engine reports otherwise.
+    pub(crate) fn ask_again(&mut self) {
+        let mut asked = Vec::new();
+        for carrier in self.known.values_mut() {
+            let was_present = matches!(carrier.state, CarrierState::Present);
+            if !matches!(carrier.state, CarrierState::Asked { .. }) {
+                carrier.state = CarrierState::Asked { was_present };
+                asked.push(carrier.want.clone());
+            }
+        }
+        for want in &asked {
+            self.ask(want);
+        }
+    }
+
+    /// Schedules an immediate check for networks that are no longer needed.
+    pub(crate) fn tidy(&mut self) {
+        self.tidy_at = Some(Instant::now());
+    }
+
+    /// Retries any pending network removal immediately, because a container was removed.
+    pub(crate) fn released(&mut self) {
+        self.tidy_at = self.tidy_at.map(|_| Instant::now());
+    }
+
+    /// Returns the networks that exist in the engine.
+    pub(crate) fn present(&self) -> BTreeSet<NetworkId> {
+        let present = self.known.iter().filter(|(_, carrier)| {
+            matches!(
+                carrier.state,
+                CarrierState::Present | CarrierState::Asked { was_present: true }
+            )
+        });
+        present.map(|(network, _)| *network).collect()
+    }
+
+    pub(crate) fn is_asking(&self) -> bool {
+        let mut states = self.known.values().map(|carrier| &carrier.state);
+        states.any(|state| matches!(state, CarrierState::Asked { .. }))
+    }
+
+    /// Returns the error of each network that could not be created.
+    pub(crate) fn problems(&self) -> BTreeMap<NetworkId, String> {
+        let failed = self
+            .known
+            .iter()
+            .filter_map(|(network, carrier)| match &carrier.state {
+                CarrierState::Failed { reason, .. } => Some((*network, reason.clone())),
+                _ => None,
+            });
+        failed.collect()
+    }
+
+    /// Returns the time of the next retry.
+    pub(crate) fn next_try(&self) -> Option<Instant> {
+        let carriers = self
+            .known
+            .iter()
+            .filter(|(network, _)| !self.removing.contains(network))
+            .filter_map(|(_, carrier)| match &carrier.state {
+                CarrierState::Failed { until, .. } => Some(*until),
+                _ => None,
+            });
+        let tidy = self.tidy_at.filter(|_| !self.listing);
+        carriers.chain(tidy).min()
+    }
+
+    /// Waits for an engine call to complete and records its result. Cancel safe.
+    pub(crate) async fn progress(&mut self, assignment: Option<&Assignment>) {
+        match self.jobs.join_next().await {
+            Some(Ok(done)) => self.note(assignment, done),
+            Some(Err(error)) => tracing::error!(%error, "a call to the engine died"),
+            None => std::future::pending().await,
+        }
+    }
+
+    fn note(&mut self, assignment: Option<&Assignment>, done: Done) {
+        match done {
+            Done::Ensured(want, result) => self.note_ensured(&want, result),
+            Done::Listed(result) => {
+                self.listing = false;
+                match result {
+                    Ok(found) => self.remove_unwanted(assignment, found),
+                    Err(error) => {
+                        self.tidy_at = Some(Instant::now() + RETRY.1);
+                        tracing::debug!(%error, "cannot list the engine's networks");
+                    }
+                }
+            }
+            Done::Removed(network, result) => {
+                self.removing.remove(&network);
+                if let Err(error) = result {
+                    // Usually a container still uses it. Its worker signals when the container is
+                    // gone.
+                    self.tidy_at = Some(Instant::now() + RETRY.1);
+                    tracing::debug!(%error, %network, "an engine network stays for now");
+                }
+            }
+        }
+    }
+
+    fn note_ensured(&mut self, asked: &DesiredNetwork, result: Result<(), RuntimeError>) {
+        let known = self.known.get_mut(&asked.id());
+        let Some(carrier) = known.filter(|carrier| carrier.want == *asked) else {
+            // The network was unassigned or changed during the call.
+            return;
+        };
+        let was_present = matches!(carrier.state, CarrierState::Asked { was_present: true });
+        carrier.state = match result {
+            Ok(()) => {
+                carrier.backoff.reset();
+                CarrierState::Present
+            }
+            // The engine is unavailable, but an existing network keeps working without it.
+            Err(error) if was_present && error.is_passing() => CarrierState::Present,
+            Err(error) => CarrierState::Failed {
+                until: Instant::now() + carrier.backoff.pause(),
+                reason: error.to_string(),
+            },
+        };
+    }
+
+    fn remove_unwanted(&mut self, assignment: Option<&Assignment>, found: Vec<EngineNetwork>) {
+        let wanted = assignment.map(ids).unwrap_or_default();
+        for engine_network in found {
+            if let Some(network) = engine_network.network
+                && !wanted.contains(&network)
+                && self.removing.insert(network)
+            {
+                let runtime = self.runtime.clone();
+                self.jobs.spawn(async move {
+                    let result = runtime.remove_network(&engine_network.name).await;
+                    Done::Removed(network, result)
+                });
+            }
+        }
+    }
+}
+
+pub(crate) fn ids(assignment: &Assignment) -> BTreeSet<NetworkId> {
+    let overlays = assignment.networks.iter().map(|network| network.id);
+    let local = assignment.local_networks.iter().map(|network| network.id);
+    overlays.chain(local).collect()
+}

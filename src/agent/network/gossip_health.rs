@@ -1,0 +1,68 @@
+//! Unresponsive nodes and dead tasks, as learned by gossip without any manager.
+//!
+//! Gossip can only remove endpoints from the tables that the managers' assignment defines. A false
+//! report can therefore block a route, but never open one.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use swarmr_spec::{NodeId, TaskId};
+use swarmr_state::assignment::{Assignment, NetworkEndpoint};
+
+/// The failure detector's state for an unresponsive node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Silence {
+    /// Unresponsive for about a second. Its tasks get no new connections unless there are no other
+    /// backends.
+    Suspected,
+    /// Declared dead.
+    Gone,
+}
+
+/// The health of other nodes and their tasks, according to gossip.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Hearsay {
+    pub nodes: BTreeMap<NodeId, Silence>,
+    /// Tasks that their own nodes report as not running.
+    pub dead: BTreeSet<(NodeId, TaskId)>,
+}
+
+/// The reasons to remove a serving endpoint from this node's tables.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Out {
+    /// Tasks whose containers are not running. Their connections are cut.
+    pub dead: BTreeSet<TaskId>,
+    /// Unresponsive nodes. Existing connections to their tasks are kept, but no new ones are sent.
+    pub silent: BTreeMap<NodeId, Silence>,
+}
+
+impl Out {
+    /// Combines gossip with `here`, the dead tasks of this node.
+    pub fn new(here: BTreeSet<TaskId>, hearsay: &Hearsay, assignment: &Assignment) -> Self {
+        let mut silent = hearsay.nodes.clone();
+        // This node is alive, whatever others report.
+        silent.remove(&assignment.node);
+        let said = |endpoint: &&NetworkEndpoint| {
+            let said = (endpoint.node, endpoint.task);
+            endpoint.node != assignment.node && hearsay.dead.contains(&said)
+        };
+        let mut dead = here;
+        if !hearsay.dead.is_empty() {
+            // Accept a node's reports only about its own tasks.
+            dead.extend(endpoints(assignment).filter(said).map(|it| it.task));
+        }
+        Self { dead, silent }
+    }
+}
+
+/// Returns this node's dead tasks that should be announced by gossip: those that are endpoints.
+pub fn to_be_told(assignment: &Assignment, dead: &BTreeSet<TaskId>) -> BTreeSet<TaskId> {
+    let own = endpoints(assignment).filter(|endpoint| endpoint.node == assignment.node);
+    own.map(|endpoint| endpoint.task)
+        .filter(|task| dead.contains(task))
+        .collect()
+}
+
+fn endpoints(assignment: &Assignment) -> impl Iterator<Item = &NetworkEndpoint> {
+    let services = assignment.networks.iter().flat_map(|it| &it.services);
+    services.flat_map(|service| &service.endpoints)
+}

@@ -1,0 +1,135 @@
+//! The background check of the data path. It probes other nodes across the overlays, and adds
+//! lasting faults to the node's description, from which `swarmr status` reports them.
+
+pub(crate) mod probes;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use swarmr_state::objects::node::NodeDescription;
+use tokio::sync::watch;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use self::probes::{PeerTarget, Prober};
+
+const INTERVAL: Duration = Duration::from_secs(4);
+/// A fault is reported when it has lasted this long. Peers need a moment to install a network.
+const GRACE: Duration = Duration::from_secs(8);
+/// Peers that are probed per round and kind of overlay, so that the cost does not grow with the
+/// cluster. Successive rounds cover all of them.
+const SAMPLE: usize = 8;
+/// Limits on what a node adds to the replicated state.
+const FAULTS_MAX: usize = 10;
+const FAULT_BYTES_MAX: usize = 1 << 10;
+
+pub(crate) struct HealthCheck {
+    pub(crate) prober: Arc<Prober>,
+    pub(crate) machine: watch::Sender<NodeDescription>,
+}
+
+impl HealthCheck {
+    pub(crate) async fn run(self, stop: CancellationToken) {
+        stop.run_until_cancelled(self.check()).await;
+    }
+
+    async fn check(&self) {
+        let mut failing: Vec<PeerTarget> = Vec::new();
+        let mut first_seen: BTreeMap<String, Instant> = BTreeMap::new();
+        for round in 0_usize.. {
+            tokio::time::sleep(INTERVAL).await;
+            let targets = sample(self.prober.peer_targets(), &failing, round);
+            let failures = self.prober.probe_peers(targets).await;
+            let mut faults = self.prober.local_faults();
+            faults.extend(failures.iter().map(|(_, fault)| fault.clone()));
+            failing = failures.into_iter().map(|(target, _)| target).collect();
+            self.publish(lasting(&mut first_seen, faults, Instant::now()));
+        }
+    }
+
+    fn publish(&self, faults: Vec<String>) {
+        self.machine.send_if_modified(|machine| {
+            let known = &mut machine.condition.network_faults;
+            for fault in faults.iter().filter(|fault| !known.contains(fault)) {
+                tracing::warn!(%fault, "network fault");
+            }
+            std::mem::replace(known, faults) != *known
+        });
+    }
+}
+
+/// The targets of one round: those that failed before, and the next few of each kind of overlay.
+fn sample(all: Vec<PeerTarget>, failing: &[PeerTarget], round: usize) -> Vec<PeerTarget> {
+    let again = all.iter().filter(|target| failing.contains(target));
+    let mut chosen: BTreeSet<&PeerTarget> = again.take(FAULTS_MAX).collect();
+    for encrypted in [false, true] {
+        let kind: Vec<_> = all.iter().filter(|it| it.encrypted == encrypted).collect();
+        let start = round.wrapping_mul(SAMPLE) % kind.len().max(1);
+        chosen.extend(kind.iter().cycle().skip(start).take(SAMPLE));
+    }
+    chosen.into_iter().cloned().collect()
+}
+
+/// Records when each of the current `faults` began, and returns those that have lasted.
+fn lasting(
+    first_seen: &mut BTreeMap<String, Instant>,
+    faults: BTreeSet<String>,
+    now: Instant,
+) -> Vec<String> {
+    first_seen.retain(|fault, _| faults.contains(fault));
+    for fault in faults {
+        first_seen.entry(fault).or_insert(now);
+    }
+    let lasting = first_seen
+        .iter()
+        .filter(|(_, since)| now - **since >= GRACE);
+    lasting
+        .take(FAULTS_MAX)
+        .map(|(fault, _)| fault[..fault.floor_char_boundary(FAULT_BYTES_MAX)].to_owned())
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::Ipv4Addr;
+
+    use swarmr_spec::NodeId;
+
+    use super::*;
+
+    fn target(number: u8, encrypted: bool) -> PeerTarget {
+        PeerTarget {
+            network: "app".to_owned(),
+            encrypted,
+            port: 4789,
+            peer: NodeId::from_bits(number.into()),
+            address: Ipv4Addr::new(10, 57, 0, number),
+        }
+    }
+
+    #[test]
+    fn rounds_are_small_cover_every_peer_and_repeat_failures() {
+        let mut all: Vec<_> = (0..30).map(|number| target(number, true)).collect();
+        all.push(target(1, false));
+        let failing = [target(29, true)];
+        let mut covered = BTreeSet::new();
+        for round in 0..4 {
+            let chosen = sample(all.clone(), &failing, round);
+            assert!(chosen.len() <= SAMPLE + 2);
+            assert!(chosen.contains(&failing[0]) && chosen.contains(&target(1, false)));
+            covered.extend(chosen);
+        }
+        assert_eq!(covered.len(), all.len());
+    }
+
+    #[test]
+    fn a_fault_is_reported_only_while_it_lasts() {
+        let (mut seen, start) = (BTreeMap::new(), Instant::now());
+        let fault = || BTreeSet::from(["down".to_owned()]);
+        assert!(lasting(&mut seen, fault(), start).is_empty());
+        assert_eq!(lasting(&mut seen, fault(), start + GRACE), ["down"]);
+        assert!(lasting(&mut seen, BTreeSet::new(), start + GRACE).is_empty());
+        assert!(lasting(&mut seen, fault(), start + 2 * GRACE).is_empty());
+    }
+}

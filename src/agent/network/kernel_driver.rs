@@ -1,0 +1,146 @@
+//! The [`NetworkDriver`] of a real node: the kernel and the resolver, through the `net` crate.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use swarmr_net::datapath::{DataPath, Problem};
+use swarmr_net::dataplane::RemoteError;
+use swarmr_net::fence::FenceWant;
+use swarmr_net::in_words;
+use swarmr_net::overlay::OverlayProblem;
+use swarmr_net::probe::{self, Echo};
+use tokio::net::TcpStream;
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use crate::network_driver::{
+    Comparison, Concern, Figures, NetworkDriver, NetworkError, NetworkProblem, NetworkWants,
+};
+
+/// Long enough for one retransmitted SYN, and for the handshake of an idle encrypted tunnel.
+const PROBE_DEADLINE: Duration = Duration::from_millis(2_400);
+
+/// The data path in this process.
+#[derive(Debug, Clone)]
+pub struct NetDriver {
+    path: Arc<DataPath>,
+}
+
+impl NetDriver {
+    /// Drives a data path that the caller started and closes.
+    pub const fn new(path: Arc<DataPath>) -> Self {
+        Self { path }
+    }
+}
+
+#[async_trait]
+impl NetworkDriver for NetDriver {
+    async fn apply(&self, wants: NetworkWants) -> Result<Vec<NetworkProblem>, NetworkError> {
+        let problems = self.path.apply(wants).await.map_err(explain)?;
+        // Wait for the change to take effect, because the agent confirms to the managers that the
+        // old tables serve no more clients.
+        self.path.settle().await.map_err(explain)?;
+        sort(&problems)
+    }
+
+    async fn reconcile(&self) -> Result<Vec<NetworkProblem>, NetworkError> {
+        let problems = self.path.reconcile().await.map_err(explain)?;
+        sort(&problems)
+    }
+
+    async fn fence(&self, want: FenceWant) -> Result<(), NetworkError> {
+        let problem = self.path.fence(want).await.map_err(explain)?;
+        problem.map_or(Ok(()), |problem| Err(NetworkError(problem.explain())))
+    }
+
+    async fn compare(&self) -> Result<Comparison, NetworkError> {
+        self.path.compare().await.map_err(explain)
+    }
+
+    async fn figures(&self) -> Option<Figures> {
+        self.path.figures().await.ok()
+    }
+
+    fn called(&self) -> watch::Receiver<BTreeSet<Ipv4Addr>> {
+        self.path.called()
+    }
+
+    async fn callers(&self, containers: BTreeSet<IpAddr>) -> Option<BTreeMap<IpAddr, u64>> {
+        let counted = swarmr_net::balance::callers(containers).await;
+        counted
+            .inspect_err(|error| tracing::debug!(%error, "callers are not counted"))
+            .ok()
+    }
+
+    fn problems(&self) -> Vec<String> {
+        self.path.problems().borrow().clone()
+    }
+
+    async fn echo(&self, requests: &[Echo]) -> Option<Vec<bool>> {
+        let answered = probe::echo(requests, PROBE_DEADLINE).await;
+        answered
+            .inspect_err(|error| tracing::debug!(%error, "cannot probe the overlays"))
+            .ok()
+    }
+
+    async fn connect(&self, to: SocketAddr) -> Option<io::Result<()>> {
+        Some(
+            match timeout(PROBE_DEADLINE, TcpStream::connect(to)).await {
+                Ok(connected) => connected.map(drop),
+                Err(_) => Err(io::ErrorKind::TimedOut.into()),
+            },
+        )
+    }
+}
+
+/// Classifies the data path's problems. Missing nftables rules are an error, because load balancing
+/// is then wrong. Any other problem affects only some networks, or something that tasks can run
+/// without.
+fn sort(problems: &[Problem]) -> Result<Vec<NetworkProblem>, NetworkError> {
+    problems
+        .iter()
+        .map(|problem| match problem {
+            Problem::Rules(_) => Err(NetworkError(problem.explain())),
+            Problem::Overlay(OverlayProblem::BridgeMissing { bridge, .. }) => Ok(NetworkProblem {
+                concerns: Concern::Bridge(bridge.clone()),
+                message: problem.explain(),
+            }),
+            Problem::Plane(RemoteError::Tunnel(_)) => Ok(NetworkProblem {
+                concerns: Concern::Encrypted,
+                message: problem.explain(),
+            }),
+            _ => Ok(NetworkProblem {
+                concerns: Concern::Node,
+                message: problem.explain(),
+            }),
+        })
+        .collect()
+}
+
+fn explain(error: impl std::error::Error) -> NetworkError {
+    NetworkError(in_words(&error))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn without_a_tunnel_encrypted_networks_are_cut_off_and_others_are_not() {
+        let reason = "the device cannot be made: Operation not permitted".to_owned();
+        let cut = Problem::Plane(RemoteError::Tunnel(reason.clone()));
+        let busy = Problem::Plane(RemoteError::Refused("busy".to_owned()));
+        let sorted = sort(&[cut, busy]).unwrap();
+        let [cut, busy] = sorted.as_slice() else {
+            panic!("{sorted:?}");
+        };
+        assert_eq!(cut.concerns, Concern::Encrypted);
+        let told = format!("encrypted networks are cut off: {reason}");
+        assert_eq!(cut.message, told);
+        assert_eq!(busy.concerns, Concern::Node);
+    }
+}

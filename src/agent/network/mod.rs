@@ -1,0 +1,16 @@
+//! This node's overlays, load balancing, DNS records and tunnels.
+
+mod backend_selection;
+mod conflicts;
+pub mod desired;
+pub(crate) mod drift;
+mod engine_networks;
+pub(crate) mod gossip_health;
+pub(crate) mod health;
+pub mod kernel_driver;
+mod names;
+pub(crate) mod progress;
+pub(crate) mod reconciler;
+pub(crate) mod resolver;
+pub mod standalone;
+mod tunnel;

@@ -1,0 +1,64 @@
+//! State shared by the network reconciler and the task workers: the readiness of this node's
+//! networks, and the workers' signals.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use swarmr_spec::NetworkId;
+use swarmr_state::assignment::Stamp;
+use tokio::sync::Notify;
+
+use crate::task::config::Order;
+use crate::task::step::NetworksReady;
+
+/// Signals to the network reconciler.
+#[derive(Debug, Default)]
+pub(crate) struct Signals {
+    /// The engine reported that an expected network is missing.
+    pub(crate) missing: Notify,
+    /// A container was removed, so a network may have become unused.
+    pub(crate) released: Notify,
+    /// A repair was requested: verify everything and recreate what is missing.
+    pub(crate) doubted: Notify,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(crate) struct Progress {
+    /// The newest assignment whose load balancing and DNS are in effect.
+    pub(crate) applied: Stamp,
+    /// The error that prevents a newer assignment from taking effect, if any.
+    pub(crate) apply_error: Option<String>,
+    /// Networks that exist in the engine.
+    pub(crate) present: BTreeSet<NetworkId>,
+    /// Networks whose overlay is active on their bridge.
+    pub(crate) in_force: BTreeSet<NetworkId>,
+    /// Why a network is not present or not active.
+    pub(crate) problems: BTreeMap<NetworkId, String>,
+    /// Networks that are not installed because they conflict with the host. `problems` has the
+    /// reasons.
+    pub(crate) refused: BTreeSet<NetworkId>,
+    /// The newest scan of standalone containers that the resolver knows.
+    pub(crate) scan: u64,
+}
+
+impl Progress {
+    /// Returns the readiness of the networks that one task needs.
+    pub(crate) fn ready_for(&self, order: &Order) -> NetworksReady {
+        let lacking = |set: &BTreeSet<NetworkId>| order.network_ids().find(|id| !set.contains(id));
+        let mut overlays = order.networks.iter();
+        if let Some(network) = overlays.find(|network| network.engine_name.is_empty()) {
+            return NetworksReady::Missing(self.problems.get(&network.id).cloned());
+        }
+        if let Some(network) = lacking(&self.present) {
+            return NetworksReady::Missing(self.problems.get(&network).cloned());
+        }
+        if let Some(network) = lacking(&self.in_force) {
+            let reason = self.problems.get(&network).or(self.apply_error.as_ref());
+            return NetworksReady::Behind(reason.cloned());
+        }
+        if order.networks.is_empty() || self.applied >= order.since {
+            NetworksReady::Ready
+        } else {
+            NetworksReady::Behind(self.apply_error.clone())
+        }
+    }
+}

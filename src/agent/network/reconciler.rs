@@ -1,0 +1,326 @@
+//! Reconciles this node's networks with its assignment: first the engine network of each overlay,
+//! then overlays, load balancing and DNS through the network driver.
+//!
+//! The reconciler is a single async task. Engine calls run concurrently with it, so that a hung
+//! engine never keeps a dead backend in the tables. Task workers wait on the [`Progress`] that it
+//! publishes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use swarmr_runtime::Runtime;
+use swarmr_spec::engine_network::bridge_name;
+use swarmr_spec::{ClusterId, NetworkId};
+use swarmr_state::assignment::{Assignment, Stamp};
+use swarmr_state::objects::node::NodeDescription;
+use tokio::sync::watch;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use super::conflicts::{refused_networks, without};
+use super::desired::{Paths, Underlay, wants};
+use super::engine_networks::Carriers;
+use super::gossip_health::{Hearsay, Out};
+use super::progress::{Progress, Signals};
+use super::resolver::{self, LocalContainers};
+use super::standalone::Scan;
+use crate::backoff::Backoff;
+use crate::network_driver::{Concern, NetworkDriver, NetworkError, NetworkProblem, NetworkWants};
+use crate::node::engine::EngineState;
+use crate::store::tunnel_keys::TunnelKeys;
+use crate::task::status_table::Board;
+
+/// Initial and maximum backoff after the desired state could not be applied.
+const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
+
+/// The network reconciler's inputs and outputs.
+pub(crate) struct Keeper {
+    pub(crate) cluster: ClusterId,
+    pub(crate) underlay: Underlay,
+    pub(crate) keys: watch::Receiver<Arc<TunnelKeys>>,
+    pub(crate) paths: watch::Receiver<Arc<Paths>>,
+    pub(crate) runtime: Arc<dyn Runtime>,
+    pub(crate) driver: Arc<dyn NetworkDriver>,
+    pub(crate) board: Arc<Board>,
+    pub(crate) assignment: watch::Receiver<Option<Arc<Assignment>>>,
+    pub(crate) engine: watch::Receiver<EngineState>,
+    pub(crate) hearsay: watch::Receiver<Arc<Hearsay>>,
+    pub(crate) machine: watch::Receiver<NodeDescription>,
+    pub(crate) standalone: watch::Receiver<Arc<Scan>>,
+    pub(crate) signals: Arc<Signals>,
+    pub(crate) progress: watch::Sender<Progress>,
+    pub(crate) applied: watch::Sender<Stamp>,
+    /// All current network problems, for the node's status.
+    pub(crate) troubles: watch::Sender<Vec<String>>,
+}
+
+/// The known state of the data path.
+struct Tables {
+    /// The desired state that the driver last accepted.
+    wants: Option<NetworkWants>,
+    /// Networks whose bridge existed when they were applied.
+    in_force: BTreeSet<NetworkId>,
+    problems: BTreeMap<NetworkId, String>,
+    /// Problems that are not specific to a network.
+    general_problems: Vec<String>,
+    /// Why the driver rejected the latest desired state.
+    error: Option<String>,
+    backoff: Backoff,
+    /// When to apply again even if nothing has changed.
+    again_at: Option<Instant>,
+    /// Assigned networks that conflict with the host, with the reasons.
+    refused: BTreeMap<NetworkId, String>,
+    /// The number of the scan of standalone containers that the desired state is based on.
+    scan: u64,
+    /// Whether to reconcile with the kernel once the engine's networks are verified, as after an
+    /// engine restart.
+    reconcile: bool,
+}
+
+impl Keeper {
+    pub(crate) async fn run(mut self, stop: CancellationToken) {
+        let mut carriers = Carriers::new(self.cluster, self.underlay.clone(), self.runtime.clone());
+        let mut tables = Tables {
+            wants: None,
+            in_force: BTreeSet::new(),
+            problems: BTreeMap::new(),
+            general_problems: Vec::new(),
+            error: None,
+            backoff: Backoff::new(RETRY.0, RETRY.1),
+            again_at: None,
+            refused: BTreeMap::new(),
+            scan: 0,
+            reconcile: false,
+        };
+        let mut epoch = 0;
+        let mut dead = self.board.changes();
+        loop {
+            let assignment = self.assignment.borrow_and_update().clone();
+            dead.mark_unchanged();
+            let hearsay = self.hearsay.borrow_and_update().clone();
+            self.underlay.paths = self.paths.borrow_and_update().clone();
+            carriers.set_paths(self.underlay.paths.clone());
+            let machine = self.machine.borrow_and_update().clone();
+            let scan = self.standalone.borrow_and_update().clone();
+            let assignment = assignment.as_deref().map(|assignment| {
+                tables.refused = refused_networks(assignment, &machine, |task| {
+                    let facts = self.board.facts_of(task);
+                    facts.is_some_and(|it| it.was_started() && !it.has_ended())
+                });
+                without(assignment, &tables.refused.keys().copied().collect())
+            });
+            if let Some(assignment) = &assignment {
+                self.follow_engine(&mut epoch, &mut carriers, &mut tables);
+                carriers.follow(assignment);
+                // Containers can be created while the tables are being written.
+                self.publish(&carriers, &tables, None);
+                let out = Out::new(self.board.dead(), &hearsay, assignment);
+                let wanted = self.desired(assignment, &out, &machine, &scan);
+                let stamp = self.apply(&carriers, &mut tables, assignment, wanted).await;
+                if stamp.is_some() {
+                    tables.scan = scan.number;
+                }
+                self.publish(&carriers, &tables, stamp);
+            }
+            let next_try = carriers.next_try().into_iter().chain(tables.again_at).min();
+            let next_try = next_try.filter(|_| assignment.is_some());
+            tokio::select! {
+                () = stop.cancelled() => return,
+                Ok(()) = self.assignment.changed() => {}
+                Ok(()) = dead.changed() => {}
+                Ok(()) = self.hearsay.changed() => {}
+                Ok(()) = self.keys.changed() => {}
+                Ok(()) = self.paths.changed() => {}
+                Ok(()) = self.machine.changed() => {}
+                Ok(()) = self.standalone.changed() => {}
+                Ok(()) = self.engine.changed() => {}
+                () = self.signals.missing.notified() => carriers.ask_again(),
+                () = self.signals.released.notified() => carriers.released(),
+                () = self.signals.doubted.notified() => {
+                    carriers.ask_again();
+                    carriers.tidy();
+                    tables.reconcile = tables.wants.is_some();
+                }
+                () = carriers.progress(assignment.as_deref()) => {}
+                () = at(next_try) => {}
+            }
+        }
+    }
+
+    /// Verifies all networks again after the engine has been unavailable.
+    fn follow_engine(&mut self, epoch: &mut u64, carriers: &mut Carriers, tables: &mut Tables) {
+        let engine = self.engine.borrow_and_update().clone();
+        if engine.up && engine.epoch != *epoch {
+            *epoch = engine.epoch;
+            carriers.tidy();
+            carriers.ask_again();
+            tables.reconcile = tables.wants.is_some();
+        }
+    }
+
+    /// Computes the desired state of the data path.
+    fn desired(
+        &mut self,
+        assignment: &Assignment,
+        out: &Out,
+        machine: &NodeDescription,
+        scan: &Scan,
+    ) -> NetworkWants {
+        self.underlay.tunnel_keys = self.keys.borrow_and_update().secrets();
+        self.underlay.is_behind_nat = machine.host_network.lacks(assignment.data_path_addr);
+        let mut desired = wants(assignment, out, &self.underlay);
+        let running = self.board.running().into_iter();
+        let containers = LocalContainers {
+            task_pids: running.map(|(task, it)| (task, it.pid)).collect(),
+            standalone: &scan.containers,
+        };
+        resolver::configure(&mut desired.dns, assignment, machine, &containers);
+        desired
+    }
+
+    /// Applies the desired state if needed. Returns the stamp of the assignment in effect, or
+    /// `None` on failure.
+    async fn apply(
+        &mut self,
+        carriers: &Carriers,
+        tables: &mut Tables,
+        assignment: &Assignment,
+        wanted: NetworkWants,
+    ) -> Option<Stamp> {
+        let present = carriers.present();
+        tables.in_force.retain(|network| present.contains(network));
+        let unchanged = tables.wants.as_ref() == Some(&wanted);
+        let is_retrying = tables.error.is_some() || !tables.problems.is_empty();
+        let due = tables.again_at.is_some_and(|at| at <= Instant::now())
+            || !is_retrying && !present.is_subset(&tables.in_force);
+        let reconcile = tables.reconcile && !carriers.is_asking();
+        if unchanged && !due && !reconcile {
+            return tables.error.is_none().then_some(assignment.stamp);
+        }
+        match self.drive(&wanted, reconcile).await {
+            Ok(problems) => {
+                tables.reconcile &= !reconcile;
+                tables.wants = Some(wanted);
+                let encrypted = assignment.networks.iter().filter(|it| it.encrypted);
+                let encrypted = encrypted.map(|it| it.id).collect();
+                self.note_applied(tables, &present, &encrypted, problems);
+                Some(assignment.stamp)
+            }
+            Err(error) => {
+                tables.error = Some(error.to_string());
+                tables.again_at = Some(Instant::now() + tables.backoff.pause());
+                None
+            }
+        }
+    }
+
+    async fn drive(
+        &self,
+        wanted: &NetworkWants,
+        reconcile: bool,
+    ) -> Result<Vec<NetworkProblem>, NetworkError> {
+        let problems = self.driver.apply(wanted.clone()).await?;
+        if reconcile {
+            return self.driver.reconcile().await;
+        }
+        Ok(problems)
+    }
+
+    fn note_applied(
+        &self,
+        tables: &mut Tables,
+        present: &BTreeSet<NetworkId>,
+        encrypted: &BTreeSet<NetworkId>,
+        problems: Vec<NetworkProblem>,
+    ) {
+        tables.error = None;
+        tables.problems.clear();
+        tables.general_problems.clear();
+        for problem in problems {
+            // A missing bridge is not a problem while the engine is still creating it.
+            let concerned: Vec<_> = match &problem.concerns {
+                Concern::Node => {
+                    tables.general_problems.push(problem.message);
+                    continue;
+                }
+                Concern::Bridge(bridge) => present
+                    .iter()
+                    .filter(|it| bridge_name(**it) == *bridge)
+                    .collect(),
+                Concern::Encrypted => present.intersection(encrypted).collect(),
+            };
+            for network in concerned {
+                tables.problems.insert(*network, problem.message.clone());
+            }
+        }
+        tables.in_force = present
+            .iter()
+            .filter(|network| !tables.problems.contains_key(network))
+            .copied()
+            .collect();
+        if tables.problems.is_empty() {
+            // Retry later, because another program may release a published port.
+            let is_incomplete = !tables.general_problems.is_empty();
+            tables.again_at = is_incomplete.then(|| Instant::now() + RETRY.1);
+            tables.backoff.reset();
+        } else {
+            // The bridge existed and has disappeared, so have the engine recreate it.
+            tables.again_at = Some(Instant::now() + tables.backoff.pause());
+            self.signals.missing.notify_one();
+        }
+    }
+
+    fn publish(&self, carriers: &Carriers, tables: &Tables, stamp: Option<Stamp>) {
+        let mut problems = tables.problems.clone();
+        problems.extend(carriers.problems());
+        problems.extend(tables.refused.clone());
+        self.publish_troubles(tables, &problems);
+        let present = carriers.present();
+        let in_force = tables.in_force.intersection(&present).copied().collect();
+        self.progress.send_if_modified(|progress| {
+            let next = Progress {
+                applied: stamp.unwrap_or(progress.applied),
+                apply_error: tables.error.clone(),
+                present,
+                in_force,
+                problems,
+                refused: tables.refused.keys().copied().collect(),
+                scan: tables.scan,
+            };
+            replace(progress, next)
+        });
+        if let Some(stamp) = stamp {
+            self.applied
+                .send_if_modified(|applied| replace(applied, stamp));
+        }
+    }
+
+    fn publish_troubles(&self, tables: &Tables, problems: &BTreeMap<NetworkId, String>) {
+        let all = problems
+            .values()
+            .chain(&tables.general_problems)
+            .chain(&tables.error);
+        let next: Vec<String> = all.cloned().collect();
+        self.troubles.send_if_modified(|troubles| {
+            for trouble in next.iter().filter(|trouble| !troubles.contains(trouble)) {
+                tracing::warn!(%trouble, "the network is not as wanted");
+            }
+            replace(troubles, next)
+        });
+    }
+}
+
+/// Stores `next`, and returns whether the value changed.
+fn replace<T: PartialEq>(place: &mut T, next: T) -> bool {
+    let modified = *place != next;
+    *place = next;
+    modified
+}
+
+async fn at(instant: Option<Instant>) {
+    match instant {
+        Some(instant) => tokio::time::sleep_until(instant).await,
+        None => std::future::pending().await,
+    }
+}

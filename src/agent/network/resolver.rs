@@ -1,0 +1,262 @@
+//! How the node's resolver treats each local container: its stack, its upstream servers, and
+//! whether its queries must bypass the engine's embedded resolver. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+
+use swarmr_net::dns::{ClientConfig, Table};
+use swarmr_runtime::StandaloneContainer;
+use swarmr_spec::engine_network::{NAME_SERVERS_MAX, engine_name};
+use swarmr_spec::{NetworkId, TaskId};
+use swarmr_state::Level;
+use swarmr_state::assignment::{AssignedNetwork, Assignment, Want};
+use swarmr_state::objects::node::NodeDescription;
+
+use crate::task::config::local_networks_of;
+
+const DNS_PORT: u16 = 53;
+
+/// The containers on this node.
+pub(crate) struct LocalContainers<'a> {
+    /// The first process of each running task.
+    pub(crate) task_pids: BTreeMap<TaskId, i64>,
+    pub(crate) standalone: &'a [StandaloneContainer],
+}
+
+/// Splits a container's `--dns` servers into those that the node's resolver queries and those that
+/// are listed after it in the container's configuration.
+///
+/// The engine queries the latter from inside the container, as in Docker Swarm, when the node's
+/// resolver refuses a name. It has only two places left, so the resolver takes over any servers
+/// before the last two, unless they are loopback addresses, which mean the container itself.
+pub(crate) fn split_name_servers(servers: &[String]) -> (Vec<IpAddr>, &[String]) {
+    let places = NAME_SERVERS_MAX - 1;
+    let (first, last) = servers.split_at(servers.len().saturating_sub(places));
+    let first = first.iter().map(|server| {
+        let address = server.parse::<IpAddr>().ok()?.to_canonical();
+        (!address.is_loopback() && !address.is_unspecified()).then_some(address)
+    });
+    match first.collect() {
+        Some(first) => (first, last),
+        None => (Vec::new(), &servers[..places]),
+    }
+}
+
+/// The node's default upstream servers: the engine's `dns` setting, or else `resolv.conf`.
+pub(crate) fn default_upstreams(node: &NodeDescription) -> &[IpAddr] {
+    match node.engine_dns.as_slice() {
+        [] => &node.host_network.resolvers,
+        servers => servers,
+    }
+}
+
+/// Adds the upstream servers and the settings of each local container to `table`.
+pub(crate) fn configure(
+    table: &mut Table,
+    assignment: &Assignment,
+    node: &NodeDescription,
+    containers: &LocalContainers<'_>,
+) {
+    // An empty table needs no resolver process.
+    if assignment.networks.is_empty() {
+        return;
+    }
+    table.upstreams = Some(with_port(default_upstreams(node).iter().copied()));
+    let shadowed = shadowed_networks(table, assignment);
+    let specs = assignment.specs.iter();
+    let specs: BTreeMap<_, _> = specs
+        .map(|it| ((it.service, it.spec_version), &it.spec))
+        .collect();
+    let tasks = assignment.tasks.iter();
+    // A stopped task's address may belong to another container by now.
+    for task in tasks.filter(|task| !matches!(task.want, Want::Stopped | Want::Removed)) {
+        let Some(spec) = specs.get(&(task.service, task.spec_version)) else {
+            continue;
+        };
+        let dns = spec.task_template.container_spec.dns_config.as_ref();
+        let is_shadowed = task
+            .attachments
+            .iter()
+            .any(|it| shadowed.contains(&it.network));
+        let config = ClientConfig {
+            stack: spec.stack().map(str::to_owned),
+            upstreams: dns.and_then(|dns| own_upstreams(&dns.nameservers, assignment)),
+            has_external_network: spec.combines_default_bridge()
+                || !local_networks_of(assignment, spec).is_empty(),
+            intercept: containers
+                .task_pids
+                .get(&task.id)
+                .copied()
+                .filter(|_| is_shadowed),
+        };
+        add_client(table, task.attachments.iter().map(|it| it.address), config);
+    }
+    for container in containers.standalone.iter().filter(|it| it.pid.is_some()) {
+        add_standalone(table, assignment, container, &shadowed);
+    }
+}
+
+fn add_standalone(
+    table: &mut Table,
+    assignment: &Assignment,
+    container: &StandaloneContainer,
+    shadowed: &BTreeSet<NetworkId>,
+) {
+    let attached = assignment.networks.iter().filter_map(|network| {
+        let name = engine_name(&network.name, network.id, network.internal);
+        Some((network, container.endpoints.get(&name)?.address?))
+    });
+    let attached: Vec<(&AssignedNetwork, Ipv4Addr)> = attached.collect();
+    let networks = || attached.iter().map(|(network, _)| network);
+    let ids: Vec<String> = networks().map(|network| network.id.to_string()).collect();
+    for (_, address) in &attached {
+        table.callers.insert(*address, ids.clone());
+    }
+    // A container that was connected after its creation does not list the node's resolver.
+    let first_server = container.name_servers.first();
+    let uses_resolver = networks().any(|it| first_server == Some(&it.gateway.to_string()));
+    let is_shadowed = networks().any(|network| shadowed.contains(&network.id));
+    let requested = container.requested_name_servers.as_ref();
+    let config = ClientConfig {
+        stack: None,
+        upstreams: requested.and_then(|servers| own_upstreams(servers, assignment)),
+        has_external_network: container.endpoints.len() > attached.len(),
+        intercept: container.pid.filter(|_| !uses_resolver || is_shadowed),
+    };
+    add_client(table, attached.iter().map(|(_, address)| *address), config);
+}
+
+fn add_client(table: &mut Table, addresses: impl Iterator<Item = Ipv4Addr>, config: ClientConfig) {
+    let mut config = config;
+    for address in addresses {
+        if config != ClientConfig::default() {
+            table.clients.insert(address, config.clone());
+        }
+        // A network namespace is intercepted once.
+        config.intercept = None;
+    }
+}
+
+/// `None` if the container has no `--dns`.
+fn own_upstreams(requested: &[String], assignment: &Assignment) -> Option<Vec<SocketAddr>> {
+    // The host reaches every overlay on this node, so querying an overlay address on a
+    // container's behalf would bypass the isolation between networks.
+    let is_in_overlay = |server: &IpAddr| {
+        assignment.networks.iter().any(|network| match server {
+            IpAddr::V4(server) => network.subnet.contains(*server),
+            IpAddr::V6(server) => network.subnet6.is_some_and(|it| it.contains(*server)),
+        })
+    };
+    let servers = split_name_servers(requested).0.into_iter();
+    (!requested.is_empty()).then(|| with_port(servers.filter(|it| !is_in_overlay(it))))
+}
+
+fn with_port(servers: impl Iterator<Item = IpAddr>) -> Vec<SocketAddr> {
+    servers.map(|it| SocketAddr::new(it, DNS_PORT)).collect()
+}
+
+/// The networks on which the engine's embedded resolver would give a wrong answer.
+///
+/// It answers the host names and aliases of local containers itself, with only their addresses.
+/// That is wrong when the name also belongs to containers on other nodes or to a service, or when
+/// the local task is starting while another one serves.
+fn shadowed_networks(table: &Table, assignment: &Assignment) -> BTreeSet<NetworkId> {
+    // An older release that takes over this node would not undo the interception.
+    if assignment.level < Level::THIRD {
+        return BTreeSet::new();
+    }
+    let is_shadowed = |network: &AssignedNetwork, names: &BTreeMap<String, Vec<IpAddr>>| {
+        let tasks = network.services.iter().flat_map(|it| &it.endpoints);
+        let tasks = tasks.filter(|it| it.node == assignment.node && !it.hostname.is_empty());
+        let mut local: Vec<(&String, Ipv4Addr)> =
+            tasks.map(|it| (&it.hostname, it.address)).collect();
+        for (_, container) in network
+            .containers
+            .iter()
+            .filter(|it| it.0 == assignment.node)
+        {
+            let names = container.names.iter();
+            local.extend(names.filter_map(|name| Some((name, container.address?))));
+        }
+        local.into_iter().any(|(name, address)| {
+            let answer = names.get(&name.to_ascii_lowercase()).into_iter().flatten();
+            answer.filter(|it| it.is_ipv4()).any(|it| *it != address)
+        })
+    };
+    let networks = assignment.networks.iter().zip(&table.networks);
+    networks
+        .filter(|(network, table)| is_shadowed(network, &table.names))
+        .map(|(network, _)| network.id)
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use swarmr_runtime::StandaloneEndpoint;
+
+    use super::*;
+    use crate::network::desired::tests::assignment;
+
+    fn texts(servers: &[&str]) -> Vec<String> {
+        servers.iter().map(|it| (*it).to_owned()).collect()
+    }
+
+    #[test]
+    fn name_servers_keep_their_order_when_they_are_split() {
+        let (one, two, three) = ("192.0.2.1", "192.0.2.2", "192.0.2.3");
+        for (servers, first, last) in [
+            (&[one, two][..], &[][..], &[one, two][..]),
+            (&[one, two, three], &[one], &[two, three]),
+            (&["127.0.0.1", two, three], &[], &["127.0.0.1", two]),
+        ] {
+            let servers = texts(servers);
+            let (resolver, engine) = split_name_servers(&servers);
+            let resolver: Vec<String> = resolver.iter().map(IpAddr::to_string).collect();
+            assert_eq!((resolver, engine.to_vec()), (texts(first), texts(last)));
+        }
+    }
+
+    #[test]
+    fn the_engines_setting_wins_over_resolv_conf() {
+        let mut node = NodeDescription::default();
+        node.host_network.resolvers = vec!["192.0.2.1".parse().unwrap()];
+        assert_eq!(default_upstreams(&node), node.host_network.resolvers);
+        node.engine_dns = vec!["192.0.2.2".parse().unwrap()];
+        assert_eq!(default_upstreams(&node), node.engine_dns);
+    }
+
+    #[test]
+    fn the_resolver_never_queries_an_overlay_address_for_a_container() {
+        let requested = texts(&["10.0.2.24", "192.0.2.1", "192.0.2.2"]);
+        assert_eq!(own_upstreams(&requested, &assignment()), Some(Vec::new()));
+        assert_eq!(own_upstreams(&[], &assignment()), None);
+    }
+
+    #[test]
+    fn only_a_container_that_does_not_list_the_resolver_is_intercepted() {
+        let assignment = assignment();
+        let network = &assignment.networks[0];
+        let address = Ipv4Addr::new(10, 0, 1, 50);
+        let endpoint = StandaloneEndpoint {
+            address: Some(address),
+            ..StandaloneEndpoint::default()
+        };
+        let gateway = network.gateway.to_string();
+        for (name_servers, intercept) in [(vec![gateway], None), (Vec::new(), Some(77))] {
+            let name = engine_name(&network.name, network.id, false);
+            let container = StandaloneContainer {
+                pid: Some(77),
+                name_servers,
+                endpoints: [(name, endpoint.clone())].into(),
+                ..StandaloneContainer::default()
+            };
+            let mut table = Table::default();
+            add_standalone(&mut table, &assignment, &container, &BTreeSet::new());
+            assert_eq!(
+                table.clients.get(&address).and_then(|it| it.intercept),
+                intercept
+            );
+            assert_eq!(table.callers[&address], [network.id.to_string()]);
+        }
+    }
+}

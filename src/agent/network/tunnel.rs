@@ -1,0 +1,43 @@
+//! Computes this node's desired WireGuard configuration from its assignment. Pure.
+
+use std::net::SocketAddrV4;
+
+use swarmr_net::tunnel::{PublicKey, TunnelPeer as NetPeer, TunnelWant};
+use swarmr_state::assignment::Assignment;
+use swarmr_state::objects::tunnel::{TunnelKey, TunnelPeer, range};
+
+use super::desired::Underlay;
+
+/// Encryption overhead per packet, in bytes: the IPv4, UDP and WireGuard headers.
+pub(crate) const OVERHEAD: u32 = 60;
+/// VXLAN overhead per packet, in bytes.
+pub(crate) const OVERLAY_OVERHEAD: u32 = 50;
+
+/// Returns the desired tunnel, or `None` if no network is encrypted.
+pub(crate) fn want(assignment: &Assignment, underlay: &Underlay) -> Option<TunnelWant> {
+    let tunnel = assignment.tunnel.as_ref()?;
+    let mtu = (underlay.overlay_mtu + OVERLAY_OVERHEAD).saturating_sub(OVERHEAD);
+    Some(TunnelWant {
+        address: tunnel.addr,
+        prefix: range().prefix(),
+        mtu: u16::try_from(mtu).unwrap_or(u16::MAX),
+        port: underlay.tunnel_port,
+        keys: underlay.tunnel_keys.clone(),
+        peers: tunnel.peers.iter().filter_map(peer).collect(),
+        in_user_space: underlay.in_user_space,
+    })
+}
+
+/// Converts a peer. Returns `None` if it has not reported its port and keys yet.
+fn peer(peer: &TunnelPeer) -> Option<NetPeer> {
+    let end = peer.end.as_ref()?;
+    Some(NetPeer {
+        address: peer.addr,
+        endpoint: SocketAddrV4::new(peer.data_path_addr, end.port),
+        keys: end.keys.iter().filter_map(key).collect(),
+    })
+}
+
+fn key(key: &TunnelKey) -> Option<PublicKey> {
+    key.as_str().parse().ok()
+}

@@ -1,0 +1,113 @@
+//! Estimates the skew between this host's clock and the leader's from the leader's responses.
+
+use std::collections::VecDeque;
+
+use swarmr_spec::{Nanos, Timestamp};
+
+/// Number of samples kept, which covers about 90 s.
+const SAMPLES: usize = 9;
+/// Minimum number of samples for a verdict. A single one may be skewed by a one-way delay.
+pub(crate) const SAMPLES_MIN: usize = 4;
+/// Skew above which it is reported, because it affects schedules and certificates.
+const MOST_APART: Nanos = Nanos::from_secs(2);
+/// Skew below which an earlier report is withdrawn.
+const WELL: Nanos = Nanos::from_secs(1);
+
+/// The most recent samples.
+#[derive(Debug, Default)]
+pub(crate) struct ClockCheck {
+    samples: VecDeque<Sample>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Sample {
+    /// How far the local clock is ahead, assuming equal delays in both directions.
+    ahead: Nanos,
+    round_trip: Nanos,
+}
+
+impl ClockCheck {
+    /// Records a sample. The request was sent at `asked` and the response arrived at `heard`, both
+    /// on the local clock. `there` is the leader's time in the response.
+    pub(crate) fn answered(&mut self, asked: Timestamp, there: Timestamp, heard: Timestamp) {
+        let round_trip = heard - asked;
+        // The local clock was set back during the request.
+        if round_trip < Nanos::ZERO {
+            return self.samples.clear();
+        }
+        if self.samples.len() == SAMPLES {
+            self.samples.pop_front();
+        }
+        let here = asked + Nanos(round_trip.0 / 2);
+        self.samples.push_back(Sample {
+            ahead: here - there,
+            round_trip,
+        });
+    }
+
+    /// Returns how far the local clock is ahead, if that should be reported. `before` is the last
+    /// reported value.
+    ///
+    /// Uses the sample with the shortest round trip, whose error is at most half of that round
+    /// trip.
+    pub(crate) fn verdict(&self, before: Option<Nanos>) -> Option<Nanos> {
+        let best = self.samples.iter().min_by_key(|it| it.round_trip);
+        let Some(best) = best.filter(|_| self.samples.len() >= SAMPLES_MIN) else {
+            return before;
+        };
+        let certain = best.ahead.0.saturating_abs() - best.round_trip.0 / 2;
+        let allowed = if before.is_some() { WELL } else { MOST_APART };
+        let differs = |told: &Nanos| told.0.saturating_sub(best.ahead.0).saturating_abs() >= WELL.0;
+        let told = before.filter(|told| !differs(told));
+        (certain > allowed.0).then(|| told.unwrap_or(best.ahead))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOON: Timestamp = Timestamp(43_200_000_000_000);
+
+    /// Returns the verdict for samples of (clock offset, round trip) in milliseconds. Any
+    /// round-trip time above 100 ms is a delay of the response, not of the request.
+    fn told(answers: &[(i64, i64)], before: Option<Nanos>) -> Option<Nanos> {
+        let mut check = ClockCheck::default();
+        for (ahead, round_trip) in answers {
+            let asked = NOON + Nanos::from_millis(*ahead);
+            let there = NOON + Nanos::from_millis((*round_trip).min(100) / 2);
+            check.answered(asked, there, asked + Nanos::from_millis(*round_trip));
+        }
+        check.verdict(before)
+    }
+
+    #[test]
+    fn a_clock_is_off_by_what_the_quickest_answer_says() {
+        let ahead = told(
+            &[(5_000, 20), (5_000, 900), (5_000, 2_000), (5_000, 40)],
+            None,
+        );
+        assert_eq!(ahead, Some(Nanos::from_secs(5)));
+        let behind = told(&[(-3_600_000, 0); 4], None);
+        assert_eq!(behind, Some(Nanos::from_secs(-3_600)));
+    }
+
+    #[test]
+    fn neither_one_answer_nor_a_slow_network_is_a_clock_that_is_off() {
+        assert_eq!(told(&[(9_000, 1); 3], None), None);
+        assert_eq!(told(&[(0, 30_000); 9], None), None);
+        assert_eq!(told(&[(1_900, 1); 9], None), None);
+    }
+
+    #[test]
+    fn a_clock_that_was_set_is_well_again_and_small_changes_are_not_told() {
+        let before = Some(Nanos::from_secs(5));
+        assert_eq!(told(&[(5_400, 0); 4], before), before);
+        assert_eq!(
+            told(&[(1_500, 0); 4], before),
+            Some(Nanos::from_millis(1_500))
+        );
+        assert_eq!(told(&[(900, 0); 4], before), None);
+        assert_eq!(told(&[(0, 0); 3], before), before, "not sure yet");
+    }
+}

@@ -1,0 +1,153 @@
+//! Monitors the container engine: its availability, the events of the cluster's containers, and the
+//! list of those containers after each reconnect.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use swarmr_io::clock::Clock;
+use swarmr_runtime::{ListedContainer, Runtime, RuntimeError, RuntimeEvent};
+use swarmr_spec::{ClusterId, Timestamp};
+use swarmr_state::objects::node::NodeDescription;
+use tokio::sync::{mpsc, watch};
+use tokio_util::sync::CancellationToken;
+
+use super::inventory::Inventory;
+use crate::backoff::Backoff;
+
+/// Interval between full resyncs with the engine's container list, in case an event was lost.
+const COMPARE_EVERY: Duration = Duration::from_secs(60);
+/// Initial and maximum backoff for reconnecting to the engine.
+const RETRY: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
+
+/// The availability of the container engine.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct EngineState {
+    pub up: bool,
+    /// Number of times that the engine has come up.
+    pub epoch: u64,
+    pub since: Timestamp,
+    /// Why the engine is down. Empty while it is up, and before the first attempt to connect.
+    pub reason: String,
+}
+
+/// A notification from the watcher to the agent.
+#[derive(Debug)]
+pub(crate) enum EngineNews {
+    /// The watcher has connected or reconnected. Lists the cluster's containers.
+    Back(Vec<ListedContainer>),
+    /// A periodic resync while the engine stayed up. Lists the cluster's containers.
+    Compare(Vec<ListedContainer>),
+    Event(RuntimeEvent),
+}
+
+pub(crate) struct Watcher {
+    pub(crate) cluster: ClusterId,
+    pub(crate) inventory: Inventory,
+    pub(crate) runtime: Arc<dyn Runtime>,
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) news: mpsc::Sender<EngineNews>,
+    pub(crate) state: watch::Sender<EngineState>,
+    pub(crate) machine: watch::Sender<NodeDescription>,
+}
+
+impl Watcher {
+    pub(crate) async fn run(self, stop: CancellationToken) {
+        let watching = async {
+            let mut backoff = Backoff::new(RETRY.0, RETRY.1);
+            loop {
+                match self.follow().await {
+                    // The connection closed after working, so the engine may be back immediately.
+                    Ok(()) => backoff.reset(),
+                    Err(error) => self.down(error.to_string()),
+                }
+                if self.news.is_closed() {
+                    return;
+                }
+                tokio::time::sleep(backoff.pause()).await;
+            }
+        };
+        tokio::select! {
+            () = stop.cancelled() => {}
+            () = watching => {}
+        }
+    }
+
+    /// Forwards the engine's events until the connection closes.
+    async fn follow(&self) -> Result<(), RuntimeError> {
+        // Subscribe to events before listing, so that no change in between is missed.
+        let mut events = self.runtime.watch(self.cluster).await?;
+        let (machine, containers) =
+            tokio::try_join!(self.runtime.describe(), self.runtime.list(self.cluster))?;
+        self.describe(machine);
+        self.up();
+        self.tell(EngineNews::Back(containers)).await;
+        let mut compare = tokio::time::interval(COMPARE_EVERY);
+        compare.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        compare.reset();
+        loop {
+            tokio::select! {
+                event = events.next() => match event {
+                    Some(event) => self.tell(EngineNews::Event(event)).await,
+                    None => {
+                        self.down("the engine closed the connection".to_owned());
+                        return Ok(());
+                    }
+                },
+                _ = compare.tick() => {
+                    let (machine, containers) =
+                        tokio::try_join!(self.runtime.describe(), self.runtime.list(self.cluster))?;
+                    self.describe(machine);
+                    self.tell(EngineNews::Compare(containers)).await;
+                }
+            }
+        }
+    }
+
+    /// Refreshes the node description, because devices can appear or disappear while the engine
+    /// runs.
+    fn describe(&self, described: NodeDescription) {
+        let mut machine = self.inventory.complete(described);
+        self.machine.send_if_modified(|known| {
+            // Keep the fields that do not come from the engine.
+            machine.hostname.clone_from(&known.hostname);
+            machine.host_network.clone_from(&known.host_network);
+            machine.tunnel.clone_from(&known.tunnel);
+            machine.certificate.clone_from(&known.certificate);
+            machine.condition.clone_from(&known.condition);
+            machine.start = known.start;
+            machine.volumes.clone_from(&known.volumes);
+            let modified = *known != machine;
+            *known = machine;
+            modified
+        });
+    }
+
+    async fn tell(&self, news: EngineNews) {
+        // The receiver is only dropped when the agent stops, which also ends this task.
+        let _ = self.news.send(news).await;
+    }
+
+    fn up(&self) {
+        self.state.send_modify(|state| {
+            tracing::info!("the container engine answers");
+            state.up = true;
+            state.epoch += 1;
+            state.since = self.clock.now();
+            state.reason.clear();
+        });
+    }
+
+    fn down(&self, reason: String) {
+        self.state.send_if_modified(|state| {
+            if !state.up && state.reason == reason {
+                return false;
+            }
+            tracing::warn!(%reason, "the container engine does not answer");
+            state.up = false;
+            state.since = self.clock.now();
+            state.reason = reason;
+            true
+        });
+    }
+}

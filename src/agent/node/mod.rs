@@ -1,0 +1,6 @@
+//! Facts about this host and its container engine.
+
+pub(crate) mod clock_check;
+pub(crate) mod engine;
+pub(crate) mod inventory;
+pub(crate) mod paths;

@@ -1,0 +1,39 @@
+//! Checks whether the source paths of bind mounts exist on this host.
+
+use std::fs;
+use std::io::ErrorKind;
+
+use tokio::sync::Semaphore;
+
+/// Limits concurrent checks, because a network file system can hang and block a thread.
+static PLACES: Semaphore = Semaphore::const_new(4);
+/// Maximum number of paths per check, which is more than a service mounts.
+const MOST: usize = 256;
+
+/// Returns the paths that do not exist. Paths that cannot be checked are not reported.
+pub(crate) async fn missing(mut paths: Vec<String>) -> Vec<String> {
+    let Ok(place) = PLACES.try_acquire() else {
+        return Vec::new();
+    };
+    paths.truncate(MOST);
+    let looking = tokio::task::spawn_blocking(move || {
+        paths.retain(|path| fs::metadata(path).is_err_and(|it| it.kind() == ErrorKind::NotFound));
+        drop(place);
+        paths
+    });
+    looking.await.unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn what_is_there_is_not_missing() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
+        fs::write(path("there"), "").unwrap();
+        let asked = vec![path("there"), path("gone"), path("there/below")];
+        assert_eq!(missing(asked).await, [path("gone")]);
+    }
+}

@@ -1,0 +1,313 @@
+//! The agent's persistent state: its last assignment and its task records, which let it resume
+//! after a restart without a manager. The contents of secrets and configs are never stored.
+//!
+//! Writes are asynchronous and coalesced, so no task waits for the disk. That is safe because a
+//! lost assignment is sent again, and a lost record is recovered from the engine.
+
+pub(crate) mod tunnel_keys;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use swarmr_spec::TaskId;
+use swarmr_state::assignment::Assignment;
+use swarmr_state::encoding::codec;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+use self::tunnel_keys::TunnelKeys;
+use crate::task::status_table::Board;
+use crate::task::step::Facts;
+
+/// The version of the directory layout. Any other version is rejected.
+const VERSION: &str = "1\n";
+/// Changes within this interval are combined into one write.
+const COALESCE: Duration = Duration::from_millis(200);
+
+const ASSIGNMENT: &str = "assignment";
+const TASKS: &str = "tasks";
+/// The file with the tunnel's private keys.
+const TUNNEL: &str = "tunnel";
+/// The files that a [`Vault`] encrypts.
+pub const SEALED: [&str; 3] = [ASSIGNMENT, TASKS, TUNNEL];
+
+/// Encrypts the agent's files at rest, which protects keys and services' environment variables from
+/// an attacker who has only the disk.
+pub trait Vault: fmt::Debug + Send + Sync {
+    /// Encrypts the content of the file `name`.
+    fn seal(&self, name: &str, bytes: &[u8]) -> io::Result<Vec<u8>>;
+
+    /// Decrypts the content of the file `name`. Unencrypted content is returned unchanged.
+    fn open(&self, name: &str, bytes: Vec<u8>) -> io::Result<Vec<u8>>;
+}
+
+/// Why the agent's directory cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum StoreError {
+    #[error("cannot {what} {}", path.display())]
+    Io {
+        what: &'static str,
+        path: PathBuf,
+        source: io::Error,
+    },
+    #[error(
+        "{} says version {found:?}, this build reads {VERSION:?}: it belongs to another version \
+         of swarmr",
+        path.display()
+    )]
+    Version { path: PathBuf, found: String },
+}
+
+/// The state loaded from disk.
+#[derive(Debug, Default)]
+pub(crate) struct Kept {
+    pub(crate) assignment: Option<Assignment>,
+    pub(crate) facts: BTreeMap<TaskId, Facts>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct KeptFacts {
+    tasks: Vec<(TaskId, Facts)>,
+}
+
+/// The agent's directory.
+#[derive(Debug, Clone)]
+pub(crate) struct Store {
+    dir: PathBuf,
+    vault: Option<Arc<dyn Vault>>,
+}
+
+impl Store {
+    /// Opens or creates `dir` and loads its contents. An unreadable file is treated as absent,
+    /// because the managers and the engine supply its contents again.
+    pub(crate) fn open(
+        dir: PathBuf,
+        vault: Option<Arc<dyn Vault>>,
+    ) -> Result<(Self, Kept), StoreError> {
+        fs::create_dir_all(&dir).map_err(|source| error("create", &dir, source))?;
+        let store = Self { dir, vault };
+        store.check_version()?;
+        let kept = Kept {
+            assignment: store.read(ASSIGNMENT),
+            facts: store
+                .read::<KeptFacts>(TASKS)
+                .unwrap_or_default()
+                .tasks
+                .into_iter()
+                .collect(),
+        };
+        Ok((store, kept))
+    }
+
+    pub(crate) fn read_keys(&self) -> Option<TunnelKeys> {
+        self.read(TUNNEL)
+    }
+
+    pub(crate) fn write_keys(&self, keys: &TunnelKeys) {
+        self.write(TUNNEL, keys);
+    }
+
+    fn check_version(&self) -> Result<(), StoreError> {
+        let path = self.dir.join("VERSION");
+        match fs::read_to_string(&path) {
+            Ok(found) if found == VERSION => Ok(()),
+            Ok(found) => Err(StoreError::Version { path, found }),
+            Err(source) if source.kind() == io::ErrorKind::NotFound => {
+                write_whole(&path, VERSION.as_bytes())
+                    .map_err(|source| error("write", &path, source))
+            }
+            Err(source) => Err(error("read", &path, source)),
+        }
+    }
+
+    fn read<T: serde::de::DeserializeOwned>(&self, name: &str) -> Option<T> {
+        let path = self.dir.join(name);
+        let read = fs::read(&path).and_then(|bytes| match &self.vault {
+            Some(vault) => vault.open(name, bytes),
+            None => Ok(bytes),
+        });
+        let bytes = match read {
+            Ok(bytes) => bytes,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return None,
+            Err(error) => {
+                tracing::warn!(path = %path.display(), %error, "cannot be read, starting without");
+                return None;
+            }
+        };
+        codec::decode(&bytes)
+            .inspect_err(|error| {
+                tracing::warn!(path = %path.display(), %error, "cannot be read, starting without");
+            })
+            .ok()
+    }
+
+    fn write<T: Serialize>(&self, name: &str, value: &T) {
+        let path = self.dir.join(name);
+        let written = codec::encode(value)
+            .map_err(io::Error::other)
+            .and_then(|bytes| match &self.vault {
+                Some(vault) => vault.seal(name, &bytes),
+                None => Ok(bytes),
+            })
+            .and_then(|bytes| write_whole(&path, &bytes));
+        if let Err(error) = written {
+            tracing::error!(path = %path.display(), %error, "cannot be written");
+        }
+    }
+}
+
+/// Strips secret and config payloads and registry credentials, which must never reach a worker's
+/// disk. The references stay, so that tasks know what to wait for.
+fn without_payloads(assignment: &Assignment) -> Assignment {
+    let mut kept = assignment.clone();
+    for file in &mut kept.files {
+        file.data = None;
+    }
+    for login in &mut kept.logins {
+        login.auth = None;
+    }
+    kept
+}
+
+fn error(what: &'static str, path: &Path, source: io::Error) -> StoreError {
+    StoreError::Io {
+        what,
+        path: path.to_owned(),
+        source,
+    }
+}
+
+/// Replaces a file atomically and durably. After a crash, either the old or the new content is
+/// complete.
+pub(crate) fn write_whole(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let temporary = path.with_extension("new");
+    let mut file = File::options()
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(0o600)
+        .open(&temporary)?;
+    file.write_all(bytes)?;
+    file.sync_all()?;
+    fs::rename(&temporary, path)?;
+    match path.parent() {
+        Some(dir) => File::open(dir)?.sync_all(),
+        None => Ok(()),
+    }
+}
+
+/// Persists changes since `written`, at most once per [`COALESCE`]. Writes once more when
+/// cancelled.
+pub(crate) async fn keep(
+    store: Store,
+    mut written: Option<Arc<Assignment>>,
+    mut assignment: watch::Receiver<Option<Arc<Assignment>>>,
+    board: Arc<Board>,
+    stop: CancellationToken,
+) {
+    let mut changes = board.changes();
+    loop {
+        let stopping = tokio::select! {
+            () = stop.cancelled() => true,
+            Ok(()) = assignment.changed() => false,
+            Ok(()) = changes.changed() => false,
+            else => true,
+        };
+        if !stopping {
+            tokio::select! {
+                () = stop.cancelled() => {}
+                () = tokio::time::sleep(COALESCE) => {}
+            }
+        }
+        changes.mark_unchanged();
+        let newest = assignment.borrow_and_update().clone();
+        let news = match (&newest, &written) {
+            (Some(newest), Some(written)) => !Arc::ptr_eq(newest, written),
+            (newest, _) => newest.is_some(),
+        };
+        let facts = KeptFacts {
+            tasks: board.facts().into_iter().collect(),
+        };
+        let to_write = newest.clone().filter(|_| news);
+        let store = store.clone();
+        let done = tokio::task::spawn_blocking(move || {
+            if let Some(assignment) = to_write {
+                store.write(ASSIGNMENT, &without_payloads(&assignment));
+            }
+            store.write(TASKS, &facts);
+        })
+        .await;
+        if done.is_ok() {
+            written = newest;
+        }
+        if stopping || stop.is_cancelled() {
+            return;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use swarmr_spec::Timestamp;
+
+    use super::*;
+
+    #[test]
+    fn what_was_written_is_read_again() {
+        let dir = tempfile::tempdir().unwrap();
+        let (store, kept) = Store::open(dir.path().join("agent"), None).unwrap();
+        assert!(kept.assignment.is_none() && kept.facts.is_empty());
+        let task = TaskId::from_bits(7);
+        let facts = KeptFacts {
+            tasks: vec![(task, Facts::new(Timestamp(3)))],
+        };
+        store.write(TASKS, &facts);
+        let (_, kept) = Store::open(dir.path().join("agent"), None).unwrap();
+        assert_eq!(kept.facts.get(&task), Some(&Facts::new(Timestamp(3))));
+    }
+
+    #[test]
+    fn a_damaged_file_is_as_good_as_absent() {
+        let dir = tempfile::tempdir().unwrap();
+        let (store, _) = Store::open(dir.path().to_owned(), None).unwrap();
+        fs::write(store.dir.join(ASSIGNMENT), [1, 0xff, 3]).unwrap();
+        let (_, kept) = Store::open(dir.path().to_owned(), None).unwrap();
+        assert!(kept.assignment.is_none());
+    }
+
+    #[test]
+    fn another_versions_directory_is_refused() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join("VERSION"), "2\n").unwrap();
+        let refused = Store::open(dir.path().to_owned(), None).unwrap_err();
+        assert!(matches!(refused, StoreError::Version { .. }), "{refused}");
+    }
+
+    #[test]
+    fn what_agents_keep_is_written_as_its_releases_understand_it() {
+        fn again<T: Serialize + serde::de::DeserializeOwned>(
+            bytes: &[u8],
+        ) -> Result<Vec<u8>, codec::DecodeError> {
+            let value: T = codec::decode(bytes)?;
+            Ok(codec::encode(&value).unwrap())
+        }
+        let facts = KeptFacts {
+            tasks: vec![(TaskId::from_bits(7), Facts::new(Timestamp(3)))],
+        };
+        let key = serde_json::json!([{"key": "ab".repeat(32), "since": Timestamp(3)}]);
+        let keys: TunnelKeys = serde_json::from_value(key).unwrap();
+        let mut group = golden::Group::open("agent", golden::Form::Named);
+        let written = codec::encode(&facts).unwrap();
+        group.hold("tasks", written, again::<KeptFacts>);
+        let written = codec::encode(&keys).unwrap();
+        group.hold("tunnel", written, again::<TunnelKeys>);
+        group.finish();
+    }
+}

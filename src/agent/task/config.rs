@@ -1,0 +1,263 @@
+//! The self-contained part of an assignment that one task's worker receives. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{Ipv4Addr, Ipv6Addr};
+use std::sync::Arc;
+
+use swarmr_spec::engine_network::engine_name;
+use swarmr_spec::extension::init::InitContainer;
+use swarmr_spec::generic::GenericResource;
+use swarmr_spec::service::{PortConfig, Protocol, PublishMode};
+use swarmr_spec::{ClusterId, ContainerSpec, NetworkId, NodeId, ServiceSpec, TaskId, image};
+use swarmr_state::assignment::{
+    AssignedDevice, AssignedFile, AssignedLogin, AssignedNetwork, AssignedSpec, Assignment, Stamp,
+    Want,
+};
+use swarmr_state::objects::task::{PreparationDelay, Slot};
+use swarmr_state::{Level, LocalNetwork};
+
+/// Separates the task name from the number in an init container's name.
+const INIT: &str = ".init-";
+
+/// Returns how many init containers precede the container with this name, or `u32::MAX` for the
+/// task's main container.
+pub(crate) fn stage_of(name: &str) -> u32 {
+    name.rsplit_once(INIT)
+        .and_then(|(_, place)| place.parse::<u32>().ok())
+        .and_then(|place| place.checked_sub(1))
+        .unwrap_or(u32::MAX)
+}
+
+/// The desired state of a task's container.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) enum Wanted {
+    Assigned(Arc<Order>),
+    /// The task is no longer in the assignment, so everything that belongs to it must be removed.
+    Gone,
+}
+
+impl Wanted {
+    pub(crate) fn is_strict(&self) -> bool {
+        match self {
+            Self::Assigned(order) => order.is_strict(),
+            Self::Gone => false,
+        }
+    }
+
+    pub(crate) fn is_delayed(&self) -> bool {
+        matches!(self, Self::Assigned(order) if order.delay.is_some())
+    }
+
+    pub(crate) fn want(&self) -> Option<Want> {
+        match self {
+            Self::Assigned(order) => Some(order.want),
+            Self::Gone => None,
+        }
+    }
+}
+
+/// The configuration of one task on this node.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct Order {
+    pub(crate) cluster: ClusterId,
+    pub(crate) node: NodeId,
+    pub(crate) hostname: String,
+    pub(crate) task: TaskId,
+    pub(crate) service: swarmr_spec::ServiceId,
+    pub(crate) slot: Slot,
+    pub(crate) want: Want,
+    /// Set while the task must not be prepared.
+    pub(crate) delay: Option<PreparationDelay>,
+    pub(crate) spec: Arc<ServiceSpec>,
+    pub(crate) host_ports: Vec<PortConfig>,
+    pub(crate) networks: Vec<OrderNetwork>,
+    /// Its node-local networks, in the order of the spec.
+    pub(crate) local_networks: Vec<Arc<LocalNetwork>>,
+    /// The cluster's format level.
+    pub(crate) level: Level,
+    pub(crate) resources: Vec<GenericResource>,
+    pub(crate) devices: Vec<AssignedDevice>,
+    /// The secrets and configs to mount, if the container has yet to be created.
+    pub(crate) files: Vec<AssignedFile>,
+    /// Credentials for the registries of its images.
+    pub(crate) logins: Vec<AssignedLogin>,
+    /// The assignment that introduced the task. The task does not start until the node's network
+    /// tables are at least this new.
+    pub(crate) since: Stamp,
+}
+
+/// A task's attachment to one overlay on this node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct OrderNetwork {
+    pub(crate) id: NetworkId,
+    pub(crate) engine_name: String,
+    pub(crate) address: Ipv4Addr,
+    pub(crate) address6: Option<Ipv6Addr>,
+    pub(crate) gateway: Ipv4Addr,
+    pub(crate) internal: bool,
+}
+
+impl Order {
+    /// Returns Docker's name for the task, which is also its container's name.
+    pub(crate) fn task_name(&self) -> String {
+        format!("{}.{}.{}", self.spec.name, self.slot, self.task)
+    }
+
+    /// Returns whether the task must never run alongside another task of its slot, even during
+    /// failures.
+    pub(crate) fn is_strict(&self) -> bool {
+        self.spec.is_strict_single()
+    }
+
+    /// Returns the init containers, which run before the main container.
+    pub(crate) fn inits(&self) -> &[InitContainer] {
+        let extension = self.spec.swarmr.as_ref();
+        extension.map_or(&[], |extension| &extension.init_containers)
+    }
+
+    /// Returns the init container that runs after `stage` others, or `None` if the main container
+    /// is next.
+    pub(crate) fn init_at(&self, stage: u32) -> Option<&InitContainer> {
+        self.inits().get(usize::try_from(stage).ok()?)
+    }
+
+    /// Returns the spec of the container that runs after `stage` init containers, with placeholders
+    /// unexpanded.
+    pub(crate) fn container_at(&self, stage: u32) -> ContainerSpec {
+        let own = &self.spec.task_template.container_spec;
+        self.init_at(stage)
+            .map_or_else(|| own.clone(), |init| init.container(own))
+    }
+
+    /// Returns the credentials for an image's registry, if there are any.
+    pub(crate) fn login_for(&self, image: &str) -> Option<&AssignedLogin> {
+        let registry = image::registry(image);
+        self.logins.iter().find(|login| login.registry == registry)
+    }
+
+    /// Returns the name of the container that runs after `stage` init containers.
+    pub(crate) fn container_name(&self, stage: u32) -> String {
+        let name = self.task_name();
+        match self.init_at(stage) {
+            None => name,
+            Some(_) => format!("{name}{INIT}{}", stage + 1),
+        }
+    }
+
+    /// Returns the container ports that are published on every node, in ingress mode.
+    pub(crate) fn published_ports(&self) -> impl Iterator<Item = (Protocol, u16)> + '_ {
+        let ports = self.spec.ports().iter();
+        let ports = ports.filter(|port| port.publish_mode == PublishMode::Ingress);
+        ports.map(|port| (port.protocol, port.target_port))
+    }
+
+    /// The overlays and node-local networks that must exist before its container is created.
+    pub(crate) fn network_ids(&self) -> impl Iterator<Item = NetworkId> + '_ {
+        let overlays = self.networks.iter().map(|network| network.id);
+        overlays.chain(self.local_networks.iter().map(|network| network.id))
+    }
+}
+
+/// Splits an assignment into one `Order` per task. Tasks whose spec is missing are skipped.
+pub(crate) fn orders(
+    assignment: &Assignment,
+    since: impl Fn(TaskId) -> Stamp,
+) -> BTreeMap<TaskId, Order> {
+    let specs: BTreeMap<_, &AssignedSpec> = assignment
+        .specs
+        .iter()
+        .map(|spec| ((spec.service, spec.spec_version), spec))
+        .collect();
+    let networks: BTreeMap<NetworkId, &AssignedNetwork> = assignment
+        .networks
+        .iter()
+        .map(|network| (network.id, network))
+        .collect();
+    assignment
+        .tasks
+        .iter()
+        .filter_map(|task| {
+            let spec = specs.get(&(task.service, task.spec_version))?;
+            let networks = task
+                .attachments
+                .iter()
+                .map(|attachment| {
+                    let network = networks.get(&attachment.network);
+                    OrderNetwork {
+                        id: attachment.network,
+                        engine_name: network.map_or_else(String::new, |network| {
+                            engine_name(&network.name, network.id, network.internal)
+                        }),
+                        address: attachment.address,
+                        address6: network.and_then(|network| network.twin(attachment.address)),
+                        gateway: network.map_or(Ipv4Addr::UNSPECIFIED, |network| network.gateway),
+                        internal: network.is_some_and(|network| network.internal),
+                    }
+                })
+                .collect();
+            let order = Order {
+                cluster: assignment.cluster,
+                node: assignment.node,
+                hostname: assignment.hostname.clone(),
+                task: task.id,
+                service: task.service,
+                slot: task.slot,
+                want: task.want,
+                delay: task.delay,
+                spec: spec.spec.clone(),
+                host_ports: spec.host_ports.clone(),
+                networks,
+                local_networks: local_networks_of(assignment, &spec.spec),
+                level: assignment.level,
+                resources: task.resources.clone(),
+                devices: task.devices.clone(),
+                files: files_of(assignment, &spec.spec),
+                logins: assignment
+                    .logins
+                    .iter()
+                    .filter(|login| login.service == task.service)
+                    .cloned()
+                    .collect(),
+                since: since(task.id),
+            };
+            Some((task.id, order))
+        })
+        .collect()
+}
+
+/// The node-local networks of the assignment that a spec names.
+pub(crate) fn local_networks_of(
+    assignment: &Assignment,
+    spec: &ServiceSpec,
+) -> Vec<Arc<LocalNetwork>> {
+    let named = spec.networks().iter().filter_map(|named| {
+        let mut networks = assignment.local_networks.iter();
+        networks.find(|network| network.id.to_string() == named.target)
+    });
+    named.cloned().collect()
+}
+
+fn files_of(assignment: &Assignment, spec: &ServiceSpec) -> Vec<AssignedFile> {
+    if assignment.files.is_empty() {
+        return Vec::new();
+    }
+    let references = spec.task_template.container_spec.files();
+    let ids: BTreeSet<_> = references.map(|file| file.id).collect();
+    let files = assignment.files.iter();
+    files
+        .filter(|file| ids.contains(&file.id))
+        .cloned()
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_containers_name_tells_how_far_its_task_is() {
+        assert_eq!(stage_of("web.1.abc"), u32::MAX);
+        assert_eq!(stage_of("web.1.abc.init-1"), 0);
+        assert_eq!(stage_of("web.1.abc.init-12"), 11);
+    }
+}

@@ -1,0 +1,162 @@
+//! The lease that allows this node to run tasks of strict services, and fencing when it expires.
+//!
+//! The lease lasts for [`PATIENCE`], counted from when the node sent the last request that a leader
+//! granted. On expiry the task workers stop the containers. The data plane process, which outlives
+//! the daemon, kills any that remain.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use swarmr_net::fence::{FenceWant, Moment};
+use swarmr_spec::TaskId;
+use swarmr_state::assignment::Assignment;
+use swarmr_state::objects::fence::{ENDED_AFTER, PATIENCE};
+use tokio::sync::{Notify, watch};
+use tokio_util::sync::CancellationToken;
+
+use super::step::Facts;
+use crate::network_driver::{NetworkDriver, NetworkError};
+
+/// Interval between expiry checks, which bounds how late expiry is noticed. See `state/fence.rs`
+/// for the time budget.
+const LOOK_EVERY: Duration = Duration::from_millis(250);
+
+/// Whether tasks of strict services may run on this node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Permit {
+    Granted,
+    /// No leader has granted a lease since this process started. Running tasks may continue for
+    /// now.
+    Awaited,
+    /// The lease has expired.
+    Lost,
+}
+
+/// This node's lease, and the containers that depend on it.
+#[derive(Debug)]
+pub(crate) struct Fence {
+    driver: Arc<dyn NetworkDriver>,
+    began: Moment,
+    /// When the most recently granted request was sent.
+    answered: watch::Sender<Option<Moment>>,
+    permit: watch::Sender<Permit>,
+    guarded: Mutex<BTreeMap<TaskId, String>>,
+    /// Signalled when a container no longer needs to be guarded.
+    released: Notify,
+    /// Serializes updates to the data path, so that the newest arrives last.
+    telling: tokio::sync::Mutex<()>,
+}
+
+impl Fence {
+    /// Creates the fence. `facts` holds the records of tasks that ran here before this process
+    /// started.
+    pub(crate) fn new(
+        driver: Arc<dyn NetworkDriver>,
+        assignment: Option<&Assignment>,
+        facts: &BTreeMap<TaskId, Facts>,
+    ) -> Arc<Self> {
+        let strict = assignment.into_iter().flat_map(Assignment::strict_tasks);
+        let guarded = strict.filter_map(|task| {
+            let facts = facts.get(&task).filter(|facts| !facts.has_ended())?;
+            Some((task, facts.container.as_ref()?.id.to_string()))
+        });
+        Arc::new(Self {
+            driver,
+            began: Moment::now(),
+            answered: watch::Sender::new(None),
+            permit: watch::Sender::new(Permit::Awaited),
+            guarded: Mutex::new(guarded.collect()),
+            released: Notify::new(),
+            telling: tokio::sync::Mutex::new(()),
+        })
+    }
+
+    /// Extends the lease, because a leader granted the request that was sent at `sent`.
+    pub(crate) fn answered(&self, sent: Moment) {
+        self.answered.send_if_modified(|answered| {
+            let later = answered.is_none_or(|answered| answered < sent);
+            if later {
+                *answered = Some(sent);
+            }
+            later
+        });
+        self.look();
+    }
+
+    pub(crate) fn permit(&self) -> watch::Receiver<Permit> {
+        self.permit.subscribe()
+    }
+
+    /// Registers a container to be killed when the lease expires. The caller may start the
+    /// container once this returns `Ok`.
+    pub(crate) async fn guard(&self, task: TaskId, container: &str) -> Result<(), NetworkError> {
+        let known = self.guarded().insert(task, container.to_owned());
+        match known.is_some_and(|known| known == container) {
+            true => Ok(()),
+            false => self.tell().await.inspect_err(|_| {
+                self.guarded().remove(&task);
+            }),
+        }
+    }
+
+    /// Stops guarding a container that has exited.
+    pub(crate) fn release(&self, task: TaskId) {
+        if self.guarded().remove(&task).is_some() {
+            self.released.notify_one();
+        }
+    }
+
+    /// Checks for expiry, and forwards lease renewals to the data plane.
+    pub(crate) async fn run(self: Arc<Self>, stop: CancellationToken) {
+        let mut answers = self.answered.subscribe();
+        loop {
+            let permitted = self.look() != Permit::Lost;
+            let told = tokio::select! {
+                () = stop.cancelled() => return,
+                Ok(()) = answers.changed() => self.tell().await,
+                () = self.released.notified() => self.tell().await,
+                () = tokio::time::sleep(LOOK_EVERY), if permitted => Ok(()),
+            };
+            if let Err(error) = told {
+                tracing::warn!(%error, "tasks that must not run twice are guarded by this process alone");
+            }
+        }
+    }
+
+    fn look(&self) -> Permit {
+        let answered = *self.answered.borrow();
+        let since = answered.unwrap_or(self.began);
+        let over = since.after(PATIENCE.to_std()) <= Moment::now();
+        let next = match answered {
+            _ if over => Permit::Lost,
+            Some(_) => Permit::Granted,
+            None => Permit::Awaited,
+        };
+        self.permit.send_if_modified(|permit| {
+            let modified = *permit != next;
+            *permit = next;
+            modified
+        });
+        next
+    }
+
+    /// Sends the guarded containers and their deadline to the data plane. Until a leader grants a
+    /// lease, the deadline that a previous process set stays in effect.
+    async fn tell(&self) -> Result<(), NetworkError> {
+        let _one_at_a_time = self.telling.lock().await;
+        let Some(answered) = *self.answered.borrow() else {
+            return Ok(());
+        };
+        let want = FenceWant {
+            containers: self.guarded().values().cloned().collect(),
+            until: answered.after(ENDED_AFTER.to_std()),
+        };
+        self.driver.fence(want).await
+    }
+
+    fn guarded(&self) -> MutexGuard<'_, BTreeMap<TaskId, String>> {
+        // Every critical section leaves the table consistent, so poisoning can be ignored.
+        self.guarded.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

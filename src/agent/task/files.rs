@@ -1,0 +1,140 @@
+//! Computes the contents of a container's secret and config files. Pure.
+
+use std::io;
+
+use swarmr_spec::ContainerSpec;
+use swarmr_spec::file::{FileKind, FileReference};
+use swarmr_spec::secret::SecretPayload;
+use swarmr_spec::template::{Ask, FileTemplateError, TemplateFields, expand_file};
+use swarmr_state::assignment::AssignedFile;
+
+use super::config::Order;
+
+/// A file as it appears in a container.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct ContainerFile {
+    pub(crate) path: String,
+    pub(crate) uid: u32,
+    pub(crate) gid: u32,
+    pub(crate) mode: u32,
+    pub(crate) data: SecretPayload,
+}
+
+/// Why a container's files cannot be prepared.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum FileError {
+    /// The content will arrive with the next assignment from a manager.
+    #[error("waiting for {kind} {name}: a manager has to send it, for nodes keep none on disk")]
+    Awaited { kind: &'static str, name: String },
+    #[error("{kind} {name} is not there any more: it was removed")]
+    Gone { kind: &'static str, name: String },
+    #[error("{kind} {name}: {problem}")]
+    Template {
+        kind: &'static str,
+        name: String,
+        problem: FileTemplateError,
+    },
+    #[error("{kind} {name}: a template is text in UTF-8")]
+    NoText { kind: &'static str, name: String },
+    #[error("secrets and configs cannot be kept in memory: {0}")]
+    Memory(String),
+}
+
+impl FileError {
+    pub(crate) fn memory(error: io::Error) -> Self {
+        Self::Memory(error.to_string())
+    }
+}
+
+/// Maximum total size of a container's expanded templates. Each reference expands its template
+/// again.
+const FILLED_IN_BYTES_MAX: usize = 64 << 20;
+
+/// Returns the files that `spec` references, with templates expanded. The spec's environment must
+/// already be complete.
+pub(crate) fn container_files(
+    order: &Order,
+    spec: &ContainerSpec,
+    fields: &TemplateFields,
+) -> Result<Vec<ContainerFile>, FileError> {
+    let mut filled_in_bytes = 0;
+    let files = spec.files().map(|reference| {
+        let file = find(order, &reference)?;
+        let mut data = given(file, &reference)?.clone();
+        if file.is_template {
+            data = filled_in(order, spec, fields, &reference, &data)?;
+            filled_in_bytes += data.expose().len();
+        }
+        if filled_in_bytes > FILLED_IN_BYTES_MAX {
+            let why = format!("templates come to more than {FILLED_IN_BYTES_MAX} bytes");
+            return Err(FileError::Memory(why));
+        }
+        Ok(ContainerFile {
+            path: reference.path(),
+            uid: reference.uid,
+            gid: reference.gid,
+            mode: reference.mode,
+            data,
+        })
+    });
+    files.collect()
+}
+
+fn find<'a>(order: &'a Order, reference: &FileReference) -> Result<&'a AssignedFile, FileError> {
+    let found = order.files.iter().find(|file| file.id == reference.id);
+    found.ok_or_else(|| FileError::Gone {
+        kind: reference.kind.word(),
+        name: reference.name.clone(),
+    })
+}
+
+fn given<'a>(
+    file: &'a AssignedFile,
+    reference: &FileReference,
+) -> Result<&'a SecretPayload, FileError> {
+    file.data.as_ref().ok_or_else(|| FileError::Awaited {
+        kind: reference.kind.word(),
+        name: reference.name.clone(),
+    })
+}
+
+fn filled_in(
+    order: &Order,
+    spec: &ContainerSpec,
+    fields: &TemplateFields,
+    template: &FileReference,
+    data: &SecretPayload,
+) -> Result<SecretPayload, FileError> {
+    let (kind, name) = (template.kind.word(), template.name.clone());
+    let Ok(text) = std::str::from_utf8(data.expose()) else {
+        return Err(FileError::NoText { kind, name });
+    };
+    // Included files are not expanded, even if they are templates, which rules out recursion.
+    let file = |kind: FileKind, target: &str| {
+        let named = |file: &FileReference| file.kind == kind && file.target == target;
+        let data = find(order, &spec.files().find(named)?)
+            .ok()?
+            .data
+            .as_ref()?;
+        String::from_utf8(data.expose().to_vec()).ok()
+    };
+    let answer = |ask: Ask<'_>| match ask {
+        // An unset variable is empty, as in Docker.
+        Ask::Env(name) => Some(variable(&spec.env, name).unwrap_or_default().to_owned()),
+        Ask::Secret(target) => file(FileKind::Secret, target),
+        Ask::Config(target) => file(FileKind::Config, target),
+    };
+    expand_file(text, fields, answer)
+        .map(SecretPayload::new)
+        .map_err(|problem| FileError::Template {
+            kind,
+            name,
+            problem,
+        })
+}
+
+/// Looks up an environment variable. The last definition wins, as it does for a process.
+fn variable<'a>(environment: &'a [String], name: &str) -> Option<&'a str> {
+    let mut pairs = environment.iter().rev().filter_map(|it| it.split_once('='));
+    pairs.find(|(key, _)| *key == name).map(|(_, value)| value)
+}

@@ -1,0 +1,8 @@
+//! One task's configuration, status and next action.
+
+pub(crate) mod config;
+pub mod devices;
+pub(crate) mod fence;
+pub(crate) mod files;
+pub(crate) mod status_table;
+pub(crate) mod step;

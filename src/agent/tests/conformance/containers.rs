@@ -1,0 +1,244 @@
+//! Conformance tests of the container lifecycle and its events.
+
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use swarmr_runtime::{EventKind, LABEL_CLUSTER, Phase, PullPolicy, RuntimeError};
+use swarmr_spec::ClusterId;
+
+use super::subject::Subject;
+use crate::engine;
+use crate::fixture::eventually;
+
+conformance!(
+    an_engine_describes_itself,
+    a_container_is_created_started_stopped_and_removed,
+    what_is_done_already_is_success,
+    a_name_is_given_once,
+    an_exit_code_is_seen,
+    what_ignores_its_stop_signal_is_killed,
+    what_is_not_there_is_said_to_be_absent,
+    only_containers_of_the_cluster_are_listed,
+    events_tell_of_starts_ends_and_removals,
+);
+
+async fn an_engine_describes_itself(subject: &Subject) {
+    let description = subject.runtime.describe().await.unwrap();
+    assert_eq!(description.os, "linux");
+    assert!(description.nano_cpus >= 1_000_000_000);
+    assert!(description.memory_bytes > 1 << 20);
+    assert!(!description.architecture.is_empty());
+    assert!(!description.engine_version.is_empty());
+    let bridge = ("Network".to_owned(), "bridge".to_owned());
+    assert!(description.plugins.contains(&bridge));
+}
+
+async fn a_container_is_created_started_stopped_and_removed(subject: &Subject) {
+    let (_, want) = subject.want(subject.serve);
+    let id = subject.runtime.create(&want).await.unwrap();
+    assert_eq!(subject.phase(&id).await, Phase::Created);
+    subject.runtime.start(&id).await.unwrap();
+    let running = subject.runtime.inspect(&want.name).await.unwrap().unwrap();
+    assert!(matches!(running.phase, Phase::Running(_)), "{running:?}");
+    assert_eq!((&running.id, &running.name), (&id, &want.name));
+    assert!(running.pid > 0);
+    for (name, value) in &want.labels {
+        assert_eq!(running.labels.get(name), Some(value));
+    }
+    subject
+        .runtime
+        .stop(&id, Duration::from_secs(20))
+        .await
+        .unwrap();
+    let stopped = subject.runtime.inspect(&id).await.unwrap().unwrap();
+    assert!(matches!(stopped.phase, Phase::Exited { .. }), "{stopped:?}");
+    assert_eq!(stopped.pid, 0);
+    subject.runtime.remove(&id).await.unwrap();
+    assert_eq!(subject.runtime.inspect(&id).await.unwrap(), None);
+}
+
+async fn what_is_done_already_is_success(subject: &Subject) {
+    let (_, _, id) = subject.started(subject.serve).await;
+    subject.runtime.start(&id).await.unwrap();
+    subject.remove(&id).await;
+    let (_, _, id) = subject.started(subject.broken).await;
+    eventually("it ends", async || {
+        matches!(subject.phase(&id).await, Phase::Exited { .. }).then_some(())
+    })
+    .await;
+    subject.remove(&id).await;
+}
+
+async fn a_name_is_given_once(subject: &Subject) {
+    let (_, want) = subject.want(subject.serve);
+    let id = subject.runtime.create(&want).await.unwrap();
+    let again = subject.runtime.create(&want).await.unwrap_err();
+    assert!(matches!(again, RuntimeError::NameInUse(_)), "{again:?}");
+    subject.runtime.remove(&id).await.unwrap();
+}
+
+async fn an_exit_code_is_seen(subject: &Subject) {
+    let (_, _, id) = subject.started(subject.broken).await;
+    let code = eventually("it ends", async || match subject.phase(&id).await {
+        Phase::Exited { code, .. } => Some(code),
+        _ => None,
+    })
+    .await;
+    assert_eq!(code, 1);
+    subject.runtime.remove(&id).await.unwrap();
+}
+
+async fn what_ignores_its_stop_signal_is_killed(subject: &Subject) {
+    let (_, _, id) = subject.started(subject.stubborn).await;
+    subject
+        .runtime
+        .stop(&id, Duration::from_millis(10))
+        .await
+        .unwrap();
+    let phase = subject.phase(&id).await;
+    assert!(
+        matches!(phase, Phase::Exited { code: 137, .. }),
+        "{phase:?}"
+    );
+    subject.runtime.remove(&id).await.unwrap();
+}
+
+async fn what_is_not_there_is_said_to_be_absent(subject: &Subject) {
+    let runtime = &subject.runtime;
+    assert_eq!(runtime.inspect("nobody").await.unwrap(), None);
+    let absent = RuntimeError::NoSuchContainer(String::new());
+    let kind = std::mem::discriminant(&absent);
+    for result in [
+        runtime.start("nobody").await,
+        runtime.stop("nobody", Duration::ZERO).await,
+        runtime.remove("nobody").await,
+    ] {
+        let error = result.unwrap_err();
+        assert_eq!(std::mem::discriminant(&error), kind, "{error:?}");
+    }
+    let (_, want) = subject.want(subject.missing);
+    let create = runtime.create(&want).await.unwrap_err();
+    assert!(matches!(create, RuntimeError::NoSuchImage(_)), "{create:?}");
+    let image = &want.spec.image;
+    assert!(
+        runtime
+            .pull(image, PullPolicy::Missing, None)
+            .await
+            .is_err()
+    );
+    let present = subject.want(subject.serve).1.spec.image;
+    runtime
+        .pull(&present, PullPolicy::Missing, None)
+        .await
+        .unwrap();
+}
+
+async fn only_containers_of_the_cluster_are_listed(subject: &Subject) {
+    let (task, _, id) = subject.started(subject.serve).await;
+    let (_, mut want) = subject.want(subject.serve);
+    let other = ClusterId::from_bits(rand::random());
+    want.labels
+        .insert(LABEL_CLUSTER.to_owned(), other.to_string());
+    let foreign = subject.runtime.create(&want).await.unwrap();
+    let listed = subject.runtime.list(subject.cluster).await.unwrap();
+    assert_eq!(listed.len(), 1);
+    assert_eq!((&listed[0].id, listed[0].task), (&id, Some(task)));
+    assert!(listed[0].running);
+    let listed = subject.runtime.list(other).await.unwrap();
+    assert_eq!(listed.len(), 1);
+    assert!(!listed[0].running);
+    subject.remove(&id).await;
+    subject.runtime.remove(&foreign).await.unwrap();
+}
+
+async fn events_tell_of_starts_ends_and_removals(subject: &Subject) {
+    let mut events = subject.runtime.watch(subject.cluster).await.unwrap();
+    let (task, _, id) = subject.started(subject.serve).await;
+    subject.remove(&id).await;
+    let mut kinds = Vec::new();
+    while kinds.last() != Some(&EventKind::Removed) {
+        let event = tokio::time::timeout(Duration::from_secs(60), events.next())
+            .await
+            .unwrap()
+            .unwrap();
+        assert_eq!((event.task, &event.container), (Some(task), &id));
+        kinds.push(event.kind);
+    }
+    // A container that is slow to exit gets a second signal.
+    kinds.dedup_by(|one, other| one == other && *one == EventKind::Signalled);
+    let expected = [
+        EventKind::Started,
+        EventKind::Signalled,
+        EventKind::Exited,
+        EventKind::Removed,
+    ];
+    assert_eq!(kinds, expected);
+}
+
+/// Uses a device file with the device numbers of /dev/null.
+#[tokio::test]
+async fn a_device_reaches_its_container_on_docker() {
+    use nix::sys::stat::{Mode, SFlag, makedev, mknod};
+    use swarmr_spec::device::DeviceMapping;
+
+    let Some(subject) = Subject::docker().await else {
+        return;
+    };
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("fake0");
+    let mode = Mode::from_bits_truncate(0o666);
+    mknod(&path, SFlag::S_IFCHR, mode, makedev(1, 3)).unwrap();
+    let given = DeviceMapping {
+        path_on_host: path.to_str().unwrap().to_owned(),
+        path_in_container: "/dev/given".to_owned(),
+        cgroup_permissions: "rwm".to_owned(),
+    };
+    let look = (
+        engine::TOOLS,
+        &["/bin/sh", "-c", "test -c /dev/given && echo x > /dev/given"][..],
+    );
+    for (devices, wanted) in [(vec![given], 0), (Vec::new(), 1)] {
+        let (_, mut want) = subject.want(look);
+        want.devices = devices;
+        let id = subject.runtime.create(&want).await.unwrap();
+        subject.runtime.start(&id).await.unwrap();
+        let code = eventually("it ends", async || match subject.phase(&id).await {
+            Phase::Exited { code, .. } => Some(code),
+            _ => None,
+        })
+        .await;
+        assert_eq!(code, wanted);
+        subject.runtime.remove(&id).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn privileges_are_given_up_on_docker() {
+    let Some(subject) = Subject::docker().await else {
+        return;
+    };
+    let look = (
+        engine::TOOLS,
+        &[
+            "/bin/busybox",
+            "grep",
+            "-q",
+            "NoNewPrivs:.1",
+            "/proc/self/status",
+        ][..],
+    );
+    for (given_up, wanted) in [(true, 0), (false, 1)] {
+        let (_, mut want) = subject.want(look);
+        let privileges = serde_json::json!({"NoNewPrivileges": given_up});
+        want.spec.other.insert("Privileges".to_owned(), privileges);
+        let id = subject.runtime.create(&want).await.unwrap();
+        subject.runtime.start(&id).await.unwrap();
+        let code = eventually("it ends", async || match subject.phase(&id).await {
+            Phase::Exited { code, .. } => Some(code),
+            _ => None,
+        })
+        .await;
+        assert_eq!(code, wanted);
+        subject.runtime.remove(&id).await.unwrap();
+    }
+}

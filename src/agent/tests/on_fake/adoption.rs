@@ -1,0 +1,150 @@
+//! Tests of how a restarted agent adopts existing containers.
+
+use swarmr_runtime::fake::Delays;
+use swarmr_runtime::fake::FakeRuntime;
+use swarmr_state::objects::task::TaskState;
+
+use super::Node;
+use crate::fixture::{eventually, reaches};
+
+#[tokio::test]
+async fn a_new_agent_adopts_what_runs_without_any_manager() {
+    let (mut node, task) = Node::with_task("web:1");
+    let agent = node.start();
+    agent.assign(node.fixture.assignment());
+    let before = reaches(&agent, task, TaskState::Running).await;
+    agent.close().await;
+    assert_eq!(node.engine.running(), 1);
+
+    // `close` persisted everything, so the new agent gets no assignment.
+    let agent = node.start();
+    let after = reaches(&agent, task, TaskState::Running).await;
+    assert_eq!(after, before);
+    let mut applied = agent.applied();
+    applied.wait_for(|stamp| stamp.revision == 1).await.unwrap();
+    assert_eq!(node.engine.created(), 1);
+    // The agent monitors the adopted container.
+    node.engine.exit(task, 7);
+    let failed = reaches(&agent, task, TaskState::Failed).await;
+    assert_eq!(failed.err, "task: non-zero exit (7)");
+    agent.close().await;
+}
+
+#[tokio::test]
+async fn a_container_is_found_again_when_everything_on_disk_is_lost() {
+    let (mut node, task) = Node::with_task("web:1");
+    let agent = node.start();
+    agent.assign(node.fixture.assignment());
+    reaches(&agent, task, TaskState::Running).await;
+    // Drop the agent without closing it, so that nothing more is written.
+    drop(agent);
+    node.dir = tempfile::tempdir().unwrap();
+    let agent = node.start();
+    agent.assign(node.fixture.assignment());
+    reaches(&agent, task, TaskState::Running).await;
+    assert_eq!(node.engine.created(), 1);
+    agent.close().await;
+}
+
+#[tokio::test]
+async fn a_container_that_died_while_no_agent_was_there_is_a_failure_and_is_not_run_again() {
+    let (mut node, task) = Node::with_task("web:1");
+    let agent = node.start();
+    agent.assign(node.fixture.assignment());
+    reaches(&agent, task, TaskState::Running).await;
+    agent.close().await;
+    node.engine.remove_behind_our_back(task);
+    let agent = node.start();
+    let failed = reaches(&agent, task, TaskState::Failed).await;
+    assert_eq!(failed.err, "the container was removed");
+    assert_eq!(node.engine.created(), 1);
+    agent.close().await;
+}
+
+#[tokio::test]
+async fn containers_of_the_cluster_that_no_task_accounts_for_are_removed() {
+    let (mut node, task) = Node::with_task("web:1");
+    let agent = node.start();
+    agent.assign(node.fixture.assignment());
+    reaches(&agent, task, TaskState::Running).await;
+    agent.close().await;
+    // The node returns to an assignment without the task.
+    node.dir = tempfile::tempdir().unwrap();
+    node.fixture.forget(task);
+    let agent = node.start();
+    agent.assign(node.fixture.assignment());
+    eventually("the orphan is removed", async || {
+        node.engine.containers().is_empty().then_some(())
+    })
+    .await;
+    agent.close().await;
+}
+
+#[tokio::test]
+async fn a_container_that_the_assignment_on_disk_does_not_name_is_kept_until_a_manager_has_spoken()
+{
+    let (mut node, first) = Node::with_task("web:1");
+    let agent = node.start();
+    agent.assign(node.fixture.assignment());
+    reaches(&agent, first, TaskState::Running).await;
+    agent.close().await;
+    let old_disk = tempfile::tempdir().unwrap();
+    copy(
+        &node.dir.path().join("agent"),
+        &old_disk.path().join("agent"),
+    );
+
+    // Start a second task, then crash before its assignment is persisted.
+    let service = node.fixture.service("web:1", &[]);
+    let second = node.fixture.task(service, &[]);
+    let agent = node.start();
+    agent.assign(node.fixture.assignment());
+    reaches(&agent, second, TaskState::Running).await;
+    drop(agent);
+    node.dir = old_disk;
+
+    let agent = node.start();
+    // The agent adopts and monitors its known tasks, and leaves the other container alone.
+    reaches(&agent, first, TaskState::Running).await;
+    node.engine.exit(first, 7);
+    reaches(&agent, first, TaskState::Failed).await;
+    assert_eq!(node.engine.containers().len(), 2);
+    agent.assign(node.fixture.assignment());
+    reaches(&agent, second, TaskState::Running).await;
+    assert_eq!(node.engine.created(), 2);
+    // After an assignment from a manager, containers that it does not list are removed.
+    node.fixture.forget(second);
+    agent.assign(node.fixture.assignment());
+    eventually("the second container is removed", async || {
+        (node.engine.containers().len() == 1).then_some(())
+    })
+    .await;
+    agent.close().await;
+}
+
+fn copy(from: &std::path::Path, to: &std::path::Path) {
+    std::fs::create_dir_all(to).unwrap();
+    for entry in std::fs::read_dir(from).unwrap() {
+        let entry = entry.unwrap();
+        std::fs::copy(entry.path(), to.join(entry.file_name())).unwrap();
+    }
+}
+
+#[tokio::test]
+async fn an_engine_kept_in_a_file_survives_the_process() {
+    let (mut node, task) = Node::with_task("web:1");
+    let file = node.dir.path().join("engine.json");
+    let open = || FakeRuntime::open(file.clone(), Delays::default()).unwrap();
+    node.engine = open();
+    let agent = node.start();
+    agent.assign(node.fixture.assignment());
+    reaches(&agent, task, TaskState::Running).await;
+    drop(agent);
+    node.engine = open();
+    assert_eq!(node.engine.running(), 1);
+    let agent = node.start();
+    agent.assign(node.fixture.assignment());
+    reaches(&agent, task, TaskState::Running).await;
+    assert_eq!(node.engine.created(), 1);
+    agent.close().await;
+}

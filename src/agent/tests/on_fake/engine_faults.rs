@@ -1,0 +1,106 @@
+//! Tests with an engine that hangs or is unavailable.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use swarmr_agent::Agent;
+use swarmr_runtime::deadlines::Deadlines;
+use swarmr_spec::TaskId;
+use swarmr_state::objects::task::TaskState;
+
+use super::Node;
+use crate::fixture::{eventually, reaches, report_of};
+
+#[tokio::test]
+async fn a_call_that_hangs_holds_up_its_own_task_only() {
+    let mut node = Node::new();
+    let hanging: Vec<TaskId> = (0..12)
+        .map(|_| {
+            let service = node.fixture.service("hang-create:1", &[]);
+            node.fixture.task(service, &[])
+        })
+        .collect();
+    let service = node.fixture.service("web:1", &[]);
+    let running: Vec<TaskId> = (0..12).map(|_| node.fixture.task(service, &[])).collect();
+    let mut config = node.fixture.config(node.dir.path());
+    config.concurrent_starts = 2;
+    config.deadlines = Deadlines {
+        change: Duration::from_millis(200),
+        ..Deadlines::default()
+    };
+    let agent = Agent::start(
+        config,
+        Arc::new(node.engine.clone()),
+        Arc::new(node.driver.clone()),
+    )
+    .unwrap();
+    agent.assign(node.fixture.assignment());
+    for task in running {
+        reaches(&agent, task, TaskState::Running).await;
+    }
+    for task in hanging {
+        let rejected = reaches(&agent, task, TaskState::Rejected).await;
+        assert!(
+            rejected.err.contains("create container took longer"),
+            "{}",
+            rejected.err
+        );
+    }
+    agent.close().await;
+}
+
+#[tokio::test]
+async fn an_engine_that_goes_away_and_comes_back_with_its_containers_changes_nothing() {
+    let (mut node, task) = Node::with_task("web:1");
+    let agent = node.start();
+    agent.assign(node.fixture.assignment());
+    let before = reaches(&agent, task, TaskState::Running).await;
+    let mut engine = agent.engine();
+    node.engine.go_down(true);
+    engine.wait_for(|engine| !engine.up).await.unwrap();
+    // While the engine is down, the agent still accepts assignments and updates its tables.
+    node.fixture.set_serving(task);
+    agent.assign(node.fixture.assignment());
+    let mut applied = agent.applied();
+    applied.wait_for(|stamp| stamp.revision == 2).await.unwrap();
+    node.engine.come_back();
+    engine.wait_for(|engine| engine.up).await.unwrap();
+    let service = node.fixture.service("web:1", &[]);
+    let later = node.fixture.task(service, &[]);
+    agent.assign(node.fixture.assignment());
+    reaches(&agent, later, TaskState::Running).await;
+    assert_eq!(report_of(&agent, task), Some(before));
+    agent.close().await;
+}
+
+#[tokio::test]
+async fn containers_that_die_with_their_engine_are_failures_when_it_is_back() {
+    let (mut node, task) = Node::with_task("web:1");
+    let agent = node.start();
+    agent.assign(node.fixture.assignment());
+    reaches(&agent, task, TaskState::Running).await;
+    node.engine.go_down(false);
+    let mut engine = agent.engine();
+    engine.wait_for(|engine| !engine.up).await.unwrap();
+    assert_eq!(report_of(&agent, task).unwrap().state, TaskState::Running);
+    node.engine.come_back();
+    let failed = reaches(&agent, task, TaskState::Failed).await;
+    assert_eq!(failed.err, "task: non-zero exit (137)");
+    agent.close().await;
+}
+
+#[tokio::test]
+async fn a_task_that_waits_for_an_absent_engine_says_so_and_runs_when_it_is_there() {
+    let (mut node, task) = Node::with_task("web:1");
+    node.engine.go_down(true);
+    let agent = node.start();
+    agent.assign(node.fixture.assignment());
+    let waiting = eventually("the reason is told", async || {
+        report_of(&agent, task).filter(|report| report.err.contains("does not answer"))
+    })
+    .await;
+    assert_eq!(waiting.state, TaskState::Accepted);
+    node.engine.come_back();
+    reaches(&agent, task, TaskState::Running).await;
+    agent.close().await;
+}

@@ -1,0 +1,110 @@
+//! Tests that a task is reported as running only once it is healthy and listens on its ports.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use swarmr_agent::Agent;
+use swarmr_runtime::Health;
+use swarmr_spec::TaskId;
+use swarmr_state::objects::task::TaskState;
+
+use super::Node;
+use crate::fixture::{eventually, reaches, report_of};
+
+#[tokio::test]
+async fn a_task_with_a_health_check_runs_once_it_is_healthy_and_is_stopped_when_it_is_not() {
+    let mut node = Node::new();
+    let network = node.fixture.network(1);
+    let service = node.fixture.checked_service("starting:1");
+    let task = node.fixture.task(service, &[network]);
+    let agent = node.start();
+    agent.assign(node.fixture.assignment());
+    reaches(&agent, task, TaskState::Starting).await;
+    eventually("it is started", async || {
+        (node.engine.running() == 1).then_some(())
+    })
+    .await;
+    node.engine.set_health(task, Health::Healthy);
+    reaches(&agent, task, TaskState::Running).await;
+    node.engine.set_health(task, Health::Unhealthy);
+    let failed = reaches(&agent, task, TaskState::Failed).await;
+    assert!(failed.err.contains("unhealthy container"), "{}", failed.err);
+    assert_eq!(node.engine.running(), 0);
+    agent.close().await;
+}
+
+/// Creates a node with a task that publishes container port 80.
+fn publishing() -> (Node, TaskId) {
+    let mut node = Node::new();
+    let service = node.fixture.service("web:1", &[]);
+    node.fixture.publish(service, 80);
+    let network = node.fixture.network(1);
+    let task = node.fixture.task(service, &[network]);
+    (node, task)
+}
+
+#[tokio::test]
+async fn a_task_runs_once_its_application_listens_and_says_what_it_waits_for() {
+    let (mut node, task) = publishing();
+    node.engine.listen([8080]);
+    let agent = node.start();
+    agent.assign(node.fixture.assignment());
+    let waits = "the application does not listen on its published port 80 yet";
+    eventually("it says what it waits for", async || {
+        let report = report_of(&agent, task)?;
+        (report.state == TaskState::Starting && report.err == waits).then_some(())
+    })
+    .await;
+    node.engine.listen([80, 8080]);
+    let report = reaches(&agent, task, TaskState::Running).await;
+    assert_eq!(report.err, "");
+    agent.close().await;
+}
+
+#[tokio::test]
+async fn it_is_told_whether_an_application_takes_connections_over_ipv6() {
+    for six in [true, false] {
+        let (mut node, task) = publishing();
+        match six {
+            true => node.engine.listen([80]),
+            false => node.engine.listen_over_ipv4([80]),
+        }
+        let agent = node.start();
+        agent.assign(node.fixture.assignment());
+        let report = reaches(&agent, task, TaskState::Running).await;
+        assert_eq!(report.container.unwrap().takes_ipv6, six);
+        agent.close().await;
+        // The result survives an agent restart.
+        let agent = node.start();
+        let report = reaches(&agent, task, TaskState::Running).await;
+        assert_eq!(report.container.unwrap().takes_ipv6, six);
+        agent.close().await;
+    }
+}
+
+#[tokio::test]
+async fn a_task_that_ends_before_it_listens_is_never_said_to_run() {
+    let (mut node, task) = publishing();
+    node.engine.end_before_listening(task);
+    let agent = node.start();
+    agent.assign(node.fixture.assignment());
+    let mut states = Vec::new();
+    while states.last() != Some(&TaskState::Failed) {
+        states.extend(agent.next_reports().await.iter().map(|report| report.state));
+    }
+    assert!(!states.contains(&TaskState::Running), "{states:?}");
+    agent.close().await;
+}
+
+#[tokio::test]
+async fn a_task_whose_application_never_listens_runs_all_the_same() {
+    let (mut node, task) = publishing();
+    node.engine.listen([]);
+    let mut config = node.fixture.config(node.dir.path());
+    config.deadlines.listen = Duration::from_millis(100);
+    let engine = Arc::new(node.engine.clone());
+    let agent = Agent::start(config, engine, Arc::new(node.driver.clone())).unwrap();
+    agent.assign(node.fixture.assignment());
+    reaches(&agent, task, TaskState::Running).await;
+    agent.close().await;
+}

@@ -1,0 +1,113 @@
+//! The volumes in a node's description.
+
+use std::time::Duration;
+
+use swarmr_agent::Agent;
+use swarmr_runtime::EngineVolume;
+use swarmr_runtime::Runtime as _;
+use swarmr_spec::{ContainerSpec, NodeId, parse};
+use swarmr_state::assignment::Want;
+use swarmr_state::objects::task::TaskState;
+use swarmr_state::objects::volume::AssignedTransfer;
+
+use super::Node;
+use crate::fixture::{eventually, reaches};
+
+async fn lists(agent: &Agent, expected: &[(&str, bool)]) {
+    eventually("the volumes are listed", async || {
+        let volumes = agent.describe().volumes?;
+        let listed = volumes.iter().map(|it| (it.name.as_str(), it.shared));
+        listed.eq(expected.iter().copied()).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn named_volumes_are_reported_and_survive_an_engine_outage() {
+    let node = Node::new();
+    let (mut nfs, mut labelled) = (EngineVolume::local("nfs"), EngineVolume::local("labelled"));
+    nfs.options.insert("type".to_owned(), "nfs".to_owned());
+    let anonymous = "com.docker.volume.anonymous".to_owned();
+    labelled.labels.insert(anonymous, String::new());
+    for volume in [nfs, labelled, EngineVolume::local(&"0f".repeat(32))] {
+        node.engine.create_volume(&volume).await.unwrap();
+    }
+    node.engine.go_down(true);
+    let agent = node.start();
+    tokio::time::sleep(Duration::from_millis(200)).await;
+    assert_eq!(agent.describe().volumes, None);
+    node.engine.come_back();
+    lists(&agent, &[("nfs", true)]).await;
+
+    let data = EngineVolume::local("data");
+    node.engine.create_volume(&data).await.unwrap();
+    lists(&agent, &[("data", false), ("nfs", true)]).await;
+    let before = agent.describe().volumes;
+    for _ in 0..2 {
+        node.engine.go_down(true);
+        tokio::time::sleep(Duration::from_millis(300)).await;
+        assert_eq!(agent.describe().volumes, before);
+        node.engine.come_back();
+        tokio::time::sleep(Duration::from_millis(300)).await;
+        assert_eq!(agent.describe().volumes, before);
+    }
+}
+
+#[tokio::test]
+async fn a_volume_is_removed_with_the_containers_of_ended_tasks_only() {
+    let mut node = Node::new();
+    let service = node.fixture.service_of(ContainerSpec {
+        image: "db:1".to_owned(),
+        mounts: vec![parse::mount("src=data,dst=/data").unwrap()],
+        ..ContainerSpec::default()
+    });
+    let task = node.fixture.task(service, &[]);
+    let agent = node.start();
+    agent.assign(node.fixture.assignment());
+    reaches(&agent, task, TaskState::Running).await;
+    lists(&agent, &[("data", false)]).await;
+    let path = agent.volumes().await.unwrap().remove(0).mountpoint;
+    std::fs::write(format!("{path}/file"), [1; 5_000]).unwrap();
+    let held = agent.volumes().await.unwrap().remove(0);
+    assert_eq!(
+        (held.size, held.containers[0].task),
+        (Some(5_000), Some(task))
+    );
+    let refusal = agent.remove_volume("data").await.unwrap_err();
+    assert!(refusal.to_string().contains("is in use by container"));
+
+    node.fixture.want(task, Want::Stopped);
+    agent.assign(node.fixture.assignment());
+    reaches(&agent, task, TaskState::Shutdown).await;
+    agent.remove_volume("data").await.unwrap();
+    lists(&agent, &[]).await;
+}
+
+#[tokio::test]
+async fn a_transfer_on_disk_is_ignored_until_a_leader_confirms_it() {
+    let mut node = Node::new();
+    let mut assignment = node.fixture.assignment();
+    assignment.volume_transfers.push(AssignedTransfer {
+        volume: "data".to_owned(),
+        id: 7,
+        source: NodeId::from_bits(99),
+        source_addr: "127.0.0.1:1".to_owned(),
+        target: assignment.node,
+        pass: None,
+    });
+    // A volume cannot be removed while its transfer is active.
+    let is_active = async |agent: &Agent| agent.remove_volume("data").await.is_err();
+    let agent = node.start();
+    agent.assign(assignment.clone());
+    assert!(is_active(&agent).await);
+    agent.close().await;
+
+    let agent = node.start();
+    assert_eq!(agent.assignment().unwrap().volume_transfers.len(), 1);
+    assert!(!is_active(&agent).await);
+    agent.assign(assignment.clone());
+    assert!(is_active(&agent).await);
+    agent.assign(node.fixture.assignment());
+    agent.assign(assignment);
+    assert!(!is_active(&agent).await);
+}

@@ -1,0 +1,301 @@
+//! A compact history of resource usage: one hour in 5 s windows, and one day in minutes. Pure: time
+//! is a window number.
+//!
+//! A sample takes 10 bytes. A history grows on demand, to 21,600 bytes after a day.
+
+use std::collections::VecDeque;
+
+use swarmr_protocol::load::{DETAILED_S, REMEMBERED_S, STEPS_MAX, Usage, WINDOW_S};
+use swarmr_runtime::counters::rounded;
+
+/// Windows in a minute.
+const PER_MINUTE: u64 = 60 / WINDOW_S;
+/// Number of windows kept at full resolution.
+const WINDOWS: usize = (DETAILED_S / WINDOW_S) as usize;
+/// Number of per-minute averages kept.
+const MINUTES: usize = (REMEMBERED_S / 60) as usize;
+/// Initial capacity, in samples.
+const FIRST: usize = 12;
+
+/// Metrics per sample: CPU, memory, bytes received, bytes sent and new connections.
+const FIGURES: usize = 5;
+
+/// Metrics stored as the upper half of an `f32` (bfloat16): sign, exponent and seven mantissa bits,
+/// accurate to 0.4 %. An unknown value is NaN.
+type Sample = [u16; FIGURES];
+const UNKNOWN: Sample = [0x7fc0; FIGURES];
+
+#[derive(Debug)]
+pub(super) struct History {
+    windows: Ring,
+    minutes: Ring,
+}
+
+impl Default for History {
+    fn default() -> Self {
+        Self {
+            windows: Ring::new(WINDOWS),
+            minutes: Ring::new(MINUTES),
+        }
+    }
+}
+
+impl History {
+    /// Records a window's usage. Windows must be recorded in order.
+    pub(super) fn note(&mut self, window: u64, usage: &Usage) {
+        let minute = window / PER_MINUTE;
+        if let Some(before) = self.windows.newest()
+            && before / PER_MINUTE < minute
+        {
+            // The previous minute is complete.
+            let whole = before / PER_MINUTE;
+            let begin = whole * PER_MINUTE;
+            let mean = mean(self.windows.range(begin, begin + PER_MINUTE));
+            self.minutes.push(whole, mean.map(halved));
+        }
+        self.windows.push(window, sample(usage));
+    }
+
+    /// Returns the average usage over the windows `begin..end`.
+    pub(super) fn over(&self, begin: u64, end: u64) -> Usage {
+        let forgotten = self.windows.is_full() && self.windows.first() > Some(begin);
+        let mean = match forgotten {
+            true => {
+                let (begin, end) = (begin / PER_MINUTE, end.div_ceil(PER_MINUTE));
+                mean(self.minutes.range(begin, end))
+            }
+            false => mean(self.windows.range(begin, end)),
+        };
+        let [cores, memory, received, sent, connections] = mean;
+        let whole = |figure: Option<f64>| figure.map(|figure| figure.round() as u64);
+        Usage {
+            cores: cores.map(rounded),
+            memory_bytes: whole(memory),
+            received_bytes_per_s: whole(received),
+            sent_bytes_per_s: whole(sent),
+            connections_per_s: connections.map(rounded),
+            ..Usage::default()
+        }
+    }
+}
+
+/// Returns the half-open window range of each step since `ago_s` seconds ago. The last step may be
+/// incomplete.
+///
+/// Window 0 began `start_s` seconds ago. Each window is sampled at its start, and so describes the
+/// previous one.
+pub(super) fn steps(ago_s: u64, step_s: u64, start_s: u64) -> Vec<(u64, u64)> {
+    let first_after = |ago_s: u64| match start_s.checked_sub(ago_s) {
+        Some(since_start_s) => since_start_s / WINDOW_S + 1,
+        None => 0,
+    };
+    let count = ago_s.div_ceil(step_s).min(STEPS_MAX);
+    let begins = (0..count).map(|step| ago_s - step * step_s);
+    let steps = begins.map(|begin| {
+        let end = begin.saturating_sub(step_s);
+        (first_after(begin), first_after(end))
+    });
+    steps.collect()
+}
+
+/// A ring buffer of the newest samples, indexed by consecutive numbers.
+#[derive(Debug)]
+struct Ring {
+    most: usize,
+    samples: VecDeque<Sample>,
+    /// One past the number of the newest sample.
+    next: u64,
+}
+
+impl Ring {
+    const fn new(most: usize) -> Self {
+        Self {
+            most,
+            samples: VecDeque::new(),
+            next: 0,
+        }
+    }
+
+    fn first(&self) -> Option<u64> {
+        let length = u64::try_from(self.samples.len()).ok()?;
+        (length > 0).then(|| self.next.saturating_sub(length))
+    }
+
+    fn is_full(&self) -> bool {
+        self.samples.len() == self.most
+    }
+
+    fn newest(&self) -> Option<u64> {
+        (!self.samples.is_empty()).then(|| self.next.saturating_sub(1))
+    }
+
+    fn push(&mut self, number: u64, sample: Sample) {
+        if !self.samples.is_empty() {
+            if number < self.next {
+                return;
+            }
+            // Filling more than the capacity would only evict the filler.
+            let missed = usize::try_from(number - self.next).unwrap_or(usize::MAX);
+            for _ in 0..missed.min(self.most) {
+                self.append(UNKNOWN);
+            }
+        }
+        self.append(sample);
+        self.next = number + 1;
+    }
+
+    fn append(&mut self, sample: Sample) {
+        let length = self.samples.len();
+        if self.is_full() {
+            self.samples.pop_front();
+        } else if length == self.samples.capacity() {
+            // Double the capacity as usual, but never beyond `most`.
+            let more = length.max(FIRST).min(self.most - length);
+            self.samples.reserve_exact(more);
+        }
+        self.samples.push_back(sample);
+    }
+
+    /// Returns the stored samples numbered `begin..end`.
+    fn range(&self, begin: u64, end: u64) -> impl Iterator<Item = &Sample> {
+        let first = self.first().unwrap_or(0);
+        let place = |number: u64| {
+            let place = usize::try_from(number.saturating_sub(first)).unwrap_or(usize::MAX);
+            place.min(self.samples.len())
+        };
+        let (begin, end) = (place(begin), place(end));
+        self.samples.range(begin..end.max(begin))
+    }
+}
+
+fn sample(usage: &Usage) -> Sample {
+    let whole = |figure: Option<u64>| figure.map(|figure| figure as f64);
+    let figures = [
+        usage.cores,
+        whole(usage.memory_bytes),
+        whole(usage.received_bytes_per_s),
+        whole(usage.sent_bytes_per_s),
+        usage.connections_per_s,
+    ];
+    figures.map(halved)
+}
+
+/// Returns the mean of each metric, over the samples in which it is known.
+fn mean<'a>(samples: impl Iterator<Item = &'a Sample>) -> [Option<f64>; FIGURES] {
+    let mut sums = [(0.0, 0_u32); FIGURES];
+    for sample in samples {
+        for ((sum, count), half) in sums.iter_mut().zip(sample) {
+            let figure = f32::from_bits(u32::from(*half) << 16);
+            if figure.is_finite() {
+                *sum += f64::from(figure);
+                *count += 1;
+            }
+        }
+    }
+    sums.map(|(sum, count)| (count > 0).then(|| sum / f64::from(count)))
+}
+
+/// Converts a value to the rounded upper half of its `f32`.
+fn halved(figure: Option<f64>) -> u16 {
+    let figure = figure.map_or(f32::NAN, |figure| figure as f32);
+    if !figure.is_finite() {
+        return UNKNOWN[0];
+    }
+    // The shift leaves 16 bits, so the cast is lossless.
+    (figure.to_bits().saturating_add(1 << 15) >> 16) as u16
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn usage(cores: f64, memory_bytes: u64) -> Usage {
+        Usage {
+            cores: Some(cores),
+            memory_bytes: Some(memory_bytes),
+            ..Usage::default()
+        }
+    }
+
+    #[test]
+    fn a_day_takes_what_is_said_and_goes_no_further_back() {
+        let mut history = History::default();
+        let windows = 25 * 3600 / WINDOW_S;
+        for window in 0..windows {
+            let cores = if window < windows / 2 { 1.0 } else { 2.0 };
+            history.note(window, &usage(cores, 1 << 20));
+        }
+        let samples = history.windows.samples.capacity() + history.minutes.samples.capacity();
+        assert_eq!(samples * size_of::<Sample>(), 21_600);
+        let at = |hours_ago: u64| {
+            let begin = windows - hours_ago * 3600 / WINDOW_S;
+            history.over(begin, begin + PER_MINUTE).cores
+        };
+        assert_eq!((at(1), at(10), at(20)), (Some(2.0), Some(2.0), Some(1.0)));
+        assert_eq!((at(24), at(25)), (Some(1.0), None));
+    }
+
+    #[test]
+    fn what_was_not_measured_is_missing_and_spoils_no_average() {
+        let mut history = History::default();
+        history.note(100, &usage(1.0, 5));
+        history.note(103, &usage(3.0, 5));
+        assert_eq!(history.over(100, 104).cores, Some(2.0));
+        assert_eq!(history.over(101, 103), Usage::default());
+        assert_eq!(history.over(104, 110), Usage::default());
+        assert_eq!(history.over(0, 10), Usage::default());
+        assert_eq!(History::default().over(0, 10), Usage::default());
+        // A recorded window cannot be overwritten.
+        history.note(103, &usage(9.0, 5));
+        assert_eq!(history.over(103, 104).cores, Some(3.0));
+    }
+
+    #[test]
+    fn steps_share_out_the_windows() {
+        // The history covers 20 s, and 30 s are requested.
+        assert_eq!(steps(30, 10, 20), [(0, 1), (1, 3), (3, 5)]);
+        assert_eq!(steps(9, 5, 100), [(19, 20), (20, 21)]);
+        assert_eq!(steps(0, 5, 100), []);
+        assert_eq!(steps(u64::MAX, 5, 100).len(), 1_500);
+    }
+
+    proptest! {
+        /// A ring holds exactly the newest `most` numbers, whatever gaps there were between pushes.
+        #[test]
+        fn a_ring_is_a_window_on_all_that_was_pushed(
+            most in 1_usize..20,
+            first in 0_u64..1000,
+            gaps in prop::collection::vec(1_u64..30, 1..60),
+        ) {
+            let mut ring = Ring::new(most);
+            let mut model = std::collections::BTreeMap::new();
+            let mut number = first;
+            for (place, gap) in (1_u16..).zip(&gaps) {
+                ring.push(number, [place; FIGURES]);
+                model.insert(number, place);
+                number += gap;
+            }
+            let newest = *model.keys().last().unwrap();
+            prop_assert_eq!(ring.newest(), Some(newest));
+            prop_assert!(ring.samples.len() <= most && ring.samples.capacity() <= most.max(FIRST));
+            let kept = newest.saturating_sub(most as u64 - 1).max(first);
+            prop_assert_eq!(ring.first(), Some(kept));
+            for number in kept..=newest {
+                let there: Vec<u16> = ring.range(number, number + 1).map(|it| it[0]).collect();
+                let wanted = model.get(&number).copied().unwrap_or(UNKNOWN[0]);
+                prop_assert_eq!(there, [wanted], "{}", number);
+            }
+            prop_assert_eq!(ring.range(newest + 1, newest + 9).count(), 0);
+        }
+
+        #[test]
+        fn a_figure_is_right_to_two_fifths_of_a_percent(figure in 1e-6_f64..1e18) {
+            let sample = [halved(Some(figure)); FIGURES];
+            let [read, ..] = mean([sample].iter());
+            let off = (read.unwrap() - figure).abs() / figure;
+            prop_assert!(off < 0.004, "{} reads {:?}", figure, read);
+        }
+    }
+}

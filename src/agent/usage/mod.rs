@@ -1,0 +1,369 @@
+//! Samples the resource usage of this node and its tasks from kernel counters every 5 s.
+//!
+//! One async task samples all containers in small batches spread over the window, so that even a
+//! thousand containers cause no load spike. `ask` scrapes custom metrics, `callers` counts
+//! connections, and `kernel` reads the files. `groups`, `parse`, `counters`, `gauge`, `history` and
+//! `told` are pure.
+
+mod callers;
+mod gauge;
+mod history;
+mod scrape;
+mod scraped;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use nix::sys::statvfs::statvfs;
+use swarmr_io::clock::Clock;
+use swarmr_protocol::load::{
+    DiskLoad, HistoryWant, LoadHistory, NodeLoad, Subject, TaskLoad, Usage, WINDOW_S,
+};
+use swarmr_runtime::Runtime;
+use swarmr_runtime::counters::Counters;
+use swarmr_runtime::counters::kernel::Kernel;
+use swarmr_spec::{TaskId, Timestamp};
+use swarmr_state::assignment::Assignment;
+use swarmr_state::objects::task::ContainerStatus;
+use tokio::sync::watch;
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep, sleep_until};
+use tokio_util::sync::CancellationToken;
+
+use self::gauge::Gauge;
+use self::history::{History, steps};
+use self::scraped::Told;
+use crate::network_driver::NetworkDriver;
+use crate::task::status_table::Board;
+
+const WINDOW: Duration = Duration::from_secs(WINDOW_S);
+/// Number of containers sampled per batch.
+const AT_ONCE: usize = 50;
+/// How long a task's history outlives the task, so that a rollout leaves no gap in its service's
+/// history.
+const KEPT_WINDOWS: u64 = 5 * 60 / WINDOW_S;
+/// Interval between disk usage samples. Disks fill slowly.
+const DISKS_EVERY: Duration = Duration::from_secs(60);
+
+/// Collects the resource usage of this node.
+#[derive(Debug)]
+pub(crate) struct Meter {
+    clock: Arc<dyn Clock>,
+    runtime: Arc<dyn Runtime>,
+    driver: Arc<dyn NetworkDriver>,
+    board: Arc<Board>,
+    assignment: watch::Receiver<Option<Arc<Assignment>>>,
+    state_dir: PathBuf,
+    /// The start of the first window. It is randomized, so that nodes on one host do not sample at
+    /// the same time.
+    start: Instant,
+    readings: Mutex<Readings>,
+}
+
+/// The collected measurements.
+#[derive(Debug, Default)]
+struct Readings {
+    at: Timestamp,
+    tasks: BTreeMap<TaskId, Gauge>,
+    /// The custom metrics of each task from the last scrape.
+    told: BTreeMap<TaskId, Told>,
+    /// The number of connections to each task at the last count.
+    callers: BTreeMap<TaskId, u64>,
+    machine: Gauge,
+    cores: Option<u64>,
+    memory_bytes: Option<u64>,
+    engine_disk: Option<DiskLoad>,
+    state_disk: Option<DiskLoad>,
+}
+
+impl Meter {
+    pub(crate) fn new(
+        clock: Arc<dyn Clock>,
+        runtime: Arc<dyn Runtime>,
+        driver: Arc<dyn NetworkDriver>,
+        board: Arc<Board>,
+        assignment: watch::Receiver<Option<Arc<Assignment>>>,
+        state_dir: PathBuf,
+    ) -> Self {
+        Self {
+            clock,
+            runtime,
+            driver,
+            board,
+            assignment,
+            state_dir,
+            start: Instant::now() + WINDOW.mul_f64(rand::random::<f64>()),
+            readings: Mutex::default(),
+        }
+    }
+
+    pub(crate) async fn run(self: Arc<Self>, stop: CancellationToken) {
+        let looking = async {
+            tokio::join!(
+                self.look_at_tasks(),
+                self.ask_tasks(),
+                self.count_callers(),
+                self.look_at_machine(),
+                self.look_at_disks()
+            )
+        };
+        tokio::select! {
+            () = stop.cancelled() => {}
+            _ = looking => {}
+        }
+    }
+
+    /// Returns the current usage of the node and its tasks.
+    pub(crate) fn load(&self) -> NodeLoad {
+        let (now, readings) = (self.window(), self.readings());
+        let tasks = readings.tasks.iter().filter_map(|(task, gauge)| {
+            Some(TaskLoad {
+                task: *task,
+                usage: gauge.usage(now)?.clone(),
+            })
+        });
+        NodeLoad {
+            at: readings.at,
+            usage: readings.machine.usage(now).cloned().unwrap_or_default(),
+            cores_total: readings.cores,
+            memory_total_bytes: readings.memory_bytes,
+            engine_disk: readings.engine_disk,
+            state_disk: readings.state_disk,
+            tasks: tasks.collect(),
+        }
+    }
+
+    /// Returns past usage, going back at most one day.
+    pub(crate) fn history(&self, want: HistoryWant) -> LoadHistory {
+        let ago = (self.clock.now() - want.since).to_std();
+        let step = Duration::from_secs(want.step_s.into()).max(WINDOW);
+        let since_start = self.start.elapsed();
+        let steps = steps(ago.as_secs(), step.as_secs(), since_start.as_secs());
+        let told = |history: &History| LoadHistory {
+            since: want.since,
+            step_s: want.step_s,
+            steps: steps
+                .iter()
+                .map(|(begin, end)| history.over(*begin, *end))
+                .collect(),
+        };
+        let readings = self.readings();
+        match want.of {
+            Subject::Node => told(readings.machine.history()),
+            Subject::Task(task) => {
+                let gauge = readings.tasks.get(&task);
+                gauge.map_or_else(|| told(&History::default()), |it| told(it.history()))
+            }
+            Subject::Service(service) => {
+                let mut sum = told(&History::default());
+                let tasks = readings.tasks.iter();
+                for (_, gauge) in tasks.filter(|(task, _)| task.family() == service.family()) {
+                    sum.add(&told(gauge.history()));
+                }
+                sum
+            }
+        }
+    }
+
+    async fn look_at_tasks(&self) {
+        let mut windows = self.every(WINDOW);
+        loop {
+            let begin = windows.tick().await;
+            let window = self.window();
+            let running = self.board.running();
+            let parts = running.chunks(AT_ONCE);
+            let pause = WINDOW / u32::try_from(parts.len()).unwrap_or(u32::MAX).max(1);
+            for (place, part) in (0..).zip(parts) {
+                sleep_until(begin + pause * place).await;
+                self.look_at(window, part).await;
+            }
+            let is_kept = |gauge: &Gauge| window <= gauge.window() + KEPT_WINDOWS;
+            self.readings().tasks.retain(|_, gauge| is_kept(gauge));
+        }
+    }
+
+    async fn look_at(&self, window: u64, running: &[(TaskId, ContainerStatus)]) {
+        let containers = running.iter().map(|(_, container)| container.clone());
+        let containers: Vec<ContainerStatus> = containers.collect();
+        let counted = self.runtime.counters(&containers).await;
+        let tasks = running.iter().map(|(task, _)| *task);
+        self.take(window, Instant::now(), tasks.zip(counted));
+    }
+
+    /// Records the counters of tasks. A task without counters keeps its last sample until that is
+    /// stale.
+    fn take(
+        &self,
+        window: u64,
+        at: Instant,
+        counted: impl Iterator<Item = (TaskId, Option<Counters>)>,
+    ) {
+        let mut readings = self.readings();
+        let Readings {
+            tasks,
+            told,
+            callers,
+            ..
+        } = &mut *readings;
+        for (task, counters) in counted {
+            let Some(counters) = counters else { continue };
+            let figures = told.get(&task).map(|told| told.figures.clone());
+            let beside = Usage {
+                callers: callers.get(&task).copied(),
+                custom: figures.unwrap_or_default(),
+                ..Usage::default()
+            };
+            let gauge = tasks.entry(task).or_default();
+            gauge.read(window, at, counters, &beside);
+        }
+    }
+
+    async fn look_at_machine(&self) {
+        let mut windows = self.every(WINDOW);
+        let mut ways_out = Vec::new();
+        loop {
+            windows.tick().await;
+            let ways = std::mem::take(&mut ways_out);
+            let seen = spawn_blocking(move || {
+                let kernel = Kernel::default();
+                let ways = match ways.is_empty() {
+                    true => kernel.ways_out(),
+                    false => ways,
+                };
+                (kernel.machine(&ways), ways)
+            });
+            let Ok((machine, ways)) = seen.await else {
+                continue;
+            };
+            // If an interface has disappeared, the next round discovers the interfaces again.
+            if machine.counters.received_bytes.is_some() {
+                ways_out = ways;
+            }
+            let (now, window) = (Instant::now(), self.window());
+            let mut readings = self.readings();
+            let mut tasks = Usage::default();
+            for usage in readings.tasks.values().filter_map(|it| it.usage(window)) {
+                tasks.add(usage);
+            }
+            let connections = Usage {
+                connections_per_s: tasks.connections_per_s,
+                connections: tasks.connections,
+                ..Usage::default()
+            };
+            readings
+                .machine
+                .read(window, now, machine.counters, &connections);
+            readings.cores = machine.cores;
+            readings.memory_bytes = machine.memory_bytes;
+            readings.at = self.clock.now();
+        }
+    }
+
+    async fn look_at_disks(&self) {
+        let mut engine = None;
+        loop {
+            if engine.is_none() {
+                engine = self.runtime.folder().await;
+            }
+            let folders = [engine.clone(), Some(self.state_dir.clone())];
+            let seen = spawn_blocking(move || folders.map(|it| it.as_deref().and_then(disk)));
+            if let Ok([engine, state]) = seen.await {
+                let mut readings = self.readings();
+                readings.engine_disk = engine;
+                readings.state_disk = state;
+            }
+            sleep(DISKS_EVERY).await;
+        }
+    }
+
+    fn every(&self, period: Duration) -> Interval {
+        let mut ticks = interval_at(self.start, period);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        ticks
+    }
+
+    /// Returns the number of the current window.
+    fn window(&self) -> u64 {
+        self.start.elapsed().as_secs() / WINDOW_S
+    }
+
+    fn readings(&self) -> MutexGuard<'_, Readings> {
+        // Every update leaves the readings consistent, so poisoning can be ignored.
+        self.readings.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Returns the usage of the file system that contains `folder`, as `df` reports it.
+fn disk(folder: &Path) -> Option<DiskLoad> {
+    let disk = statvfs(folder).ok()?;
+    let bytes = |blocks: u64| blocks.saturating_mul(disk.fragment_size());
+    let used_bytes = bytes(disk.blocks().saturating_sub(disk.blocks_free()));
+    Some(DiskLoad {
+        used_bytes,
+        total_bytes: used_bytes.saturating_add(bytes(disk.blocks_available())),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use swarmr_io::clock::SystemClock;
+    use swarmr_runtime::fake::FakeRuntime;
+    use swarmr_spec::{Nanos, NodeId, ServiceId};
+
+    use super::*;
+    use crate::network_driver::FakeNetworkDriver;
+
+    const WEB: ServiceId = ServiceId::from_bits(7);
+    const DB: ServiceId = ServiceId::from_bits(8);
+
+    #[test]
+    fn tasks_are_told_of_one_by_one_and_remembered_by_service() {
+        let clock = Arc::new(SystemClock);
+        let board = Board::new(NodeId::from_bits(1), BTreeMap::new());
+        let runtime = Arc::new(FakeRuntime::default());
+        let driver = Arc::new(FakeNetworkDriver::default());
+        let (_assign, assignment) = watch::channel(None);
+        let folder = PathBuf::from("/");
+        let meter = Meter::new(clock.clone(), runtime, driver, board, assignment, folder);
+        let tasks = [(WEB, 1, 5), (WEB, 2, 6), (DB, 1, 100)];
+        let counted = tasks.map(|(service, bits, memory_bytes)| {
+            let counters = Counters {
+                memory_bytes: Some(memory_bytes),
+                ..Counters::default()
+            };
+            (TaskId::of(service, bits), Some(counters))
+        });
+        let unseen = (TaskId::of(DB, 2), None);
+        let counted = counted.into_iter().chain([unseen]);
+        meter.take(0, Instant::now(), counted);
+        let load = meter.load();
+        let memory: u64 = load
+            .tasks
+            .iter()
+            .filter_map(|it| it.usage.memory_bytes)
+            .sum();
+        assert_eq!((load.tasks.len(), memory), (3, 111));
+        let of = |of| {
+            let since = clock.now() + Nanos::from_secs(-10);
+            let history = meter.history(HistoryWant {
+                of,
+                since,
+                step_s: 3600,
+            });
+            history.steps.last().and_then(|it| it.memory_bytes)
+        };
+        assert_eq!(of(Subject::Service(WEB)), Some(11));
+        assert_eq!(of(Subject::Task(TaskId::of(DB, 1))), Some(100));
+        assert_eq!(of(Subject::Task(TaskId::of(DB, 2))), None);
+        assert_eq!(of(Subject::Node), None);
+    }
+
+    #[test]
+    fn a_disk_is_as_full_as_it_is() {
+        let disk = disk(Path::new("/")).unwrap();
+        assert!(disk.used_bytes <= disk.total_bytes && disk.total_bytes > 0);
+        assert_eq!(super::disk(Path::new("/no/such/folder")), None);
+    }
+}

@@ -1,0 +1,235 @@
+//! In-memory storage for the secret and config files of containers.
+//!
+//! The files are kept in a dedicated `ramfs`, whose pages are never written to disk or swap, and
+//! each is bind-mounted read-only into its container. Like the containers, the mount survives
+//! restarts of the daemon and the engine. It exists only while some task has files.
+
+use std::fs::{self, DirBuilder, File, Permissions};
+use std::io::{self, Write as _};
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown};
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
+
+use nix::errno::Errno;
+use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use nix::sys::statfs::{FsType, TMPFS_MAGIC, statfs};
+use rustix::fs::{XattrFlags, fsetxattr};
+use swarmr_runtime::confinement::{Confinement, SELINUX_LABEL};
+use swarmr_spec::TaskId;
+use swarmr_spec::container::Mount;
+
+use crate::task::files::ContainerFile;
+
+/// From the kernel's `magic.h`.
+const RAMFS_MAGIC: FsType = FsType(0x8584_58f6);
+
+/// The files of this node's tasks.
+#[derive(Debug)]
+pub(crate) struct Memory {
+    /// `None` with the fake engine, whose containers read no files.
+    root: Option<PathBuf>,
+    /// Held while files are added or removed, so that the `ramfs` is not unmounted under new files.
+    changing: Mutex<()>,
+}
+
+impl Memory {
+    pub(crate) const fn new(root: Option<PathBuf>) -> Self {
+        Self {
+            root,
+            changing: Mutex::new(()),
+        }
+    }
+
+    /// Writes a task's files, replacing any earlier ones, and returns the mounts for its container.
+    pub(crate) fn put(
+        &self,
+        task: TaskId,
+        files: &[ContainerFile],
+        confinement: Confinement,
+    ) -> io::Result<Vec<Mount>> {
+        let Some(root) = self.root.as_ref().filter(|_| !files.is_empty()) else {
+            return Ok(Vec::new());
+        };
+        let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
+        ensure(root, confinement)?;
+        let folder = root.join(task.to_string());
+        remove(&folder)?;
+        DirBuilder::new().mode(0o700).create(&folder)?;
+        let mounts = files.iter().enumerate().map(|(place, file)| {
+            let source = folder.join(place.to_string());
+            write(&source, file, confinement)?;
+            Ok(Mount {
+                kind: Some("bind".to_owned()),
+                source: source.to_string_lossy().into_owned(),
+                target: file.path.clone(),
+                read_only: true,
+                ..Mount::default()
+            })
+        });
+        mounts.collect()
+    }
+
+    /// Removes a task's files. A process that still runs keeps the files that it has open.
+    pub(crate) fn release(&self, task: TaskId) {
+        let Some(root) = &self.root else { return };
+        let folder = root.join(task.to_string());
+        if !folder.exists() {
+            return;
+        }
+        let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
+        let released = remove(&folder).and_then(|()| match fs::read_dir(root)?.next() {
+            None => take_away(root),
+            Some(_) => Ok(()),
+        });
+        if let Err(error) = released {
+            tracing::error!(%task, %error, "its secrets and configs stay in memory");
+        }
+    }
+
+    /// Returns the tasks that have files here.
+    pub(crate) fn tasks(&self) -> Vec<TaskId> {
+        let entries = self.root.as_ref().and_then(|root| fs::read_dir(root).ok());
+        let names = entries.into_iter().flatten().flatten();
+        names
+            .filter_map(|entry| entry.file_name().to_str()?.parse().ok())
+            .collect()
+    }
+}
+
+/// Removes the files of all tasks, for a node that leaves its cluster.
+pub fn clear_memory(root: &Path) -> io::Result<()> {
+    match fs::read_dir(root) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        Err(error) => return Err(error),
+        Ok(entries) => {
+            for entry in entries {
+                remove(&entry?.path())?;
+            }
+        }
+    }
+    take_away(root)
+}
+
+/// Mounts a `ramfs` at `root`, unless `root` is already on a memory file system.
+fn ensure(root: &Path, confinement: Confinement) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(root)?;
+    let kind = statfs(root)?.filesystem_type();
+    if kind == RAMFS_MAGIC || kind == TMPFS_MAGIC {
+        return Ok(());
+    }
+    let flags = MsFlags::MS_NODEV | MsFlags::MS_NOSUID;
+    mount(
+        Some("swarmr"),
+        root,
+        Some("ramfs"),
+        flags,
+        Some(confinement.mount_options().as_str()),
+    )?;
+    Ok(())
+}
+
+fn take_away(root: &Path) -> io::Result<()> {
+    match umount2(root, MntFlags::MNT_DETACH) {
+        // `EINVAL` means that the directory was not a mount point.
+        Ok(()) | Err(Errno::EINVAL) => fs::remove_dir(root),
+        Err(error) => Err(error.into()),
+    }
+}
+
+fn remove(folder: &Path) -> io::Result<()> {
+    match fs::remove_dir_all(folder) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        _ => Ok(()),
+    }
+}
+
+fn write(path: &Path, file: &ContainerFile, confinement: Confinement) -> io::Result<()> {
+    let mut written = File::options()
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(path)?;
+    written.write_all(file.data.expose())?;
+    let owner = confinement.owner(file.uid, file.gid);
+    let (uid, gid) = owner
+        .ok_or_else(|| io::Error::other("the file's owner is outside the engine's range of ids"))?;
+    fchown(&written, Some(uid), Some(gid))?;
+    // For a state directory that is on a `tmpfs`. A `ramfs` refuses this, and has the label from its mount.
+    if confinement.selinux {
+        match fsetxattr(
+            &written,
+            "security.selinux",
+            SELINUX_LABEL.as_bytes(),
+            XattrFlags::empty(),
+        ) {
+            Ok(()) | Err(rustix::io::Errno::NOTSUP) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    // Set the mode after the owner, because `chown` clears the setuid and setgid bits.
+    written.set_permissions(Permissions::from_mode(file.mode))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::MetadataExt as _;
+
+    use swarmr_spec::secret::SecretPayload;
+
+    use super::*;
+
+    #[test]
+    fn files_lie_in_memory_as_long_as_their_tasks_need_them() {
+        if !nix::unistd::Uid::effective().is_root() {
+            eprintln!("skipped: not root");
+            return;
+        }
+        let folder = tempfile::tempdir().unwrap();
+        let root = folder.path().join("memory");
+        let memory = Memory::new(Some(root.clone()));
+        let file = |text: &'static str| ContainerFile {
+            path: "/run/secrets/db".to_owned(),
+            uid: 7,
+            gid: 8,
+            mode: 0o440,
+            data: SecretPayload::new(text),
+        };
+        let plain = Confinement::default();
+        let tasks = [1, 2].map(TaskId::from_bits);
+        memory
+            .put(tasks[0], &[file("old"), file("older")], plain)
+            .unwrap();
+        let mounts = memory.put(tasks[0], &[file("new")], plain).unwrap();
+        memory.put(tasks[1], &[file("other")], plain).unwrap();
+        assert_eq!(statfs(&root).unwrap().filesystem_type(), RAMFS_MAGIC);
+        let [mount] = mounts.as_slice() else {
+            panic!("{mounts:?}")
+        };
+        assert!(mount.read_only && mount.target == "/run/secrets/db");
+        assert_eq!(fs::read(&mount.source).unwrap(), b"new");
+        let found = fs::metadata(&mount.source).unwrap();
+        assert_eq!(
+            (found.uid(), found.gid(), found.mode() & 0o7777),
+            (7, 8, 0o440)
+        );
+        // A restarted agent finds the files.
+        let memory = Memory::new(Some(root.clone()));
+        let mut known = memory.tasks();
+        known.sort();
+        assert_eq!(known, tasks);
+        memory.release(tasks[0]);
+        assert_eq!(memory.tasks(), [tasks[1]]);
+        memory.release(tasks[1]);
+        assert!(!root.exists());
+        let remapped = Confinement {
+            root: (1000, 2000),
+            ..plain
+        };
+        let mounts = memory.put(tasks[0], &[file("new")], remapped).unwrap();
+        let found = fs::metadata(&mounts[0].source).unwrap();
+        assert_eq!((found.uid(), found.gid()), (1007, 2008));
+        clear_memory(&root).unwrap();
+        clear_memory(&root).unwrap();
+        assert!(!root.exists());
+    }
+}

@@ -1,0 +1,119 @@
+//! Readiness check that waits for an application to listen on its published ports before it
+//! receives traffic.
+
+use std::time::Duration;
+
+use swarmr_runtime::{ListenedPorts, Runtime};
+use swarmr_spec::service::Protocol;
+use tokio::time::Instant;
+
+use crate::backoff::Backoff;
+use crate::task::config::Order;
+
+/// Initial and maximum poll interval.
+const POLL: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(200));
+
+/// How long an invisible process is assumed to have exited without the engine noticing yet. After
+/// that, the engine's processes are assumed to be invisible to the agent.
+const UNSEEN: Duration = Duration::from_millis(500);
+
+/// The readiness of one task's application.
+#[derive(Debug)]
+pub(crate) struct Opening {
+    since: Option<Instant>,
+    poll: Backoff,
+    done: bool,
+    takes_ipv6: bool,
+    open_ports: Vec<(Protocol, u16)>,
+}
+
+/// The result of one readiness check.
+pub(crate) enum Look {
+    Open,
+    /// The process is not visible, usually because it has just exited. Inspect the container again
+    /// at `until`.
+    Unseen {
+        until: Instant,
+    },
+    /// Not ready yet, with the reason and the time of the next check.
+    Closed {
+        reason: String,
+        until: Instant,
+    },
+}
+
+impl Opening {
+    pub(crate) const fn new() -> Self {
+        Self {
+            since: None,
+            poll: Backoff::new(POLL.0, POLL.1),
+            done: false,
+            takes_ipv6: false,
+            open_ports: Vec::new(),
+        }
+    }
+
+    /// Returns whether the wait is over: the application listens on every published TCP port, its
+    /// ports cannot be observed, or the wait timed out.
+    pub(crate) const fn is_done(&self) -> bool {
+        self.done
+    }
+
+    /// Returns the published ports that were open at the last check.
+    pub(crate) fn open_ports(&self) -> &[(Protocol, u16)] {
+        &self.open_ports
+    }
+
+    /// Returns whether the application was seen to listen over IPv6 on every open published TCP
+    /// port.
+    pub(crate) const fn takes_ipv6(&self) -> bool {
+        self.takes_ipv6
+    }
+
+    /// Checks the listening ports of process `pid`.
+    pub(crate) async fn look(
+        &mut self,
+        runtime: &dyn Runtime,
+        order: &Order,
+        pid: i64,
+        within: Duration,
+    ) -> Look {
+        let since = *self.since.get_or_insert_with(Instant::now);
+        let is_tcp = |(protocol, port)| (protocol == Protocol::Tcp).then_some(port);
+        let published: Vec<u16> = order.published_ports().filter_map(is_tcp).collect();
+        let all: Vec<u16> = order.published_ports().map(|(_, port)| port).collect();
+        let listened = if published.is_empty() {
+            Some(ListenedPorts::default())
+        } else {
+            runtime.listened_ports(pid, &all).await
+        };
+        let Some(listened) = listened else {
+            if since.elapsed() < UNSEEN {
+                let until = Instant::now() + self.poll.pause();
+                return Look::Unseen { until };
+            }
+            self.done = true;
+            return Look::Open;
+        };
+        let is_open = |(protocol, port): &(Protocol, u16)| match protocol {
+            Protocol::Tcp => listened.all.contains(port),
+            Protocol::Udp => listened.udp.contains(port),
+            Protocol::Sctp => false,
+        };
+        self.open_ports = order.published_ports().filter(is_open).collect();
+        let open_tcp: Vec<u16> = self.open_ports.iter().copied().filter_map(is_tcp).collect();
+        self.takes_ipv6 = open_tcp.is_empty() == published.is_empty()
+            && open_tcp.iter().all(|port| listened.ipv6.contains(port));
+        let closed = published.iter().find(|port| !listened.all.contains(port));
+        match closed.filter(|_| since.elapsed() < within) {
+            Some(port) => Look::Closed {
+                reason: format!("the application does not listen on its published port {port} yet"),
+                until: Instant::now() + self.poll.pause(),
+            },
+            None => {
+                self.done = true;
+                Look::Open
+            }
+        }
+    }
+}

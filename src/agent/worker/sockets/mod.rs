@@ -1,0 +1,265 @@
+//! Task sockets: the API sockets that tasks get in place of the engine's.
+//!
+//! Each task has its own, so that the daemon knows the caller. The file is named after the task, which
+//! lets a restarted daemon listen again before it has an agent or an engine.
+
+use std::collections::BTreeMap;
+use std::fs::{self, DirBuilder, File, Metadata, Permissions};
+use std::io;
+use std::os::fd::AsRawFd as _;
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _, chown};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use swarmr_io::task_socket::{TaskConnection, task_socket_directory};
+use swarmr_spec::TaskId;
+use swarmr_spec::container::Mount;
+use tokio::net::UnixListener;
+use tokio::sync::{Semaphore, mpsc};
+use tokio_util::task::AbortOnDropHandle;
+
+/// Open connections of one task; more wait.
+const MAX_CONNECTIONS: usize = 1024;
+/// Accepted connections that the API server has not taken yet.
+const QUEUE: usize = 16;
+/// After a failed accept, which usually means that file descriptors ran out.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// The name of a socket until it has its owner and mode.
+const STAGING: &str = "new";
+
+/// The sockets of this node's tasks.
+#[derive(Debug)]
+pub struct TaskSockets {
+    directory: PathBuf,
+    /// The daemon's own socket.
+    own: PathBuf,
+    engine: PathBuf,
+    is_alongside_swarm: bool,
+    connections: mpsc::Sender<TaskConnection>,
+    open: Mutex<BTreeMap<TaskId, Listener>>,
+}
+
+#[derive(Debug)]
+struct Listener {
+    path: PathBuf,
+    _accepting: AbortOnDropHandle<()>,
+}
+
+/// Why a task cannot have its socket.
+#[derive(Debug, thiserror::Error)]
+pub enum SocketError {
+    #[error("cannot read the engine's socket {}: {error}", path.display())]
+    NoEngine { path: PathBuf, error: io::Error },
+    #[error(
+        "cannot create the task's API socket {}: {error}; the mount option bare-engine mounts the engine's socket instead",
+        path.display()
+    )]
+    Listen { path: PathBuf, error: io::Error },
+}
+
+impl TaskSockets {
+    /// Listens again on the sockets that a previous daemon left. `own` and `engine` are absolute paths.
+    /// Must be called in a tokio runtime.
+    pub fn start(
+        own: &Path,
+        engine: &Path,
+        is_alongside_swarm: bool,
+    ) -> (Self, mpsc::Receiver<TaskConnection>) {
+        let (connections, receiver) = mpsc::channel(QUEUE);
+        let sockets = Self {
+            directory: task_socket_directory(own),
+            own: own.to_owned(),
+            engine: engine.to_owned(),
+            is_alongside_swarm,
+            connections,
+            open: Mutex::default(),
+        };
+        let entries = fs::read_dir(&sockets.directory).into_iter().flatten();
+        let paths: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
+        for path in paths {
+            sockets.reopen(&path);
+        }
+        (sockets, receiver)
+    }
+
+    /// The task that the socket at `path` belongs to, if that is the path of a task socket.
+    pub fn task_at(&self, path: &Path) -> Option<TaskId> {
+        let name = path.strip_prefix(&self.directory).ok()?.to_str()?;
+        let task = name.rsplit_once('.')?.1.parse().ok();
+        task.filter(|_| !name.contains('/'))
+    }
+
+    /// Listens on a socket that a previous daemon gave to a task, whether or not its file is left.
+    pub fn reopen(&self, path: &Path) {
+        let name = path.file_name().and_then(|name| name.to_str());
+        if let Some((task, name)) = self.task_at(path).zip(name)
+            && let Err(error) = self.listen(task, name)
+        {
+            tracing::warn!(%task, %error, "a task has lost its API socket");
+        }
+    }
+
+    /// Points the mounts of the engine's socket at the task's own socket, which it creates if needed.
+    pub(crate) fn redirect(
+        &self,
+        task: TaskId,
+        name: &str,
+        mounts: &mut [Mount],
+    ) -> Result<(), SocketError> {
+        for mount in mounts.iter_mut().filter(|it| self.is_for_engine(it)) {
+            if self.is_alongside_swarm {
+                tracing::warn!(
+                    task = name,
+                    source = mount.source,
+                    "the task gets the bare engine and does not see swarmr's services, because of --alongside-swarm"
+                );
+                continue;
+            }
+            mount.source = self.listen(task, name)?.to_string_lossy().into_owned();
+        }
+        Ok(())
+    }
+
+    /// Whether a mount of `source` is redirected, so that the path need not exist.
+    pub(crate) fn provides(&self, source: &str) -> bool {
+        let mount = Mount {
+            kind: Some("bind".to_owned()),
+            source: source.to_owned(),
+            ..Mount::default()
+        };
+        !self.is_alongside_swarm && self.is_for_engine(&mount)
+    }
+
+    /// Closes and removes a task's socket, if it has one.
+    pub(crate) fn release(&self, task: TaskId) {
+        let mut open = self.lock();
+        let Some(listener) = open.remove(&task) else {
+            return;
+        };
+        if let Err(error) = fs::remove_file(&listener.path) {
+            tracing::warn!(%task, %error, "cannot remove the task's API socket");
+        }
+        if open.is_empty() {
+            // It stays if anything else was put there.
+            drop(fs::remove_dir(&self.directory));
+        }
+    }
+
+    /// Releases the sockets of all tasks, for a node that leaves its cluster.
+    pub fn release_all(&self) {
+        for task in self.tasks() {
+            self.release(task);
+        }
+    }
+
+    /// The tasks that have a socket.
+    pub fn tasks(&self) -> Vec<TaskId> {
+        self.lock().keys().copied().collect()
+    }
+
+    fn is_for_engine(&self, mount: &Mount) -> bool {
+        let source = Path::new(&mount.source);
+        // Other sources are not resolved: they may be on a network file system that hangs.
+        let is_engine = mount.binds_engine_socket()
+            || (mount.is_bind()
+                && source.file_name() == self.engine.file_name()
+                && (source == self.engine || is_same_path(source, &self.engine)));
+        // An administrator may have put swarmr's socket where the engine's usually is.
+        is_engine && !mount.is_bare_engine() && !is_same_path(source, &self.own)
+    }
+
+    fn listen(&self, task: TaskId, name: &str) -> Result<PathBuf, SocketError> {
+        let mut open = self.lock();
+        if let Some(listener) = open.get(&task) {
+            return Ok(listener.path.clone());
+        }
+        let path = self.directory.join(name);
+        // While the engine is down, the socket of a previous daemon still has its owner and mode.
+        let model = fs::metadata(&self.engine).or_else(|error| {
+            fs::metadata(&path).map_err(|_| SocketError::NoEngine {
+                path: self.engine.clone(),
+                error,
+            })
+        })?;
+        let listener = match self.bind(&path, &model) {
+            Ok(listener) => listener,
+            Err(error) => return Err(SocketError::Listen { path, error }),
+        };
+        let accepting = tokio::spawn(accept(listener, name.into(), self.connections.clone()));
+        let listener = Listener {
+            path: path.clone(),
+            _accepting: AbortOnDropHandle::new(accepting),
+        };
+        open.insert(task, listener);
+        Ok(path)
+    }
+
+    /// Replaces `path` with a listening socket that has the owner, group and mode of `model`.
+    fn bind(&self, path: &Path, model: &Metadata) -> io::Result<UnixListener> {
+        DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(&self.directory)?;
+        // Under userns-remap, an unprivileged user resolves the source of a mount. But if a directory
+        // protects the engine's socket, its mode alone is not enough here.
+        let mode = match is_reachable_by_all(&self.engine) {
+            true => 0o711,
+            false => 0o700,
+        };
+        fs::set_permissions(&self.directory, Permissions::from_mode(mode))?;
+        let staging = self.directory.join(STAGING);
+        match fs::remove_file(&staging) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            _ => {}
+        }
+        // A socket address holds only 107 bytes, and a task's name alone can be longer.
+        let directory = File::open(&self.directory)?;
+        let listener =
+            UnixListener::bind(format!("/proc/self/fd/{}/{STAGING}", directory.as_raw_fd()))?;
+        chown(&staging, Some(model.uid()), Some(model.gid()))?;
+        fs::set_permissions(&staging, model.permissions())?;
+        fs::rename(&staging, path)?;
+        Ok(listener)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<TaskId, Listener>> {
+        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn is_same_path(one: &Path, other: &Path) -> bool {
+    matches!((one.canonicalize(), other.canonicalize()), (Ok(one), Ok(other)) if one == other)
+}
+
+/// Whether every user may search the directories that lead to `path`.
+fn is_reachable_by_all(path: &Path) -> bool {
+    let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
+    let mut directories = path.ancestors().skip(1);
+    directories.all(|it| fs::metadata(it).is_ok_and(|found| found.mode() & 0o001 != 0))
+}
+
+async fn accept(listener: UnixListener, task: Arc<str>, server: mpsc::Sender<TaskConnection>) {
+    let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+    while let Ok(permit) = permits.clone().acquire_owned().await {
+        match listener.accept().await {
+            Ok((stream, _)) => {
+                let connection = TaskConnection {
+                    task: task.clone(),
+                    stream,
+                    permit,
+                };
+                if server.send(connection).await.is_err() {
+                    return;
+                }
+            }
+            Err(error) => {
+                tracing::warn!(%task, %error, "cannot accept a connection on a task's socket");
+                tokio::time::sleep(ACCEPT_PAUSE).await;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,225 @@
+//! Audit records and the outcomes of writes: `/swarmr/v1/audit` and `/swarmr/v1/operations`.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use swarmr_spec::{Nanos, NodeId, OperationId, Timestamp};
+use swarmr_state::audit::file;
+use swarmr_state::{Record, Trail};
+
+/// The record of one requested change.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct AuditRecord {
+    /// Sequence number, starting at 1, without gaps.
+    pub number: u64,
+    pub at: Timestamp,
+    pub operation: OperationId,
+    /// The caller: the name of a client certificate, uid:0 for a user of a manager's socket, or
+    /// token:worker for a node that joined.
+    pub by: String,
+    /// The caller's address, or `socket`.
+    pub from: String,
+    /// The manager that received the request.
+    pub manager: NodeId,
+    /// The action as the CLI names it, such as `service update`.
+    pub action: String,
+    /// The object's ID.
+    #[serde(rename = "ID", default, skip_serializing_if = "String::is_empty")]
+    pub id: String,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub name: String,
+    /// The object's version after the change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version: Option<u64>,
+    /// The reason, if the change was rejected.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refused: Option<String>,
+}
+
+impl From<&Record> for AuditRecord {
+    fn from(record: &Record) -> Self {
+        Self {
+            number: record.number,
+            at: record.at,
+            operation: record.operation,
+            by: record.by.clone(),
+            from: record.from.clone(),
+            manager: record.manager,
+            action: record.action.to_string(),
+            id: record.object.clone(),
+            name: record.name.clone(),
+            version: record.version,
+            refused: record.refused.as_ref().map(ToString::to_string),
+        }
+    }
+}
+
+/// The result of verifying this manager's audit log against the replicated state.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct AuditCheck {
+    /// Number of the oldest record on this manager. Older ones were pruned, or predate this
+    /// manager.
+    pub first: u64,
+    pub last: u64,
+    /// Hash of all records up to the last one. Store it outside the cluster to compare it later.
+    pub hash: String,
+    /// Records that were modified or are missing.
+    pub problems: Vec<String>,
+}
+
+impl From<file::Examination> for AuditCheck {
+    fn from(found: file::Examination) -> Self {
+        Self {
+            first: found.first,
+            last: found.head.number,
+            hash: found.head.hash.hex(),
+            problems: found.problems,
+        }
+    }
+}
+
+/// The outcome of a write.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum Outcome {
+    Done,
+    Refused,
+    /// Not applied yet, but possibly still in flight.
+    Pending,
+    /// Never applied. Nothing was changed.
+    NeverTaken,
+    /// Either too old to be remembered, or never applied.
+    Unknown,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct Operation {
+    pub outcome: Outcome,
+    /// The outcome as a sentence.
+    pub message: String,
+    /// The audit record, if the write was applied or rejected.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub record: Option<AuditRecord>,
+}
+
+/// A write that is undecided after this long will never be applied, because managers time out
+/// sooner.
+const LONGEST: Nanos = Nanos::from_secs(30);
+/// Tolerated clock skew between the managers and clients that generate operation IDs.
+const CLOCKS_DIFFER: Nanos = Nanos::from_secs(60);
+
+/// Determines the outcome of a write from the audit log.
+pub fn operation(trail: &Trail, id: OperationId, now: Timestamp) -> Operation {
+    if let Some(entry) = trail.find(id) {
+        return decided(AuditRecord::from(&entry.record));
+    }
+    let (made_at, forgotten) = (id.made_at(), trail.forgotten());
+    let is_young = made_at.is_some_and(|at| now < at + LONGEST && at < now + CLOCKS_DIFFER);
+    let is_known = |forgotten: Timestamp| {
+        made_at.is_some_and(|at| at > forgotten + CLOCKS_DIFFER && at <= now)
+    };
+    let (outcome, message) = match forgotten {
+        _ if is_young => (
+            Outcome::Pending,
+            format!("not taken so far; it may be on its way for {LONGEST} after it was sent"),
+        ),
+        Some(forgotten) if !is_known(forgotten) => (
+            Outcome::Unknown,
+            format!(
+                "too old to be known, or never taken: changes since {} are remembered, and it is none of them",
+                forgotten.whole_seconds()
+            ),
+        ),
+        // A key chosen by the client contains no timestamp.
+        _ if made_at.is_none() => (
+            Outcome::NeverTaken,
+            format!(
+                "never taken: nothing was changed (if it was sent within {LONGEST}, ask again)"
+            ),
+        ),
+        _ => (
+            Outcome::NeverTaken,
+            "never taken: nothing was changed, and it can be sent again".to_owned(),
+        ),
+    };
+    Operation {
+        outcome,
+        message,
+        record: None,
+    }
+}
+
+fn decided(record: AuditRecord) -> Operation {
+    let AuditRecord {
+        action, name, at, ..
+    } = &record;
+    let what = format!("{action} {name}");
+    let (what, at) = (what.trim_end(), at.whole_seconds());
+    let (outcome, message) = match &record.refused {
+        Some(why) => (
+            Outcome::Refused,
+            format!("refused: {what} at {at}: {why}; nothing was changed"),
+        ),
+        None => (Outcome::Done, format!("done: {what} at {at}")),
+    };
+    Operation {
+        outcome,
+        message,
+        record: Some(record),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use swarmr_spec::ServiceId;
+    use swarmr_state::{Command, Op, Origin, State};
+
+    use super::*;
+
+    const SECOND: i64 = 1_000_000_000;
+
+    /// Builds an audit log with one rejected write per second.
+    fn trail(records: i64) -> Trail {
+        let mut state = State::default();
+        for second in 1..=records {
+            let origin = Origin {
+                operation: OperationId::from_bits(u128::try_from(second).unwrap()),
+                digest: 0,
+                by: "uid:0".to_owned(),
+                from: "socket".to_owned(),
+                manager: NodeId::from_bits(1),
+            };
+            let id = ServiceId::from_bits(1);
+            let at = Timestamp(second * SECOND);
+            let command = Command {
+                origin: Some(Box::new(origin)),
+                ..Command::new(at, Op::RemoveService { id })
+            };
+            state.apply(state.index() + 1, command);
+        }
+        state.trail().clone()
+    }
+
+    #[test]
+    fn it_is_only_said_of_a_write_what_is_known() {
+        let all = i64::try_from(Trail::LENGTH).unwrap();
+        let (short, long) = (trail(3), trail(all + 10));
+        let now = Timestamp((all + 100) * SECOND);
+        let sent = |second: i64| OperationId::fresh(Timestamp(second * SECOND), 7);
+        let key = OperationId::of_key("key");
+        let told = |trail: &Trail, id| operation(trail, id, now).outcome;
+        assert_eq!(told(&short, OperationId::from_bits(3)), Outcome::Refused);
+        assert_eq!(told(&short, key), Outcome::NeverTaken);
+        assert_eq!(told(&short, sent(1)), Outcome::NeverTaken);
+        assert_eq!(told(&short, sent(all + 90)), Outcome::Pending);
+        // The records of the first ten seconds have been evicted.
+        assert_eq!(told(&long, OperationId::from_bits(3)), Outcome::Unknown);
+        assert_eq!(told(&long, key), Outcome::Unknown);
+        assert_eq!(told(&long, sent(5)), Outcome::Unknown);
+        assert_eq!(told(&long, sent(60)), Outcome::Unknown, "clocks differ");
+        assert_eq!(told(&long, sent(80)), Outcome::NeverTaken);
+        assert_eq!(told(&long, sent(all + 100_000)), Outcome::Unknown);
+    }
+}

@@ -1,0 +1,113 @@
+//! The usage metrics for which nodes keep a history, and their formatting. Performs no I/O.
+
+use super::{rough_size, size};
+use crate::load::Usage;
+
+/// Minimum scale of CPU charts, so that near-idle usage does not look high.
+pub const IDLE_CORES: f64 = 0.1;
+
+/// A metric with a history.
+#[derive(Debug)]
+pub struct Remembered {
+    /// The column heading.
+    pub name: &'static str,
+    /// The chart title.
+    pub title: &'static str,
+    pub read: fn(&Usage) -> Option<f64>,
+    pub write: fn(Option<f64>) -> String,
+    /// Minimum height of a chart's scale.
+    pub least: f64,
+}
+
+/// All metrics with a history.
+pub const REMEMBERED: [Remembered; 5] = [
+    Remembered {
+        name: "Cores",
+        title: "Cores",
+        read: |usage| usage.cores,
+        write: number,
+        least: IDLE_CORES,
+    },
+    Remembered {
+        name: "Memory",
+        title: "Memory",
+        read: |usage| usage.memory_bytes.map(|it| it as f64),
+        write: rough_bytes,
+        least: 1.0,
+    },
+    Remembered {
+        name: "Net in/s",
+        title: "Received each second",
+        read: |usage| usage.received_bytes_per_s.map(|it| it as f64),
+        write: rough_bytes,
+        least: 1024.0,
+    },
+    Remembered {
+        name: "Net out/s",
+        title: "Sent each second",
+        read: |usage| usage.sent_bytes_per_s.map(|it| it as f64),
+        write: rough_bytes,
+        least: 1024.0,
+    },
+    Remembered {
+        name: "Conn/s",
+        title: "New connections each second",
+        read: |usage| usage.connections_per_s,
+        write: number,
+        least: 1.0,
+    },
+];
+
+/// Returns the placeholder for an unknown value.
+pub fn unknown() -> String {
+    "-".to_owned()
+}
+
+/// Formats a number with at most two decimals: `0.25`, `12`.
+pub fn number(figure: Option<f64>) -> String {
+    figure.map_or_else(unknown, |figure| {
+        let text = format!("{figure:.2}");
+        text.trim_end_matches('0').trim_end_matches('.').to_owned()
+    })
+}
+
+pub fn bytes(figure: Option<u64>) -> String {
+    figure.map_or_else(unknown, |it| size(i64::try_from(it).unwrap_or(i64::MAX)))
+}
+
+/// Nodes store averages with a precision of 0.4%, so more digits would be meaningless.
+fn rough_bytes(figure: Option<f64>) -> String {
+    figure.map_or_else(unknown, |figure| rough_size(figure.round() as i64))
+}
+
+/// Returns the mean of the known values.
+pub fn mean(figures: &[Option<f64>]) -> Option<f64> {
+    let known = figures.iter().flatten();
+    let (sum, count) = known.fold((0.0, 0_u32), |(sum, count), it| (sum + it, count + 1));
+    (count > 0).then(|| sum / f64::from(count))
+}
+
+/// Returns the maximum of the known values.
+pub fn most(figures: &[Option<f64>]) -> Option<f64> {
+    figures.iter().flatten().copied().reduce(f64::max)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn figures_are_short() {
+        let numbers = [Some(0.0), Some(0.254), Some(12.0), None].map(number);
+        assert_eq!(numbers, ["0", "0.25", "12", "-"]);
+        assert_eq!(bytes(Some(u64::MAX)), "8192PiB");
+        assert_eq!(rough_bytes(Some(4_350.4)), "4.2KiB");
+    }
+
+    #[test]
+    fn what_is_missing_counts_for_nothing() {
+        let figures = [Some(1.0), None, Some(2.0)];
+        assert_eq!((mean(&figures), most(&figures)), (Some(1.5), Some(2.0)));
+        assert_eq!((mean(&[None]), most(&[])), (None, None));
+    }
+}

@@ -1,0 +1,84 @@
+//! Describes the host problems that a node reports, each with its remedy.
+
+use crate::alert_kind::{
+    CLOCK_OFF, DISK_FILLING, KEY_EXPOSED, Kind, NETWORK_CONFLICT, NETWORK_FAULT,
+};
+use swarmr_spec::Nanos;
+use swarmr_state::Node;
+
+/// One problem of a host, and its remedy.
+#[derive(Debug)]
+pub struct Remark {
+    pub kind: &'static Kind,
+    pub what: String,
+    pub next: &'static str,
+}
+
+/// Returns one sentence for each of a node's problems. Returns none for a node that is down,
+/// because its report is out of date.
+pub(crate) fn remarks(node: &Node) -> Vec<String> {
+    if node.is_down() {
+        return Vec::new();
+    }
+    let clock = node.description.condition.clock_ahead;
+    let all = clock.map(off).into_iter().chain(others(node));
+    let all = all.chain(network_remarks(node));
+    all.map(|Remark { what, next, .. }| format!("{what}: {next}"))
+        .collect()
+}
+
+pub fn others(node: &Node) -> Vec<Remark> {
+    let condition = &node.description.condition;
+    let shortage = condition.shortage.as_ref();
+    let shortage = shortage.map(|it| Remark {
+        kind: DISK_FILLING,
+        what: format!("its disk is nearly full, {it}"),
+        next: "free some there",
+    });
+    let keys = condition.exposed_keys.iter();
+    let keys = keys.map(|file| Remark {
+        kind: KEY_EXPOSED,
+        what: format!("{file} has a key in it and lies beside what that opens"),
+        next: "keep it elsewhere",
+    });
+    shortage.into_iter().chain(keys).collect()
+}
+
+/// Returns at most one remark of each kind, because an alert is identified by its kind and its
+/// node.
+pub fn network_remarks(node: &Node) -> Vec<Remark> {
+    let blocked: Vec<_> = node
+        .blocked_networks
+        .values()
+        .map(ToString::to_string)
+        .collect();
+    let conflict = Remark {
+        kind: NETWORK_CONFLICT,
+        what: blocked.join("; "),
+        next: "it takes no new tasks on that network. Recreate the network with another --subnet, \
+               or upgrade or readdress the node",
+    };
+    let fault = Remark {
+        kind: NETWORK_FAULT,
+        what: node.description.condition.network_faults.join("; "),
+        next: "run \"swarmr network doctor\" for details",
+    };
+    let all = [conflict, fault].into_iter();
+    all.filter(|remark| !remark.what.is_empty()).collect()
+}
+
+pub fn off(ahead: Nanos) -> Remark {
+    const TENTH: i64 = 100_000_000;
+    // Truncate to tenths of a second for readability.
+    let length = Nanos(ahead.0.saturating_abs() / TENTH * TENTH);
+    let way = if ahead < Nanos::ZERO {
+        "behind"
+    } else {
+        "ahead of"
+    };
+    Remark {
+        kind: CLOCK_OFF,
+        what: format!("its clock is {length} {way} the leader's"),
+        next: "set it, for example with chrony or systemd-timesyncd",
+    }
+}

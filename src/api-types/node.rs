@@ -1,0 +1,341 @@
+//! A node: `GET /nodes`.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use swarmr_protocol::status::Consensus;
+use swarmr_spec::device::Device;
+use swarmr_spec::generic::GenericResource;
+use swarmr_spec::nullable::{is_default, nullable};
+use swarmr_spec::service::{Labels, Platform};
+use swarmr_spec::{NodeId, NodeSpec, Timestamp};
+use swarmr_state::State;
+use swarmr_state::objects::node::NodeState;
+use swarmr_state::objects::task::Waiting;
+
+use crate::cluster::TlsInfo;
+use crate::host_problem::remarks;
+use crate::trust::Roots;
+use crate::{Meta, host_of};
+
+/// One node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct Node {
+    #[serde(rename = "ID")]
+    pub id: NodeId,
+    #[serde(flatten)]
+    pub meta: Meta,
+    pub spec: NodeSpec,
+    #[serde(default, deserialize_with = "nullable")]
+    pub description: Description,
+    pub status: Status,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub manager_status: Option<ManagerStatus>,
+    /// swarmr's extensions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub swarmr: Option<Beyond>,
+}
+
+/// Node information that Docker's API does not have.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Beyond {
+    /// Progress of the drain. Absent unless the node's availability is `drain`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub drain: Option<Drain>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub certificate: Option<Certificate>,
+    /// The node's swarmr release. Absent if it is too old to report it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub release: Option<Release>,
+    /// Whether the host is being shut down, or was shut down, deliberately.
+    #[serde(skip_serializing_if = "is_default")]
+    pub shutdown: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Release {
+    pub version: String,
+    /// The highest format level that the node supports. The cluster never uses a level that a
+    /// manager does not support.
+    pub level: u32,
+}
+
+/// The certificate that identifies the node to other nodes.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Certificate {
+    pub expires_at: Timestamp,
+    /// Why a due renewal is failing.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub trouble: String,
+    /// Whether the certificate's root was dropped in an emergency rotation. The node must rejoin
+    /// with a join token.
+    #[serde(skip_serializing_if = "is_default")]
+    pub cut_off: bool,
+}
+
+/// The progress of a drain, until the node has no tasks left.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Drain {
+    /// When the remaining tasks are stopped.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub deadline: Option<Timestamp>,
+    /// The tasks that remain on the node.
+    pub tasks: Vec<Leaving>,
+}
+
+/// A task that remains on a draining node.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Leaving {
+    #[serde(rename = "ID")]
+    pub id: String,
+    /// `web.3`, or only the service's name for a task of a global service.
+    pub name: String,
+    /// What the task is waiting for.
+    pub reason: String,
+    /// Whether the task cannot move until something else changes.
+    pub blocked: bool,
+    /// The volume that binds the task to the node, if that is why it stays.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub volume: String,
+    /// Whether the task belongs to a global service. Such tasks stop after all others have left.
+    #[serde(skip_serializing_if = "is_default")]
+    pub global: bool,
+}
+
+impl Node {
+    pub fn is_down(&self) -> bool {
+        self.status.state == NodeState::Down
+    }
+
+    /// Returns the node's configured name, or else its host name.
+    pub fn name(&self) -> &str {
+        if self.spec.name.is_empty() {
+            &self.description.hostname
+        } else {
+            &self.spec.name
+        }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Description {
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
+    pub hostname: String,
+    #[serde(deserialize_with = "nullable")]
+    pub platform: Platform,
+    #[serde(deserialize_with = "nullable")]
+    pub resources: NodeResources,
+    #[serde(deserialize_with = "nullable")]
+    pub engine: EngineDescription,
+    #[serde(rename = "TLSInfo", deserialize_with = "nullable")]
+    pub tls_info: TlsInfo,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct NodeResources {
+    #[serde(rename = "NanoCPUs", skip_serializing_if = "is_default")]
+    pub nano_cpus: i64,
+    #[serde(skip_serializing_if = "is_default")]
+    pub memory_bytes: i64,
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
+    pub generic_resources: Vec<GenericResource>,
+    /// A swarmr extension: devices that services can request.
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
+    pub devices: Vec<Device>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct EngineDescription {
+    #[serde(skip_serializing_if = "is_default")]
+    pub engine_version: String,
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
+    pub labels: Labels,
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
+    pub plugins: Vec<Plugin>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Plugin {
+    #[serde(rename = "Type")]
+    pub kind: String,
+    pub name: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct Status {
+    pub state: NodeState,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub message: String,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub addr: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct ManagerStatus {
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub leader: bool,
+    pub reachability: Reachability,
+    pub addr: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum Reachability {
+    Unknown,
+    Unreachable,
+    Reachable,
+}
+
+impl std::fmt::Display for Reachability {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Self::Unknown => "unknown",
+            Self::Unreachable => "unreachable",
+            Self::Reachable => "reachable",
+        })
+    }
+}
+
+/// Converts a node. `consensus` provides the leader and the unreachable managers.
+pub fn render(
+    node: &swarmr_state::Node,
+    state: &State,
+    consensus: &Consensus,
+    roots: &Roots,
+) -> Node {
+    let description = &node.description;
+    Node {
+        id: node.id,
+        meta: node.meta.into(),
+        spec: node.spec.clone(),
+        description: Description {
+            hostname: description.hostname.clone(),
+            platform: Platform {
+                architecture: description.architecture.clone(),
+                os: description.os.clone(),
+            },
+            resources: NodeResources {
+                nano_cpus: description.nano_cpus,
+                memory_bytes: description.memory_bytes,
+                generic_resources: description.generic_resources.clone(),
+                devices: description.devices.clone(),
+            },
+            engine: EngineDescription {
+                engine_version: description.engine_version.clone(),
+                labels: description.engine_labels.clone(),
+                plugins: description
+                    .plugins
+                    .iter()
+                    .map(|(kind, name)| Plugin {
+                        kind: kind.clone(),
+                        name: name.clone(),
+                    })
+                    .collect(),
+            },
+            tls_info: roots.of_node(node).clone(),
+        },
+        status: Status {
+            state: node.status.state,
+            message: message(node),
+            addr: host_of(&node.addr).to_owned(),
+        },
+        manager_status: node.member.map(|_| manager_status(node, consensus)),
+        swarmr: beyond(node, state),
+    }
+}
+
+/// Joins the managers' reason for the node's state with the host problems that the node reports.
+fn message(node: &swarmr_state::Node) -> String {
+    let said = Some(node.reason().to_owned()).filter(|it| !it.is_empty());
+    let all: Vec<String> = said.into_iter().chain(remarks(node)).collect();
+    all.join("; ")
+}
+
+fn beyond(node: &swarmr_state::Node, state: &State) -> Option<Beyond> {
+    let beyond = Beyond {
+        drain: node.is_drained().then(|| drain(node, state)),
+        certificate: node
+            .description
+            .certificate
+            .as_ref()
+            .map(|certificate| Certificate {
+                expires_at: certificate.expires_at,
+                trouble: certificate.trouble.clone(),
+                cut_off: state.is_cut_off(node),
+            }),
+        release: node.description.release.as_ref().map(|release| Release {
+            version: release.version.clone(),
+            level: release.level.number(),
+        }),
+        shutdown: node.goes_down() || node.was_shut_down(),
+    };
+    (beyond != Beyond::default()).then_some(beyond)
+}
+
+fn drain(node: &swarmr_state::Node, state: &State) -> Drain {
+    let mut tasks: Vec<Leaving> = state
+        .tasks_on(node.id)
+        .filter(|task| !task.has_ended())
+        // A node that is down never reports that its tasks have stopped.
+        .filter(|task| task.is_wanted() || !node.is_down() || state.may_run_unseen(task))
+        .map(|task| leaving(task, state))
+        .collect();
+    tasks.sort_by(|left, right| left.name.cmp(&right.name));
+    Drain {
+        deadline: node.drained_by(),
+        tasks,
+    }
+}
+
+fn leaving(task: &swarmr_state::Task, state: &State) -> Leaving {
+    let service = state.service(task.service);
+    let service = service.map_or_else(|| task.service.to_string(), |it| it.name().to_owned());
+    let (reason, blocked) = match task.waiting.as_deref() {
+        Some(Waiting::Leaving(stay)) => (stay.to_string(), stay.is_blocked()),
+        Some(waiting) => (waiting.to_string(), matches!(waiting, Waiting::Volume(_))),
+        None if task.is_wanted() => ("is about to leave".to_owned(), false),
+        None => ("is being stopped".to_owned(), false),
+    };
+    let mut uses = state.task_volumes(task).into_iter();
+    let bound =
+        uses.find(|used| used.bound_node() == task.node && state.volume_move(&used.name).is_none());
+    let global = task.slot.node().is_some();
+    Leaving {
+        id: task.id.to_string(),
+        volume: bound
+            .filter(|_| task.is_wanted() && !global)
+            .map_or_else(String::new, |used| used.name),
+        global: global && task.is_wanted(),
+        name: match task.slot.number() {
+            Some(number) => format!("{service}.{number}"),
+            None => service,
+        },
+        reason,
+        blocked,
+    }
+}
+
+fn manager_status(node: &swarmr_state::Node, consensus: &Consensus) -> ManagerStatus {
+    ManagerStatus {
+        leader: consensus.leader == Some(node.id),
+        reachability: if consensus.unreachable.contains(&node.id) {
+            Reachability::Unreachable
+        } else if consensus.voters.contains(&node.id) {
+            Reachability::Reachable
+        } else {
+            Reachability::Unknown
+        },
+        addr: node.addr.clone(),
+    }
+}

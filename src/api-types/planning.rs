@@ -1,0 +1,89 @@
+//! Explanations of pending tasks, and dry runs: `GET /swarmr/v1/services/NAME/explain`, `POST
+//! /swarmr/v1/services/NAME/plan`.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use swarmr_spec::Nanos;
+
+/// Everything that a service is waiting for.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Explanation {
+    /// The service's name.
+    pub service: String,
+    /// Waiting tasks, grouped by reason.
+    pub waiting: Vec<WaitingTasks>,
+    /// What the rollout is waiting for.
+    pub rollout: Vec<String>,
+    /// The tasks' load, the replica count that it calls for, and recent scaling steps. Empty if the
+    /// service does not autoscale.
+    pub scaling: Vec<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct WaitingTasks {
+    /// Task names: `web.1`, or `web.NODE` for a global service.
+    pub tasks: Vec<String>,
+    pub image: String,
+    pub reason: String,
+    /// The result for each node, if the tasks are waiting for a node.
+    pub nodes: Vec<NodeVerdict>,
+    /// Changes that would each let one of the tasks run, smallest first. Each was tested on a copy
+    /// of the state.
+    pub remedies: Vec<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct NodeVerdict {
+    #[serde(rename = "ID")]
+    pub id: String,
+    pub node: String,
+    /// Empty if the node can run the task.
+    pub obstacles: Vec<Obstacle>,
+}
+
+/// One reason why a node cannot run a task.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Obstacle {
+    /// The filter that rejected the node, as `service ps` names it.
+    pub filter: String,
+    pub reason: String,
+}
+
+/// The result of a dry run, step by step.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Rehearsal {
+    pub steps: Vec<Step>,
+    /// Whether further steps were omitted.
+    pub cut_short: bool,
+    /// Tasks that would still be waiting at the end.
+    pub waiting: Vec<StillWaiting>,
+    /// Warnings that the real change would return.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Step {
+    /// Time since the change, assuming that every container starts and stops within a second.
+    pub after: Nanos,
+    /// `stop`, `make`, `place`, `run`, `wait` or `rollout`.
+    pub action: String,
+    pub task: String,
+    pub image: String,
+    pub node: String,
+    /// The reason for waiting, or the state of the rollout.
+    pub message: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct StillWaiting {
+    pub task: String,
+    pub reason: String,
+}

@@ -1,0 +1,133 @@
+use super::examples::EXAMPLES;
+use super::*;
+
+#[test]
+fn each_path_is_ours_the_engines_or_nobodys() {
+    for (method, path, wanted) in [
+        (Method::HEAD, "/_ping", Route::Ping),
+        (Method::GET, "/services", Route::ServiceList),
+        (
+            Method::GET,
+            "/services/web",
+            Route::ServiceInspect("web".to_owned()),
+        ),
+        (Method::PUT, "/services/web", Route::Unknown),
+        (Method::GET, "/services/web/foo", Route::Unknown),
+        (
+            Method::GET,
+            "/distribution/host:1/a/b:c/json",
+            Route::Distribution("host:1/a/b:c".to_owned()),
+        ),
+        (Method::GET, "/containers/json", Route::ContainerList),
+        (Method::GET, "/containers/web/json", Route::Engine),
+        (Method::POST, "/networks/prune", Route::NetworkPrune),
+        (
+            Method::POST,
+            "/networks/a/disconnect",
+            Route::NetworkConnect("a".to_owned()),
+        ),
+        (Method::GET, "/swarmr/v1/nothing", Route::Unknown),
+        (Method::GET, "/swarmr/v1/status", Route::Status),
+        (
+            Method::GET,
+            "/swarmr/v1/services/web/explain",
+            Route::ServiceExplain("web".to_owned()),
+        ),
+        (
+            Method::POST,
+            "/swarmr/v1/services/web/plan",
+            Route::ServicePlan(Some("web".to_owned())),
+        ),
+        (
+            Method::POST,
+            "/swarmr/v1/services/plan",
+            Route::ServicePlan(None),
+        ),
+        (
+            Method::POST,
+            "/swarmr/v1/services/web/promote",
+            Route::ServiceSteer("web".to_owned(), Verb::Promote),
+        ),
+        (
+            Method::GET,
+            "/swarmr/v1/services/web/revisions/3",
+            Route::ServiceRevision("web".to_owned(), "3".to_owned()),
+        ),
+        (
+            Method::POST,
+            "/swarmr/v1/services/web/explode",
+            Route::Unknown,
+        ),
+        (Method::GET, "/", Route::Unknown),
+        (Method::GET, "/no/such/page", Route::Engine),
+    ] {
+        assert_eq!(route(&method, path), wanted, "{method} {path}");
+    }
+}
+
+/// Requests that are not reads, but change nothing or only something outside the replicated state.
+const OTHERS: &[&str] = &[
+    "/swarm/init",
+    "/swarm/join",
+    "/swarm/leave",
+    "/swarm/unlock",
+    "/networks/a/connect",
+    "/swarmr/v1/containers/a/connect",
+    "/swarmr/v1/backup",
+    "/swarmr/v1/backup/check",
+    "/swarmr/v1/restore",
+    "/swarmr/v1/nodes/a/lead",
+    "/swarmr/v1/network/doctor",
+    "/swarmr/v1/page",
+    "/swarmr/v1/images/a",
+    "/swarmr/v1/services/a/plan",
+    // These are audited, but a stream cannot be replayed under an idempotency key.
+    "/swarmr/v1/volumes/a/backup",
+    "/swarmr/v1/volumes/a/restore",
+    "/swarmr/v1/webhooks/a/test",
+];
+
+#[test]
+fn every_change_can_be_named() {
+    for (method, path) in EXAMPLES {
+        let route = route(&method.parse().unwrap(), path);
+        let reads = matches!(*method, "GET" | "HEAD");
+        let changes = !reads && !OTHERS.contains(path);
+        assert_eq!(route.proposes(), changes, "{method} {path}");
+        assert!(reads || !route.shows_state(), "{method} {path}");
+    }
+}
+
+#[test]
+fn a_path_tells_what_can_be_asked_of_it() {
+    assert_eq!(methods_of("/services"), [Method::GET]);
+    assert_eq!(methods_of("/services/web"), [Method::GET, Method::DELETE]);
+    assert!(methods_of("/swarmr/v1/nothing").is_empty());
+}
+
+#[test]
+fn every_route_has_a_role() {
+    let source = include_str!("mod.rs").split_once("enum Route {").unwrap().1;
+    let variants = source.split_once("\n}").unwrap().0.lines();
+    let variants: Vec<&str> = variants
+        .map(|line| line.trim().split(['(', ',']).next().unwrap_or_default())
+        .filter(|name| name.starts_with(|first: char| first.is_ascii_uppercase()))
+        .filter(|name| !matches!(*name, "Engine" | "Unknown"))
+        .collect();
+    assert!(variants.len() > 50, "only {variants:?} were found");
+    for variant in variants {
+        let is_example = |example: &&(&str, &str)| {
+            let method = example.0.parse().unwrap();
+            let shown = format!("{:?}", route(&method, example.1));
+            shown.split('(').next() == Some(variant)
+        };
+        let example = EXAMPLES.iter().find(is_example);
+        let (method, path) = example.unwrap_or_else(|| panic!("no example for {variant}"));
+        let parts: Vec<&str> = path.split('/').skip(1).collect();
+        let rule = swarmr_access::rule(method, &parts);
+        assert!(
+            rule.is_some(),
+            "{variant} is not in the table of src/access"
+        );
+    }
+}

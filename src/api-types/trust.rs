@@ -1,0 +1,63 @@
+//! The trust root and issuer of each node's certificate, during and after a root rotation.
+
+use swarmr_state::{Cluster, Node};
+
+use crate::cluster::TlsInfo;
+
+/// The `TLSInfo` values of a cluster, computed once for all nodes.
+#[derive(Debug, Clone, Default)]
+pub struct Roots {
+    /// The cluster's value, to which every node converges.
+    pub wanted: TlsInfo,
+    /// A log index, and the value for nodes whose certificate is older than it.
+    older: Option<(u64, TlsInfo)>,
+    /// Certificates from before this log index are invalid.
+    lost_before: u64,
+    nothing: TlsInfo,
+}
+
+impl Roots {
+    /// Computes the values as Docker shows a rotation: all nodes trust the old root until it
+    /// completes, and their certificates move to the new root one by one.
+    pub fn of(cluster: &Cluster) -> Self {
+        let present = TlsInfo::of(&cluster.authority.root_pem);
+        let trusting = |root_pem: &str, issuer: &TlsInfo| TlsInfo {
+            trust_root: root_pem.to_owned(),
+            ..issuer.clone()
+        };
+        if let Some(rotation) = &cluster.rotation {
+            let next = TlsInfo::of(&rotation.next.authority.root_pem);
+            return Self {
+                wanted: trusting(&cluster.authority.root_pem, &next),
+                older: Some((rotation.since, present)),
+                ..Self::default()
+            };
+        }
+        let former = cluster.former.as_ref();
+        // Of a root dropped in an emergency, it is only known that some nodes may still trust it.
+        let lost = (cluster.lost_before > 0).then(|| trusting("", &present));
+        Self {
+            older: former
+                .map(|it| (it.until, trusting(&it.root_pem, &present)))
+                .or(lost.map(|it| (cluster.certificates_since, it))),
+            wanted: present,
+            lost_before: cluster.lost_before,
+            nothing: TlsInfo::default(),
+        }
+    }
+
+    /// Returns a node's value. A node that has left permanently needs no new certificate, so it
+    /// never appears to hold up a rotation.
+    pub fn of_node(&self, node: &Node) -> &TlsInfo {
+        let certificate = node.description.certificate.as_ref();
+        match (&self.older, certificate) {
+            (_, Some(certificate)) if certificate.since < self.lost_before => &self.nothing,
+            (Some((since, older)), Some(certificate))
+                if certificate.since < *since && !node.status.has_left() =>
+            {
+                older
+            }
+            _ => &self.wanted,
+        }
+    }
+}

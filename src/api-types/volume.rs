@@ -1,0 +1,245 @@
+//! The named volumes of all nodes.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use swarmr_spec::service::Labels;
+use swarmr_spec::{NodeId, Timestamp};
+use swarmr_state::State;
+use swarmr_state::objects::volume::{self, BindCause, Pass, TransferStatus, VolumeMove};
+
+use crate::image::NodeError;
+
+/// `GET /swarmr/v1/volumes`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct VolumeList {
+    pub volumes: Vec<Volume>,
+    /// Nodes that did not report sizes. Their volumes are listed as last known.
+    pub errors: Vec<NodeError>,
+}
+
+/// A volume name, with its copies on all nodes.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Volume {
+    pub name: String,
+    /// The host name of the node that it is bound to; empty if it is not bound.
+    pub node: String,
+    #[serde(rename = "NodeID", skip_serializing_if = "Option::is_none")]
+    pub node_id: Option<NodeId>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bound_by: Option<BindCause>,
+    /// The services whose spec mounts it.
+    pub services: Vec<String>,
+    pub copies: Vec<VolumeCopy>,
+    #[serde(rename = "Move", skip_serializing_if = "Option::is_none")]
+    pub moving: Option<MoveProgress>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_move: Option<MoveOutcome>,
+}
+
+/// A volume on one node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct VolumeCopy {
+    pub node: String,
+    #[serde(rename = "NodeID")]
+    pub node_id: NodeId,
+    pub status: CopyStatus,
+    pub driver: String,
+    /// In bytes. Absent unless sizes were requested and the node measured it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub size: Option<u64>,
+    /// Reported together with the size, as are the labels.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub mountpoint: String,
+    #[serde(default, skip_serializing_if = "Labels::is_empty")]
+    pub labels: Labels,
+    /// The tasks that mount this copy and have not ended, such as `db.1`.
+    pub tasks: Vec<String>,
+}
+
+/// The role of a copy.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum CopyStatus {
+    /// Tasks are bound to it.
+    Bound,
+    /// It binds no task.
+    Unbound,
+    /// Network storage.
+    Shared,
+    /// The source of a move in progress.
+    Moving,
+    /// The target of a move in progress.
+    Incoming,
+    /// Left by a move or a release, and not used.
+    Outdated,
+    /// Bound, but its node's engine no longer has it.
+    Missing,
+    /// Bound to a node that is no longer in the cluster.
+    Stranded,
+}
+
+/// A move in progress.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct MoveProgress {
+    #[serde(rename = "ID")]
+    pub id: u64,
+    pub from: String,
+    pub to: String,
+    pub phase: MovePhase,
+    pub started_at: Timestamp,
+    /// All volumes that move together.
+    pub volumes: Vec<String>,
+    /// Bytes of the current pass, for the volumes that are still being copied.
+    pub copied: u64,
+    pub total: u64,
+    /// What the move waits for; empty if it is making progress.
+    pub message: String,
+}
+
+/// The step of a move.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum MovePhase {
+    /// Copying while the tasks run.
+    Copying,
+    /// Waiting for the tasks to stop.
+    Stopping,
+    /// Copying what changed, and verifying.
+    Verifying,
+}
+
+/// How the last move ended.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct MoveOutcome {
+    #[serde(rename = "ID")]
+    pub id: u64,
+    pub ended_at: Timestamp,
+    /// Empty if the volume moved.
+    pub error: String,
+}
+
+/// A volume as the replicated state knows it, without sizes.
+pub fn render(name: &str, state: &State) -> Volume {
+    let (record, binding) = (state.volume(name), state.volume_binding(name));
+    let mut nodes: Vec<NodeId> = state.volume_copies(name).collect();
+    nodes.extend(binding.map(|it| it.node).filter(|it| !nodes.contains(it)));
+    let mut copies: Vec<VolumeCopy> = nodes
+        .into_iter()
+        .map(|node| copy(name, node, state))
+        .collect();
+    for (task, _) in state
+        .volume_tasks(name)
+        .filter(|(task, _)| !task.has_ended())
+    {
+        let service = state.spec_of(task).map_or("", |spec| spec.name.as_str());
+        if let Some(copy) = copies.iter_mut().find(|it| Some(it.node_id) == task.node) {
+            copy.tasks.push(format!("{service}.{}", task.slot));
+        }
+    }
+    copies.iter_mut().for_each(|copy| copy.tasks.sort());
+    copies.sort_by_key(|copy| {
+        (
+            Some(copy.node_id) != binding.map(|it| it.node),
+            copy.node.clone(),
+        )
+    });
+    let users = state.volume_users(name).into_iter();
+    let mut services: Vec<String> = users
+        .map(|(service, _)| service.name().to_owned())
+        .collect();
+    services.sort();
+    let outcome = |result: &volume::MoveResult| MoveOutcome {
+        id: result.id,
+        ended_at: result.at,
+        error: result.error.clone().unwrap_or_default(),
+    };
+    Volume {
+        name: name.to_owned(),
+        node: binding.map_or_else(String::new, |it| state.volume_host(name, it.node)),
+        node_id: binding.map(|it| it.node),
+        bound_by: binding.map(|it| it.cause),
+        services,
+        copies,
+        moving: state
+            .volume_move(name)
+            .map(|moving| progress(name, moving, state)),
+        last_move: record.and_then(|it| it.last_move.as_ref()).map(outcome),
+    }
+}
+
+fn copy(name: &str, id: NodeId, state: &State) -> VolumeCopy {
+    let node = state.node(id).filter(|node| !node.status.has_left());
+    let listed = state
+        .node(id)
+        .and_then(|node| node.description.volume(name));
+    let moving = state.volume_move(name);
+    let is_primary = state.volume_node(name) == Some(id);
+    let is_separate = state
+        .volume(name)
+        .is_some_and(|it| it.separate.values().any(|node| *node == Some(id)));
+    let status = match () {
+        () if moving.is_some_and(|it| it.from == id) => CopyStatus::Moving,
+        () if moving.is_some_and(|it| it.to == id) => CopyStatus::Incoming,
+        () if is_primary && node.is_none() => CopyStatus::Stranded,
+        () if is_primary && state.is_volume_missing(name) => CopyStatus::Missing,
+        () if is_primary || is_separate => CopyStatus::Bound,
+        () if state.is_outdated_copy(name, id) => CopyStatus::Outdated,
+        () if listed.is_some_and(|it| it.shared) => CopyStatus::Shared,
+        () => CopyStatus::Unbound,
+    };
+    VolumeCopy {
+        node: state.volume_host(name, id),
+        node_id: id,
+        status,
+        driver: listed.map_or("local", |it| it.driver.as_str()).to_owned(),
+        size: None,
+        mountpoint: String::new(),
+        labels: Labels::new(),
+        tasks: Vec::new(),
+    }
+}
+
+pub fn progress(name: &str, moving: &VolumeMove, state: &State) -> MoveProgress {
+    let mut progress = MoveProgress {
+        id: moving.id,
+        from: state.volume_host(name, moving.from),
+        to: state.volume_host(name, moving.to),
+        phase: match state.move_pass(moving) {
+            Some(Pass::Live) => MovePhase::Copying,
+            None => MovePhase::Stopping,
+            Some(Pass::Final) => MovePhase::Verifying,
+        },
+        started_at: moving.started_at,
+        volumes: moving.volumes.keys().cloned().collect(),
+        copied: 0,
+        total: 0,
+        message: String::new(),
+    };
+    for status in moving.volumes.values().flatten() {
+        match status {
+            TransferStatus::Progress { copied, total } => {
+                progress.copied = progress.copied.saturating_add(*copied);
+                progress.total = progress.total.saturating_add(*total);
+            }
+            TransferStatus::Retrying(error) | TransferStatus::Failed(error) => {
+                progress.message = format!("retrying: {error}");
+            }
+            TransferStatus::Done => {}
+        }
+    }
+    let nodes = [moving.from, moving.to]
+        .into_iter()
+        .filter_map(|id| state.node(id));
+    for node in nodes.filter(|node| !node.responds()) {
+        progress.message = format!(
+            "waiting for node {}, which does not respond",
+            node.description.hostname
+        );
+    }
+    progress
+}

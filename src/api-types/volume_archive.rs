@@ -1,0 +1,20 @@
+//! Backups and restores of volumes.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use swarmr_spec::NodeId;
+
+/// The content type of a volume's backup.
+pub const ARCHIVE_TYPE: &str = "application/x-tar";
+/// Set on a backup of a volume that running containers may be changing.
+pub const WARNING_HEADER: &str = "x-swarmr-warning";
+
+/// The node on which a volume was restored.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct VolumeRestored {
+    #[serde(rename = "NodeID")]
+    pub node_id: NodeId,
+    pub hostname: String,
+    pub warnings: Vec<String>,
+}

@@ -1,0 +1,159 @@
+//! `swarmr audit`: who changed what.
+
+use clap::Args;
+use swarmr_api_types::audit::{AuditCheck, AuditRecord};
+
+use crate::connect::context::Context;
+use crate::output::data::Data;
+use crate::output::failure::{Exit, Failure};
+use crate::output::format::{self, Columns, Wanted};
+
+const PATH: [&str; 3] = ["swarmr", "v1", "audit"];
+
+const COLUMNS: Columns = Columns {
+    default: "{{.At}}\t{{.By}}\t{{.From}}\t{{.Action}}\t{{.Name}}\t{{.Result}}",
+    quiet: "{{.Operation}}",
+    headings: &[
+        ("Number", "NUMBER"),
+        ("At", "TIME"),
+        ("By", "BY"),
+        ("From", "FROM"),
+        ("Manager", "MANAGER"),
+        ("Action", "ACTION"),
+        ("ID", "ID"),
+        ("Name", "NAME"),
+        ("Version", "VERSION"),
+        ("Result", "RESULT"),
+        ("Operation", "OPERATION"),
+    ],
+};
+
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Each change that somebody asked for is a record, also where it was refused: by whom (the name of a \
+        client's certificate, uid:0 for who came by a manager's socket, task:… for a task, token:… for a node that \
+        joined), from where, and what was changed. Contents of secrets are in none."
+)]
+pub(crate) struct AuditArgs {
+    /// From then on: 2026-11-23T02:30:00Z, seconds since 1970, or 10m for so long ago
+    #[arg(long, value_name = "INSTANT|DURATION")]
+    since: Option<String>,
+    /// Until then, and no further
+    #[arg(long, value_name = "INSTANT|DURATION")]
+    until: Option<String>,
+    /// Show so many of the newest; 0 for all
+    #[arg(long, value_name = "COUNT", default_value_t = 100)]
+    limit: usize,
+    /// Show only what this client or user asked for
+    #[arg(long, value_name = "NAME|uid:NUMBER")]
+    by: Option<String>,
+    /// table, "table TEMPLATE", json, or a Go template
+    #[arg(long, value_name = "FORMAT")]
+    format: Option<String>,
+    /// Look whether a record was changed or is missing on this manager's disk
+    #[arg(long, conflicts_with_all = ["since", "until", "by", "format"])]
+    verify: bool,
+}
+
+pub(crate) async fn run(context: &Context, args: AuditArgs) -> Result<(), Failure> {
+    if args.verify {
+        return verify(context).await;
+    }
+    let limit = args.limit.to_string();
+    let mut query = vec![("limit", limit.as_str())];
+    for (key, value) in [
+        ("since", &args.since),
+        ("until", &args.until),
+        ("by", &args.by),
+    ] {
+        query.extend(value.as_deref().map(|value| (key, value)));
+    }
+    let records: Vec<AuditRecord> = context.get(&PATH, &query).await?;
+    let rows: Vec<Data> = records.iter().map(row).collect();
+    let wanted = Wanted {
+        format: args.format.as_deref(),
+        quiet: false,
+    };
+    context.print(&format::list(COLUMNS, &rows, wanted)?)
+}
+
+fn row(record: &AuditRecord) -> Data {
+    let version = record.version.map(|version| version.to_string());
+    let result = match &record.refused {
+        Some(why) => format!("refused: {why}"),
+        None => "done".to_owned(),
+    };
+    format::row([
+        ("Number", record.number.to_string().into()),
+        ("At", record.at.whole_seconds().to_string().into()),
+        ("By", record.by.clone().into()),
+        ("From", record.from.clone().into()),
+        ("Manager", record.manager.to_string().into()),
+        ("Action", record.action.clone().into()),
+        ("ID", record.id.clone().into()),
+        ("Name", record.name.clone().into()),
+        ("Version", version.unwrap_or_default().into()),
+        ("Result", result.into()),
+        ("Operation", record.operation.to_string().into()),
+    ])
+}
+
+async fn verify(context: &Context) -> Result<(), Failure> {
+    let path = [&PATH[..], &["check"]].concat();
+    let found: AuditCheck = context.get(&path, &[]).await?;
+    let AuditCheck {
+        first, last, hash, ..
+    } = &found;
+    if !found.problems.is_empty() {
+        let problems = found.problems.join("\n");
+        return Err(Failure::new(Exit::Error, problems).next(
+            "What is missing may have come while this manager was away: the other managers have it.",
+        ));
+    }
+    context.print(&match last {
+        0 => "There are no records yet.\n".to_owned(),
+        _ => format!(
+            "Records {first} to {last} are as they were written. The last one's hash:\n{hash}\n"
+        ),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use swarmr_spec::{NodeId, OperationId, Timestamp};
+
+    use super::*;
+
+    #[test]
+    fn a_table_tells_who_did_what_and_what_came_of_it() {
+        let record = |refused: Option<&str>| AuditRecord {
+            number: 1,
+            at: Timestamp(1_763_877_323_500_677_043),
+            operation: OperationId::from_bits(1),
+            by: "alice".to_owned(),
+            from: "192.0.2.7".to_owned(),
+            manager: NodeId::from_bits(1),
+            action: "service update".to_owned(),
+            id: "x".to_owned(),
+            name: "web".to_owned(),
+            version: Some(12),
+            refused: refused.map(ToOwned::to_owned),
+        };
+        let rows = [row(&record(None)), row(&record(Some("no")))];
+        let table = format::list(COLUMNS, &rows, Wanted::default()).unwrap();
+        let lines: Vec<Vec<&str>> = table
+            .lines()
+            .map(|line| {
+                line.split("   ")
+                    .map(str::trim)
+                    .filter(|it| !it.is_empty())
+                    .collect()
+            })
+            .collect();
+        let wanted = |result| {
+            let at = "2025-11-23T05:55:23Z";
+            vec![at, "alice", "192.0.2.7", "service update", "web", result]
+        };
+        assert_eq!(lines[1..], [wanted("done"), wanted("refused: no")]);
+    }
+}

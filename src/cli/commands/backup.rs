@@ -1,0 +1,251 @@
+//! `swarmr backup …` and `swarmr restore`.
+
+use std::fmt::Display;
+use std::fs::{self, OpenOptions};
+use std::io::Write as _;
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use swarmr_api_types::backup::{BackupKey, Contents, Restored};
+use swarmr_client::target;
+use swarmr_spec::Availability;
+
+use super::cluster::init::AddressFlags;
+use crate::connect::context::Context;
+use crate::connect::global::Global;
+use crate::connect::input;
+use crate::connect::options::MachineFlags;
+use crate::host::check::Expected;
+use crate::host::launch;
+use crate::output::failure::Failure;
+
+/// Deadline for a backup request, long enough to write, transfer and read a large cluster's state.
+const DEADLINE: Duration = Duration::from_secs(300);
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum BackupCommand {
+    /// Write the complete cluster state to a new file
+    Create(CreateArgs),
+    /// Verify a backup and summarize its contents
+    Verify(VerifyArgs),
+    /// Generate a backup key, for use with --key-file
+    Key,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct CreateArgs {
+    /// File to write; must not exist
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+    /// File with a key from "swarmr backup key"; if omitted, a new key is generated and printed
+    #[arg(long, value_name = "FILE")]
+    key_file: Option<PathBuf>,
+    /// Back up this manager's local state if there is no quorum
+    #[arg(long)]
+    stale: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct VerifyArgs {
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+    #[command(flatten)]
+    key: KeyFlags,
+}
+
+/// Flags that supply a backup's decryption key.
+#[derive(Debug, Args)]
+pub(crate) struct KeyFlags {
+    /// File with the key that the backup was encrypted with
+    #[arg(long, value_name = "FILE", required_unless_present = "key")]
+    key_file: Option<PathBuf>,
+    /// Backup key; visible to other users of this host while the command runs
+    #[arg(long, value_name = "KEY", conflicts_with = "key_file")]
+    key: Option<String>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct RestoreArgs {
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+    #[command(flatten)]
+    key: KeyFlags,
+    /// Show the backup's contents without restoring it
+    #[arg(long)]
+    dry_run: bool,
+    /// Name or ID of the manager that this node replaces [default: the one that had this address]
+    #[arg(
+        long,
+        value_name = "NODE",
+        default_value = "",
+        hide_default_value = true
+    )]
+    instead_of: String,
+    #[command(flatten)]
+    addresses: AddressFlags,
+    #[command(flatten)]
+    machine: MachineFlags,
+}
+
+impl KeyFlags {
+    fn key(&self) -> Result<BackupKey, Failure> {
+        match (&self.key_file, &self.key) {
+            (Some(file), _) => key_in(file),
+            (None, Some(key)) => parsed(key),
+            (None, None) => Err(Failure::usage("--key-file is missing")),
+        }
+    }
+}
+
+pub(crate) async fn run(context: &Context, command: BackupCommand) -> Result<(), Failure> {
+    match command {
+        BackupCommand::Create(args) => create(context, &args).await,
+        BackupCommand::Verify(args) => {
+            let contents = check(context, &args.file, &args.key.key()?).await?;
+            context.print(&described(&contents))
+        }
+        BackupCommand::Key => context.print(&format!("{}\n", fresh_key().reveal())),
+    }
+}
+
+async fn create(context: &Context, args: &CreateArgs) -> Result<(), Failure> {
+    let given = args.key_file.as_deref().map(key_in).transpose()?;
+    let key = given.clone().unwrap_or_else(fresh_key);
+    let failed =
+        |error: std::io::Error| Failure::error(format!("{}: {error}", args.file.display()));
+    let mut file = OpenOptions::new()
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(&args.file)
+        .map_err(failed)?;
+    let query: &[(&str, &str)] = if args.stale { &[("stale", "1")] } else { &[] };
+    let client = context.client.with_deadline(DEADLINE).with_backup_key(&key);
+    let written = async {
+        let sealed = client
+            .post_empty(&target(&["swarmr", "v1", "backup"], query))
+            .await?;
+        file.write_all(&sealed).map_err(failed)?;
+        file.sync_all().map_err(failed)?;
+        // Verify the file at once: a backup that cannot be restored is worse than none.
+        check(context, &args.file, &key).await
+    };
+    let contents = match written.await {
+        Ok(contents) => contents,
+        Err(failure) => {
+            // Do not leave a partial file that could be mistaken for a backup.
+            drop(fs::remove_file(&args.file));
+            return Err(failure);
+        }
+    };
+    context.print(&described(&contents))?;
+    if given.is_none() {
+        context.print(&format!(
+            "\nWhoever restores it needs this key, which is kept nowhere else:\n\n    {}\n",
+            key.reveal()
+        ))?;
+    }
+    if let Some(key_file) = &args.key_file
+        && are_together(key_file, &args.file)
+    {
+        context.say(&format!(
+            "WARNING: {} lies beside the backup that it opens: whoever gets one gets both. Keep it elsewhere",
+            key_file.display()
+        ));
+    }
+    Ok(())
+}
+
+/// Returns whether both files exist and are in the same directory.
+fn are_together(one: &Path, other: &Path) -> bool {
+    let folder = |file: &Path| Some(fs::canonicalize(file).ok()?.parent()?.to_owned());
+    folder(one).is_some_and(|it| folder(other) == Some(it))
+}
+
+pub(crate) async fn restore(
+    context: &Context,
+    global: &Global,
+    args: RestoreArgs,
+) -> Result<(), Failure> {
+    let key = args.key.key()?;
+    if args.addresses.availability != Availability::Active {
+        return Err(Failure::usage(
+            "--availability means nothing here: a node is what it was in the backup",
+        )
+        .next("Leave it out, and run \"swarmr node update --availability\" afterwards."));
+    }
+    let expected = Expected {
+        listen_addr: args.addresses.listen_addr.clone(),
+        data_path_port: args.machine.data_path_port(0),
+        ..Expected::default()
+    };
+    launch::ensure_daemon(context, global, &args.machine, &expected).await?;
+    if args.dry_run {
+        let contents = check(context, &args.file, &key).await?;
+        return context.print(&described(&contents));
+    }
+    let addresses = &args.addresses;
+    let query = [
+        ("listen-addr", addresses.listen_addr.as_str()),
+        ("advertise-addr", addresses.advertise_addr.as_str()),
+        ("data-path-addr", addresses.data_path_addr.as_str()),
+        ("instead-of", args.instead_of.as_str()),
+    ];
+    let client = context.client.with_deadline(DEADLINE).with_backup_key(&key);
+    let file = read(&args.file)?;
+    let target = target(&["swarmr", "v1", "restore"], &query);
+    let restored: Restored = client.post_file(&target, file).await?;
+    context.print(&described(&restored.contents))?;
+    context.print(&format!(
+        "\nNode {} is the only manager now. Nodes that find it at an address of a former manager go on as they \
+         were;\nothers join again (swarmr leave --force, swarmr join).\n",
+        restored.node
+    ))
+}
+
+async fn check(context: &Context, file: &Path, key: &BackupKey) -> Result<Contents, Failure> {
+    let client = context.client.with_deadline(DEADLINE).with_backup_key(key);
+    let target = target(&["swarmr", "v1", "backup", "check"], &[]);
+    Ok(client.post_file(&target, read(file)?).await?)
+}
+
+fn described(contents: &Contents) -> String {
+    let Contents {
+        cluster,
+        taken_at,
+        index,
+        nodes,
+        services,
+        tasks,
+        networks,
+        secrets,
+        configs,
+    } = contents;
+    format!(
+        "Cluster {cluster} at {taken_at} (entry {index}):\n\
+         {nodes} nodes, {services} services with {tasks} tasks, {networks} networks, {secrets} secrets, \
+         {configs} configs\n"
+    )
+}
+
+fn fresh_key() -> BackupKey {
+    BackupKey::new(rand::random())
+}
+
+fn key_in(file: &Path) -> Result<BackupKey, Failure> {
+    let told = |error: &dyn Display| format!("key file {}: {error}", file.display());
+    let text = input::file_text(file).map_err(|error| Failure::error(told(&error)))?;
+    let key = text.trim().parse::<BackupKey>();
+    key.map_err(|error| Failure::usage(told(&error)))
+}
+
+fn parsed(text: &str) -> Result<BackupKey, Failure> {
+    text.parse()
+        .map_err(|error| Failure::usage(format!("{error}")))
+}
+
+fn read(file: &Path) -> Result<Vec<u8>, Failure> {
+    fs::read(file).map_err(|error| Failure::error(format!("{}: {error}", file.display())))
+}

@@ -1,0 +1,96 @@
+//! A remote client's credentials: the PEM files that `docker` and `swarmr` read from a directory,
+//! and an archive of them for `docker context import`.
+
+use std::fs::{self, OpenOptions};
+use std::io::{self, Write as _};
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::path::{Path, PathBuf};
+
+use serde_json::json;
+use swarmr_api_types::client::ClientCreated;
+use tar::{Builder, Header};
+
+use crate::output::failure::Failure;
+
+const CONTEXT: &str = "client.dockercontext";
+
+/// An existing, empty directory that receives a client's files.
+pub(super) struct Bundle {
+    folder: PathBuf,
+}
+
+impl Bundle {
+    pub(super) fn prepare(folder: PathBuf) -> Result<Self, Failure> {
+        let failed = |error: io::Error| cannot_write(&folder, &error);
+        fs::DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(&folder)
+            .map_err(failed)?;
+        if fs::read_dir(&folder).map_err(failed)?.next().is_some() {
+            return Err(Failure::usage(format!("{} is not empty", folder.display()))
+                .next("Give another folder with --output."));
+        }
+        Ok(Self { folder })
+    }
+
+    pub(super) fn write(&self, client: &ClientCreated, address: &str) -> Result<(), Failure> {
+        let parts = [
+            ("ca.pem", client.ca.as_bytes()),
+            ("cert.pem", client.certificate.as_bytes()),
+            ("key.pem", client.key.as_bytes()),
+        ];
+        let context = context(&client.client.name, address, &parts)
+            .map_err(|error| cannot_write(&self.folder, &error))?;
+        for (name, bytes) in parts.into_iter().chain([(CONTEXT, &context[..])]) {
+            let path = self.folder.join(name);
+            let written = OpenOptions::new()
+                .write(true)
+                .create_new(true)
+                .mode(0o600)
+                .open(&path)
+                .and_then(|mut file| file.write_all(bytes));
+            written.map_err(|error| cannot_write(&path, &error))?;
+        }
+        Ok(())
+    }
+
+    /// Returns usage instructions for the files.
+    pub(super) fn instructions(&self, name: &str, address: &str) -> String {
+        let folder = std::path::absolute(&self.folder).unwrap_or_else(|_| self.folder.clone());
+        let folder = folder.display();
+        format!(
+            "docker context import {name} {folder}/{CONTEXT}\n\
+             docker --context {name} service ls\n\n\
+             or, without a context:\n\n\
+             export DOCKER_HOST=tcp://{address}\n\
+             export DOCKER_TLS_VERIFY=1\n\
+             export DOCKER_CERT_PATH={folder}\n"
+        )
+    }
+}
+
+fn cannot_write(path: &Path, error: &io::Error) -> Failure {
+    Failure::error(format!("{} cannot be written: {error}", path.display()))
+}
+
+/// Builds an archive in the format of `docker context export`.
+fn context(name: &str, address: &str, files: &[(&str, &[u8])]) -> io::Result<Vec<u8>> {
+    let meta = json!({
+        "Name": name,
+        "Metadata": {"Description": "swarmr"},
+        "Endpoints": {"docker": {"Host": format!("tcp://{address}"), "SkipTLSVerify": false}}
+    });
+    let mut tar = Builder::new(Vec::new());
+    let mut add = |name: &str, bytes: &[u8]| {
+        let mut header = Header::new_gnu();
+        header.set_mode(0o600);
+        header.set_size(bytes.len() as u64);
+        tar.append_data(&mut header, name, bytes)
+    };
+    add("meta.json", meta.to_string().as_bytes())?;
+    for (file, bytes) in files {
+        add(&format!("tls/docker/{file}"), bytes)?;
+    }
+    tar.into_inner()
+}

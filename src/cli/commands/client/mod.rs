@@ -1,0 +1,222 @@
+//! `swarmr client …`: manages remote clients and their certificates.
+
+mod bundle;
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand, ValueEnum};
+use swarmr_api_types::Swarm;
+use swarmr_api_types::client::{Client, ClientCreate, ClientCreated};
+use swarmr_api_types::format::{age, natural};
+use swarmr_client::target;
+use swarmr_spec::remote::{ClientRole, RemoteApi, validate_client_name};
+use swarmr_spec::{Nanos, Timestamp, parse};
+
+use self::bundle::Bundle;
+use crate::connect::context::{Context, ListArgs};
+use crate::output::data::Data;
+use crate::output::failure::{Exit, Failure};
+use crate::output::format::{self, Columns};
+
+const PATH: [&str; 3] = ["swarmr", "v1", "clients"];
+
+const COLUMNS: Columns = Columns {
+    default: "{{.Name}}\t{{.Role}}\t{{.CreatedAt}}\t{{.ExpiresAt}}",
+    quiet: "{{.Name}}",
+    headings: &[
+        ("ID", "ID"),
+        ("Name", "NAME"),
+        ("Role", "ROLE"),
+        ("CreatedAt", "CREATED"),
+        ("ExpiresAt", "EXPIRES"),
+    ],
+};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ClientCommand {
+    /// Create a client, and write its certificate and a Docker context
+    Create(CreateArgs),
+    /// List clients
+    #[command(visible_alias = "list")]
+    Ls(ListArgs),
+    /// Revoke one or more clients immediately on all managers
+    #[command(visible_alias = "remove")]
+    Rm(RemoveArgs),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct CreateArgs {
+    name: String,
+    /// Role: viewer (read only), operator (run services, no host access) or admin (full access)
+    #[arg(long)]
+    role: RoleWord,
+    /// Validity period of the certificate, such as 720h or 90d
+    #[arg(long, value_name = "DURATION", value_parser = lifetime, default_value = "365d")]
+    expires: Nanos,
+    /// Address that the client connects to [default: the first --api-name, or this manager's
+    /// address]
+    #[arg(long, value_name = "HOST[:PORT]")]
+    address: Option<String>,
+    /// Directory to write the files to [default: the client's name]
+    #[arg(short, long, value_name = "DIR")]
+    output: Option<PathBuf>,
+}
+
+#[derive(Debug, Clone, Copy, ValueEnum)]
+pub(crate) enum RoleWord {
+    Viewer,
+    Operator,
+    Admin,
+}
+
+impl From<RoleWord> for ClientRole {
+    fn from(word: RoleWord) -> Self {
+        match word {
+            RoleWord::Viewer => Self::Viewer,
+            RoleWord::Operator => Self::Operator,
+            RoleWord::Admin => Self::Admin,
+        }
+    }
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct RemoveArgs {
+    #[arg(value_name = "NAME", required = true)]
+    names: Vec<String>,
+}
+
+pub(crate) async fn run(context: &Context, command: ClientCommand) -> Result<(), Failure> {
+    match command {
+        ClientCommand::Create(args) => create(context, args).await,
+        ClientCommand::Ls(args) => list(context, args).await,
+        ClientCommand::Rm(args) => remove(context, args).await,
+    }
+}
+
+async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
+    if let Some(problem) = validate_client_name(&args.name) {
+        return Err(Failure::usage(problem.to_string()));
+    }
+    let swarm: Swarm = context.get(&["swarm"], &[]).await?;
+    let Some(remote) = swarm.spec.remote_api() else {
+        return Err(Failure::new(
+            Exit::Conflict,
+            "managers do not answer clients from elsewhere yet",
+        )
+        .next(format!(
+            "Let them with \"swarmr swarm update --api-port {}\", then repeat this.",
+            RemoteApi::USUAL_PORT
+        )));
+    };
+    let port = remote.port;
+    // Prepare the directory first, because the daemon returns the private key only once.
+    let folder = args.output.unwrap_or_else(|| PathBuf::from(&args.name));
+    let bundle = Bundle::prepare(folder)?;
+    let asked = ClientCreate {
+        name: args.name,
+        role: args.role.into(),
+        lifetime: args.expires,
+    };
+    let created: ClientCreated = context.client.post(&target(&PATH, &[]), &asked).await?;
+    let address = match args.address {
+        Some(address) => Some(with_port(&address, port)),
+        None => created.address.clone(),
+    };
+    let address = address.ok_or_else(|| {
+        Failure::error("the daemon does not say where managers are").next("Give --address.")
+    })?;
+    bundle.write(&created, &address)?;
+    let Client { name, role, .. } = &created.client;
+    let lifetime = age::in_words(asked.lifetime).to_lowercase();
+    context.print(&format!(
+        "{}\n{name} is let in as {role} for {lifetime}. Whoever has these files is {name}.\n",
+        bundle.instructions(name, &address),
+    ))
+}
+
+async fn list(context: &Context, args: ListArgs) -> Result<(), Failure> {
+    let mut clients: Vec<Client> = context.list(&PATH, &args.filters).await?;
+    clients.sort_by(|left, right| natural::compare(&left.name, &right.name));
+    let now = context.now();
+    let rows: Vec<Data> = clients.iter().map(|client| row(client, now)).collect();
+    context.print(&format::list(COLUMNS, &rows, args.wanted())?)
+}
+
+fn row(client: &Client, now: Timestamp) -> Data {
+    let created = format!("{} ago", age::in_words(now - client.created_at));
+    let expires = match client.expires_at - now {
+        left if left <= Nanos::ZERO => "Expired".to_owned(),
+        left => format!("In {}", age::in_words(left).to_lowercase()),
+    };
+    format::row([
+        ("ID", client.id.to_string().into()),
+        ("Name", client.name.clone().into()),
+        ("Role", client.role.to_string().into()),
+        ("CreatedAt", created.into()),
+        ("ExpiresAt", expires.into()),
+    ])
+}
+
+async fn remove(context: &Context, args: RemoveArgs) -> Result<(), Failure> {
+    let mut failures = Vec::new();
+    for name in &args.names {
+        let path = [&PATH[..], &[name]].concat();
+        match context.client.delete(&target(&path, &[])).await {
+            Ok(()) => context.print(&format!("{name}\n"))?,
+            Err(error) => failures.push(error.into()),
+        }
+    }
+    Failure::join(failures)
+}
+
+/// Parses a positive duration, or a number of days such as `90d`.
+pub(crate) fn lifetime(text: &str) -> Result<Nanos, String> {
+    let days = text
+        .strip_suffix('d')
+        .and_then(|days| days.parse::<i64>().ok());
+    let length = match days {
+        Some(days) => Nanos::from_secs(days.saturating_mul(24 * 3600)),
+        None => parse::duration(text).map_err(|error| error.to_string())?,
+    };
+    match length > Nanos::ZERO {
+        true => Ok(length),
+        false => Err("want more than 0, such as 90d".to_owned()),
+    }
+}
+
+fn with_port(address: &str, port: u16) -> String {
+    let colons = address.matches(':').count();
+    match (address.starts_with('['), colons) {
+        (true, _) if address.contains("]:") => address.to_owned(),
+        (false, 1) => address.to_owned(),
+        (false, 2..) => format!("[{address}]:{port}"),
+        _ => format!("{address}:{port}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lifetimes_may_be_days() {
+        assert_eq!(lifetime("2d"), Ok(Nanos::from_secs(48 * 3600)));
+        assert_eq!(lifetime("1h30m"), Ok(Nanos::from_secs(5400)));
+        for wrong in ["", "0", "0d", "-1d", "d", "soon"] {
+            assert!(lifetime(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn addresses_get_the_port_that_they_lack() {
+        for (address, whole) in [
+            ("a.example", "a.example:2376"),
+            ("a.example:1", "a.example:1"),
+            ("fd00::1", "[fd00::1]:2376"),
+            ("[fd00::1]", "[fd00::1]:2376"),
+            ("[fd00::1]:1", "[fd00::1]:1"),
+        ] {
+            assert_eq!(with_port(address, 2376), whole);
+        }
+    }
+}

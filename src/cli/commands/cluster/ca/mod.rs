@@ -1,0 +1,249 @@
+//! `swarmr ca`: shows or rotates the cluster's root CA.
+
+mod emergency;
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::Args;
+use serde_json::Value;
+use swarmr_api_types::node::Certificate;
+use swarmr_api_types::{Node, Swarm};
+use swarmr_client::target;
+use swarmr_spec::{Nanos, parse};
+use tokio::signal::unix::{SignalKind, signal};
+
+use super::get_swarm;
+use crate::connect::context::Context;
+use crate::connect::input;
+use crate::output::failure::{Exit, Failure};
+use crate::output::word;
+use crate::progress::{Line, Painter};
+
+const POLL_PERIOD: Duration = Duration::from_millis(300);
+/// Consecutive failed polls that are tolerated. A leader election takes far less time.
+const PATIENCE: u32 = 60;
+/// Maximum number of nodes that the progress display lists by name.
+const MOST_NAMED: usize = 10;
+
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Without --rotate it shows the root certificate. While it is replaced, nodes with old and new \
+    certificates understand each other; nothing is restarted and no connection ends. A node that is down \
+    holds the end up until it is back or removed. Join tokens change at the end.\n\nWith --emergency nothing holds \
+    it up: the former root is worth nothing within 10 s. Nodes that do not answer then come back with one command \
+    each, clients from elsewhere need new certificates, and without --yes it is only said which."
+)]
+pub(crate) struct CaArgs {
+    /// Rotate the root CA and the certificates of all nodes
+    #[arg(long)]
+    rotate: bool,
+    /// Do not wait for unreachable nodes; use if the root key may be compromised
+    #[arg(long, requires = "rotate")]
+    emergency: bool,
+    /// Confirm an emergency rotation; without it, only the consequences are shown
+    #[arg(long, requires = "emergency")]
+    yes: bool,
+    /// Abort the rotation in progress and keep the old root CA
+    #[arg(long, conflicts_with = "rotate")]
+    abort: bool,
+    /// Root certificate to use instead of a generated one
+    #[arg(
+        long,
+        value_name = "PEM-FILE",
+        requires = "rotate",
+        requires = "ca_key"
+    )]
+    ca_cert: Option<PathBuf>,
+    /// Private key of the new root certificate
+    #[arg(
+        long,
+        value_name = "PEM-FILE",
+        requires = "rotate",
+        requires = "ca_cert"
+    )]
+    ca_key: Option<PathBuf>,
+    /// Validity period of node certificates
+    #[arg(long, value_name = "DURATION", value_parser = parse::duration, requires = "rotate")]
+    cert_expiry: Option<Nanos>,
+    /// External certificate authority (not implemented)
+    #[arg(long, value_name = "SPEC", requires = "rotate")]
+    external_ca: Vec<String>,
+    /// Exit without waiting for all nodes to receive new certificates
+    #[arg(short, long)]
+    detach: bool,
+    /// Suppress progress output
+    #[arg(short, long)]
+    quiet: bool,
+}
+
+pub(crate) async fn run(context: &Context, args: CaArgs) -> Result<(), Failure> {
+    let swarm = get_swarm(context).await?;
+    if args.abort {
+        return abort(context, &swarm).await;
+    }
+    if args.rotate {
+        if args.emergency {
+            emergency::consider(context, args.yes).await?;
+        }
+        begin(context, &swarm, &args).await?;
+        if args.detach {
+            return Ok(());
+        }
+        wait(context, args.quiet, args.emergency).await?;
+        if args.emergency {
+            return emergency::tell_how_to_return(context).await;
+        }
+    }
+    let swarm = get_swarm(context).await?;
+    context.print(&format!("{}\n", swarm.tls_info.trust_root.trim_end()))
+}
+
+async fn begin(context: &Context, swarm: &Swarm, args: &CaArgs) -> Result<(), Failure> {
+    if !args.external_ca.is_empty() {
+        return Err(
+            Failure::error("external certificate authorities are not built yet")
+                .next("Leave --external-ca out: the cluster has an authority of its own."),
+        );
+    }
+    let mut spec = swarm.spec.clone();
+    if let Some(expiry) = args.cert_expiry {
+        if expiry < Nanos::from_secs(3600) {
+            return Err(Failure::usage(
+                "--cert-expiry is too short: want at least 1h",
+            ));
+        }
+        spec.ca_config.node_cert_expiry = Some(expiry);
+    }
+    match (&args.ca_cert, &args.ca_key) {
+        (Some(certificate), Some(key)) => {
+            for (name, path) in [("SigningCACert", certificate), ("SigningCAKey", key)] {
+                let text = Value::String(read(path)?);
+                spec.ca_config.other.insert(name.to_owned(), text);
+            }
+        }
+        _ => spec.ca_config.force_rotate += 1,
+    }
+    let version = swarm.meta.version.index.to_string();
+    let mut query = vec![("version", version.as_str())];
+    if args.emergency {
+        query.push(("emergencyRootRotation", "true"));
+    }
+    let target = target(&["swarm", "update"], &query);
+    context.client.post_bytes(&target, &spec).await?;
+    Ok(())
+}
+
+fn read(path: &Path) -> Result<String, Failure> {
+    input::file_text(path).map_err(|error| Failure::usage(format!("{}: {error}", path.display())))
+}
+
+async fn abort(context: &Context, swarm: &Swarm) -> Result<(), Failure> {
+    let version = swarm.meta.version.index.to_string();
+    let query = [("version", version.as_str()), ("abortRootRotation", "true")];
+    let target = target(&["swarm", "update"], &query);
+    context.client.post_bytes(&target, &swarm.spec).await?;
+    context
+        .print("The cluster stays with its root certificate; nodes return to it by themselves.\n")
+}
+
+/// Shows the progress of the rotation until it completes.
+async fn wait(context: &Context, quiet: bool, is_emergency: bool) -> Result<(), Failure> {
+    let mut painter = Painter::new(quiet);
+    // From here on, SIGINT produces a message instead of killing the process.
+    let mut interrupt = signal(SignalKind::interrupt())
+        .map_err(|error| Failure::error(format!("cannot listen for signals: {error}")))?;
+    let mut silent = 0;
+    loop {
+        match look(context).await {
+            Ok((swarm, nodes)) => {
+                silent = 0;
+                painter.paint(&lines(&swarm, &nodes, is_emergency));
+                // A node that is down drops the old root when it returns.
+                let settled = nodes
+                    .iter()
+                    .all(|node| is_settled(&swarm, node) || is_down(node));
+                if !swarm.root_rotation_in_progress && settled {
+                    return Ok(());
+                }
+            }
+            // A leader election may be in progress. The poll is read-only, so retrying is safe.
+            Err(failure)
+                if matches!(failure.exit, Exit::Unreachable | Exit::TimedOut)
+                    && silent < PATIENCE =>
+            {
+                silent += 1;
+            }
+            Err(failure) => return Err(failure),
+        }
+        tokio::select! {
+            () = tokio::time::sleep(POLL_PERIOD) => {}
+            _ = interrupt.recv() => {
+                return Err(Failure::new(
+                    Exit::Interrupted,
+                    "interrupted: the root is being replaced in the background",
+                )
+                .next("\"swarmr status\" shows how far it is; \"swarmr ca --abort\" goes back."));
+            }
+        }
+    }
+}
+
+async fn look(context: &Context) -> Result<(Swarm, Vec<Node>), Failure> {
+    let nodes = context.get(&["nodes"], &[]).await?;
+    Ok((get_swarm(context).await?, nodes))
+}
+
+fn is_down(node: &Node) -> bool {
+    word(&node.status.state) == "down"
+}
+
+/// Returns the certificate status that the node reports.
+fn certificate(node: &Node) -> Option<&Certificate> {
+    node.swarmr.as_ref()?.certificate.as_ref()
+}
+
+/// Returns whether the node's certificate was issued by the desired root.
+fn has_moved(swarm: &Swarm, node: &Node) -> bool {
+    let (has, wanted) = (&node.description.tls_info, &swarm.tls_info);
+    let is_known = !swarm.root_rotation_in_progress || certificate(node).is_some();
+    is_known
+        && has.cert_issuer_public_key == wanted.cert_issuer_public_key
+        && has.cert_issuer_subject == wanted.cert_issuer_subject
+}
+
+/// Returns whether the node also trusts only the desired root.
+fn is_settled(swarm: &Swarm, node: &Node) -> bool {
+    node.description.tls_info == swarm.tls_info
+}
+
+fn lines(swarm: &Swarm, nodes: &[Node], is_emergency: bool) -> Vec<Line> {
+    let count = |fits: fn(&Swarm, &Node) -> bool| {
+        let fitting = nodes.iter().filter(|node| fits(swarm, node)).count();
+        format!("{fitting} of {} nodes", nodes.len())
+    };
+    let trust = match swarm.root_rotation_in_progress {
+        true => format!("0 of {} nodes", nodes.len()),
+        false => count(is_settled),
+    };
+    let waiting = nodes.iter().filter(|node| !has_moved(swarm, node));
+    let named = waiting.take(MOST_NAMED).map(|node| {
+        let text = match certificate(node) {
+            _ if is_down(node) && is_emergency => "is down: it has to come back by a join token",
+            _ if is_down(node) => "is down: start it, or remove it with swarmr node rm",
+            None => {
+                "does not say which certificate it has: if its swarmr is an older one, upgrade it"
+            }
+            Some(certificate) if !certificate.trouble.is_empty() => certificate.trouble.as_str(),
+            Some(_) => "waits for its certificate",
+        };
+        Line::plain(node.name(), text.to_owned())
+    });
+    [
+        Line::plain("new certificates", count(has_moved)),
+        Line::plain("former root forgotten", trust),
+    ]
+    .into_iter()
+    .chain(named)
+    .collect()
+}

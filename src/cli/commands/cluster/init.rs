@@ -1,0 +1,417 @@
+//! `swarmr init`.
+
+use clap::Args;
+use serde_json::json;
+use swarmr_api_types::{Swarm, SwarmInit};
+use swarmr_client::target;
+use swarmr_spec::network::{Subnet, TUNNEL_PORT};
+use swarmr_spec::{Availability, ClusterSpec, Nanos, Role, parse};
+
+use super::token::{self, Joining};
+use super::{LIFECYCLE_DEADLINE, get_swarm, lock};
+use crate::commands::values;
+use crate::connect::context::Context;
+use crate::connect::docker_context;
+use crate::connect::global::Global;
+use crate::connect::options::MachineFlags;
+use crate::host::check::Expected;
+use crate::host::launch;
+use crate::output::failure::Failure;
+
+/// Of subnets in a pool that no user named.
+const USUAL_LENGTH: u8 = 20;
+
+#[derive(Debug, Args)]
+pub(crate) struct InitArgs {
+    #[command(flatten)]
+    pub(crate) addresses: AddressFlags,
+    /// UDP port of overlay traffic, 1024 to 49151; 0 is 4789, or 14789 with --alongside-swarm
+    #[arg(long, value_name = "PORT", default_value_t = 0)]
+    data_path_port: u16,
+    /// Pool that overlay networks get their subnets from; may be repeated
+    #[arg(long, value_name = "SUBNET", value_delimiter = ',')]
+    default_addr_pool: Vec<Subnet>,
+    /// Length of the subnets cut from the pools; 0 is 20, and 24 in pools that are named
+    #[arg(long, value_name = "LENGTH", default_value_t = 0)]
+    default_addr_pool_mask_length: u8,
+    /// Require a key to start a manager; "swarmr unlock-key" shows it
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", default_value_t = false)]
+    autolock: bool,
+    /// Recover from a lost quorum with this node as the only manager; cannot change addresses or pools
+    #[arg(long)]
+    force_new_cluster: bool,
+    #[command(flatten)]
+    settings: SettingFlags,
+    /// Print the node's id only
+    #[arg(short, long)]
+    quiet: bool,
+    #[command(flatten)]
+    machine: MachineFlags,
+}
+
+impl InitArgs {
+    #[cfg(test)]
+    pub(crate) const fn machine(&self) -> &MachineFlags {
+        &self.machine
+    }
+}
+
+/// Where this node is reached; of `init` and `join`.
+#[derive(Debug, Args)]
+pub(crate) struct AddressFlags {
+    /// Address that other nodes use to reach this node
+    #[arg(
+        long,
+        value_name = "ADDRESS|INTERFACE[:PORT]",
+        default_value = "",
+        hide_default_value = true
+    )]
+    pub(crate) advertise_addr: String,
+    /// Address to listen on
+    #[arg(
+        long,
+        value_name = "ADDRESS|INTERFACE[:PORT]",
+        default_value = "0.0.0.0:2377"
+    )]
+    pub(crate) listen_addr: String,
+    /// Where other nodes send overlay traffic, if not to the advertised address
+    #[arg(
+        long,
+        value_name = "ADDRESS|INTERFACE",
+        default_value = "",
+        hide_default_value = true
+    )]
+    pub(crate) data_path_addr: String,
+    /// Whether this node takes tasks
+    #[arg(long, value_parser = values::availability(), default_value = "active")]
+    pub(crate) availability: Availability,
+}
+
+/// Settings of the cluster; of `init` and `swarm update`.
+#[derive(Debug, Default, Args)]
+pub(crate) struct SettingFlags {
+    /// Ended tasks that are kept for each replica; negative keeps all [default: 5]
+    #[arg(long, value_name = "COUNT", allow_negative_numbers = true)]
+    task_history_limit: Option<i64>,
+    /// Above 5s: a silent node keeps its tasks for this long, for slow or paused machines [default: 5s]
+    #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
+    dispatcher_heartbeat: Option<Nanos>,
+    /// How long a node keeps its tasks while its host runs but its daemon does not [default: 1m]
+    #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
+    daemon_timeout: Option<Nanos>,
+    /// How long certificates of nodes are valid [default: 2160h]
+    #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
+    cert_expiry: Option<Nanos>,
+    /// External certificate authority (not supported)
+    #[arg(long, value_name = "SPEC")]
+    external_ca: Vec<String>,
+    /// Has no effect; accepted for compatibility with Docker
+    #[arg(long, value_name = "COUNT")]
+    max_snapshots: Option<u64>,
+    /// Has no effect; accepted for compatibility with Docker
+    #[arg(long, value_name = "COUNT")]
+    snapshot_interval: Option<u64>,
+    /// Let the cluster choose, promote and replace its managers, so many of them; 0 leaves that to you
+    #[arg(long, value_name = "COUNT", value_parser = values::manager_count())]
+    managers: Option<u8>,
+    /// How long a manager may be silent before --managers gives its place to another node [default: 30s]
+    #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
+    replace_manager_after: Option<Nanos>,
+    /// TCP port on which managers answer clients from elsewhere, usually 2376; 0 closes it
+    #[arg(long, value_name = "PORT")]
+    api_port: Option<u16>,
+    /// Address that clients dial and no manager has itself, as behind a NAT; may be repeated
+    #[arg(long, value_name = "ADDRESS|NAME")]
+    api_name: Vec<String>,
+    /// Folder of nodes that clients with the role operator may mount; may be repeated
+    #[arg(long, value_name = "PATH")]
+    operator_mount: Vec<String>,
+}
+
+impl SettingFlags {
+    /// Whether any was given.
+    pub(crate) const fn any(&self) -> bool {
+        self.task_history_limit.is_some()
+            || self.dispatcher_heartbeat.is_some()
+            || self.daemon_timeout.is_some()
+            || self.cert_expiry.is_some()
+            || self.max_snapshots.is_some()
+            || self.snapshot_interval.is_some()
+            || self.managers.is_some()
+            || self.replace_manager_after.is_some()
+            || self.api_port.is_some()
+            || !self.api_name.is_empty()
+            || !self.operator_mount.is_empty()
+            || !self.external_ca.is_empty()
+    }
+
+    /// Puts what was given into a spec, and leaves the rest.
+    pub(crate) fn apply(&self, spec: &mut ClusterSpec) -> Result<(), Failure> {
+        if !self.external_ca.is_empty() {
+            return Err(
+                Failure::error("external certificate authorities are not built yet")
+                    .next("Leave --external-ca out: the cluster has an authority of its own."),
+            );
+        }
+        if let Some(limit) = self.task_history_limit {
+            spec.orchestration.task_history_retention_limit = Some(limit);
+        }
+        if let Some(period) = self.dispatcher_heartbeat {
+            spec.dispatcher.heartbeat_period = Some(period);
+        }
+        if let Some(timeout) = self.daemon_timeout {
+            spec.swarmr.get_or_insert_default().daemon_timeout = Some(timeout);
+        }
+        if let Some(expiry) = self.cert_expiry {
+            if expiry < Nanos::from_secs(3600) {
+                return Err(Failure::usage(
+                    "--cert-expiry is too short: want at least 1h",
+                ));
+            }
+            spec.ca_config.node_cert_expiry = Some(expiry);
+        }
+        self.apply_autopilot(spec)?;
+        self.apply_access(spec)?;
+        for (name, value) in [
+            ("KeepOldSnapshots", self.max_snapshots),
+            ("SnapshotInterval", self.snapshot_interval),
+        ] {
+            if let Some(value) = value {
+                let raft = spec.other.entry("Raft".to_owned()).or_insert(json!({}));
+                if let Some(raft) = raft.as_object_mut() {
+                    raft.insert(name.to_owned(), json!(value));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn apply_autopilot(&self, spec: &mut ClusterSpec) -> Result<(), Failure> {
+        if self.managers.is_none() && self.replace_manager_after.is_none() {
+            return Ok(());
+        }
+        let own = spec.swarmr.get_or_insert_default();
+        match self.managers {
+            None => {}
+            Some(0) => own.autopilot = None,
+            Some(managers) => own.autopilot.get_or_insert_default().managers = managers,
+        }
+        if let Some(length) = self.replace_manager_after {
+            let autopilot = own.autopilot.as_mut().ok_or_else(|| {
+                Failure::usage(
+                    "--replace-manager-after means nothing while you choose the managers yourself",
+                )
+                .next("Give --managers as well.")
+            })?;
+            autopilot.replace_after = Some(length);
+        }
+        Ok(())
+    }
+
+    /// What clients from elsewhere find. Lists take the place of those that were there.
+    fn apply_access(&self, spec: &mut ClusterSpec) -> Result<(), Failure> {
+        if self.api_port.is_none() && self.api_name.is_empty() && self.operator_mount.is_empty() {
+            return Ok(());
+        }
+        let own = spec.swarmr.get_or_insert_default();
+        match self.api_port {
+            None => {}
+            Some(0) => own.remote_api = None,
+            Some(port) => own.remote_api.get_or_insert_default().port = port,
+        }
+        if !self.api_name.is_empty() {
+            let remote = own.remote_api.as_mut().ok_or_else(|| {
+                Failure::usage("--api-name means nothing while managers do not answer")
+                    .next("Give --api-port as well.")
+            })?;
+            remote.names.clone_from(&self.api_name);
+        }
+        if !self.operator_mount.is_empty() {
+            own.operator_mounts.clone_from(&self.operator_mount);
+        }
+        Ok(())
+    }
+}
+
+pub(crate) async fn run(context: &Context, global: &Global, args: InitArgs) -> Result<(), Failure> {
+    let request = request(&args)?;
+    let expected = Expected {
+        listen_addr: args.addresses.listen_addr.clone(),
+        data_path_port: request.data_path_port,
+        address_pools: args.machine.address_pools(&args.default_addr_pool),
+    };
+    launch::ensure_daemon(context, global, &args.machine, &expected).await?;
+    let node: String = context
+        .client
+        .with_deadline(LIFECYCLE_DEADLINE)
+        .post(&target(&["swarm", "init"], &[]), &request)
+        .await?;
+    match args.quiet {
+        true => context.print(&format!("{node}\n"))?,
+        false => print_welcome(context, &node).await?,
+    }
+    docker_context::create(context, context.client.socket(), args.quiet);
+    Ok(())
+}
+
+async fn print_welcome(context: &Context, node: &str) -> Result<(), Failure> {
+    let swarm = get_swarm(context).await?;
+    let joining = token::joining(context, &swarm, Role::Worker).await?;
+    context.print(&welcome(node, &joining, &swarm))?;
+    if swarm.spec.locks_managers() {
+        let key = lock::current(context).await?;
+        return context.print(&format!("\n{}", lock::instructions(&key)));
+    }
+    context.print(
+        "\nThe key to this manager's data lies beside it on the disk; \"swarmr update --autolock\" locks it.\n",
+    )
+}
+
+/// What `POST /swarm/init` is to be told.
+fn request(args: &InitArgs) -> Result<SwarmInit, Failure> {
+    if args.data_path_port != 0 && !(1024..=49151).contains(&args.data_path_port) {
+        return Err(Failure::usage(format!(
+            "--data-path-port {} is not valid: want 1024 to 49151, or 0 for 4789",
+            args.data_path_port
+        )));
+    }
+    // The request cannot tell these from options that were left out.
+    let turns_off = args.settings.managers == Some(0) || args.settings.api_port == Some(0);
+    if args.force_new_cluster && turns_off {
+        return Err(
+            Failure::usage("--force-new-cluster cannot turn --managers or --api-port off")
+                .next("Recover the cluster first, then use \"swarmr update\"."),
+        );
+    }
+    let pools = args.machine.address_pools(&args.default_addr_pool);
+    let mut spec = ClusterSpec::default();
+    args.settings.apply(&mut spec)?;
+    Ok(SwarmInit {
+        listen_addr: args.addresses.listen_addr.clone(),
+        advertise_addr: args.addresses.advertise_addr.clone(),
+        data_path_addr: args.addresses.data_path_addr.clone(),
+        data_path_port: args.machine.data_path_port(args.data_path_port),
+        default_addr_pool: pools.iter().map(ToString::to_string).collect(),
+        subnet_size: match args.default_addr_pool_mask_length {
+            0 if args.default_addr_pool.is_empty() && !pools.is_empty() => USUAL_LENGTH,
+            length => length,
+        },
+        force_new_cluster: args.force_new_cluster,
+        auto_lock_managers: args.autolock,
+        availability: args.addresses.availability,
+        spec,
+    })
+}
+
+fn welcome(node: &str, joining: &Joining, swarm: &Swarm) -> String {
+    let port = joining
+        .addr
+        .rsplit_once(':')
+        .map_or("2377", |(_, port)| port);
+    let data_path_port = match swarm.data_path_port {
+        0 => 4789,
+        port => port,
+    };
+    let managers = match swarm.spec.autopilot() {
+        Some(autopilot) => format!(
+            "The swarm makes managers of its nodes by itself, {} in all.",
+            autopilot.managers
+        ),
+        None => "To add a manager to this swarm, run \"swarmr join-token manager\" and follow the \
+                 instructions."
+            .to_owned(),
+    };
+    format!(
+        "Swarm initialized: current node ({node}) is now a manager.\n\n\
+         {}\
+         {managers}\n\n\
+         Ports to open between the nodes: {port}/udp (all control traffic), \
+         {TUNNEL_PORT}/udp (encrypted networks),\n\
+         {data_path_port}/udp (plain networks) and what your services publish.\n",
+        joining.instructions()
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Only {
+        #[command(flatten)]
+        args: InitArgs,
+    }
+
+    fn parsed(words: &str) -> InitArgs {
+        let words = std::iter::once("init").chain(words.split_whitespace());
+        Only::try_parse_from(words).unwrap().args
+    }
+
+    #[test]
+    fn flags_of_init_reach_the_request() {
+        let args = parsed(
+            "--advertise-addr 10.0.0.1 --listen-addr eth0:2400 --data-path-addr eth1 \
+             --data-path-port 4800 --default-addr-pool 10.20.0.0/16 \
+             --default-addr-pool 10.30.0.0/16 --default-addr-pool-mask-length 26 \
+             --availability drain --task-history-limit -1 --dispatcher-heartbeat 2s \
+             --cert-expiry 48h --snapshot-interval 500 --max-snapshots 2",
+        );
+        let request = request(&args).unwrap();
+        assert_eq!(
+            serde_json::to_value(&request).unwrap(),
+            json!({
+                "ListenAddr": "eth0:2400",
+                "AdvertiseAddr": "10.0.0.1",
+                "DataPathAddr": "eth1",
+                "DataPathPort": 4800,
+                "DefaultAddrPool": ["10.20.0.0/16", "10.30.0.0/16"],
+                "SubnetSize": 26,
+                "ForceNewCluster": false,
+                "AutoLockManagers": false,
+                "Availability": "drain",
+                "Spec": {
+                    "Name": "default",
+                    "Labels": {},
+                    "Orchestration": {"TaskHistoryRetentionLimit": -1},
+                    "Dispatcher": {"HeartbeatPeriod": 2_000_000_000_i64},
+                    "CAConfig": {"NodeCertExpiry": 172_800_000_000_000_i64},
+                    "Raft": {"SnapshotInterval": 500, "KeepOldSnapshots": 2}
+                }
+            })
+        );
+    }
+
+    #[test]
+    fn a_cluster_is_told_how_many_managers_to_choose() {
+        let own = |words: &str| {
+            let spec = request(&parsed(words)).unwrap().spec;
+            serde_json::to_value(spec.swarmr).unwrap()
+        };
+        let chosen = own("--managers 3 --replace-manager-after 5m");
+        let wanted = json!({"Autopilot": {"Managers": 3, "ReplaceAfter": 300_000_000_000_i64}});
+        assert_eq!(chosen, wanted);
+        assert_eq!(own("--managers 0"), json!({}));
+    }
+
+    #[test]
+    fn what_init_cannot_take_is_refused_before_anything_happens() {
+        for words in [
+            "--data-path-port 80",
+            "--cert-expiry 5m",
+            "--external-ca protocol=cfssl",
+            "--replace-manager-after 5m",
+        ] {
+            assert!(request(&parsed(words)).is_err(), "{words}");
+        }
+        for words in [
+            "--default-addr-pool 10.0.0.0",
+            "--availability sleepy",
+            "--managers 4",
+        ] {
+            let words = std::iter::once("init").chain(words.split_whitespace());
+            assert!(Only::try_parse_from(words).is_err());
+        }
+    }
+}

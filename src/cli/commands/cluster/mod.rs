@@ -1,0 +1,83 @@
+//! `swarmr init`, `join`, `leave`, `join-token`, `update`, `unlock` and `unlock-key`, and their
+//! Docker-compatible aliases under `swarmr swarm …`.
+
+pub(crate) mod ca;
+pub(crate) mod init;
+pub(crate) mod join;
+pub(crate) mod lock;
+pub(crate) mod recover;
+pub(crate) mod token;
+pub(crate) mod tokens;
+pub(crate) mod update;
+
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use swarmr_api_types::Swarm;
+use swarmr_client::target;
+
+use crate::connect::context::Context;
+use crate::connect::global::Global;
+use crate::output::failure::Failure;
+
+/// Deadline for joining or leaving a cluster, which takes a few round trips and an fsync on each
+/// side.
+pub(crate) const LIFECYCLE_DEADLINE: Duration = Duration::from_secs(60);
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum SwarmCommand {
+    /// Initialize a cluster on this node
+    Init(Box<init::InitArgs>),
+    /// Join a cluster as a worker or a manager, depending on the token
+    Join(join::JoinArgs),
+    /// Show or rotate a join token
+    JoinToken(token::TokenArgs),
+    /// Leave the cluster
+    Leave(LeaveArgs),
+    /// Update the cluster's settings
+    Update(update::UpdateArgs),
+    /// Unlock a locked manager; reads the unlock key from the terminal or standard input
+    Unlock,
+    /// Show or rotate the unlock key
+    UnlockKey(lock::UnlockKeyArgs),
+    /// Show or rotate the root CA
+    Ca(ca::CaArgs),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct LeaveArgs {
+    /// Leave even if this node is a manager, including the last one
+    #[arg(short, long)]
+    force: bool,
+}
+
+pub(crate) async fn run(
+    context: &Context,
+    global: &Global,
+    command: SwarmCommand,
+) -> Result<(), Failure> {
+    match command {
+        SwarmCommand::Init(args) => init::run(context, global, *args).await,
+        SwarmCommand::Join(args) => join::run(context, global, args).await,
+        SwarmCommand::JoinToken(args) => token::run(context, args).await,
+        SwarmCommand::Leave(args) => leave(context, args).await,
+        SwarmCommand::Update(args) => update::run(context, args).await,
+        SwarmCommand::Unlock => lock::unlock(context).await,
+        SwarmCommand::UnlockKey(args) => lock::key(context, args).await,
+        SwarmCommand::Ca(args) => ca::run(context, args).await,
+    }
+}
+
+pub(crate) async fn leave(context: &Context, args: LeaveArgs) -> Result<(), Failure> {
+    let query: &[(&str, &str)] = if args.force { &[("force", "1")] } else { &[] };
+    context
+        .client
+        .with_deadline(LIFECYCLE_DEADLINE)
+        .post_empty(&target(&["swarm", "leave"], query))
+        .await?;
+    context.print("Node left the swarm.\n")
+}
+
+async fn get_swarm(context: &Context) -> Result<Swarm, Failure> {
+    context.get(&["swarm"], &[]).await
+}

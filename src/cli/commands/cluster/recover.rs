@@ -1,0 +1,66 @@
+//! `swarmr recover`.
+
+use clap::Args;
+use swarmr_api_types::SwarmInit;
+use swarmr_api_types::status::StatusReport;
+use swarmr_client::target;
+
+use super::LIFECYCLE_DEADLINE;
+use crate::connect::context::Context;
+use crate::output::failure::{Exit, Failure};
+
+#[derive(Debug, Args)]
+pub(crate) struct RecoverArgs {
+    /// Confirm that the other managers are lost, or that changes only they have may be discarded
+    #[arg(long)]
+    yes: bool,
+}
+
+pub(crate) async fn run(context: &Context, args: &RecoverArgs) -> Result<(), Failure> {
+    let report: StatusReport = context.get(&["swarmr", "v1", "status"], &[]).await?;
+    let here = report.node.as_str();
+    let others = report.managers.iter().filter(|node| node.id != here);
+    let others = others.filter(|node| report.role == "manager" && !node.addr.is_empty());
+    let others: Vec<String> = others
+        .map(|node| match node.hostname.as_str() {
+            "" => node.addr.clone(),
+            name => format!("{name} ({})", node.addr),
+        })
+        .collect();
+    if !args.yes && !others.is_empty() {
+        return Err(unasked(report.has_quorum, &others));
+    }
+    let request = SwarmInit {
+        force_new_cluster: true,
+        ..SwarmInit::default()
+    };
+    let node: String = context
+        .client
+        .with_deadline(LIFECYCLE_DEADLINE)
+        .post(&target(&["swarm", "init"], &[]), &request)
+        .await?;
+    context.print(&format!(
+        "Node {node} is the only manager now; services, tasks and networks go on as they were.\n\
+         Managers that come back join it again by themselves. Remove those that will not \
+         (swarmr node rm --force),\nand make others managers (swarmr node promote): three can lose one.\n"
+    ))
+}
+
+/// Returns the error for a run without `--yes`. The daemon checks the quorum again before it
+/// recovers.
+fn unasked(has_quorum: bool, others: &[String]) -> Failure {
+    if has_quorum {
+        return Failure::new(
+            Exit::Denied,
+            "the managers have a quorum: there is nothing to recover from",
+        )
+        .next("Take managers that are gone for good out with swarmr node demote and swarmr node rm --force");
+    }
+    let message = format!(
+        "this manager would go on without {}: what they know and it does not would be lost",
+        others.join(", ")
+    );
+    Failure::new(Exit::Unreachable, message).next(
+        "Start them again if that can be done. If they are gone for good: swarmr recover --yes",
+    )
+}

@@ -1,0 +1,112 @@
+//! `swarmr join-token`.
+
+use clap::Args;
+use swarmr_api_types::{Node, Swarm};
+use swarmr_client::target;
+use swarmr_spec::Role;
+
+use super::get_swarm;
+use crate::commands::values;
+use crate::connect::context::Context;
+use crate::output::failure::Failure;
+
+#[derive(Debug, Args)]
+pub(crate) struct TokenArgs {
+    /// Role that the token grants
+    #[arg(value_name = "worker|manager", value_parser = values::role())]
+    role: Role,
+    /// Rotate the token; the old one stops working
+    #[arg(long)]
+    rotate: bool,
+    /// Only print the token
+    #[arg(short, long)]
+    quiet: bool,
+}
+
+/// The token and address that a new node needs to join.
+pub(super) struct Joining {
+    role: Role,
+    token: String,
+    /// The address of a manager.
+    pub(super) addr: String,
+}
+
+impl Joining {
+    /// Returns the command to run on the new node.
+    pub(super) fn command(&self) -> String {
+        command(&self.token, &self.addr)
+    }
+
+    pub(super) fn instructions(&self) -> String {
+        instructions(self.role, &self.token, &self.addr)
+    }
+}
+
+pub(super) fn instructions(role: Role, token: &str, addr: &str) -> String {
+    format!(
+        "To add a {role} to this swarm, run the following command:\n\n    {}\n\n",
+        command(token, addr)
+    )
+}
+
+fn command(token: &str, addr: &str) -> String {
+    format!("swarmr join --token {token} {addr}")
+}
+
+pub(crate) async fn run(context: &Context, args: TokenArgs) -> Result<(), Failure> {
+    let mut swarm = get_swarm(context).await?;
+    if args.rotate {
+        let version = swarm.meta.version.index.to_string();
+        let which = match args.role {
+            Role::Worker => "rotateWorkerToken",
+            Role::Manager => "rotateManagerToken",
+        };
+        let query = [("version", version.as_str()), (which, "true")];
+        context
+            .client
+            .post_bytes(&target(&["swarm", "update"], &query), &swarm.spec)
+            .await?;
+        swarm = get_swarm(context).await?;
+    }
+    if args.quiet {
+        return context.print(&format!("{}\n", token(&swarm, args.role)?));
+    }
+    let joining = joining(context, &swarm, args.role).await?;
+    if args.rotate {
+        context.print(&format!(
+            "Successfully rotated {} join token.\n\n",
+            args.role
+        ))?;
+    }
+    context.print(&joining.instructions())
+}
+
+/// Returns the token and address for joining through this manager.
+pub(super) async fn joining(
+    context: &Context,
+    swarm: &Swarm,
+    role: Role,
+) -> Result<Joining, Failure> {
+    let info = context.swarm_info().await?;
+    let node: Node = context.get(&["nodes", &info.node_id], &[]).await?;
+    let addr = node
+        .manager_status
+        .map(|status| status.addr)
+        .unwrap_or(info.node_addr);
+    Ok(Joining {
+        role,
+        token: token(swarm, role)?,
+        addr,
+    })
+}
+
+fn token(swarm: &Swarm, role: Role) -> Result<String, Failure> {
+    let tokens = swarm
+        .join_tokens
+        .as_ref()
+        .ok_or_else(|| Failure::error("the daemon did not show the join tokens"))?;
+    Ok(match role {
+        Role::Worker => tokens.worker.clone(),
+        Role::Manager => tokens.manager.clone(),
+    })
+}

@@ -1,0 +1,62 @@
+//! `swarmr update`.
+
+use clap::Args;
+use swarmr_client::target;
+
+use super::init::SettingFlags;
+use super::{get_swarm, lock};
+use crate::connect::context::Context;
+use crate::output::failure::Failure;
+
+#[derive(Debug, Args)]
+pub(crate) struct UpdateArgs {
+    /// Require a key to start a manager; "swarmr unlock-key" shows it
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    autolock: Option<bool>,
+    /// Keep new features disabled, so that upgraded managers can still be downgraded
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    hold_level: Option<bool>,
+    /// Allow tasks to connect to the addresses of their own node
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    task_host_access: Option<bool>,
+    #[command(flatten)]
+    settings: SettingFlags,
+}
+
+pub(crate) async fn run(context: &Context, args: UpdateArgs) -> Result<(), Failure> {
+    let switches = [args.autolock, args.hold_level, args.task_host_access];
+    if switches.iter().all(Option::is_none) && !args.settings.any() {
+        return Err(
+            Failure::usage("nothing to change: give at least one option")
+                .next("\"swarmr update --help\" lists them."),
+        );
+    }
+    let swarm = get_swarm(context).await?;
+    let mut spec = swarm.spec;
+    let was_locked = spec.locks_managers();
+    args.settings.apply(&mut spec)?;
+    if let Some(autolock) = args.autolock {
+        let config = spec.encryption_config.get_or_insert_default();
+        config.auto_lock_managers = autolock;
+    }
+    if let Some(hold) = args.hold_level {
+        spec.swarmr.get_or_insert_default().hold_level = hold;
+    }
+    if let Some(access) = args.task_host_access {
+        spec.swarmr.get_or_insert_default().deny_task_host_access = !access;
+    }
+    let version = swarm.meta.version.index.to_string();
+    context
+        .client
+        .post_bytes(
+            &target(&["swarm", "update"], &[("version", &version)]),
+            &spec,
+        )
+        .await?;
+    context.print("Swarm updated.\n")?;
+    if spec.locks_managers() && !was_locked {
+        let key = lock::current(context).await?;
+        context.print(&format!("\n{}", lock::instructions(&key)))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,124 @@
+//! `swarmr events`.
+
+use std::fmt::Write as _;
+
+use bytes::BytesMut;
+use clap::Args;
+use swarmr_api_types::Event;
+use swarmr_client::target;
+use swarmr_spec::Timestamp;
+
+use crate::connect::context::{Context, filter, filters};
+use crate::output::data::Data;
+use crate::output::failure::Failure;
+use crate::output::template::Template;
+use crate::output::text;
+
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Shows what happens to services, tasks, nodes, networks, secrets and configs, alerts as they begin and \
+        end, the containers of tasks on every node, and all that this node's engine tells. Whoever begins again with \
+        --since and the time of the last event misses none that is still kept: the last 256 of each engine, 1,024 of \
+        the cluster's objects and 2,048 of tasks on each manager since it started."
+)]
+pub(crate) struct EventsArgs {
+    /// Show events since a time (2026-11-23T02:30:00Z or Unix seconds) or a duration ago (10m)
+    #[arg(long, value_name = "INSTANT|DURATION")]
+    since: Option<String>,
+    /// Stream events until this time
+    #[arg(long, value_name = "INSTANT|DURATION")]
+    until: Option<String>,
+    /// Filter events, such as type=task, service=web or event=die; may be repeated
+    #[arg(short, long = "filter", value_name = "KEY=VALUE", value_parser = filter)]
+    filters: Vec<(String, String)>,
+    /// Output format: json, or a Go template
+    #[arg(long, value_name = "FORMAT")]
+    format: Option<String>,
+}
+
+/// The output format of events.
+enum Style {
+    Text,
+    Json,
+    Template(Template),
+}
+
+pub(crate) async fn run(context: &Context, args: EventsArgs) -> Result<(), Failure> {
+    let style = match args.format.as_deref() {
+        None | Some("") => Style::Text,
+        Some("json" | "{{json .}}") => Style::Json,
+        Some(template) => Style::Template(Template::parse(template)?),
+    };
+    let filters = filters(&args.filters);
+    let mut query = vec![("tasks", "1")];
+    for (key, value) in [
+        ("since", &args.since),
+        ("until", &args.until),
+        ("filters", &filters),
+    ] {
+        query.extend(value.as_deref().map(|value| (key, value)));
+    }
+    let mut stream = context.client.stream(&target(&["events"], &query)).await?;
+    let mut pending = BytesMut::new();
+    while let Some(bytes) = stream.next().await? {
+        pending.extend_from_slice(&bytes);
+        while let Some(end) = pending.iter().position(|byte| *byte == b'\n') {
+            context.print(&style.write(&pending.split_to(end + 1))?)?;
+        }
+    }
+    Ok(())
+}
+
+impl Style {
+    fn write(&self, line: &[u8]) -> Result<String, Failure> {
+        let unclear = |error| Failure::error(format!("an event was not understood: {error}"));
+        match self {
+            Self::Text => serde_json::from_slice(line)
+                .map(|event| told(&event))
+                .map_err(unclear),
+            Self::Json => Ok(String::from_utf8_lossy(line).into_owned()),
+            Self::Template(template) => {
+                let event: Data = serde_json::from_slice(line).map_err(unclear)?;
+                Ok(template.render_object(&event, "Event")? + "\n")
+            }
+        }
+    }
+}
+
+/// Formats an event as `TIME TYPE ACTION ID (key=value, …)`.
+fn told(event: &Event) -> String {
+    text(|text| {
+        let at = Timestamp(event.time_nano);
+        let id = &event.actor.id;
+        write!(text, "{at} {} {} {id}", event.kind, event.action)?;
+        let attributes = event.actor.attributes.iter();
+        let attributes: Vec<String> = attributes
+            .map(|(key, value)| format!("{key}={value}"))
+            .collect();
+        if !attributes.is_empty() {
+            write!(text, " ({})", attributes.join(", "))?;
+        }
+        writeln!(text)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LINE: &[u8] = br#"{"status":"die","id":"c1","Type":"container","Action":"die","Actor":{"ID":"c1","Attributes":{"name":"web.1","exitCode":"1"}},"scope":"local","time":1795400838,"timeNano":1795400838500000000}
+"#;
+
+    #[test]
+    fn events_are_written_as_dockers_client_writes_them() {
+        let write = |style: Style| style.write(LINE).unwrap();
+        assert_eq!(
+            write(Style::Text),
+            "2026-11-23T02:27:18.5Z container die c1 (exitCode=1, name=web.1)\n"
+        );
+        assert_eq!(write(Style::Json).as_bytes(), LINE);
+        let template = "{{.Time}} {{.Status}} {{.Actor.Attributes.name}}";
+        let template = Style::Template(Template::parse(template).unwrap());
+        assert_eq!(write(template), "1795400838 die web.1\n");
+    }
+}

@@ -1,0 +1,381 @@
+//! `swarmr config …` and `swarmr secret …`, which share one implementation.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::io::Read as _;
+use std::path::Path;
+
+use base64::Engine as _;
+use clap::{Args, Subcommand};
+use serde::{Deserialize, Serialize};
+use swarmr_api_types::format::{age, natural};
+use swarmr_api_types::{Created, Meta, Renewed};
+use swarmr_client::target;
+use swarmr_spec::config::{Payload, Templating};
+use swarmr_spec::service::Labels;
+use swarmr_spec::{Timestamp, parse};
+
+use crate::connect::context::{Context, ListArgs};
+use crate::output::data::Data;
+use crate::output::failure::Failure;
+use crate::output::format::{self, Columns};
+use crate::output::template::LABEL;
+use crate::output::{terminal, text};
+
+/// Selects whether a command operates on configs or on secrets.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Config,
+    Secret,
+}
+
+impl Kind {
+    const fn path(self) -> &'static str {
+        match self {
+            Self::Config => "configs",
+            Self::Secret => "secrets",
+        }
+    }
+
+    const fn word(self) -> &'static str {
+        match self {
+            Self::Config => "config",
+            Self::Secret => "secret",
+        }
+    }
+
+    const fn columns(self) -> Columns {
+        Columns {
+            default: match self {
+                Self::Config => "{{.ID}}\t{{.Name}}\t{{.CreatedAt}}\t{{.UpdatedAt}}",
+                Self::Secret => "{{.ID}}\t{{.Name}}\t{{.Driver}}\t{{.CreatedAt}}\t{{.UpdatedAt}}",
+            },
+            quiet: "{{.ID}}",
+            headings: &[
+                ("ID", "ID"),
+                ("Name", "NAME"),
+                ("Driver", "DRIVER"),
+                ("CreatedAt", "CREATED"),
+                ("UpdatedAt", "UPDATED"),
+                (LABEL, ""),
+                ("Labels", "LABELS"),
+            ],
+        }
+    }
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum FileCommand {
+    /// Create a config or secret from a file or standard input
+    Create(CreateArgs),
+    /// List configs or secrets
+    #[command(visible_alias = "list")]
+    Ls(ListArgs),
+    /// Show detailed information on one or more configs or secrets
+    Inspect(InspectArgs),
+    /// Replace the content and update the services that use it, or change labels
+    Update(UpdateArgs),
+    /// Remove one or more configs or secrets that no service uses
+    #[command(visible_alias = "remove")]
+    Rm(RemoveArgs),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct CreateArgs {
+    name: String,
+    /// File to read; "-" reads standard input
+    #[arg(value_name = "FILE|-")]
+    file: String,
+    /// Set a label
+    #[arg(short, long, value_name = "KEY[=VALUE]", value_parser = parse::key_value)]
+    label: Vec<(String, String)>,
+    /// Template driver that expands placeholders for each task: golang
+    #[arg(long, value_name = "DRIVER")]
+    template_driver: Option<String>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct InspectArgs {
+    #[arg(value_name = "NAME", required = true)]
+    names: Vec<String>,
+    /// Output format: json, or a Go template
+    #[arg(short, long, value_name = "FORMAT", conflicts_with = "pretty")]
+    format: Option<String>,
+    /// Print in a human-readable format
+    #[arg(long)]
+    pretty: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct UpdateArgs {
+    name: String,
+    /// File with the new content; "-" reads standard input
+    #[arg(value_name = "FILE|-")]
+    file: Option<String>,
+    /// Add or update a label
+    #[arg(long, value_name = "KEY[=VALUE]", value_parser = parse::key_value)]
+    label_add: Vec<(String, String)>,
+    /// Remove a label
+    #[arg(long, value_name = "KEY")]
+    label_rm: Vec<String>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct RemoveArgs {
+    #[arg(value_name = "NAME", required = true)]
+    names: Vec<String>,
+}
+
+/// A config or secret as the API returns it. A secret has no data.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct File {
+    #[serde(rename = "ID")]
+    id: String,
+    #[serde(flatten)]
+    meta: Meta,
+    spec: FileSpec,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct FileSpec {
+    name: String,
+    labels: Labels,
+    templating: Option<Templating>,
+    data: Option<Payload>,
+}
+
+/// The request body for a config or secret. It may hold secret data, so it is never printed.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Sent {
+    name: String,
+    labels: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    data: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    templating: Option<Templating>,
+}
+
+pub(crate) async fn run(
+    context: &Context,
+    kind: Kind,
+    command: FileCommand,
+) -> Result<(), Failure> {
+    match command {
+        FileCommand::Create(args) => create(context, kind, args).await,
+        FileCommand::Ls(args) => list(context, kind, args).await,
+        FileCommand::Inspect(args) => inspect(context, kind, args).await,
+        FileCommand::Update(args) => update(context, kind, args).await,
+        FileCommand::Rm(args) => remove(context, kind, args).await,
+    }
+}
+
+async fn create(context: &Context, kind: Kind, args: CreateArgs) -> Result<(), Failure> {
+    let sent = Sent {
+        name: args.name,
+        labels: args.label.into_iter().collect(),
+        data: Some(read(context, kind, &args.file)?),
+        templating: args.template_driver.map(|name| Templating { name }),
+    };
+    let created: Created = context
+        .client
+        .post(&target(&[kind.path(), "create"], &[]), &sent)
+        .await?;
+    for warning in &created.warnings {
+        context.say(&format!("warning: {warning}"));
+    }
+    context.print(&format!("{}\n", created.id))
+}
+
+/// Reads a file, or standard input for `-`, and returns it in Base64.
+fn read(context: &Context, kind: Kind, file: &str) -> Result<String, Failure> {
+    let read = if file == "-" {
+        if terminal::is_input() {
+            context.say(&format!(
+                "Type the {}, and end it with Ctrl-D on a line of its own.",
+                kind.word()
+            ));
+        }
+        let mut bytes = Vec::new();
+        std::io::stdin().read_to_end(&mut bytes).map(|_| bytes)
+    } else {
+        std::fs::read(Path::new(file))
+    };
+    read.map(|bytes| base64::engine::general_purpose::STANDARD.encode(bytes))
+        .map_err(|error| Failure::error(format!("{} file {file}: {error}", kind.word())))
+}
+
+async fn update(context: &Context, kind: Kind, args: UpdateArgs) -> Result<(), Failure> {
+    if args.file.is_none() && args.label_add.is_empty() && args.label_rm.is_empty() {
+        return Err(Failure::usage(format!(
+            "nothing to change: give a file that replaces {}, --label-add or --label-rm",
+            args.name
+        )));
+    }
+    let known: File = context.get(&[kind.path(), &args.name], &[]).await?;
+    let mut labels = known.spec.labels;
+    labels.retain(|name, _| !args.label_rm.contains(name));
+    labels.extend(args.label_add);
+    let data = args
+        .file
+        .map(|file| read(context, kind, &file))
+        .transpose()?;
+    let is_renewal = data.is_some();
+    let sent = Sent {
+        name: known.spec.name,
+        labels,
+        data,
+        templating: known.spec.templating,
+    };
+    let version = known.meta.version.index.to_string();
+    let query = [("version", version.as_str())];
+    if !is_renewal {
+        let path = [kind.path(), &known.id, "update"];
+        context
+            .client
+            .post_bytes(&target(&path, &query), &sent)
+            .await?;
+        return context.print(&format!("{}\n", args.name));
+    }
+    let path = ["swarmr", "v1", kind.path(), &known.id, "renew"];
+    let renewed: Renewed = context.client.post(&target(&path, &query), &sent).await?;
+    if !renewed.services.is_empty() {
+        let services = renewed.services.join(", ");
+        context.say(&format!("Services that move to it: {services}"));
+    }
+    context.print(&format!("{}\n", renewed.id))
+}
+
+async fn list(context: &Context, kind: Kind, args: ListArgs) -> Result<(), Failure> {
+    let files: Vec<File> = context.list(&[kind.path()], &args.filters).await?;
+    let rows = rows(files, context.now());
+    context.print(&format::list(kind.columns(), &rows, args.wanted())?)
+}
+
+fn rows(mut files: Vec<File>, now: Timestamp) -> Vec<Data> {
+    files.sort_by(|left, right| natural::compare(&left.spec.name, &right.spec.name));
+    files
+        .iter()
+        .map(|file| {
+            let labels = file.spec.labels.iter();
+            let labels: Vec<String> = labels
+                .map(|(key, value)| format!("{key}={value}"))
+                .collect();
+            format::row([
+                ("ID", file.id.clone().into()),
+                ("Name", file.spec.name.clone().into()),
+                ("Driver", String::new().into()),
+                ("CreatedAt", aged(file.meta.created_at, now).into()),
+                ("UpdatedAt", aged(file.meta.updated_at, now).into()),
+                (LABEL, (&file.spec.labels).into()),
+                ("Labels", labels.join(",").into()),
+            ])
+        })
+        .collect()
+}
+
+/// Formats an age as task tables do, except that Docker keeps the first letter capitalized here.
+fn aged(then: Timestamp, now: Timestamp) -> String {
+    format!("{} ago", age::in_words(now - then))
+}
+
+async fn inspect(context: &Context, kind: Kind, args: InspectArgs) -> Result<(), Failure> {
+    if args.pretty || args.format.as_deref() == Some("pretty") {
+        let (files, failures) = context.get_each(kind.path(), &args.names, &[]).await;
+        let texts: Vec<String> = files.iter().map(|file| pretty(kind, file)).collect();
+        context.print(&texts.join("\n"))?;
+        return Failure::join(failures);
+    }
+    let (files, failures) = context
+        .get_each::<Data>(kind.path(), &args.names, &[])
+        .await;
+    context.print_inspected(&files, "File", failures, args.format.as_deref())
+}
+
+fn pretty(kind: Kind, file: &File) -> String {
+    text(|text| write_file(text, kind, file))
+}
+
+fn write_file(text: &mut String, kind: Kind, file: &File) -> std::fmt::Result {
+    // Docker pads the config and secret layouts differently.
+    let (gap, at) = match kind {
+        Kind::Config => ("\t\t\t", "            \t"),
+        Kind::Secret => ("              ", "        "),
+    };
+    writeln!(text, "ID:{gap}{}", file.id)?;
+    writeln!(text, "Name:{gap}{}", file.spec.name)?;
+    if !file.spec.labels.is_empty() {
+        writeln!(text, "Labels:")?;
+        for (key, value) in &file.spec.labels {
+            writeln!(text, " - {key}={value}")?;
+        }
+    }
+    if kind == Kind::Secret {
+        writeln!(text, "Driver:            ")?;
+    }
+    let created = age::go_instant(file.meta.created_at);
+    writeln!(text, "Created at:{at}{created}")?;
+    let updated = age::go_instant(file.meta.updated_at);
+    writeln!(text, "Updated at:{at}{updated}")?;
+    match &file.spec.data {
+        Some(data) => writeln!(text, "Data:\n{}", String::from_utf8_lossy(&data.0)),
+        None => Ok(()),
+    }
+}
+
+async fn remove(context: &Context, kind: Kind, args: RemoveArgs) -> Result<(), Failure> {
+    let mut failures = Vec::new();
+    for name in &args.names {
+        match context
+            .client
+            .delete(&target(&[kind.path(), name], &[]))
+            .await
+        {
+            Ok(()) => context.print(&format!("{name}\n"))?,
+            Err(error) => failures.push(error.into()),
+        }
+    }
+    Failure::join(failures)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::output::format::Wanted;
+
+    fn config() -> File {
+        serde_json::from_value(json!({
+            "ID": "5z311640rt0bf3ahg7k6zec2d",
+            "Version": {"Index": 11},
+            "CreatedAt": "2026-11-23T02:29:50Z",
+            "UpdatedAt": "2026-11-23T02:29:52Z",
+            "Spec": {"Name": "site", "Labels": {"a": "b"}, "Data": "aGVsbG8="}
+        }))
+        .unwrap()
+    }
+
+    #[test]
+    fn configs_are_listed_with_their_ages() {
+        let now = "2026-11-23T02:30:52Z".parse().unwrap();
+        let rows = rows(vec![config()], now);
+        assert_eq!(
+            format::list(Kind::Config.columns(), &rows, Wanted::default()).unwrap(),
+            "ID                          NAME      CREATED              UPDATED\n\
+             5z311640rt0bf3ahg7k6zec2d   site      About a minute ago   About a minute ago\n"
+        );
+    }
+
+    #[test]
+    fn a_config_is_shown_for_people_with_its_data() {
+        assert_eq!(
+            pretty(Kind::Config, &config()),
+            "ID:\t\t\t5z311640rt0bf3ahg7k6zec2d\nName:\t\t\tsite\nLabels:\n - a=b\n\
+             Created at:            \t2026-11-23 02:29:50 +0000 utc\n\
+             Updated at:            \t2026-11-23 02:29:52 +0000 utc\nData:\nhello\n"
+        );
+    }
+}

@@ -1,0 +1,237 @@
+//! `swarmr image …`: manages images on all nodes. An image on any node can run on every node.
+
+use std::fmt::Write as _;
+use std::path::Path;
+
+use clap::{Args, Subcommand};
+use hyper::Method;
+use serde::Deserialize;
+use swarmr_api_types::format::{age, natural};
+use swarmr_api_types::image::{Image, ImageList, ImageRemoved, NodeError};
+use swarmr_client::target;
+use swarmr_spec::Timestamp;
+use tokio_util::io::ReaderStream;
+
+use crate::connect::context::Context;
+use crate::output::data::Data;
+use crate::output::failure::{Exit, Failure};
+use crate::output::format::{self, Columns, Wanted};
+use crate::output::{short_id, size};
+
+/// Size of the read buffer for image archives.
+const CHUNK_BYTES: usize = 1 << 18;
+
+const COLUMNS: Columns = Columns {
+    default: "{{.Name}}\t{{.ID}}\t{{.Created}}\t{{.Size}}\t{{.Nodes}}",
+    quiet: "{{.ID}}",
+    headings: &[
+        ("Name", "IMAGE"),
+        ("ID", "ID"),
+        ("Created", "CREATED"),
+        ("Size", "SIZE"),
+        ("Nodes", "NODES"),
+    ],
+};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ImageCommand {
+    /// Load images from a "docker save" archive into this node's engine; other nodes fetch them on
+    /// demand
+    Load(LoadArgs),
+    /// List images and the nodes that have them
+    #[command(visible_alias = "list")]
+    Ls(ListArgs),
+    /// Remove one or more images from all nodes
+    #[command(visible_alias = "remove")]
+    Rm(RemoveArgs),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct LoadArgs {
+    /// Archive to read; "-" reads standard input
+    #[arg(value_name = "FILE|-")]
+    file: String,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ListArgs {
+    /// Output format: table, "table TEMPLATE", json, or a Go template
+    #[arg(long, value_name = "FORMAT")]
+    format: Option<String>,
+    /// Only print IDs
+    #[arg(short, long)]
+    quiet: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct RemoveArgs {
+    /// Image names with tags, or IDs
+    #[arg(value_name = "IMAGE", required = true)]
+    images: Vec<String>,
+}
+
+pub(crate) async fn run(context: &Context, command: ImageCommand) -> Result<(), Failure> {
+    match command {
+        ImageCommand::Load(args) => load(context, &args).await,
+        ImageCommand::Ls(args) => list(context, &args).await,
+        ImageCommand::Rm(args) => remove(context, args).await,
+    }
+}
+
+/// One line of the engine's response.
+#[derive(Debug, Deserialize)]
+struct Progress {
+    #[serde(default)]
+    stream: String,
+    #[serde(default)]
+    error: String,
+}
+
+async fn load(context: &Context, args: &LoadArgs) -> Result<(), Failure> {
+    let target = target(&["images", "load"], &[("quiet", "1")]);
+    let client = &context.client;
+    let mut answer = if args.file == "-" {
+        let tar = ReaderStream::with_capacity(tokio::io::stdin(), CHUNK_BYTES);
+        client.send_tar(Method::POST, &target, tar).await?
+    } else {
+        let opened = tokio::fs::File::open(Path::new(&args.file)).await;
+        let file = opened.map_err(|error| Failure::usage(format!("{}: {error}", args.file)))?;
+        let tar = ReaderStream::with_capacity(file, CHUNK_BYTES);
+        client.send_tar(Method::POST, &target, tar).await?
+    };
+    let mut text = Vec::new();
+    while let Some(more) = answer.next().await? {
+        text.extend_from_slice(&more);
+    }
+    let said = loaded(&text)?;
+    context.print(&said)
+}
+
+/// Extracts the engine's messages about the loaded images, or the error that it reported.
+fn loaded(answer: &[u8]) -> Result<String, Failure> {
+    let mut text = String::new();
+    for progress in serde_json::Deserializer::from_slice(answer).into_iter::<Progress>() {
+        let progress = progress
+            .map_err(|error| Failure::error(format!("the engine's answer is unclear: {error}")))?;
+        if !progress.error.is_empty() {
+            return Err(Failure::error(progress.error)
+                .next("The file must be one that \"docker save\" writes."));
+        }
+        text.push_str(&progress.stream);
+    }
+    Ok(text)
+}
+
+async fn list(context: &Context, args: &ListArgs) -> Result<(), Failure> {
+    let list: ImageList = context.get(&["swarmr", "v1", "images"], &[]).await?;
+    let wanted = Wanted {
+        format: args.format.as_deref(),
+        quiet: args.quiet,
+    };
+    let rows = rows(list.images, context.now());
+    context.print(&format::list(COLUMNS, &rows, wanted)?)?;
+    for NodeError { hostname, error } in &list.errors {
+        context.say(&format!(
+            "warning: the images of node {hostname} are not known: {error}"
+        ));
+    }
+    Ok(())
+}
+
+fn rows(mut images: Vec<Image>, now: Timestamp) -> Vec<Data> {
+    images.sort_by(|left, right| {
+        let names = natural::compare(&left.name, &right.name);
+        (left.name.is_empty().cmp(&right.name.is_empty())).then(names)
+    });
+    let row = |image: Image| {
+        let id = image.id.strip_prefix("sha256:").unwrap_or(&image.id);
+        let name = match image.name.is_empty() {
+            true => "<none>".to_owned(),
+            false => image.name,
+        };
+        let mut nodes = image.nodes;
+        nodes.sort_by(|left, right| natural::compare(left, right));
+        let bytes = i64::try_from(image.bytes).unwrap_or(i64::MAX);
+        format::row([
+            ("Name", name.into()),
+            ("ID", short_id(id).to_owned().into()),
+            ("Created", age::ago(image.created_at, now).into()),
+            ("Size", size(bytes).into()),
+            ("Nodes", nodes.join(", ").into()),
+        ])
+    };
+    images.into_iter().map(row).collect()
+}
+
+async fn remove(context: &Context, args: RemoveArgs) -> Result<(), Failure> {
+    let mut failures = Vec::new();
+    for image in &args.images {
+        let path = target(&["swarmr", "v1", "images", image], &[]);
+        let removed: ImageRemoved = match context.client.delete_with_answer(&path).await {
+            Ok(removed) => removed,
+            Err(error) => {
+                failures.push(error.into());
+                continue;
+            }
+        };
+        if !removed.nodes.is_empty() {
+            context.print(&format!(
+                "{image}: removed from {}\n",
+                removed.nodes.join(", ")
+            ))?;
+        }
+        failures.extend(stays(image, &removed.errors));
+    }
+    Failure::join(failures)
+}
+
+/// Returns an error that lists the nodes on which the image could not be removed.
+fn stays(image: &str, errors: &[NodeError]) -> Option<Failure> {
+    if errors.is_empty() {
+        return None;
+    }
+    let mut text = format!("{image} stays on some nodes:");
+    for NodeError { hostname, error } in errors {
+        let _ = write!(text, "\n  {hostname}: {error}");
+    }
+    Some(Failure::new(Exit::Conflict, text).next("Remove the containers that use it first."))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn images_are_listed_with_those_who_have_them() {
+        let image = |name: &str, nodes: &[&str]| Image {
+            id: format!("sha256:{}", "0a".repeat(32)),
+            name: name.to_owned(),
+            bytes: 100 << 20,
+            created_at: "2026-11-23T02:29:50Z".parse().unwrap(),
+            nodes: nodes.iter().map(|node| (*node).to_owned()).collect(),
+        };
+        let now = "2026-11-23T04:30:52Z".parse().unwrap();
+        let rows = rows(
+            vec![image("", &["h1"]), image("web:1", &["h10", "h2"])],
+            now,
+        );
+        assert_eq!(
+            format::list(COLUMNS, &rows, Wanted::default()).unwrap(),
+            "IMAGE     ID             CREATED       SIZE      NODES\n\
+             web:1     0a0a0a0a0a0a   2 hours ago   100MiB    h2, h10\n\
+             <none>    0a0a0a0a0a0a   2 hours ago   100MiB    h1\n"
+        );
+    }
+
+    #[test]
+    fn what_the_engine_says_of_a_file_is_told() {
+        let good = b"{\"stream\":\"Loaded image: web:1\\n\"}\r\n{\"stream\":\"Loaded image: web:2\\n\"}\r\n";
+        assert_eq!(
+            loaded(good).unwrap(),
+            "Loaded image: web:1\nLoaded image: web:2\n"
+        );
+        let bad = b"{\"errorDetail\":{\"message\":\"no tar\"},\"error\":\"no tar\"}";
+        assert_eq!(loaded(bad).unwrap_err().message, "no tar");
+        assert!(loaded(b"<html>").is_err());
+    }
+}

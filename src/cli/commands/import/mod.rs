@@ -1,0 +1,165 @@
+//! `swarmr import`: migrates services from Docker Swarm.
+//!
+//! `crate::import` computes the plan. This module reads the input, prompts for secrets and executes
+//! the plan.
+
+mod contents;
+mod making;
+mod moving;
+mod source;
+mod volumes;
+
+use std::collections::BTreeSet;
+
+use clap::{ArgGroup, Args};
+use swarmr_client::ClientError;
+use swarmr_compose::import::{self, Plan, Swarm, Wishes};
+use swarmr_spec::{Nanos, parse};
+
+use crate::connect::context::Context;
+use crate::output::failure::{Exit, Failure};
+use contents::Contents;
+use source::SourceFlags;
+
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("what").args(["moves", "undo", "finish", "save"]))]
+pub(crate) struct ImportArgs {
+    #[command(flatten)]
+    source: SourceFlags,
+    /// Show the plan without changing anything
+    #[arg(long)]
+    dry_run: bool,
+    /// Read a secret's content from a file; Docker's API does not return it
+    #[arg(long, value_name = "NAME=FILE", value_parser = parse::key_value)]
+    secret: Vec<(String, String)>,
+    /// Directory with one file per secret, named after the secret
+    #[arg(long, value_name = "DIR")]
+    secrets_dir: Option<std::path::PathBuf>,
+    /// Keep the subnets of all networks, including those that Docker assigned
+    #[arg(long)]
+    keep_subnets: bool,
+    /// Also import jobs, which runs them
+    #[arg(long)]
+    jobs: bool,
+    /// Move a service or stack on shared hosts: start it in swarmr and stop it in Docker Swarm
+    #[arg(long = "move", value_name = "SERVICE|STACK")]
+    moves: Vec<String>,
+    /// Move a service or stack back: remove it from swarmr and start it in Docker Swarm
+    #[arg(long, value_name = "SERVICE|STACK")]
+    undo: Vec<String>,
+    /// Remove the moved services from Docker Swarm; this cannot be undone
+    #[arg(long)]
+    finish: bool,
+    /// Save the state of Docker Swarm to a file, for use with --from-file
+    #[arg(long, value_name = "FILE")]
+    save: Option<std::path::PathBuf>,
+    /// Maximum time to wait for each service to converge
+    #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
+    timeout: Option<Nanos>,
+}
+
+pub(crate) async fn run(context: &Context, args: ImportArgs) -> Result<(), Failure> {
+    let source = args.source.open(context)?;
+    let old = source.read().await?;
+    if let Some(file) = &args.save {
+        return source::save(&old, file);
+    }
+    let named = |names: &[String]| {
+        import::chosen(&old, names).map_err(|unknown| Failure::new(Exit::NotFound, unknown))
+    };
+    if !args.undo.is_empty() {
+        let live = source.live("--undo")?;
+        return moving::undo(
+            context,
+            live,
+            &named(&args.undo)?,
+            args.dry_run,
+            args.timeout,
+        )
+        .await;
+    }
+    if args.finish {
+        return moving::finish(context, source.live("--finish")?, &old, args.dry_run).await;
+    }
+    let here = match source::cluster(context).await {
+        Err(ClientError::NotRunning { .. }) if args.dry_run => {
+            context
+                .say("no swarmr runs here: this is what an import into an empty cluster would do");
+            Swarm::default()
+        }
+        here => here?,
+    };
+    let mut contents = Contents::read(&args.secret, args.secrets_dir.as_deref(), &old)?;
+    let mut wishes = Wishes {
+        contents: contents.names(),
+        moved: named(&args.moves)?,
+        keeps_subnets: args.keep_subnets,
+        with_jobs: args.jobs,
+    };
+    let mut plan = import::plan(&old, &here, &wishes);
+    if !args.dry_run && contents.ask(context, &plan.lacking()).await? {
+        wishes.contents = contents.names();
+        plan = import::plan(&old, &here, &wishes);
+    }
+    context.print(&plan.to_string())?;
+    if let Some(overlap) = plan.overlap {
+        return Err(Failure::new(Exit::Conflict, overlap).next(
+            "Make the cluster anew with \"swarmr init --alongside-swarm\", or with a --default-addr-pool that \
+             Docker does not use.",
+        ));
+    }
+    if !args.moves.is_empty() {
+        // Fail early, because a partial move would separate services that belong together.
+        lacking(&plan)?;
+    }
+    let moves = import::moves(&old, &movable(&plan, &wishes.moved), plan.is_alongside);
+    for step in &moves {
+        context.print(&step.to_string())?;
+    }
+    if plan.changes() == 0 && moves.is_empty() {
+        context.say("nothing to change");
+    } else if !args.dry_run {
+        let job = making::Job {
+            context,
+            contents: &contents,
+            timeout: args.timeout,
+        };
+        let moved: BTreeSet<&str> = moves.iter().map(|it| it.service.as_str()).collect();
+        job.make(&plan, |service| !moved.contains(service)).await?;
+        if !moves.is_empty() {
+            moving::go(&job, source.live("--move")?, &plan, &moves).await?;
+        }
+    }
+    lacking(&plan)
+}
+
+/// Returns the requested services that can be moved: those that this plan creates, and those that
+/// an interrupted import already created.
+fn movable(plan: &Plan, moved: &BTreeSet<String>) -> BTreeSet<String> {
+    use swarmr_compose::import::{Fate, Kind};
+    let can_be = |it: &&import::Item| {
+        it.kind == Kind::Service
+            && moved.contains(&it.name)
+            && matches!(it.fate, Fate::Made(_) | Fate::Stays(_))
+    };
+    let found = plan.items.iter().filter(can_be);
+    found.map(|it| it.name.clone()).collect()
+}
+
+/// Fails if the plan skips services because the contents of their secrets are missing.
+fn lacking(plan: &Plan) -> Result<(), Failure> {
+    let lacking: Vec<&str> = plan.lacking().into_iter().collect();
+    let Some(first) = lacking.first() else {
+        return Ok(());
+    };
+    Err(Failure::new(
+        Exit::NotFound,
+        format!(
+            "services are left out, for nobody said what is in the secrets {}",
+            lacking.join(", ")
+        ),
+    )
+    .next(format!(
+        "Import again with --secret {first}=FILE or --secrets-dir DIR; what is there stays as it is."
+    )))
+}

@@ -1,0 +1,257 @@
+//! Moves services, one at a time, between Docker Swarm and swarmr on the same hosts.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use serde_json::Value;
+use swarmr_api_types::doctor::NodeReport;
+use swarmr_client::{ClientError, target};
+use swarmr_compose::import::{
+    Fate, Kind, Move, Plan, Swarm, Task, constrained_to, parked, unparked,
+};
+use swarmr_spec::Nanos;
+use tokio::time::Instant;
+
+use super::making::Job;
+use crate::connect::context::Context;
+use crate::output::failure::{Exit, Failure};
+
+const POLL_PERIOD: Duration = Duration::from_millis(200);
+/// Default timeout for a service's tasks to stop or start. It exceeds any common grace period.
+const PATIENCE: Duration = Duration::from_secs(10 * 60);
+/// Timeout for all nodes to bind a port that Docker has released.
+const PORT_PATIENCE: Duration = Duration::from_secs(30);
+/// Deadline for all nodes to check and repair their networks.
+const DOCTOR_DEADLINE: Duration = Duration::from_secs(90);
+/// Maximum attempts at an update that conflicts with concurrent updates.
+const ATTEMPTS: usize = 8;
+
+/// Moves the services in order and stops at the first failure. The rest keep running in Docker
+/// Swarm.
+pub(super) async fn go(
+    job: &Job<'_>,
+    old: &Context,
+    plan: &Plan,
+    moves: &[Move],
+) -> Result<(), Failure> {
+    for step in moves {
+        let name = &step.service;
+        one(job, old, plan, step).await.map_err(|failure| {
+            let former = failure.next.iter().map(|next| format!("{next}\n"));
+            let former: String = former.collect();
+            failure.next(format!(
+                "{former}\"--undo {name}\" instead of \"--move {name}\" takes it back; the same command again \
+                 goes on."
+            ))
+        })?;
+        job.context.say(&format!("service {name} was moved"));
+    }
+    Ok(())
+}
+
+async fn one(job: &Job<'_>, old: &Context, plan: &Plan, step: &Move) -> Result<(), Failure> {
+    let patience = job.timeout.map_or(PATIENCE, Nanos::to_std);
+    if step.stops_first.is_some() {
+        stop(old, &step.service, patience).await?;
+    }
+    start(job, plan, &step.service).await?;
+    if step.stops_first.is_none() {
+        stop(old, &step.service, patience).await?;
+    }
+    match step.ports.is_empty() {
+        true => Ok(()),
+        false => take_ports(job.context, &step.ports).await,
+    }
+}
+
+/// Creates the service in swarmr, unless an earlier import did, and waits until it runs.
+async fn start(job: &Job<'_>, plan: &Plan, name: &str) -> Result<(), Failure> {
+    let mut items = plan.items.iter();
+    let item = items.find(|it| it.kind == Kind::Service && it.name == name);
+    let id = match item.map(|it| (it, &it.fate)) {
+        Some((item, Fate::Made(body))) => job.service(item, body).await?,
+        _ => {
+            let service: Value = job.context.get(&["services", name], &[]).await?;
+            id_of(&service).to_owned()
+        }
+    };
+    job.wait(name, &id).await
+}
+
+/// Stops all tasks of a Docker Swarm service and waits for them to exit.
+async fn stop(old: &Context, name: &str, patience: Duration) -> Result<(), Failure> {
+    let id = change(old, name, parked).await?;
+    until(old, &id, patience, "have not stopped", |tasks| {
+        !tasks.iter().any(Task::is_there)
+    })
+    .await
+}
+
+/// Updates a Docker Swarm service if `edit` returns a new spec. Returns the service's ID.
+async fn change(
+    old: &Context,
+    name: &str,
+    edit: impl Fn(&Value) -> Option<Value>,
+) -> Result<String, Failure> {
+    for attempt in 1.. {
+        let service: Value = old.get(&["services", name], &[]).await?;
+        let id = id_of(&service);
+        let Some(spec) = edit(&service["Spec"]) else {
+            return Ok(id.to_owned());
+        };
+        let version = service["Version"]["Index"].to_string();
+        let target = target(&["services", id, "update"], &[("version", &version)]);
+        match old.client.post_bytes(&target, &spec).await {
+            Ok(_) => return Ok(id.to_owned()),
+            Err(ClientError::Refused { message, .. })
+                if message.contains("out of sequence") && attempt < ATTEMPTS => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Err(Failure::error(format!("{name} changes all the time")))
+}
+
+fn id_of(service: &Value) -> &str {
+    service["ID"].as_str().unwrap_or_default()
+}
+
+/// Polls until the service's tasks satisfy `fit`.
+async fn until(
+    context: &Context,
+    service: &str,
+    patience: Duration,
+    otherwise: &str,
+    fit: impl Fn(&[Task]) -> bool,
+) -> Result<(), Failure> {
+    let started = Instant::now();
+    loop {
+        // Filter locally, because the API rejects a filter that names a removed service.
+        let mut tasks: Vec<Task> = context.get(&["tasks"], &[]).await?;
+        tasks.retain(|task| task.service_id == service);
+        if fit(&tasks) {
+            return Ok(());
+        }
+        if started.elapsed() >= patience {
+            let message = format!("timed out: tasks of the service {otherwise}");
+            return Err(Failure::new(Exit::TimedOut, message));
+        }
+        tokio::time::sleep(POLL_PERIOD).await;
+    }
+}
+
+/// Triggers network repairs until all nodes have bound the ports that Docker released.
+async fn take_ports(context: &Context, ports: &[u16]) -> Result<(), Failure> {
+    let path = target(&["swarmr", "v1", "network", "doctor"], &[("mend", "true")]);
+    let client = context.client.with_deadline(DOCTOR_DEADLINE);
+    let started = Instant::now();
+    loop {
+        let nodes: Vec<NodeReport> = serde_json::from_slice(&client.post_empty(&path).await?)
+            .map_err(|error| Failure::error(format!("the answer was not understood: {error}")))?;
+        let mut left = nodes.iter().flat_map(|it| &it.examination.remaining);
+        let is_ours = |what: &str| {
+            let mut ports = ports.iter();
+            ports.any(|port| what.contains(&format!("port {port}/")))
+        };
+        let Some(drift) = left.find(|it| it.part == "port" && is_ours(&it.what)) else {
+            return Ok(());
+        };
+        if started.elapsed() >= PORT_PATIENCE {
+            return Err(Failure::new(
+                Exit::Conflict,
+                format!("a node cannot publish a port yet: {}", drift.what),
+            ));
+        }
+        tokio::time::sleep(POLL_PERIOD).await;
+    }
+}
+
+/// Removes the services from swarmr and restarts their tasks in Docker Swarm.
+pub(super) async fn undo(
+    context: &Context,
+    old: &Context,
+    services: &BTreeSet<String>,
+    dry_run: bool,
+    timeout: Option<Nanos>,
+) -> Result<(), Failure> {
+    let patience = timeout.map_or(PATIENCE, Nanos::to_std);
+    for name in services {
+        let service: Value = old.get(&["services", name], &[]).await?;
+        if unparked(&service["Spec"]).is_none() {
+            context.say(&format!("service {name} was not moved"));
+            continue;
+        }
+        context.print(&format!(
+            "< service {name}: is removed here, then starts in Docker's Swarm\n"
+        ))?;
+        let node = super::volumes::bound_node(context, name).await?;
+        if let Some(node) = &node {
+            context.print(&format!(
+                "    changed: it is constrained to {node}, which has its volumes\n"
+            ))?;
+        }
+        if dry_run {
+            continue;
+        }
+        // Add the constraint first. After the removal, an interrupted undo could not find out which
+        // node has the data.
+        if let Some(node) = &node {
+            change(old, name, |spec| Some(constrained_to(spec.clone(), node))).await?;
+        }
+        match context.get::<Value>(&["services", name], &[]).await {
+            Ok(here) => {
+                let id = id_of(&here);
+                context
+                    .client
+                    .delete(&target(&["services", id], &[]))
+                    .await?;
+                until(context, id, patience, "have not stopped", |tasks| {
+                    !tasks.iter().any(Task::is_there)
+                })
+                .await?;
+            }
+            Err(failure) if failure.exit == Exit::NotFound => {}
+            Err(failure) => return Err(failure),
+        }
+        let id = change(old, name, unparked).await?;
+        let service: Value = old.get(&["services", &id], &[]).await?;
+        let replicas = service["Spec"]["Mode"]["Replicated"]["Replicas"].as_u64();
+        let wanted = usize::try_from(replicas.unwrap_or(1)).unwrap_or(usize::MAX);
+        until(old, &id, patience, "do not run", |tasks| {
+            let running = tasks.iter().filter(|it| it.status.state == "running");
+            running.count() >= wanted
+        })
+        .await?;
+        context.say(&format!("service {name} is back"));
+    }
+    Ok(())
+}
+
+/// Removes the moved services from Docker Swarm.
+pub(super) async fn finish(
+    context: &Context,
+    old: &Context,
+    swarm: &Swarm,
+    dry_run: bool,
+) -> Result<(), Failure> {
+    let (moved, left): (Vec<_>, Vec<_>) = swarm
+        .services
+        .iter()
+        .partition(|service| swarmr_compose::import::is_parked(&service.spec));
+    for service in &moved {
+        context.print(&format!(
+            "- service {} of Docker's Swarm\n",
+            service.spec.name
+        ))?;
+        if !dry_run {
+            old.client
+                .delete(&target(&["services", &service.id], &[]))
+                .await?;
+        }
+    }
+    context.say(&match left.len() {
+        0 => "Docker's Swarm has no other services: \"docker swarm leave --force\" on each node ends it"
+            .to_owned(),
+        left => format!("{left} services were not moved and stay in Docker's Swarm"),
+    });
+    Ok(())
+}

@@ -1,0 +1,146 @@
+//! The source of an import: a Docker Swarm manager's socket, or a saved file.
+
+use std::fs::{self, OpenOptions};
+use std::io::Write as _;
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use swarmr_client::{Client, ClientError, target};
+use swarmr_compose::import::Swarm;
+
+use crate::connect::context::Context;
+use crate::connect::options::socket_path;
+use crate::output::failure::{Exit, Failure};
+
+#[derive(Debug, Args)]
+#[group(required = true, multiple = false)]
+pub(super) struct SourceFlags {
+    /// Import from the socket of a Docker Swarm manager
+    #[arg(
+        long,
+        value_name = "unix://PATH",
+        num_args = 0..=1,
+        default_missing_value = "unix:///var/run/docker.sock",
+        value_parser = socket_path
+    )]
+    from_docker_swarm: Option<PathBuf>,
+    /// Import from a file written by --save
+    #[arg(long, value_name = "FILE")]
+    from_file: Option<PathBuf>,
+}
+
+/// A swarm to import from. Only a live one can be modified.
+#[derive(Debug)]
+pub(super) enum Source {
+    Live(Context),
+    File(PathBuf),
+}
+
+impl SourceFlags {
+    pub(super) fn open(&self, context: &Context) -> Result<Source, Failure> {
+        match (&self.from_docker_swarm, &self.from_file) {
+            (Some(socket), _) => Ok(Source::Live(Context {
+                client: Client::new(socket, context.client.request_id()),
+            })),
+            (None, Some(file)) => Ok(Source::File(file.clone())),
+            (None, None) => Err(Failure::usage(
+                "say what is imported, with --from-docker-swarm",
+            )),
+        }
+    }
+}
+
+impl Source {
+    pub(super) async fn read(&self) -> Result<Swarm, Failure> {
+        match self {
+            Self::Live(old) => docker(old).await,
+            Self::File(file) => {
+                let wrong = |error: String| Failure::error(format!("{}: {error}", file.display()));
+                let bytes = fs::read(file).map_err(|error| wrong(error.to_string()))?;
+                serde_json::from_slice(&bytes).map_err(|error| {
+                    wrong(format!(
+                        "is no swarm that \"swarmr import --save\" wrote: {error}"
+                    ))
+                })
+            }
+        }
+    }
+
+    /// Returns the live swarm, or a usage error that names `flag` if the source is a file.
+    pub(super) fn live(&self, flag: &str) -> Result<&Context, Failure> {
+        match self {
+            Self::Live(old) => Ok(old),
+            Self::File(_) => Err(Failure::usage(format!(
+                "{flag} changes Docker's Swarm, and a file is none: name its socket with \
+                 --from-docker-swarm"
+            ))),
+        }
+    }
+}
+
+async fn docker(old: &Context) -> Result<Swarm, Failure> {
+    let info: Value = old.client.get("/info").await.map_err(|error| match error {
+        ClientError::NotRunning { socket } => Failure::new(
+            Exit::Unreachable,
+            format!("nothing listens on {}", socket.display()),
+        )
+        .next(
+            "Name the socket of the Docker engine: --from-docker-swarm unix:///var/run/docker.sock",
+        ),
+        error => error.into(),
+    })?;
+    if !info["Swarm"]["ControlAvailable"]
+        .as_bool()
+        .unwrap_or_default()
+    {
+        let socket = old.client.socket().display();
+        return Err(Failure::new(
+            Exit::Conflict,
+            format!("the engine on {socket} is no manager of Docker's Swarm"),
+        )
+        .next("Run this on a manager: \"docker node ls\" there names them all."));
+    }
+    let mut swarm = read(old).await?;
+    swarm.pools = old.client.get("/swarm").await?;
+    Ok(swarm)
+}
+
+/// Reads the objects of the destination cluster.
+pub(super) async fn cluster(context: &Context) -> Result<Swarm, ClientError> {
+    read(context).await
+}
+
+async fn read(context: &Context) -> Result<Swarm, ClientError> {
+    Ok(Swarm {
+        nodes: list(context, "nodes").await?,
+        networks: list(context, "networks").await?,
+        secrets: list(context, "secrets").await?,
+        configs: list(context, "configs").await?,
+        services: list(context, "services").await?,
+        tasks: list(context, "tasks").await?,
+        ..Swarm::default()
+    })
+}
+
+async fn list<T: DeserializeOwned>(context: &Context, kind: &str) -> Result<Vec<T>, ClientError> {
+    context.client.get(&target(&[kind], &[])).await
+}
+
+/// Saves the swarm with mode 0600, because environment variables may contain passwords.
+pub(super) fn save(swarm: &Swarm, file: &Path) -> Result<(), Failure> {
+    let text =
+        serde_json::to_string_pretty(swarm).map_err(|error| Failure::error(error.to_string()))?;
+    let mut options = OpenOptions::new();
+    let opened = options
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(0o600)
+        .open(file);
+    opened
+        .and_then(|mut opened| opened.write_all(format!("{text}\n").as_bytes()))
+        .map_err(|error| Failure::error(format!("{}: {error}", file.display())))
+}

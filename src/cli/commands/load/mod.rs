@@ -1,0 +1,237 @@
+//! Resource usage: `swarmr top`, `service stats` and `node stats`.
+
+mod spark;
+mod stats;
+mod table;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use clap::Args;
+use tokio::time::sleep;
+
+pub(crate) use self::stats::{NodeStatsArgs, ServiceStatsArgs, of_node, of_service};
+use swarmr_api_types::format::load::{IDLE_CORES, most};
+use swarmr_api_types::load::LoadReport;
+
+use self::table::{Figure, Kind, Row, aligned, rows};
+use crate::connect::context::Context;
+use crate::output::data::Data;
+use crate::output::failure::Failure;
+use crate::output::{harmless, terminal};
+
+const PATH: [&str; 3] = ["swarmr", "v1", "load"];
+/// Refresh interval. Nodes take a sample every 5 s, and are not synchronized with each other.
+const LOOK_EVERY: Duration = Duration::from_secs(2);
+/// Number of samples kept for the sparklines.
+const LOOKS: usize = 20;
+
+#[derive(Debug, Args)]
+#[command(
+    after_help = "On a terminal it goes on until it is interrupted; elsewhere it prints one table."
+)]
+pub(crate) struct TopArgs {
+    /// Show tasks (the default)
+    #[arg(long, group = "kind")]
+    tasks: bool,
+    /// Show services
+    #[arg(long, group = "kind")]
+    services: bool,
+    /// Show nodes
+    #[arg(long, group = "kind")]
+    nodes: bool,
+    /// Metric to sort by, highest first
+    #[arg(long, value_name = "FIGURE", value_enum, default_value = "cpu")]
+    sort: Figure,
+    /// Print all metrics once, as JSON
+    #[arg(long)]
+    json: bool,
+}
+
+impl TopArgs {
+    const fn kind(&self) -> Kind {
+        match (self.tasks, self.services, self.nodes) {
+            (false, true, _) => Kind::Services,
+            (false, _, true) => Kind::Nodes,
+            _ => Kind::Tasks,
+        }
+    }
+}
+
+pub(crate) async fn top(context: &Context, args: &TopArgs) -> Result<(), Failure> {
+    if args.json {
+        return print_json(context, &[]).await;
+    }
+    let report = context.get(&PATH, &[]).await?;
+    if terminal::is_output() {
+        let _screen = Screen::open(context)?;
+        return tokio::select! {
+            ended = watch(context, args, report) => ended,
+            _ = tokio::signal::ctrl_c() => Ok(()),
+        };
+    }
+    let rows = rows(&report, args.kind(), args.sort);
+    context.print(&aligned(args.kind(), &rows, &[]))?;
+    say_missing(context, &report);
+    Ok(())
+}
+
+async fn print_json(context: &Context, query: &[(&str, &str)]) -> Result<(), Failure> {
+    let report: Data = context.get(&PATH, query).await?;
+    context.print(&format!("{}\n", report.to_pretty_json()))
+}
+
+fn say_missing(context: &Context, report: &LoadReport) {
+    for missing in missing(report) {
+        context.say(&missing);
+    }
+}
+
+fn missing(report: &LoadReport) -> impl Iterator<Item = String> {
+    let errors = report.errors.iter();
+    errors.map(|it| {
+        let (hostname, error) = (&it.hostname, &it.error);
+        format!("warning: what node {hostname} and its tasks use is not known: {error}")
+    })
+}
+
+/// Refreshes the table forever. A failed request is displayed and does not end the loop.
+async fn watch(context: &Context, args: &TopArgs, mut report: LoadReport) -> Result<(), Failure> {
+    let (mut history, mut trouble) = (History::default(), None);
+    loop {
+        let text = picture(args, &report, trouble.take(), &mut history);
+        context.print(&frame(&text, terminal::size()))?;
+        sleep(LOOK_EVERY).await;
+        match context.get(&PATH, &[]).await {
+            Ok(newer) => report = newer,
+            Err(failure) => trouble = Some(failure.message),
+        }
+    }
+}
+
+/// Renders the table, with any errors above it.
+fn picture(
+    args: &TopArgs,
+    report: &LoadReport,
+    trouble: Option<String>,
+    history: &mut History,
+) -> String {
+    let rows = rows(report, args.kind(), args.sort);
+    if trouble.is_none() {
+        history.note(&rows);
+    }
+    let bars: Vec<String> = match terminal::shows_bars() {
+        true => rows.iter().map(|row| history.bars(row.name)).collect(),
+        false => Vec::new(),
+    };
+    let mut text = String::new();
+    for line in trouble.into_iter().chain(missing(report)) {
+        text.push_str(&harmless(&line));
+        text.push('\n');
+    }
+    text + &aligned(args.kind(), &rows, &bars)
+}
+
+/// Recent CPU samples of each row, in cores.
+#[derive(Debug, Default)]
+struct History(BTreeMap<String, VecDeque<Option<f64>>>);
+
+impl History {
+    fn note(&mut self, rows: &[Row<'_>]) {
+        let mut before = std::mem::take(&mut self.0);
+        for row in rows {
+            let mut looks = before.remove(row.name).unwrap_or_default();
+            if looks.len() == LOOKS {
+                looks.pop_front();
+            }
+            looks.push_back(row.usage.cores);
+            self.0.insert(row.name.to_owned(), looks);
+        }
+    }
+
+    fn bars(&self, name: &str) -> String {
+        let looks: Vec<Option<f64>> = self.0.get(name).into_iter().flatten().copied().collect();
+        bars(&looks, IDLE_CORES)
+    }
+}
+
+/// Renders a sparkline scaled to the largest value, or to `least` if that is greater.
+fn bars(figures: &[Option<f64>], least: f64) -> String {
+    let highest = most(figures).unwrap_or(0.0);
+    spark::bars(figures, highest.max(least))
+}
+
+/// A guard that keeps the terminal on its alternate screen until it is dropped.
+#[derive(Debug)]
+struct Screen<'a>(&'a Context);
+
+impl<'a> Screen<'a> {
+    /// Switches to the alternate screen and hides the cursor.
+    fn open(context: &'a Context) -> Result<Self, Failure> {
+        context.print("\x1b[?1049h\x1b[?25l")?;
+        Ok(Self(context))
+    }
+}
+
+impl Drop for Screen<'_> {
+    fn drop(&mut self) {
+        // The terminal may have been closed.
+        drop(self.0.print("\x1b[?25h\x1b[?1049l"));
+    }
+}
+
+/// Returns output that clears the screen and draws `text`, clipped to `size` (lines, columns).
+fn frame(text: &str, size: Option<(u16, u16)>) -> String {
+    let (lines, columns) = size.unwrap_or((24, 80));
+    let lines = text.lines().take(lines.into());
+    let lines = lines.map(|line| line.chars().take(columns.into()).collect());
+    let lines: Vec<String> = lines.collect();
+    format!("\x1b[H\x1b[J{}", lines.join("\r\n"))
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser as _;
+
+    use super::table::tests::report;
+    use super::*;
+
+    #[derive(Debug, clap::Parser)]
+    struct Top {
+        #[command(flatten)]
+        args: TopArgs,
+    }
+
+    #[test]
+    fn one_kind_is_shown_at_a_time() {
+        let kind = |words: &[&str]| Top::try_parse_from(words).map(|it| it.args.kind());
+        assert_eq!(kind(&["top"]).unwrap(), Kind::Tasks);
+        assert_eq!(kind(&["top", "--nodes"]).unwrap(), Kind::Nodes);
+        assert_eq!(
+            kind(&["top", "--services", "--sort", "memory"]).unwrap(),
+            Kind::Services
+        );
+        assert!(kind(&["top", "--services", "--nodes"]).is_err());
+        assert!(kind(&["top", "--sort", "colour"]).is_err());
+    }
+
+    #[test]
+    fn a_frame_fits_and_leaves_nothing_of_the_one_before() {
+        let text = "one two\nthree\nfour\n";
+        assert_eq!(frame(text, Some((2, 5))), "\x1b[H\x1b[Jone t\r\nthree");
+        assert_eq!(frame(text, None).lines().count(), 3);
+    }
+
+    #[test]
+    fn looks_are_remembered_for_those_who_are_still_there() {
+        let report = report();
+        let all = rows(&report, Kind::Tasks, Figure::Cpu);
+        let mut history = History::default();
+        for _ in 0..LOOKS + 3 {
+            history.note(&all);
+        }
+        assert_eq!(history.0["web.1"], [Some(0.5); LOOKS]);
+        history.note(&all[1..]);
+        assert!(!history.0.contains_key("web.1"));
+    }
+}

@@ -1,0 +1,122 @@
+//! `swarmr service stats` and `swarmr node stats`: current and past resource usage.
+
+use clap::Args;
+use swarmr_api_types::format::load::{REMEMBERED, mean, most};
+use swarmr_api_types::load::LoadReport;
+
+use super::table::{Figure, Kind, aligned, rows};
+use super::{PATH, bars, print_json, say_missing};
+use crate::connect::context::Context;
+use crate::output::failure::Failure;
+use crate::output::{table, terminal};
+
+#[derive(Debug, Args)]
+pub(crate) struct ServiceStatsArgs {
+    /// Service ID or name
+    #[arg(value_name = "SERVICE")]
+    service: String,
+    #[command(flatten)]
+    stats: StatsArgs,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct NodeStatsArgs {
+    /// Node ID, name, or "self"
+    #[arg(value_name = "NODE", default_value = "self")]
+    node: String,
+    #[command(flatten)]
+    stats: StatsArgs,
+}
+
+#[derive(Debug, Args)]
+struct StatsArgs {
+    /// Start of the history: a duration such as 10m, or a time; at most one day ago
+    #[arg(long, value_name = "TIME", default_value = "1h")]
+    since: String,
+    /// Print as JSON, including every sample
+    #[arg(long)]
+    json: bool,
+}
+
+pub(crate) async fn of_service(context: &Context, args: &ServiceStatsArgs) -> Result<(), Failure> {
+    show(context, ("service", &args.service), &args.stats).await
+}
+
+pub(crate) async fn of_node(context: &Context, args: &NodeStatsArgs) -> Result<(), Failure> {
+    let node = context.node_name(&args.node).await?;
+    show(context, ("node", &node), &args.stats).await
+}
+
+async fn show(context: &Context, subject: (&str, &str), args: &StatsArgs) -> Result<(), Failure> {
+    let query = [subject, ("since", args.since.as_str())];
+    if args.json {
+        return print_json(context, &query).await;
+    }
+    let report: LoadReport = context.get(&PATH, &query).await?;
+    context.print(&screen(&report, terminal::shows_bars()))?;
+    say_missing(context, &report);
+    Ok(())
+}
+
+fn screen(report: &LoadReport, with_bars: bool) -> String {
+    // The report covers one node or one service. A service without tasks has no usage.
+    let node = report.nodes.first().map(|node| &node.load.usage);
+    let now = node.or_else(|| report.services.first().map(|service| &service.usage));
+    let steps = report.history.as_ref().map(|history| &history.steps[..]);
+    let mut lines = vec!["\tNOW\tAVERAGE\tMOST\t".to_owned()];
+    lines.extend(REMEMBERED.iter().map(|line| {
+        let steps = steps.unwrap_or_default().iter();
+        let figures: Vec<Option<f64>> = steps.map(line.read).collect();
+        let shown = [now.and_then(line.read), mean(&figures), most(&figures)];
+        let shown = shown.map(line.write).join("\t");
+        let bars = match with_bars {
+            true => bars(&figures, line.least),
+            false => String::new(),
+        };
+        format!("{}\t{shown}\t{bars}", line.name)
+    }));
+    let tasks = rows(report, Kind::Tasks, Figure::Cpu);
+    let tasks = aligned(Kind::Tasks, &tasks, &[]);
+    format!("{}\n{tasks}", table::align(&lines))
+}
+
+#[cfg(test)]
+mod tests {
+    use swarmr_api_types::load::{LoadHistory, Usage};
+
+    use super::super::table::tests::report;
+    use super::*;
+
+    #[test]
+    fn a_service_is_shown_as_it_is_as_it_was_and_by_its_tasks() {
+        let mut report = report();
+        report.nodes.clear();
+        let step = |cores, memory_bytes| Usage {
+            cores: Some(cores),
+            memory_bytes: Some(memory_bytes),
+            ..Usage::default()
+        };
+        report.history = Some(LoadHistory {
+            steps: vec![step(0.5, 1 << 20), Usage::default(), step(1.0, 3 << 20)],
+            ..LoadHistory::default()
+        });
+        let shown = screen(&report, false);
+        let lines: Vec<&str> = shown.lines().map(str::trim_end).collect();
+        assert_eq!(
+            lines[..7],
+            [
+                "            NOW       AVERAGE   MOST",
+                "Cores       0.75      0.75      1",
+                "Memory      120MiB    2MiB      3MiB",
+                "Net in/s    1.5KiB    -         -",
+                "Net out/s   0B        -         -",
+                "Conn/s      2.5       -         -",
+                "",
+            ]
+        );
+        assert!(
+            lines[7].starts_with("TASK ") && lines[8].starts_with("web.1 "),
+            "{shown}"
+        );
+    }
+}

@@ -1,0 +1,251 @@
+//! Tables of resource usage. Pure.
+
+use clap::ValueEnum;
+use swarmr_api_types::format::load::{bytes, number, unknown};
+use swarmr_api_types::format::natural;
+use swarmr_api_types::load::{LoadReport, NodeUsage, ServiceUsage, TaskUsage, Usage};
+
+use crate::output::table;
+
+/// The kind of object that a table lists.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    Nodes,
+    Services,
+    Tasks,
+}
+
+/// The metric that rows are sorted by, highest first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Figure {
+    Cpu,
+    Memory,
+    Network,
+    Connections,
+}
+
+/// One node, service or task.
+#[derive(Debug)]
+pub(super) struct Row<'a> {
+    pub(super) name: &'a str,
+    /// The second column: a node's disk usage, a service's task count or a task's node.
+    about: String,
+    pub(super) usage: &'a Usage,
+    /// A node's capacity, or a task's limit.
+    cores_most: Option<f64>,
+    memory_most_bytes: Option<u64>,
+}
+
+/// Returns the rows of a table, sorted by the given metric.
+pub(super) fn rows(report: &LoadReport, kind: Kind, by: Figure) -> Vec<Row<'_>> {
+    let mut rows: Vec<Row<'_>> = match kind {
+        Kind::Nodes => report.nodes.iter().map(of_node).collect(),
+        Kind::Services => report.services.iter().map(of_service).collect(),
+        Kind::Tasks => report.tasks.iter().map(of_task).collect(),
+    };
+    let figure = |row: &Row<'_>| by.of(row.usage).unwrap_or(-1.0);
+    rows.sort_by(|left, right| {
+        let order = figure(right).total_cmp(&figure(left));
+        order.then_with(|| natural::compare(left.name, right.name))
+    });
+    rows
+}
+
+/// Renders the heading and the rows. `last` holds an optional extra cell for each row.
+pub(super) fn aligned(kind: Kind, rows: &[Row<'_>], last: &[String]) -> String {
+    let (name, about) = match kind {
+        Kind::Nodes => ("NODE", "DISK"),
+        Kind::Services => ("SERVICE", "TASKS"),
+        Kind::Tasks => ("TASK", "NODE"),
+    };
+    let heading = format!("{name}\t{about}\tCORES\tMEMORY\tNET IN/S\tNET OUT/S\tCONN/S\tCONNS");
+    let mut lines = vec![heading];
+    lines.extend(rows.iter().map(line));
+    for (line, cell) in lines.iter_mut().skip(1).zip(last) {
+        line.push('\t');
+        line.push_str(cell);
+    }
+    table::align(&lines)
+}
+
+fn line(row: &Row<'_>) -> String {
+    let usage = row.usage;
+    let of = |used: String, most: Option<String>| match most {
+        Some(most) => format!("{used} / {most}"),
+        None => used,
+    };
+    [
+        row.name.to_owned(),
+        row.about.clone(),
+        of(
+            number(usage.cores),
+            row.cores_most.map(|it| number(Some(it))),
+        ),
+        of(
+            bytes(usage.memory_bytes),
+            row.memory_most_bytes.map(|it| bytes(Some(it))),
+        ),
+        bytes(usage.received_bytes_per_s),
+        bytes(usage.sent_bytes_per_s),
+        number(usage.connections_per_s),
+        usage.connections.map_or_else(unknown, |it| it.to_string()),
+    ]
+    .join("\t")
+}
+
+fn of_node(node: &NodeUsage) -> Row<'_> {
+    let load = &node.load;
+    // Show the disk with the least free space.
+    let disks = [load.engine_disk, load.state_disk].into_iter().flatten();
+    let disk = disks.min_by_key(|disk| disk.total_bytes.saturating_sub(disk.used_bytes));
+    Row {
+        name: &node.hostname,
+        about: disk.map_or_else(unknown, |disk| {
+            let (used, there) = (bytes(Some(disk.used_bytes)), bytes(Some(disk.total_bytes)));
+            format!("{used} / {there}")
+        }),
+        usage: &load.usage,
+        cores_most: load.cores_total.map(|cores| cores as f64),
+        memory_most_bytes: load.memory_total_bytes,
+    }
+}
+
+fn of_service(service: &ServiceUsage) -> Row<'_> {
+    Row {
+        name: &service.name,
+        about: service.tasks.to_string(),
+        usage: &service.usage,
+        cores_most: None,
+        memory_most_bytes: None,
+    }
+}
+
+fn of_task(task: &TaskUsage) -> Row<'_> {
+    Row {
+        name: &task.name,
+        about: task.node.clone(),
+        usage: &task.usage,
+        cores_most: task.cores_limit,
+        memory_most_bytes: task.memory_limit_bytes,
+    }
+}
+
+impl Figure {
+    fn of(self, usage: &Usage) -> Option<f64> {
+        let whole = |figure: Option<u64>| figure.map(|figure| figure as f64);
+        match self {
+            Self::Cpu => usage.cores,
+            Self::Memory => whole(usage.memory_bytes),
+            Self::Network => {
+                let (received, sent) = (usage.received_bytes_per_s, usage.sent_bytes_per_s);
+                whole(received).map(|received| received + whole(sent).unwrap_or(0.0))
+            }
+            Self::Connections => whole(usage.connections),
+        }
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use swarmr_api_types::load::{DiskLoad, NodeLoad};
+    use swarmr_spec::{NodeId, ServiceId, TaskId};
+
+    use super::*;
+
+    fn usage(cores: f64, connections: u64) -> Usage {
+        Usage {
+            cores: Some(cores),
+            memory_bytes: Some(120 << 20),
+            received_bytes_per_s: Some(1536),
+            sent_bytes_per_s: Some(0),
+            connections_per_s: Some(2.5),
+            connections: Some(connections),
+            ..Usage::default()
+        }
+    }
+
+    pub(in crate::commands::load) fn report() -> LoadReport {
+        let task = |slot: u32, cores, limit, connections| TaskUsage {
+            id: TaskId::from_bits(slot.into()),
+            name: format!("web.{slot}"),
+            service: "web".to_owned(),
+            node: "h1".to_owned(),
+            cores_limit: limit,
+            memory_limit_bytes: limit.map(|_| 1 << 30),
+            usage: usage(cores, connections),
+        };
+        let mut unknown = task(3, 0.0, None, 0);
+        unknown.usage = Usage::default();
+        let disk = |used_bytes| DiskLoad {
+            used_bytes,
+            total_bytes: 100 << 30,
+        };
+        LoadReport {
+            nodes: vec![NodeUsage {
+                id: NodeId::from_bits(1),
+                hostname: "h1".to_owned(),
+                load: NodeLoad {
+                    usage: usage(1.25, 7),
+                    cores_total: Some(4),
+                    memory_total_bytes: Some(16 << 30),
+                    engine_disk: Some(disk(80 << 30)),
+                    state_disk: Some(disk(10 << 30)),
+                    ..NodeLoad::default()
+                },
+            }],
+            services: vec![ServiceUsage {
+                id: ServiceId::from_bits(1),
+                name: "web".to_owned(),
+                tasks: 3,
+                usage: usage(0.75, 7),
+            }],
+            tasks: vec![
+                unknown,
+                task(10, 0.25, None, 7),
+                task(2, 0.25, None, 0),
+                task(1, 0.5, Some(0.5), 0),
+            ],
+            ..LoadReport::default()
+        }
+    }
+
+    fn shown(kind: Kind, by: Figure) -> String {
+        let report = report();
+        aligned(kind, &rows(&report, kind, by), &[])
+    }
+
+    #[test]
+    fn tasks_are_listed_with_their_limits_the_busiest_first() {
+        assert_eq!(
+            shown(Kind::Tasks, Figure::Cpu),
+            "\
+TASK      NODE      CORES       MEMORY          NET IN/S   NET OUT/S   CONN/S    CONNS
+web.1     h1        0.5 / 0.5   120MiB / 1GiB   1.5KiB     0B          2.5       0
+web.2     h1        0.25        120MiB          1.5KiB     0B          2.5       0
+web.10    h1        0.25        120MiB          1.5KiB     0B          2.5       7
+web.3     h1        -           -               -          -           -         -
+"
+        );
+        let by_connections = shown(Kind::Tasks, Figure::Connections);
+        let first = by_connections.lines().nth(1).unwrap();
+        assert!(first.starts_with("web.10"), "{by_connections}");
+    }
+
+    #[test]
+    fn nodes_and_services_are_listed_alike() {
+        assert_eq!(
+            shown(Kind::Nodes, Figure::Memory),
+            "\
+NODE      DISK             CORES      MEMORY           NET IN/S   NET OUT/S   CONN/S    CONNS
+h1        80GiB / 100GiB   1.25 / 4   120MiB / 16GiB   1.5KiB     0B          2.5       7
+"
+        );
+        assert_eq!(
+            shown(Kind::Services, Figure::Network),
+            "\
+SERVICE   TASKS     CORES     MEMORY    NET IN/S   NET OUT/S   CONN/S    CONNS
+web       3         0.75      120MiB    1.5KiB     0B          2.5       7
+"
+        );
+    }
+}

@@ -1,0 +1,213 @@
+//! `swarmr network create`.
+
+use clap::Args;
+use swarmr_api_types::network::{ConfigFrom, IpamConfig, NetworkIpam};
+use swarmr_api_types::{NetworkCreate, NetworkCreated};
+use swarmr_client::target;
+use swarmr_spec::parse;
+use swarmr_spec::service::Labels;
+
+use crate::connect::context::Context;
+use crate::output::failure::Failure;
+
+#[derive(Debug, Args)]
+pub(crate) struct CreateArgs {
+    #[arg(value_name = "NETWORK")]
+    name: String,
+    /// "overlay" spans the cluster; other drivers create it on this node, or on each with --scope swarm
+    #[arg(short, long, default_value = "bridge")]
+    driver: String,
+    /// Allow standalone containers to attach
+    #[arg(long)]
+    attachable: bool,
+    /// Create the ingress network of the routing mesh
+    #[arg(long)]
+    ingress: bool,
+    /// Block external access from the network
+    #[arg(long)]
+    internal: bool,
+    /// Scope of the network: "swarm" or "local" [default: the driver's]
+    #[arg(long, default_value = "", hide_default_value = true)]
+    scope: String,
+    /// Subnet in CIDR notation [default: allocated from the address pools]
+    #[arg(long, value_name = "SUBNET")]
+    subnet: Vec<String>,
+    /// Gateway of a subnet
+    #[arg(long, value_name = "ADDRESS")]
+    gateway: Vec<String>,
+    /// Range within a subnet to allocate container addresses from
+    #[arg(long, value_name = "SUBNET")]
+    ip_range: Vec<String>,
+    /// Reserve an address that is used by something else
+    #[arg(long, value_name = "NAME=ADDRESS", value_parser = parse::driver_opt)]
+    aux_address: Vec<(String, String)>,
+    /// Enable or disable IPv4
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    ipv4: Option<bool>,
+    /// Enable or disable IPv6
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    ipv6: Option<bool>,
+    /// IP address management (IPAM) driver
+    #[arg(long, value_name = "DRIVER", default_value = "default")]
+    ipam_driver: String,
+    /// Set an IPAM driver option
+    #[arg(long, value_name = "KEY=VALUE", value_parser = parse::driver_opt)]
+    ipam_opt: Vec<(String, String)>,
+    /// Set a network driver option
+    #[arg(short, long, value_name = "KEY=VALUE", value_parser = parse::driver_opt)]
+    opt: Vec<(String, String)>,
+    /// Create a configuration-only network
+    #[arg(long)]
+    config_only: bool,
+    /// Network to copy the configuration from
+    #[arg(long, value_name = "NETWORK")]
+    config_from: Option<String>,
+    /// Set a label
+    #[arg(long, value_name = "KEY[=VALUE]", value_parser = parse::key_value)]
+    label: Vec<(String, String)>,
+}
+
+pub(super) async fn run(context: &Context, args: CreateArgs) -> Result<(), Failure> {
+    let created: NetworkCreated = context
+        .client
+        .post(&target(&["networks", "create"], &[]), &request(args)?)
+        .await?;
+    for line in created.warning.lines() {
+        context.say(&format!("warning: {line}"));
+    }
+    context.print(&format!("{}\n", created.id))
+}
+
+fn request(args: CreateArgs) -> Result<NetworkCreate, Failure> {
+    Ok(NetworkCreate {
+        ipam: Some(ipam(&args)?),
+        name: args.name,
+        check_duplicate: true,
+        driver: args.driver,
+        scope: args.scope,
+        enable_ipv4: args.ipv4,
+        enable_ipv6: args.ipv6.unwrap_or(false),
+        internal: args.internal,
+        attachable: args.attachable,
+        ingress: args.ingress,
+        config_only: args.config_only,
+        config_from: args.config_from.map(|network| ConfigFrom { network }),
+        options: args.opt.into_iter().collect(),
+        labels: args.label.into_iter().collect(),
+    })
+}
+
+/// Builds one IPAM entry per subnet, and assigns each gateway, range and auxiliary address to the
+/// subnet that contains it.
+fn ipam(args: &CreateArgs) -> Result<NetworkIpam, Failure> {
+    let mut config: Vec<IpamConfig> = args
+        .subnet
+        .iter()
+        .map(|subnet| IpamConfig {
+            subnet: subnet.clone(),
+            ..IpamConfig::default()
+        })
+        .collect();
+    let holder = |what: &str, address: &str| -> Result<usize, Failure> {
+        let base = address.split('/').next().unwrap_or(address);
+        if let Some(place) = config.iter().position(|it| holds(&it.subnet, base)) {
+            return Ok(place);
+        }
+        match config.len() {
+            0 => Err(Failure::usage(format!("{what} {address} needs a --subnet"))),
+            _ => Err(Failure::usage(format!(
+                "{what} {address} lies in no --subnet: want one inside {}",
+                args.subnet.join(", ")
+            ))),
+        }
+    };
+    let mut places = Vec::new();
+    for gateway in &args.gateway {
+        places.push((holder("--gateway", gateway)?, "gateway", gateway.clone()));
+    }
+    for range in &args.ip_range {
+        places.push((holder("--ip-range", range)?, "range", range.clone()));
+    }
+    let mut auxiliary = Vec::new();
+    for (name, address) in &args.aux_address {
+        auxiliary.push((holder("--aux-address", address)?, name, address));
+    }
+    for (place, what, address) in places {
+        match what {
+            "gateway" => config[place].gateway = address,
+            _ => config[place].ip_range = address,
+        }
+    }
+    for (place, name, address) in auxiliary {
+        config[place]
+            .auxiliary_addresses
+            .insert(name.clone(), address.clone());
+    }
+    let options: Labels = args.ipam_opt.iter().cloned().collect();
+    Ok(NetworkIpam {
+        driver: args.ipam_driver.clone(),
+        options: (!options.is_empty()).then_some(options),
+        config,
+    })
+}
+
+/// Returns whether `subnet` contains `address`. For IPv6 it only compares the address family, and
+/// leaves validation to the daemon.
+fn holds(subnet: &str, address: &str) -> bool {
+    use swarmr_spec::network::Subnet;
+    match (subnet.parse::<Subnet>(), address.parse()) {
+        (Ok(subnet), Ok(address)) => subnet.contains(address),
+        _ => subnet.contains(':') == address.contains(':'),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+    use serde_json::json;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Only {
+        #[command(flatten)]
+        args: CreateArgs,
+    }
+
+    fn requested(words: &str) -> Result<NetworkCreate, Failure> {
+        let words = std::iter::once("create").chain(words.split_whitespace());
+        request(Only::try_parse_from(words).unwrap().args)
+    }
+
+    #[test]
+    fn flags_of_create_reach_the_request() {
+        let got = requested(
+            "-d overlay --attachable --internal --subnet 10.9.0.0/24 --gateway 10.9.0.1 \
+             --ip-range 10.9.0.128/25 --aux-address nas=10.9.0.5 --opt encrypted=false \
+             --label a=b --ipv6 app",
+        )
+        .unwrap();
+        assert_eq!(
+            serde_json::to_value(&got).unwrap(),
+            json!({
+                "Name": "app", "CheckDuplicate": true, "Driver": "overlay", "Scope": "",
+                "EnableIPv6": true, "Internal": true, "Attachable": true, "Ingress": false,
+                "ConfigOnly": false,
+                "IPAM": {"Driver": "default", "Options": null, "Config": [{
+                    "Subnet": "10.9.0.0/24", "Gateway": "10.9.0.1", "IPRange": "10.9.0.128/25",
+                    "AuxiliaryAddresses": {"nas": "10.9.0.5"}}]},
+                "Options": {"encrypted": "false"}, "Labels": {"a": "b"}
+            })
+        );
+    }
+
+    #[test]
+    fn a_gateway_needs_the_subnet_it_lies_in() {
+        assert!(requested("--gateway 10.9.0.1 app").is_err());
+        let failure = requested("--subnet 10.9.0.0/24 --gateway 10.8.0.1 app").unwrap_err();
+        assert_eq!(
+            failure.message,
+            "--gateway 10.8.0.1 lies in no --subnet: want one inside 10.9.0.0/24"
+        );
+    }
+}

@@ -1,0 +1,199 @@
+//! `swarmr node update`, `promote`, `demote`.
+
+use clap::Args;
+use swarmr_api_types::Node;
+use swarmr_client::target;
+use swarmr_spec::{Availability, Nanos, NodeSpec, Role, parse};
+
+use crate::commands::values;
+use crate::connect::context::Context;
+use crate::output::failure::{Exit, Failure};
+
+/// Maximum attempts at an update. Status changes also advance a node's version, so conflicts are
+/// expected.
+const ATTEMPTS: usize = 8;
+
+#[derive(Debug, Args)]
+pub(crate) struct UpdateArgs {
+    /// Node ID, name, or "self"
+    node: String,
+    /// Availability of the node
+    #[arg(long, value_parser = values::availability())]
+    availability: Option<Availability>,
+    /// Role of the node
+    #[arg(long, value_parser = values::role())]
+    role: Option<Role>,
+    /// Add or update a label
+    #[arg(long, value_name = "KEY[=VALUE]", value_parser = parse::key_value)]
+    label_add: Vec<(String, String)>,
+    /// Remove a label
+    #[arg(long, value_name = "KEY")]
+    label_rm: Vec<String>,
+    /// With --availability drain, stop all tasks immediately
+    #[arg(short, long)]
+    force: bool,
+}
+
+impl UpdateArgs {
+    fn apply(&self, spec: &mut NodeSpec) -> Result<(), Failure> {
+        for key in &self.label_rm {
+            if spec.labels.remove(key).is_none() {
+                return Err(Failure::new(
+                    Exit::NotFound,
+                    format!("node {} has no label {key:?}", self.node),
+                ));
+            }
+        }
+        spec.labels.extend(self.label_add.iter().cloned());
+        if let Some(availability) = self.availability {
+            spec.availability = availability;
+        }
+        if let Some(role) = self.role {
+            spec.role = role;
+        }
+        Ok(())
+    }
+}
+
+pub(super) async fn update(context: &Context, args: UpdateArgs) -> Result<(), Failure> {
+    let drains = args.availability == Some(Availability::Drain);
+    if args.force && !drains {
+        return Err(Failure::new(
+            Exit::Usage,
+            "--force goes with --availability drain only",
+        ));
+    }
+    let query: &[(&str, &str)] = if args.force { &[("force", "1")] } else { &[] };
+    edit(context, &args.node, query, |spec| args.apply(spec)).await?;
+    context.print(&format!("{}\n", args.node))
+}
+
+pub(super) async fn promote(context: &Context, nodes: &[String]) -> Result<(), Failure> {
+    set_role(context, nodes, Role::Manager, |node, changed| {
+        if changed {
+            format!("Node {node} promoted to a manager in the swarm.\n")
+        } else {
+            format!("Node {node} is already a manager.\n")
+        }
+    })
+    .await
+}
+
+pub(super) async fn demote(context: &Context, nodes: &[String]) -> Result<(), Failure> {
+    set_role(context, nodes, Role::Worker, |node, changed| {
+        if changed {
+            format!("Manager {node} demoted in the swarm.\n")
+        } else {
+            format!("Node {node} is already a worker.\n")
+        }
+    })
+    .await
+}
+
+async fn set_role(
+    context: &Context,
+    nodes: &[String],
+    role: Role,
+    told: fn(&str, bool) -> String,
+) -> Result<(), Failure> {
+    let mut failures = Vec::new();
+    for node in nodes {
+        let changed = edit(context, node, &[], |spec| {
+            spec.role = role;
+            Ok(())
+        })
+        .await;
+        match changed {
+            Ok(changed) => context.print(&told(node, changed))?,
+            Err(failure) => failures.push(failure),
+        }
+    }
+    Failure::join(failures)
+}
+
+/// Sets a node's availability. `limit` is the drain timeout.
+pub(super) async fn set_availability(
+    context: &Context,
+    node: &str,
+    availability: Availability,
+    limit: Option<Nanos>,
+) -> Result<(), Failure> {
+    let limit = limit.map(|limit| format!("{}ns", limit.0));
+    let query: Vec<(&str, &str)> = limit
+        .iter()
+        .map(|limit| ("drainTimeout", limit.as_str()))
+        .collect();
+    edit(context, node, &query, |spec| {
+        spec.availability = availability;
+        Ok(())
+    })
+    .await
+    .map(|_| ())
+}
+
+/// Reads a node's spec, applies `change` and writes it back, retrying on version conflicts. Returns
+/// whether an update was sent. `query` carries options that are not part of the spec.
+async fn edit(
+    context: &Context,
+    name: &str,
+    query: &[(&str, &str)],
+    change: impl Fn(&mut NodeSpec) -> Result<(), Failure>,
+) -> Result<bool, Failure> {
+    let name = context.node_name(name).await?;
+    let mut attempt = 1;
+    loop {
+        let node: Node = context.get(&["nodes", &name], &[]).await?;
+        let mut spec = node.spec.clone();
+        change(&mut spec)?;
+        if spec == node.spec && query.is_empty() {
+            return Ok(false);
+        }
+        let id = node.id.to_string();
+        let version = node.meta.version.index.to_string();
+        let mut whole = vec![("version", version.as_str())];
+        whole.extend(query);
+        let target = target(&["nodes", &id, "update"], &whole);
+        match context.client.post_bytes(&target, &spec).await {
+            Ok(_) => return Ok(true),
+            Err(error) if error.is_stale() && attempt < ATTEMPTS => attempt += 1,
+            Err(error) => return Err(error.into()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_update_changes_what_was_given_and_nothing_else() {
+        let mut args = UpdateArgs {
+            node: "h1".into(),
+            availability: Some(Availability::Drain),
+            role: None,
+            label_add: vec![("zone".into(), "b".into())],
+            label_rm: vec!["old".into()],
+            force: false,
+        };
+        let mut spec = NodeSpec {
+            labels: [("old", "1"), ("zone", "a"), ("kept", "x")]
+                .map(|(key, value)| (key.to_owned(), value.to_owned()))
+                .into(),
+            role: Role::Manager,
+            ..NodeSpec::default()
+        };
+        args.apply(&mut spec).unwrap();
+        assert_eq!(spec.availability, Availability::Drain);
+        assert_eq!(spec.role, Role::Manager);
+        let labels: Vec<String> = spec
+            .labels
+            .iter()
+            .map(|(key, value)| format!("{key}={value}"))
+            .collect();
+        assert_eq!(labels, ["kept=x", "zone=b"]);
+        args.label_rm = vec!["missing".into()];
+        let failure = args.apply(&mut spec).unwrap_err();
+        assert_eq!(failure.message, "node h1 has no label \"missing\"");
+        assert_eq!(failure.exit, Exit::NotFound);
+    }
+}

@@ -1,0 +1,257 @@
+//! `swarmr node drain`, `pause`, `activate`.
+
+use std::time::Duration;
+
+use clap::Args;
+use swarmr_api_types::Node;
+use swarmr_api_types::node::{Drain, Leaving};
+use swarmr_spec::{Availability, Nanos, parse};
+use tokio::signal::unix::{SignalKind, signal};
+
+use super::change;
+use crate::commands::volume;
+use crate::connect::context::Context;
+use crate::output::failure::{Exit, Failure};
+use crate::progress::{Line, Painter};
+
+const POLL_PERIOD: Duration = Duration::from_millis(500);
+/// Consecutive failed polls that are tolerated. A leader election takes far less time.
+const PATIENCE: u32 = 60;
+
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Tasks leave the node as an update would replace them: in their service's \
+    order, as many at a time as it allows. What can run nowhere else stays and says why, until \
+    there is room, the timeout ends, or --force. A task that is bound to a volume stays, unless you give \
+    --move-volumes."
+)]
+pub(crate) struct DrainArgs {
+    /// Node IDs, names, or "self"
+    #[arg(value_name = "NODE", required = true)]
+    nodes: Vec<String>,
+    /// Stop the remaining tasks after this time, even if they cannot be rescheduled
+    #[arg(long, value_name = "DURATION", value_parser = parse::duration, conflicts_with = "force")]
+    timeout: Option<Nanos>,
+    /// Stop all tasks immediately
+    #[arg(short, long)]
+    force: bool,
+    /// Wait and show progress until the nodes are empty
+    #[arg(short, long)]
+    wait: bool,
+    /// First move the node's bound volumes, and their tasks, to other nodes
+    #[arg(long)]
+    move_volumes: bool,
+    /// Suppress progress output
+    #[arg(short, long)]
+    quiet: bool,
+}
+
+impl DrainArgs {
+    fn limit(&self) -> Option<Nanos> {
+        if self.force {
+            Some(Nanos::ZERO)
+        } else {
+            self.timeout
+        }
+    }
+}
+
+pub(super) async fn drain(context: &Context, args: &DrainArgs) -> Result<(), Failure> {
+    let mut failures = Vec::new();
+    let mut drained = Vec::new();
+    for node in &args.nodes {
+        match start(context, node, args).await {
+            Ok(()) => drained.push(node),
+            Err(failure) => failures.push(failure),
+        }
+    }
+    for node in drained {
+        let done = if args.wait {
+            wait(context, node, args.quiet).await
+        } else {
+            Ok(())
+        };
+        match done {
+            Ok(()) => context.print(&format!("{node}\n"))?,
+            Err(failure) => failures.push(failure),
+        }
+    }
+    Failure::join(failures)
+}
+
+async fn start(context: &Context, node: &str, args: &DrainArgs) -> Result<(), Failure> {
+    let name = context.node_name(node).await?;
+    // Before the drain, so that the tasks of a move that fails can start here again.
+    if args.move_volumes {
+        volume::move_all_from(context, &name, args.quiet).await?;
+    }
+    // Read first, because a forced drain stops the tasks at once.
+    let volumes = volume::bound_to(context, &name).await?;
+    change::set_availability(context, node, Availability::Drain, args.limit()).await?;
+    let fate = match args.limit() {
+        None if args.wait => return Ok(()),
+        None => "keeps running".to_owned(),
+        Some(Nanos::ZERO) => "is stopped, and waits for this node".to_owned(),
+        Some(limit) => format!("is stopped in {limit}, and then waits for this node"),
+    };
+    for (volume, tasks) in volumes {
+        for task in tasks {
+            context.say(&format!(
+                "warning: task {task} {fate}: it is bound to volume {volume} on node {node}. \
+                 \"swarmr volume move {volume} NODE\" moves both"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// The failure of a drain that only the user can complete, because only bound tasks remain.
+fn held_by_volumes(node: &str, drain: &Drain) -> Option<Failure> {
+    let stays = |task: &Leaving| task.global || (task.blocked && !task.volume.is_empty());
+    let bound = drain.tasks.iter().filter(|task| !task.volume.is_empty());
+    let bound: Vec<String> = bound
+        .map(|it| format!("{} (volume {})", it.name, it.volume))
+        .collect();
+    if drain.deadline.is_some() || bound.is_empty() || !drain.tasks.iter().all(stays) {
+        return None;
+    }
+    let text = format!(
+        "node {node} keeps the tasks that are bound to its volumes: {}",
+        bound.join(", ")
+    );
+    Some(Failure::new(Exit::CannotBePlaced, text).next(format!(
+        "Move them with \"swarmr node drain --move-volumes {node}\" or \"swarmr volume move VOLUME NODE\", \
+         or stop them with \"swarmr node drain --force {node}\"."
+    )))
+}
+
+pub(super) async fn set(
+    context: &Context,
+    nodes: &[String],
+    availability: Availability,
+) -> Result<(), Failure> {
+    let mut failures = Vec::new();
+    for node in nodes {
+        match change::set_availability(context, node, availability, None).await {
+            Ok(()) => context.print(&format!("{node}\n"))?,
+            Err(failure) => failures.push(failure),
+        }
+    }
+    Failure::join(failures)
+}
+
+/// Shows the progress of a drain until the node is empty. Keeps waiting for tasks that cannot be
+/// rescheduled, because capacity may become available or the drain's deadline may stop them.
+async fn wait(context: &Context, name: &str, quiet: bool) -> Result<(), Failure> {
+    let name = context.node_name(name).await?;
+    let mut painter = Painter::new(quiet);
+    // From here on, SIGINT produces a message instead of killing the process.
+    let mut interrupt = signal(SignalKind::interrupt())
+        .map_err(|error| Failure::error(format!("cannot listen for signals: {error}")))?;
+    let mut silent = 0;
+    loop {
+        match context.get::<Node>(&["nodes", &name], &[]).await {
+            Ok(node) => {
+                silent = 0;
+                let Some(drain) = node.swarmr.as_ref().and_then(|it| it.drain.as_ref()) else {
+                    return Err(Failure::new(
+                        Exit::Conflict,
+                        format!(
+                            "node {name} is no longer drained: somebody made it {}",
+                            node.spec.availability
+                        ),
+                    ));
+                };
+                painter.paint(&lines(&name, drain));
+                if drain.tasks.is_empty() {
+                    return Ok(());
+                }
+                if let Some(failure) = held_by_volumes(node.name(), drain) {
+                    return Err(failure);
+                }
+            }
+            // A leader election may be in progress. The poll is read-only, so retrying is safe.
+            Err(failure)
+                if matches!(failure.exit, Exit::Unreachable | Exit::TimedOut)
+                    && silent < PATIENCE =>
+            {
+                silent += 1;
+            }
+            Err(failure) => return Err(failure),
+        }
+        tokio::select! {
+            () = tokio::time::sleep(POLL_PERIOD) => {}
+            _ = interrupt.recv() => {
+                return Err(Failure::new(
+                    Exit::Interrupted,
+                    "interrupted: the drain goes on in the background",
+                )
+                .next(format!(
+                    "\"swarmr node inspect --pretty {name}\" shows how far it is; \
+                     \"swarmr node activate {name}\" ends it."
+                )));
+            }
+        }
+    }
+}
+
+/// Returns the progress lines of a drain: the number of remaining tasks, and why each remains.
+fn lines(node: &str, drain: &Drain) -> Vec<Line> {
+    let blocked = drain.tasks.iter().filter(|task| task.blocked).count();
+    let left = drain.tasks.len();
+    let text = match (left, blocked) {
+        (0, _) => "drained".to_owned(),
+        (1, 0) => "1 task left".to_owned(),
+        (left, 0) => format!("{left} tasks left"),
+        (left, blocked) => format!("{left} left, {blocked} blocked"),
+    };
+    std::iter::once(Line::plain(node, text))
+        .chain(drain.tasks.iter().map(line))
+        .collect()
+}
+
+fn line(task: &Leaving) -> Line {
+    Line::plain(&task.name, task.reason.clone())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn leaving(name: &str, reason: &str, blocked: bool) -> Leaving {
+        Leaving {
+            id: String::new(),
+            name: name.to_owned(),
+            reason: reason.to_owned(),
+            blocked,
+            ..Leaving::default()
+        }
+    }
+
+    #[test]
+    fn progress_counts_what_is_left_and_what_is_blocked() {
+        let drain = |tasks| Drain {
+            deadline: None,
+            tasks,
+        };
+        let texts = |drain: &Drain| -> Vec<String> {
+            lines("h1", drain)
+                .into_iter()
+                .map(|line| format!("{}: {}", line.id, line.text))
+                .collect()
+        };
+        assert_eq!(texts(&drain(Vec::new())), ["h1: drained"]);
+        let some = drain(vec![
+            leaving("db.1", "cannot leave its node", true),
+            leaving("web.1", "waits for its turn", false),
+        ]);
+        assert_eq!(
+            texts(&some),
+            [
+                "h1: 2 left, 1 blocked",
+                "db.1: cannot leave its node",
+                "web.1: waits for its turn"
+            ]
+        );
+    }
+}

@@ -1,0 +1,264 @@
+//! `swarmr node ls`.
+
+use swarmr_api_types::Node;
+use swarmr_api_types::format::natural;
+
+use crate::connect::context::{Context, ListArgs};
+use crate::output::data::Data;
+use crate::output::failure::Failure;
+use crate::output::format::{self, Columns};
+use crate::output::{capitalised, word};
+
+const COLUMNS: Columns = Columns {
+    default: "{{.ID}} {{if .Self}}*{{else}} {{end}}\t{{.Hostname}}\t{{.Status}}\t\
+        {{.Availability}}\t{{.ManagerStatus}}\t{{.EngineVersion}}",
+    quiet: "{{.ID}}",
+    headings: &[
+        ("ID", "ID"),
+        ("Self", ""),
+        ("Hostname", "HOSTNAME"),
+        ("Status", "STATUS"),
+        ("Availability", "AVAILABILITY"),
+        ("ManagerStatus", "MANAGER STATUS"),
+        ("TLSStatus", "TLS STATUS"),
+        ("EngineVersion", "ENGINE VERSION"),
+        ("SwarmrVersion", "SWARMR VERSION"),
+    ],
+};
+
+/// The columns used while nodes run different versions of swarmr.
+const WHILE_VERSIONS_DIFFER: Columns = Columns {
+    default: "{{.ID}} {{if .Self}}*{{else}} {{end}}\t{{.Hostname}}\t{{.Status}}\t\
+        {{.Availability}}\t{{.ManagerStatus}}\t{{.EngineVersion}}\t{{.SwarmrVersion}}",
+    ..COLUMNS
+};
+
+pub(super) async fn run(context: &Context, args: &ListArgs) -> Result<(), Failure> {
+    let nodes: Vec<Node> = context.list(&["nodes"], &args.filters).await?;
+    // Printing only IDs needs no second request.
+    let (here, trust_root) = if args.quiet && args.format.is_none() {
+        (String::new(), None)
+    } else {
+        let info = context.swarm_info().await?;
+        let root = info.cluster.map(|cluster| cluster.tls_info.trust_root);
+        (info.node_id, root)
+    };
+    let columns = columns(&nodes);
+    let remarks = remarks(&nodes);
+    let rows = rows(nodes, &here, trust_root.as_deref());
+    context.print(&format::list(columns, &rows, args.wanted())?)?;
+    if !args.quiet && args.format.is_none() {
+        remarks.iter().for_each(|remark| context.say(remark));
+    }
+    Ok(())
+}
+
+/// Returns the status messages of ready nodes, which are too long for the table.
+fn remarks(nodes: &[Node]) -> Vec<String> {
+    let ready = nodes
+        .iter()
+        .filter(|node| word(&node.status.state) == "ready");
+    let remarked = ready.filter(|node| !node.status.message.is_empty());
+    remarked
+        .map(|node| format!("{}: {}", node.name(), node.status.message))
+        .collect()
+}
+
+fn columns(nodes: &[Node]) -> Columns {
+    match nodes
+        .windows(2)
+        .all(|pair| version(&pair[0]) == version(&pair[1]))
+    {
+        true => COLUMNS,
+        false => WHILE_VERSIONS_DIFFER,
+    }
+}
+
+/// Returns the node's swarmr version.
+fn version(node: &Node) -> &str {
+    let release = node.swarmr.as_ref().and_then(|it| it.release.as_ref());
+    release.map_or("older", |release| release.version.as_str())
+}
+
+fn rows(mut nodes: Vec<Node>, here: &str, trust_root: Option<&str>) -> Vec<Data> {
+    nodes.sort_by(|left, right| {
+        natural::compare(&left.description.hostname, &right.description.hostname)
+            .then_with(|| left.id.cmp(&right.id))
+    });
+    nodes
+        .iter()
+        .map(|node| row(node, here, trust_root))
+        .collect()
+}
+
+fn row(node: &Node, here: &str, trust_root: Option<&str>) -> Data {
+    let manager_status = match &node.manager_status {
+        None => String::new(),
+        Some(status) if status.leader => "Leader".to_owned(),
+        Some(status) => capitalised(&word(&status.reachability)),
+    };
+    let own_root = node.description.tls_info.trust_root.as_str();
+    let tls_status = match trust_root {
+        Some(root) if !own_root.is_empty() && own_root == root => "Ready",
+        Some(_) if !own_root.is_empty() => "Needs Rotation",
+        _ => "Unknown",
+    };
+    let id = node.id.to_string();
+    format::row([
+        ("Self", (id == here).into()),
+        ("ID", id.into()),
+        ("Hostname", node.description.hostname.clone().into()),
+        ("Status", status(node).into()),
+        (
+            "Availability",
+            capitalised(&word(&node.spec.availability)).into(),
+        ),
+        ("ManagerStatus", manager_status.into()),
+        ("TLSStatus", tls_status.into()),
+        (
+            "EngineVersion",
+            node.description.engine.engine_version.clone().into(),
+        ),
+        ("SwarmrVersion", version(node).into()),
+    ])
+}
+
+/// Returns the STATUS cell, which distinguishes a planned shutdown from a failure. It also flags a
+/// failed certificate renewal, because the node stays ready until the certificate expires.
+fn status(node: &Node) -> String {
+    let is_shut_down = node.swarmr.as_ref().is_some_and(|it| it.shutdown);
+    let state = match word(&node.status.state).as_str() {
+        "ready" if is_shut_down => "Going down".to_owned(),
+        "down" if is_shut_down => "Shut down".to_owned(),
+        state => capitalised(state),
+    };
+    let certificate = node.swarmr.as_ref().and_then(|it| it.certificate.as_ref());
+    match certificate {
+        Some(certificate) if !certificate.trouble.is_empty() => {
+            format!("{state} (certificate not renewed)")
+        }
+        _ => state,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::output::format::Wanted;
+
+    fn node(id: &str, host: &str, state: &str, manager: serde_json::Value) -> Node {
+        let mut node = json!({
+            "ID": id,
+            "Version": {"Index": 1},
+            "CreatedAt": "2026-11-23T02:29:23Z",
+            "UpdatedAt": "2026-11-23T02:29:23Z",
+            "Spec": {"Labels": {}, "Role": "manager", "Availability": "active"},
+            "Description": {
+                "Hostname": host,
+                "Engine": {"EngineVersion": "20.10.24"},
+                "TLSInfo": {"TrustRoot": "PEM"}
+            },
+            "Status": {"State": state, "Addr": "10.0.0.1"}
+        });
+        if !manager.is_null() {
+            node["ManagerStatus"] = manager;
+        }
+        serde_json::from_value(node).unwrap()
+    }
+
+    fn cluster() -> Vec<Node> {
+        vec![
+            node("d84zq49y3q1bkq6fne00uydd8", "h10", "down", json!(null)),
+            node(
+                "a84zq49y3q1bkq6fne00uydd8",
+                "h1",
+                "ready",
+                json!({"Leader": true, "Reachability": "reachable", "Addr": "10.0.0.1:2377"}),
+            ),
+            node(
+                "b84zq49y3q1bkq6fne00uydd8",
+                "h2",
+                "ready",
+                json!({"Reachability": "unreachable", "Addr": "10.0.0.2:2377"}),
+            ),
+        ]
+    }
+
+    #[test]
+    fn nodes_are_listed_as_docker_lists_them() {
+        let rows = rows(cluster(), "a84zq49y3q1bkq6fne00uydd8", Some("PEM"));
+        let text = format::list(COLUMNS, &rows, Wanted::default()).unwrap();
+        let want = [
+            "ID                            HOSTNAME   STATUS    AVAILABILITY   MANAGER STATUS   ENGINE VERSION",
+            "a84zq49y3q1bkq6fne00uydd8 *   h1         Ready     Active         Leader           20.10.24",
+            "b84zq49y3q1bkq6fne00uydd8     h2         Ready     Active         Unreachable      20.10.24",
+            "d84zq49y3q1bkq6fne00uydd8     h10        Down      Active                          20.10.24",
+        ];
+        assert_eq!(text, want.join("\n") + "\n");
+        let quiet = Wanted {
+            quiet: true,
+            format: None,
+        };
+        assert!(
+            format::list(COLUMNS, &rows, quiet)
+                .unwrap()
+                .starts_with("a84zq")
+        );
+    }
+
+    #[test]
+    fn the_state_of_certificates_is_compared_with_the_cluster() {
+        let told = |root| {
+            let rows = rows(cluster(), "", root);
+            let wanted = Wanted {
+                format: Some("{{.TLSStatus}}"),
+                quiet: false,
+            };
+            format::list(COLUMNS, &rows[..1], wanted).unwrap()
+        };
+        assert_eq!(told(Some("PEM")), "Ready\n");
+        assert_eq!(told(Some("OTHER")), "Needs Rotation\n");
+        assert_eq!(told(None), "Unknown\n");
+    }
+
+    #[test]
+    fn what_a_ready_node_says_is_told_beside_the_table() {
+        let mut nodes = cluster();
+        for node in &mut nodes {
+            node.status.message = "two machines are this node".to_owned();
+        }
+        let said = remarks(&nodes);
+        assert_eq!(said[0], "h1: two machines are this node");
+        assert_eq!(said.len(), 2, "of one that is down it is why: {said:?}");
+    }
+
+    #[test]
+    fn a_machine_that_is_away_on_purpose_is_said_to_be() {
+        let mut nodes = cluster();
+        for node in &mut nodes {
+            node.swarmr = Some(serde_json::from_value(json!({"Shutdown": true})).unwrap());
+        }
+        let states: Vec<String> = nodes.iter().map(status).collect();
+        assert_eq!(states, ["Shut down", "Going down", "Going down"]);
+    }
+
+    #[test]
+    fn versions_of_swarmr_are_shown_where_they_differ() {
+        let shown = |nodes: Vec<Node>| {
+            let columns = columns(&nodes);
+            format::list(columns, &rows(nodes, "", None), Wanted::default()).unwrap()
+        };
+        let mut nodes = cluster();
+        assert!(!shown(nodes.clone()).contains("SWARMR VERSION"));
+        let release = json!({"Release": {"Version": "1.2.3", "Level": 7}});
+        nodes[1].swarmr = Some(serde_json::from_value(release).unwrap());
+        let text = shown(nodes);
+        let cells: Vec<&str> = text
+            .lines()
+            .filter_map(|line| line.split("   ").last())
+            .collect();
+        assert_eq!(cells, ["SWARMR VERSION", "1.2.3", "older", "older"]);
+    }
+}

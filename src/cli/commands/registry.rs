@@ -1,0 +1,126 @@
+//! `swarmr registry …`: who the cluster is at registries.
+
+use clap::{Args, Subcommand};
+use swarmr_api_types::format::age;
+use swarmr_api_types::registry::{Registry, RegistryLogin};
+use swarmr_client::target;
+use swarmr_spec::Timestamp;
+
+use crate::connect::context::{Context, ListArgs};
+use crate::connect::input;
+use crate::output::data::Data;
+use crate::output::failure::Failure;
+use crate::output::format::{self, Columns};
+
+const PATH: [&str; 3] = ["swarmr", "v1", "registries"];
+
+const COLUMNS: Columns = Columns {
+    default: "{{.Name}}\t{{.Login}}\t{{.UpdatedAt}}",
+    quiet: "{{.Name}}",
+    headings: &[
+        ("Name", "REGISTRY"),
+        ("Login", "LOGIN"),
+        ("UpdatedAt", "UPDATED"),
+    ],
+};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum RegistryCommand {
+    /// Let all nodes pull from a registry, for services that brought no login of their own
+    Login(LoginArgs),
+    /// List registries that the cluster has a login for
+    #[command(visible_alias = "list")]
+    Ls(ListArgs),
+    /// Forget logins
+    #[command(visible_aliases = ["remove", "logout"])]
+    Rm(RemoveArgs),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct LoginArgs {
+    /// Its host as images name it, or docker.io
+    #[arg(value_name = "HOST[:PORT]")]
+    registry: String,
+    /// Who the cluster is there
+    #[arg(
+        short,
+        long,
+        requires = "password_stdin",
+        required_unless_present = "helper"
+    )]
+    username: Option<String>,
+    /// Read the password from standard input
+    #[arg(long, requires = "username")]
+    password_stdin: bool,
+    /// Have each node ask its own docker-credential-NAME whenever it pulls: for passwords that expire
+    #[arg(long, value_name = "NAME", conflicts_with = "username")]
+    helper: Option<String>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct RemoveArgs {
+    #[arg(value_name = "HOST[:PORT]", required = true)]
+    registries: Vec<String>,
+}
+
+pub(crate) async fn run(context: &Context, command: RegistryCommand) -> Result<(), Failure> {
+    match command {
+        RegistryCommand::Login(args) => login(context, args).await,
+        RegistryCommand::Ls(args) => list(context, args).await,
+        RegistryCommand::Rm(args) => remove(context, args).await,
+    }
+}
+
+async fn login(context: &Context, args: LoginArgs) -> Result<(), Failure> {
+    let mut password = String::new();
+    if args.password_stdin {
+        password = input::stdin_password(context)
+            .map_err(|error| Failure::error(format!("cannot read the password: {error}")))?;
+        if password.is_empty() {
+            return Err(Failure::usage("standard input has no password"));
+        }
+    }
+    let login = RegistryLogin {
+        name: args.registry,
+        username: args.username.unwrap_or_default(),
+        password,
+        helper: args.helper.unwrap_or_default(),
+    };
+    context
+        .client
+        .post_bytes(&target(&PATH, &[]), &login)
+        .await?;
+    context.print(&format!("{}\n", login.name))
+}
+
+async fn list(context: &Context, args: ListArgs) -> Result<(), Failure> {
+    let registries: Vec<Registry> = context.list(&PATH, &args.filters).await?;
+    let now = context.now();
+    let rows: Vec<Data> = registries.iter().map(|it| row(it, now)).collect();
+    context.print(&format::list(COLUMNS, &rows, args.wanted())?)
+}
+
+fn row(registry: &Registry, now: Timestamp) -> Data {
+    let login = match registry.helper.as_str() {
+        "" => registry.username.clone(),
+        helper => format!("by docker-credential-{helper}"),
+    };
+    let updated = format!("{} ago", age::in_words(now - registry.updated_at));
+    format::row([
+        ("Name", registry.name.clone().into()),
+        ("Login", login.into()),
+        ("UpdatedAt", updated.into()),
+    ])
+}
+
+async fn remove(context: &Context, args: RemoveArgs) -> Result<(), Failure> {
+    let mut failures = Vec::new();
+    for name in &args.registries {
+        let path = [&PATH[..], &[name]].concat();
+        match context.client.delete(&target(&path, &[])).await {
+            Ok(()) => context.print(&format!("{name}\n"))?,
+            Err(error) => failures.push(error.into()),
+        }
+    }
+    Failure::join(failures)
+}

@@ -1,0 +1,251 @@
+//! `swarmr service exec`: runs a command in a task's container on any node.
+
+use std::time::Duration;
+
+use bytes::BytesMut;
+use clap::Args;
+use serde::Deserialize;
+use serde_json::json;
+use swarmr_client::{Upgraded, target};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, ReadHalf, WriteHalf};
+use tokio::signal::unix::{SignalKind, signal};
+
+use super::create::env_entry;
+use super::place;
+use crate::connect::context::Context;
+use crate::output::failure::{Exit, Failure};
+use crate::output::frames::{next_frame, write};
+use crate::output::terminal;
+
+/// Attempts to resize the terminal, which fails until the command is running.
+const RESIZE_TRIES: u32 = 10;
+const RESIZE_PAUSE: Duration = Duration::from_millis(20);
+
+#[derive(Debug, Args)]
+#[command(after_help = place::HELP)]
+pub(crate) struct ExecArgs {
+    /// Keep standard input open
+    #[arg(short, long)]
+    interactive: bool,
+    /// Allocate a pseudo-TTY
+    #[arg(short, long)]
+    tty: bool,
+    /// Run the command in the background
+    #[arg(short, long, conflicts_with_all = ["interactive", "tty"])]
+    detach: bool,
+    /// User to run as: NAME or UID, optionally with :GROUP or :GID
+    #[arg(short, long, value_name = "USER", default_value = "")]
+    user: String,
+    /// Working directory inside the container
+    #[arg(short, long, value_name = "DIR", default_value = "")]
+    workdir: String,
+    /// Set an environment variable; NAME alone uses the local value
+    #[arg(short, long, value_name = "NAME[=VALUE]")]
+    env: Vec<String>,
+    /// Give extended privileges to the command
+    #[arg(long)]
+    privileged: bool,
+    /// Key sequence for detaching from the command
+    #[arg(long, value_name = "KEYS", default_value = "")]
+    detach_keys: String,
+    /// Service or task to run the command in
+    #[arg(value_name = place::NAME)]
+    task: String,
+    /// Command and its arguments
+    #[arg(
+        value_name = "COMMAND",
+        required = true,
+        trailing_var_arg = true,
+        allow_hyphen_values = true
+    )]
+    command: Vec<String>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Made {
+    id: String,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Ended {
+    #[serde(default)]
+    running: bool,
+    #[serde(default)]
+    exit_code: Option<i64>,
+}
+
+pub(super) async fn run(context: &Context, args: ExecArgs) -> Result<(), Failure> {
+    if args.tty && args.interactive && !terminal::is_input() {
+        return Err(Failure::usage("--tty: standard input is no terminal")
+            .next("Leave -t out where input comes from a file or another command."));
+    }
+    let place = place::find(context, &args.task).await?;
+    let path = target(&["containers", &place.container, "exec"], &[]);
+    let made: Made = context.client.post(&path, &wanted(&args)?).await?;
+    let start = target(&["exec", &made.id, "start"], &[]);
+    if args.detach {
+        let body = json!({"Detach": true, "Tty": false});
+        context.client.post_bytes(&start, &body).await?;
+        return Ok(());
+    }
+    let body = json!({"Detach": false, "Tty": args.tty});
+    let stream = context.client.upgrade(&start, &body).await?;
+    converse(context, &args, &made.id, stream).await?;
+    let ended: Ended = context.get(&["exec", &made.id, "json"], &[]).await?;
+    match ended.exit_code {
+        Some(0) => Ok(()),
+        // The user detached with the detach keys.
+        _ if ended.running => Ok(()),
+        code => {
+            let code = code.and_then(|code| u8::try_from(code).ok());
+            Err(Failure::new(Exit::OfCommand(code.unwrap_or(u8::MAX)), ""))
+        }
+    }
+}
+
+/// Builds the body of the engine's exec request.
+fn wanted(args: &ExecArgs) -> Result<serde_json::Value, Failure> {
+    let environment = |name: &str| std::env::var(name).ok();
+    let env = args.env.iter().map(|entry| env_entry(entry, &environment));
+    let env: Vec<String> = env.collect::<Result<_, _>>()?;
+    Ok(json!({
+        "AttachStdin": args.interactive,
+        "AttachStdout": !args.detach,
+        "AttachStderr": !args.detach,
+        "Tty": args.tty,
+        "DetachKeys": args.detach_keys,
+        "User": args.user,
+        "WorkingDir": args.workdir,
+        "Env": env,
+        "Privileged": args.privileged,
+        "Cmd": args.command,
+    }))
+}
+
+/// Relays input and output until the command exits.
+async fn converse(
+    context: &Context,
+    args: &ExecArgs,
+    exec: &str,
+    stream: Upgraded,
+) -> Result<(), Failure> {
+    let (from, to) = tokio::io::split(stream);
+    let typed = args.tty && args.interactive;
+    let raw = typed.then(terminal::Changed::raw).transpose();
+    let _raw = raw.map_err(|error| Failure::error(format!("this terminal: {error}")))?;
+    let beside = async {
+        tokio::join!(
+            send(args.interactive, to),
+            follow_size(context, args.tty, exec)
+        );
+        // Only the end of the command's output ends the session.
+        std::future::pending::<()>().await;
+    };
+    tokio::select! {
+        heard = hear(args.tty, from) => heard,
+        () = beside => Ok(()),
+    }
+}
+
+/// Forwards standard input if `interactive` is set, then sends EOF. Write errors are ignored,
+/// because a command that stops reading reports that by exiting.
+async fn send(interactive: bool, mut to: WriteHalf<Upgraded>) {
+    let mut input = interactive.then(terminal::input);
+    while let Some(input) = &mut input
+        && let Some(piece) = input.recv().await
+    {
+        if to.write_all(&piece).await.is_err() || to.flush().await.is_err() {
+            return;
+        }
+    }
+    drop(to.shutdown().await);
+}
+
+/// Copies the command's output until EOF.
+async fn hear(tty: bool, mut from: ReadHalf<Upgraded>) -> Result<(), Failure> {
+    let mut buffer = BytesMut::new();
+    loop {
+        match from.read_buf(&mut buffer).await {
+            Ok(0) => return Ok(()),
+            Ok(_) if tty => write(1, &buffer.split())?,
+            Ok(_) => {
+                while let Some((output, bytes)) = next_frame(&mut buffer)? {
+                    write(output, &bytes)?;
+                }
+            }
+            Err(error) => {
+                let message = format!("the connection to the command broke: {error}");
+                return Err(Failure::new(Exit::Unreachable, message));
+            }
+        }
+    }
+}
+
+/// Keeps the command's terminal the same size as the local one.
+async fn follow_size(context: &Context, tty: bool, exec: &str) {
+    if !tty {
+        return;
+    }
+    let Ok(mut changes) = signal(SignalKind::window_change()) else {
+        return;
+    };
+    loop {
+        for _ in 0..RESIZE_TRIES {
+            let Some((lines, columns)) = terminal::size() else {
+                break;
+            };
+            let (lines, columns) = (lines.to_string(), columns.to_string());
+            let query = [("h", lines.as_str()), ("w", columns.as_str())];
+            let path = target(&["exec", exec, "resize"], &query);
+            if context.client.post_empty(&path).await.is_ok() {
+                break;
+            }
+            tokio::time::sleep(RESIZE_PAUSE).await;
+        }
+        if changes.recv().await.is_none() {
+            return;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Only {
+        #[command(flatten)]
+        args: ExecArgs,
+    }
+
+    fn args(words: &str) -> Result<ExecArgs, clap::Error> {
+        let words = ["exec"].into_iter().chain(words.split_whitespace());
+        Only::try_parse_from(words).map(|only| only.args)
+    }
+
+    #[test]
+    fn what_follows_the_task_is_the_commands_own() {
+        let args = args("-it -u app -w /srv -e A=b web.2 ls -l --user x").unwrap();
+        let wanted = wanted(&args).unwrap();
+        assert_eq!(args.task, "web.2");
+        assert_eq!(wanted["Cmd"], json!(["ls", "-l", "--user", "x"]));
+        assert_eq!(wanted["User"], "app");
+        assert_eq!(wanted["WorkingDir"], "/srv");
+        assert_eq!(wanted["Env"], json!(["A=b"]));
+        assert_eq!(
+            (&wanted["Tty"], &wanted["AttachStdin"]),
+            (&json!(true), &json!(true))
+        );
+    }
+
+    #[test]
+    fn a_command_is_needed_and_is_left_or_talked_to() {
+        assert!(args("web").is_err());
+        assert!(args("-d -i web ls").is_err());
+        assert!(wanted(&args("-e =x web ls").unwrap()).is_err());
+    }
+}

@@ -1,0 +1,24 @@
+//! `--rebalance`.
+
+use clap::Args;
+use swarmr_spec::ServiceSpec;
+use swarmr_spec::extension::Rebalance;
+
+use crate::commands::values;
+
+#[derive(Debug, Clone, Default, Args)]
+pub(super) struct BalanceFlags {
+    /// Move tasks to nodes that join or return: auto or off
+    #[arg(long, value_name = "WHEN", value_parser = values::rebalance())]
+    rebalance: Option<Rebalance>,
+}
+
+impl BalanceFlags {
+    /// Applies the given flags to `spec`.
+    pub(super) fn apply(&self, spec: &mut ServiceSpec) {
+        if let Some(rebalance) = self.rebalance {
+            let wanted = Some(rebalance).filter(|it| *it != Rebalance::Off);
+            spec.swarmr.get_or_insert_default().rebalance = wanted;
+        }
+    }
+}

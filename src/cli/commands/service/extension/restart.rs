@@ -1,0 +1,33 @@
+//! Restart backoff flags, which Docker does not have.
+
+use clap::Args;
+use swarmr_spec::{Nanos, ServiceSpec, parse};
+
+#[derive(Debug, Clone, Default, Args)]
+pub(super) struct RestartFlags {
+    /// Maximum delay between restarts [default: 5m]
+    #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
+    restart_max_delay: Option<Nanos>,
+    /// Factor by which the delay grows with each consecutive restart [default: 2, or 1 with
+    /// --restart-max-attempts]
+    #[arg(long, value_name = "FACTOR")]
+    restart_backoff: Option<f64>,
+    /// Reset the restart delay after a task has run for this long [default: 10m]
+    #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
+    restart_reset: Option<Nanos>,
+}
+
+impl RestartFlags {
+    pub(super) fn apply(&self, spec: &mut ServiceSpec) {
+        let says = self.restart_max_delay.is_some()
+            || self.restart_backoff.is_some()
+            || self.restart_reset.is_some();
+        if says {
+            let extension = spec.swarmr.get_or_insert_default();
+            let restart = extension.restart.get_or_insert_default();
+            restart.max_delay = self.restart_max_delay.or(restart.max_delay);
+            restart.backoff = self.restart_backoff.or(restart.backoff);
+            restart.reset = self.restart_reset.or(restart.reset);
+        }
+    }
+}

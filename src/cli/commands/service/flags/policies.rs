@@ -1,0 +1,154 @@
+//! Flags for the restart, update and rollback policies.
+
+use clap::Args;
+use swarmr_spec::policy::{RestartCondition, RestartPolicy, UpdateConfig};
+use swarmr_spec::{FailureAction, Mode, Nanos, ServiceSpec, UpdateOrder, UpdatePolicy, parse};
+
+use super::set;
+use crate::commands::values;
+use crate::output::failure::Failure;
+
+#[derive(Debug, Clone, Default, Args)]
+pub(super) struct PolicyFlags {
+    /// Condition under which a task is restarted
+    #[arg(long, value_parser = values::restart_condition())]
+    restart_condition: Option<RestartCondition>,
+    /// Delay before a restart
+    #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
+    restart_delay: Option<Nanos>,
+    /// Maximum number of restarts; 0 for no limit
+    #[arg(long, value_name = "COUNT", value_parser = parse::count)]
+    restart_max_attempts: Option<u64>,
+    /// Window in which restarts are counted; 0 for no limit
+    #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
+    restart_window: Option<Nanos>,
+    /// Maximum number of tasks updated simultaneously; 0 for all at once
+    #[arg(long, value_name = "COUNT", value_parser = parse::count)]
+    update_parallelism: Option<u64>,
+    /// Delay between update batches
+    #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
+    update_delay: Option<Nanos>,
+    /// Time to monitor each updated task for failure
+    #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
+    update_monitor: Option<Nanos>,
+    /// Action on update failure
+    #[arg(long, value_parser = values::update_failure_action())]
+    update_failure_action: Option<FailureAction>,
+    /// Fraction of tasks that may fail during an update
+    #[arg(long, value_name = "RATIO", value_parser = parse::ratio)]
+    update_max_failure_ratio: Option<f32>,
+    /// Order of stopping the old task and starting the new one in an update
+    #[arg(long, value_parser = values::update_order())]
+    update_order: Option<UpdateOrder>,
+    /// Maximum number of tasks rolled back simultaneously; 0 for all at once
+    #[arg(long, value_name = "COUNT", value_parser = parse::count)]
+    rollback_parallelism: Option<u64>,
+    /// Delay between rollback batches
+    #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
+    rollback_delay: Option<Nanos>,
+    /// Time to monitor each rolled back task for failure
+    #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
+    rollback_monitor: Option<Nanos>,
+    /// Action on rollback failure
+    #[arg(long, value_parser = values::rollback_failure_action())]
+    rollback_failure_action: Option<FailureAction>,
+    /// Fraction of tasks that may fail during a rollback
+    #[arg(long, value_name = "RATIO", value_parser = parse::ratio)]
+    rollback_max_failure_ratio: Option<f32>,
+    /// Order of stopping the old task and starting the new one in a rollback
+    #[arg(long, value_parser = values::update_order())]
+    rollback_order: Option<UpdateOrder>,
+}
+
+impl PolicyFlags {
+    pub(super) fn apply(&self, spec: &mut ServiceSpec) -> Result<(), Failure> {
+        if self.restart_condition.is_some()
+            || self.restart_delay.is_some()
+            || self.restart_max_attempts.is_some()
+            || self.restart_window.is_some()
+        {
+            // Write out the defaults, as Docker's client does.
+            let policy = spec
+                .task_template
+                .restart_policy
+                .get_or_insert_with(|| RestartPolicy {
+                    condition: Some(RestartCondition::Any),
+                    delay: Some(RestartPolicy::default().delay()),
+                    max_attempts: Some(0),
+                    window: None,
+                });
+            policy.condition = self.restart_condition.or(policy.condition);
+            policy.delay = self.restart_delay.or(policy.delay);
+            policy.max_attempts = self.restart_max_attempts.or(policy.max_attempts);
+            policy.window = self.restart_window.or(policy.window);
+        }
+        let update = Rolling {
+            parallelism: self.update_parallelism,
+            delay: self.update_delay,
+            monitor: self.update_monitor,
+            failure_action: self.update_failure_action,
+            max_failure_ratio: self.update_max_failure_ratio,
+            order: self.update_order,
+        };
+        let rollback = Rolling {
+            parallelism: self.rollback_parallelism,
+            delay: self.rollback_delay,
+            monitor: self.rollback_monitor,
+            failure_action: self.rollback_failure_action,
+            max_failure_ratio: self.rollback_max_failure_ratio,
+            order: self.rollback_order,
+        };
+        let is_job = matches!(spec.mode, Mode::ReplicatedJob(_) | Mode::GlobalJob(_));
+        if is_job && (update.any() || rollback.any()) {
+            return Err(Failure::usage(
+                "--update-* and --rollback-* cannot be used with jobs, for they do not roll",
+            ));
+        }
+        update.apply(&mut spec.update_config);
+        rollback.apply(&mut spec.rollback_config);
+        Ok(())
+    }
+}
+
+/// The values of either the `--update-*` or the `--rollback-*` flags.
+struct Rolling {
+    parallelism: Option<u64>,
+    delay: Option<Nanos>,
+    monitor: Option<Nanos>,
+    failure_action: Option<FailureAction>,
+    max_failure_ratio: Option<f32>,
+    order: Option<UpdateOrder>,
+}
+
+impl Rolling {
+    const fn any(&self) -> bool {
+        self.parallelism.is_some()
+            || self.delay.is_some()
+            || self.monitor.is_some()
+            || self.failure_action.is_some()
+            || self.max_failure_ratio.is_some()
+            || self.order.is_some()
+    }
+
+    /// Applies the flags. A new config starts from Docker's defaults, because an omitted
+    /// parallelism would mean "all at once".
+    fn apply(self, config: &mut Option<UpdateConfig>) {
+        if !self.any() {
+            return;
+        }
+        let config = config.get_or_insert_with(|| UpdateConfig {
+            parallelism: 1,
+            delay: Nanos::ZERO,
+            failure_action: Some(FailureAction::Pause),
+            monitor: Some(UpdatePolicy::MONITOR),
+            max_failure_ratio: 0.0,
+            order: Some(UpdateOrder::StopFirst),
+        });
+        set(&mut config.parallelism, self.parallelism);
+        set(&mut config.delay, self.delay);
+        set(&mut config.max_failure_ratio, self.max_failure_ratio);
+        config.monitor = self.monitor.or(config.monitor);
+        config.failure_action = self.failure_action.or(config.failure_action);
+        config.order = self.order.or(config.order);
+    }
+}

@@ -1,0 +1,101 @@
+//! Flags that configure the process in a task's container.
+
+use clap::Args;
+use serde_json::json;
+use swarmr_spec::{Nanos, ServiceSpec, parse};
+
+use super::{Words, set, words};
+
+#[derive(Debug, Clone, Default, Args)]
+pub(super) struct ProcessFlags {
+    /// Container hostname
+    #[arg(long, value_name = "NAME")]
+    hostname: Option<String>,
+    /// Override the image's entrypoint
+    #[arg(long, value_name = "COMMAND", value_parser = words)]
+    entrypoint: Option<Words>,
+    /// User to run as: NAME or UID, optionally with :GROUP
+    #[arg(short, long, value_name = "USER")]
+    user: Option<String>,
+    /// Working directory inside the container
+    #[arg(short, long, value_name = "DIR")]
+    workdir: Option<String>,
+    /// Allocate a pseudo-TTY
+    #[arg(short, long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    tty: Option<bool>,
+    /// Mount the container's root file system read-only
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    read_only: Option<bool>,
+    /// Run an init process inside the container
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    init: Option<bool>,
+    /// Signal to stop the container
+    #[arg(long, value_name = "SIGNAL")]
+    stop_signal: Option<String>,
+    /// Time to wait after the stop signal before sending SIGKILL
+    #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
+    stop_grace_period: Option<Nanos>,
+    /// Adjust the OOM killer's score, -1000 to 1000
+    #[arg(long, value_name = "SCORE", allow_negative_numbers = true)]
+    oom_score_adj: Option<i64>,
+    /// Container isolation mode (Windows only)
+    #[arg(long, value_parser = ["default", "process", "hyperv"])]
+    isolation: Option<String>,
+    /// Credential spec (Windows only): config://, file:// or registry://
+    #[arg(long, value_name = "SPEC", value_parser = credential_spec)]
+    credential_spec: Option<CredentialSpec>,
+}
+
+impl ProcessFlags {
+    pub(super) fn apply(&self, spec: &mut ServiceSpec) {
+        let container = &mut spec.task_template.container_spec;
+        set(&mut container.hostname, self.hostname.clone());
+        set(
+            &mut container.command,
+            self.entrypoint.clone().map(|words| words.0),
+        );
+        set(&mut container.user, self.user.clone());
+        set(&mut container.dir, self.workdir.clone());
+        set(&mut container.tty, self.tty);
+        set(&mut container.read_only, self.read_only);
+        set(&mut container.stop_signal, self.stop_signal.clone());
+        set(&mut container.oom_score_adj, self.oom_score_adj);
+        if self.init.is_some() {
+            container.init = self.init;
+        }
+        if self.stop_grace_period.is_some() {
+            container.stop_grace_period = self.stop_grace_period;
+        }
+        if self.isolation.is_some() {
+            container.isolation.clone_from(&self.isolation);
+        }
+        if let Some(CredentialSpec { key, value }) = &self.credential_spec {
+            container.other.insert(
+                "Privileges".to_owned(),
+                json!({"CredentialSpec": {*key: value}}),
+            );
+        }
+    }
+}
+
+#[derive(Debug, Clone)]
+struct CredentialSpec {
+    key: &'static str,
+    value: String,
+}
+
+fn credential_spec(text: &str) -> Result<CredentialSpec, String> {
+    [
+        ("config://", "Config"),
+        ("file://", "File"),
+        ("registry://", "Registry"),
+    ]
+    .into_iter()
+    .find_map(|(prefix, key)| {
+        text.strip_prefix(prefix).map(|value| CredentialSpec {
+            key,
+            value: value.to_owned(),
+        })
+    })
+    .ok_or_else(|| "want config://NAME, file://NAME or registry://NAME".to_owned())
+}

@@ -1,0 +1,208 @@
+//! Resolves `SERVICE[.SLOT]` to a task and its container.
+
+use swarmr_api_types::{Node, Service, Task};
+use swarmr_spec::TaskId;
+
+use crate::connect::context::{Context, filters};
+use crate::output::failure::{Exit, Failure};
+use crate::output::word;
+
+/// The name of the argument in usage texts.
+pub(super) const NAME: &str = "SERVICE[.SLOT]";
+pub(super) const HELP: &str = "A service means one of its tasks that runs and is healthy. A task of its own is \
+    SERVICE.SLOT, SERVICE.NODE for a global service, or a task's id; it need not be healthy.";
+
+/// A task that has a container.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Place {
+    /// The task's name, such as `web.1`.
+    pub(super) name: String,
+    pub(super) container: String,
+}
+
+/// Selects among a service's tasks.
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Which {
+    Healthy,
+    /// The task in this slot, or on this node.
+    In(String),
+    Task(TaskId),
+}
+
+/// Finds the task that `reference` names, and its container.
+pub(super) async fn find(context: &Context, reference: &str) -> Result<Place, Failure> {
+    let (service, which) = read(context, reference).await?;
+    let wanted = [("service".to_owned(), service.id.to_string())];
+    let filters = filters(&wanted).unwrap_or_default();
+    let tasks: Vec<Task> = context.get(&["tasks"], &[("filters", &filters)]).await?;
+    let nodes: Vec<Node> = match &which {
+        Which::In(_) => context.get(&["nodes"], &[]).await?,
+        Which::Healthy | Which::Task(_) => Vec::new(),
+    };
+    choose(&service.spec.name, &which, tasks, &nodes)
+}
+
+async fn read(context: &Context, reference: &str) -> Result<(Service, Which), Failure> {
+    let service = async |name: &str| match context.get(&["services", name], &[]).await {
+        Ok(service) => Ok(Some(service)),
+        Err(failure) if failure.exit == Exit::NotFound => Ok(None),
+        Err(failure) => Err(failure),
+    };
+    if let Some(service) = service(reference).await? {
+        return Ok((service, Which::Healthy));
+    }
+    // A container's name ends with its task's ID.
+    let last = reference.rsplit('.').next().unwrap_or(reference);
+    if let Ok(id) = last.parse::<TaskId>() {
+        let task: Task = context.get(&["tasks", last], &[]).await?;
+        if let Some(service) = service(&task.service_id.to_string()).await? {
+            return Ok((service, Which::Task(id)));
+        }
+    }
+    if let Some((name, slot)) = reference.split_once('.')
+        && let Some(service) = service(name).await?
+    {
+        return Ok((service, Which::In(slot.to_owned())));
+    }
+    Err(Failure::new(
+        Exit::NotFound,
+        format!("no such service or task: {reference}"),
+    ))
+}
+
+/// Picks the best matching task: running tasks first, then the newest.
+fn choose(
+    service: &str,
+    which: &Which,
+    mut tasks: Vec<Task>,
+    nodes: &[Node],
+) -> Result<Place, Failure> {
+    tasks.retain(|task| match which {
+        Which::Healthy => true,
+        Which::Task(id) => task.id == *id,
+        Which::In(place) => {
+            let on = |node: &Node| Some(node.id) == task.node_id && node.name() == place;
+            match task.slot {
+                Some(slot) => slot.to_string() == *place,
+                None => {
+                    let node = task.node_id.map(|node| node.to_string());
+                    node.as_ref() == Some(place) || nodes.iter().any(on)
+                }
+            }
+        }
+    });
+    tasks.sort_by_key(|task| (!is_well(task), std::cmp::Reverse(task.meta.created_at)));
+    let Some(task) = tasks.first() else {
+        return Err(match which {
+            Which::In(place) => Failure::new(
+                Exit::NotFound,
+                format!("service {service} has no task in slot {place}"),
+            ),
+            _ => Failure::new(Exit::Conflict, format!("service {service} has no tasks")),
+        }
+        .next(format!(
+            "See what there is with \"swarmr service ps {service}\"."
+        )));
+    };
+    let name = match (task.slot, task.node_id) {
+        (Some(slot), _) => format!("{service}.{slot}"),
+        (None, Some(node)) => format!("{service}.{node}"),
+        (None, None) => format!("{service}.{}", task.id),
+    };
+    let container = task.status.container_status.as_ref();
+    let container = container.filter(|container| {
+        (*which != Which::Healthy || is_well(task)) && !container.container_id.is_empty()
+    });
+    match container {
+        Some(container) => Ok(Place {
+            name,
+            container: container.container_id.clone(),
+        }),
+        None => Err(not_there(service, &name, task)),
+    }
+}
+
+/// Returns whether the task is running. With a health check, that implies that it is healthy.
+fn is_well(task: &Task) -> bool {
+    word(&task.status.state) == "running"
+}
+
+/// Returns an error that explains from the task's status why it cannot be reached.
+fn not_there(service: &str, name: &str, task: &Task) -> Failure {
+    let state = word(&task.status.state);
+    let why = match task.status.err.as_str() {
+        "" => &task.status.message,
+        error => error,
+    };
+    let why = match why {
+        "" => String::new(),
+        why => format!(" ({why})"),
+    };
+    Failure::new(
+        Exit::Conflict,
+        format!("no task of {service} can be reached: {name} is {state}{why}"),
+    )
+    .next(format!(
+        "See \"swarmr service ps {service}\" and \"swarmr service explain {service}\"."
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    const SERVICE: &str = "c9p59oes2f3wjhdmms15ynh99";
+    const NODE: &str = "d84zq49y3q1bkq6fne00uydd8";
+
+    fn task(id: char, slot: Option<u64>, second: u8, state: &str, container: &str) -> Task {
+        let at = format!("2026-11-23T02:30:{second:02}Z");
+        serde_json::from_value(json!({
+            "ID": id.to_string().repeat(25), "Version": {"Index": 1}, "CreatedAt": at, "UpdatedAt": at,
+            "ServiceID": SERVICE, "Slot": slot, "NodeID": NODE, "DesiredState": "running",
+            "Status": {"Timestamp": at, "State": state, "Message": "so it is",
+                "ContainerStatus": {"ContainerID": container}}
+        }))
+        .unwrap()
+    }
+
+    fn container(which: &Which, tasks: &[Task]) -> Result<String, String> {
+        choose("web", which, tasks.to_vec(), &[])
+            .map(|place| place.container)
+            .map_err(|failure| failure.message)
+    }
+
+    #[test]
+    fn a_service_means_a_task_that_is_well() {
+        let tasks = [
+            task('1', Some(1), 1, "running", "old"),
+            task('2', Some(2), 2, "running", "new"),
+            task('3', Some(3), 3, "starting", "sick"),
+        ];
+        assert_eq!(container(&Which::Healthy, &tasks), Ok("new".to_owned()));
+        let refused = container(&Which::Healthy, &tasks[2..]).unwrap_err();
+        assert!(
+            refused.ends_with("web.3 is starting (so it is)"),
+            "{refused}"
+        );
+        assert!(container(&Which::Healthy, &[]).is_err());
+    }
+
+    #[test]
+    fn a_named_task_need_not_be_well() {
+        let tasks = [
+            task('1', Some(1), 1, "failed", "former"),
+            task('2', Some(1), 2, "starting", "sick"),
+            task('3', None, 3, "running", "everywhere"),
+            task('4', Some(2), 3, "preparing", ""),
+        ];
+        let slot = |slot: &str| container(&Which::In(slot.to_owned()), &tasks);
+        assert_eq!(slot("1"), Ok("sick".to_owned()));
+        assert_eq!(slot(NODE), Ok("everywhere".to_owned()));
+        assert!(slot("2").unwrap_err().contains("web.2 is preparing"));
+        assert!(slot("7").unwrap_err().contains("no task in slot 7"));
+        let former = Which::Task("1".repeat(25).parse().unwrap());
+        assert_eq!(container(&former, &tasks), Ok("former".to_owned()));
+    }
+}

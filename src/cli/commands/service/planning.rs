@@ -1,0 +1,58 @@
+//! `swarmr service explain`, `swarmr service plan` and `--dry-run`.
+
+use clap::Args;
+use swarmr_api_types::format::planning::{explained, rehearsed};
+use swarmr_api_types::planning::{Explanation, Rehearsal};
+use swarmr_client::target;
+use swarmr_spec::ServiceSpec;
+
+use crate::connect::context::Context;
+use crate::output::failure::Failure;
+
+#[derive(Debug, Args)]
+pub(crate) struct ExplainArgs {
+    /// Service IDs or names
+    #[arg(value_name = "SERVICE", required = true)]
+    services: Vec<String>,
+    /// Print as JSON
+    #[arg(long)]
+    json: bool,
+}
+
+pub(super) async fn explain(context: &Context, args: &ExplainArgs) -> Result<(), Failure> {
+    for service in &args.services {
+        let path = ["swarmr", "v1", "services", service, "explain"];
+        let explanation: Explanation = context.get(&path, &[]).await?;
+        context.print(&if args.json {
+            as_json(&explanation)?
+        } else {
+            explained(&explanation)
+        })?;
+    }
+    Ok(())
+}
+
+/// Prints a dry run of `service create`.
+pub(super) async fn rehearse_create(context: &Context, spec: &ServiceSpec) -> Result<(), Failure> {
+    let target = target(&["swarmr", "v1", "services", "plan"], &[]);
+    let rehearsal: Rehearsal = context.client.post(&target, spec).await?;
+    context.print(&rehearsed(&rehearsal))
+}
+
+/// Prints a dry run of a service update.
+pub(super) async fn rehearse_update(
+    context: &Context,
+    service: &str,
+    spec: &ServiceSpec,
+    query: &[(&str, &str)],
+) -> Result<(), Failure> {
+    let target = target(&["swarmr", "v1", "services", service, "plan"], query);
+    let rehearsal: Rehearsal = context.client.post(&target, spec).await?;
+    context.print(&rehearsed(&rehearsal))
+}
+
+fn as_json(explanation: &Explanation) -> Result<String, Failure> {
+    serde_json::to_string_pretty(explanation)
+        .map(|text| format!("{text}\n"))
+        .map_err(|error| Failure::error(error.to_string()))
+}

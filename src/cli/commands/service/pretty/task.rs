@@ -1,0 +1,152 @@
+//! The task sections of `service inspect --pretty`: placement, container, resources and health
+//! check.
+
+use std::fmt::{Result, Write as _};
+
+use swarmr_api_types::Service;
+use swarmr_api_types::format::age;
+use swarmr_spec::container::{ContainerSpec, Healthcheck};
+use swarmr_spec::service::{Placement, Resources};
+
+use crate::commands::service::references::{mounted_at, name_of};
+use crate::output::size;
+
+pub(super) fn write_placement(text: &mut String, placement: &Placement) -> Result {
+    writeln!(text, "Placement:")?;
+    if !placement.constraints.is_empty() {
+        writeln!(text, " Constraints:\t[{}]", placement.constraints.join(" "))?;
+    }
+    let preferences: Vec<String> = placement
+        .preferences
+        .iter()
+        .filter_map(|preference| preference.spread.as_ref())
+        .map(|spread| format!("spread={}", spread.spread_descriptor))
+        .collect();
+    if !preferences.is_empty() {
+        writeln!(text, " Preferences:\t[{}]", preferences.join(" "))?;
+    }
+    if placement.max_replicas > 0 {
+        writeln!(text, " Max Replicas Per Node:\t{}", placement.max_replicas)?;
+    }
+    Ok(())
+}
+
+pub(super) fn write_container(text: &mut String, container: &ContainerSpec) -> Result {
+    writeln!(text, "ContainerSpec:")?;
+    writeln!(text, " Image:\t\t{}", container.image)?;
+    // Docker prints a space after every word of a list.
+    let words =
+        |words: &[String]| -> String { words.iter().map(|word| format!("{word} ")).collect() };
+    let values = [
+        (" Command:\t", words(&container.command)),
+        (" Args:\t\t", words(&container.args)),
+        (" Env:\t\t", words(&container.env)),
+        (" Dir:\t\t", container.dir.clone()),
+        (" User:\t\t", container.user.clone()),
+        (" Hostname:\t", container.hostname.clone()),
+    ];
+    for (heading, value) in values {
+        if !value.is_empty() {
+            writeln!(text, "{heading}{value}")?;
+        }
+    }
+    if let Some(init) = container.init {
+        writeln!(text, " Init:\t\t{init}")?;
+    }
+    for (heading, names) in [
+        (" Capabilities:\n  Add: ", &container.capability_add),
+        (" Capabilities:\n  Drop: ", &container.capability_drop),
+    ] {
+        if !names.is_empty() {
+            writeln!(text, "{heading}{}", names.join(", "))?;
+        }
+    }
+    if !container.mounts.is_empty() {
+        writeln!(text, "Mounts:")?;
+        for mount in &container.mounts {
+            writeln!(text, " Target:\t{}", mount.target)?;
+            writeln!(text, "  Source:\t{}", mount.source)?;
+            writeln!(text, "  ReadOnly:\t{}", mount.read_only)?;
+            writeln!(
+                text,
+                "  Type:\t\t{}",
+                mount.kind.as_deref().unwrap_or("volume")
+            )?;
+        }
+    }
+    for (heading, references) in [
+        ("Configs:", &container.configs),
+        ("Secrets:", &container.secrets),
+    ] {
+        if !references.is_empty() {
+            writeln!(text, "{heading}")?;
+            for reference in references {
+                writeln!(text, " Target:\t{}", mounted_at(reference))?;
+                writeln!(text, "  Source:\t{}", name_of(reference))?;
+            }
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn write_resources(text: &mut String, service: &Service) -> Result {
+    let template = &service.spec.task_template;
+    if let Some(driver) = &template.log_driver {
+        writeln!(text, "Log Driver:")?;
+        writeln!(text, " Name:\t\t{}", driver.name)?;
+        if !driver.options.is_empty() {
+            writeln!(text, " LogOpts:")?;
+            for (key, value) in &driver.options {
+                writeln!(text, "  {key}:\t\t{value}")?;
+            }
+        }
+    }
+    let Some(resources) = &template.resources else {
+        return Ok(());
+    };
+    writeln!(text, "Resources:")?;
+    write_amounts(text, "Reservations", resources.reservations.as_ref())?;
+    write_amounts(text, "Limits", resources.limits.as_ref())
+}
+
+fn write_amounts(text: &mut String, name: &str, amounts: Option<&Resources>) -> Result {
+    let Some(amounts) = amounts.filter(|amounts| **amounts != Resources::default()) else {
+        return Ok(());
+    };
+    writeln!(text, " {name}:")?;
+    if amounts.nano_cpus != 0 {
+        writeln!(text, "  CPU:\t\t{}", amounts.nano_cpus as f64 / 1e9)?;
+    }
+    if amounts.memory_bytes != 0 {
+        writeln!(text, "  Memory:\t{}", size(amounts.memory_bytes))?;
+    }
+    if amounts.pids != 0 {
+        writeln!(text, "  PIDs:\t\t{}", amounts.pids)?;
+    }
+    Ok(())
+}
+
+pub(super) fn write_healthcheck(text: &mut String, healthcheck: &Healthcheck) -> Result {
+    writeln!(text, "Healthcheck:")?;
+    let times = [
+        ("Interval", healthcheck.interval),
+        ("StartPeriod", healthcheck.start_period),
+        ("StartInterval", healthcheck.start_interval),
+        ("Timeout", healthcheck.timeout),
+    ];
+    if healthcheck.retries != 0 {
+        writeln!(text, " Retries = {}", healthcheck.retries)?;
+    }
+    for (name, length) in times {
+        if length.0 != 0 {
+            writeln!(text, " {name} = {}", age::go_duration(length))?;
+        }
+    }
+    if !healthcheck.test.is_empty() {
+        writeln!(text, " Tests:")?;
+        for word in &healthcheck.test {
+            writeln!(text, "\t Test = {word}")?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,33 @@
+//! `swarmr service run-now`.
+
+use clap::Args;
+use serde_json::json;
+use swarmr_api_types::RunStarted;
+use swarmr_client::target;
+
+use crate::connect::context::Context;
+use crate::output::failure::Failure;
+use crate::progress::{self, Operation, ProgressFlags};
+
+#[derive(Debug, Args)]
+pub(crate) struct RunNowArgs {
+    /// Job ID or name
+    service: String,
+    #[command(flatten)]
+    progress: ProgressFlags,
+}
+
+pub(super) async fn run(context: &Context, args: RunNowArgs) -> Result<(), Failure> {
+    let started: RunStarted = context
+        .client
+        .post(
+            &target(&["services", &args.service, "run"], &[]),
+            &json!({}),
+        )
+        .await?;
+    let Some(run) = started.run else {
+        return context.print(&format!("{}\n", args.service));
+    };
+    context.print(&format!("{} run {run}\n", args.service))?;
+    progress::wait(context, &args.service, Operation::run(run), &args.progress).await
+}

@@ -1,0 +1,207 @@
+//! The `service update` flags that add to and remove from the lists of the container spec.
+
+use clap::Args;
+use serde_json::Value;
+use swarmr_spec::container::{ContainerSpec, Mount, Ulimit};
+use swarmr_spec::parse::{self, FileReference};
+
+use super::Resolved;
+use crate::commands::service::{create, merge, references};
+use crate::output::failure::Failure;
+
+#[derive(Debug, Default, Args)]
+pub(super) struct ContainerLists {
+    /// Add an entry to /etc/hosts
+    #[arg(long, value_name = "NAME:ADDRESS", value_parser = parse::host)]
+    host_add: Vec<String>,
+    /// Remove an entry from /etc/hosts
+    #[arg(long, value_name = "NAME[:ADDRESS]")]
+    host_rm: Vec<String>,
+    /// Add a DNS server
+    #[arg(long, value_name = "ADDRESS")]
+    dns_add: Vec<String>,
+    /// Remove a DNS server
+    #[arg(long, value_name = "ADDRESS")]
+    dns_rm: Vec<String>,
+    /// Add a DNS search domain
+    #[arg(long, value_name = "DOMAIN")]
+    dns_search_add: Vec<String>,
+    /// Remove a DNS search domain
+    #[arg(long, value_name = "DOMAIN")]
+    dns_search_rm: Vec<String>,
+    /// Add a DNS option
+    #[arg(long, value_name = "OPTION")]
+    dns_option_add: Vec<String>,
+    /// Remove a DNS option
+    #[arg(long, value_name = "OPTION")]
+    dns_option_rm: Vec<String>,
+    /// Add or update an environment variable
+    #[arg(long, value_name = "NAME[=VALUE]")]
+    env_add: Vec<String>,
+    /// Remove an environment variable
+    #[arg(long, value_name = "NAME")]
+    env_rm: Vec<String>,
+    /// Add or update a mount
+    #[arg(long, value_name = "MOUNT", value_parser = parse::mount)]
+    mount_add: Vec<Mount>,
+    /// Remove a mount by its target path
+    #[arg(long, value_name = "TARGET")]
+    mount_rm: Vec<String>,
+    /// Set whether a mounted volume binds tasks to its node, without restarting them
+    #[arg(long, value_name = "VOLUME=true|false", value_parser = volume_pin)]
+    volume_pin: Vec<(String, bool)>,
+    /// Add or update a secret
+    #[arg(long, value_name = "SECRET", value_parser = parse::file_reference)]
+    pub(super) secret_add: Vec<FileReference>,
+    /// Remove a secret
+    #[arg(long, value_name = "NAME")]
+    secret_rm: Vec<String>,
+    /// Add or update a config
+    #[arg(long, value_name = "CONFIG", value_parser = parse::file_reference)]
+    pub(super) config_add: Vec<FileReference>,
+    /// Remove a config
+    #[arg(long, value_name = "NAME")]
+    config_rm: Vec<String>,
+    /// Add a supplementary group to the container's user
+    #[arg(long, value_name = "GROUP")]
+    group_add: Vec<String>,
+    /// Remove a supplementary group from the container's user
+    #[arg(long, value_name = "GROUP")]
+    group_rm: Vec<String>,
+    /// Add a Linux capability, or undo an earlier --cap-drop
+    #[arg(long, value_name = "CAPABILITY", value_parser = parse::capability)]
+    cap_add: Vec<String>,
+    /// Drop a Linux capability, or undo an earlier --cap-add
+    #[arg(long, value_name = "CAPABILITY", value_parser = parse::capability)]
+    cap_drop: Vec<String>,
+    /// Add or update a sysctl
+    #[arg(long, value_name = "NAME=VALUE", value_parser = parse::sysctl)]
+    sysctl_add: Vec<(String, String)>,
+    /// Remove a sysctl
+    #[arg(long, value_name = "NAME")]
+    sysctl_rm: Vec<String>,
+    /// Add or update a ulimit
+    #[arg(long, value_name = "NAME=SOFT[:HARD]", value_parser = parse::ulimit)]
+    ulimit_add: Vec<Ulimit>,
+    /// Remove a ulimit
+    #[arg(long, value_name = "NAME")]
+    ulimit_rm: Vec<String>,
+}
+
+fn volume_pin(text: &str) -> Result<(String, bool), String> {
+    let parsed = text
+        .rsplit_once('=')
+        .and_then(|(name, pin)| Some((name.to_owned(), pin.parse().ok()?)));
+    parsed
+        .ok_or_else(|| "expected a volume's name or mount target, then =true or =false".to_owned())
+}
+
+/// Sets the pin option of the named volume mounts whose source or target is `volume`.
+fn set_pin(mounts: &mut [Mount], volume: &str, pin: bool) -> Result<(), Failure> {
+    let is_meant = |mount: &Mount| {
+        mount.is_named_volume() && (mount.source == volume || mount.target == volume)
+    };
+    if !mounts.iter().any(is_meant) {
+        return Err(Failure::usage(format!(
+            "--volume-pin: the service mounts no named volume {volume:?}"
+        ))
+        .next(
+            "Give the mount's source or target, as \"swarmr service inspect --pretty\" shows it.",
+        ));
+    }
+    for mount in mounts.iter_mut().filter(|mount| is_meant(mount)) {
+        mount.set_pin(pin);
+    }
+    Ok(())
+}
+
+impl ContainerLists {
+    pub(super) fn apply(
+        &self,
+        container: &mut ContainerSpec,
+        resolved: &Resolved,
+        environment: &dyn Fn(&str) -> Option<String>,
+    ) -> Result<(), Failure> {
+        container.hosts.retain(|line| !self.removes_host(line));
+        merge::by_key(&mut container.hosts, &[], &self.host_add, Clone::clone);
+        self.apply_dns(container);
+        let env_add = self
+            .env_add
+            .iter()
+            .map(|entry| create::env_entry(entry, environment))
+            .collect::<Result<Vec<_>, _>>()?;
+        merge::by_key(&mut container.env, &self.env_rm, &env_add, |entry| {
+            merge::env_name(entry)
+        });
+        merge::by_key(
+            &mut container.mounts,
+            &self.mount_rm,
+            &self.mount_add,
+            |mount| mount.target.clone(),
+        );
+        for (volume, pin) in &self.volume_pin {
+            set_pin(&mut container.mounts, volume, *pin)?;
+        }
+        let unreferenced = |references: &mut Vec<Value>, remove: &[String], add: &[Value]| {
+            references.retain(|reference| !remove.contains(&references::name_of(reference)));
+            merge::by_key(references, &[], add, references::mounted_at);
+        };
+        unreferenced(&mut container.configs, &self.config_rm, &resolved.configs);
+        unreferenced(&mut container.secrets, &self.secret_rm, &resolved.secrets);
+        merge::by_key(
+            &mut container.groups,
+            &self.group_rm,
+            &self.group_add,
+            Clone::clone,
+        );
+        if !self.cap_add.is_empty() || !self.cap_drop.is_empty() {
+            merge::capabilities(
+                &mut container.capability_add,
+                &mut container.capability_drop,
+                &self.cap_add,
+                &self.cap_drop,
+            );
+        }
+        container
+            .sysctls
+            .retain(|name, _| !self.sysctl_rm.contains(name));
+        container.sysctls.extend(self.sysctl_add.iter().cloned());
+        merge::by_key(
+            &mut container.ulimits,
+            &self.ulimit_rm,
+            &self.ulimit_add,
+            |ulimit| ulimit.name.clone(),
+        );
+        Ok(())
+    }
+
+    fn apply_dns(&self, container: &mut ContainerSpec) {
+        let lists = [
+            (&self.dns_rm, &self.dns_add),
+            (&self.dns_search_rm, &self.dns_search_add),
+            (&self.dns_option_rm, &self.dns_option_add),
+        ];
+        if lists
+            .iter()
+            .all(|(remove, add)| remove.is_empty() && add.is_empty())
+        {
+            return;
+        }
+        let dns = container.dns_config.get_or_insert_default();
+        let places = [&mut dns.nameservers, &mut dns.search, &mut dns.options];
+        for (place, (remove, add)) in places.into_iter().zip(lists) {
+            merge::by_key(place, remove, add, Clone::clone);
+        }
+    }
+
+    /// Returns whether a `--host-rm` value, `NAME` or `NAME:ADDRESS`, matches a line of
+    /// `/etc/hosts`.
+    fn removes_host(&self, line: &str) -> bool {
+        let (address, names) = line.split_once(' ').unwrap_or((line, ""));
+        self.host_rm.iter().any(|gone| {
+            let (name, wanted) = gone.split_once(':').unwrap_or((gone, ""));
+            names.split_whitespace().any(|known| known == name)
+                && (wanted.is_empty() || wanted == address)
+        })
+    }
+}

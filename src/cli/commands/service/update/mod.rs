@@ -1,0 +1,252 @@
+//! `swarmr service update` and `swarmr service rollback`.
+
+mod container;
+mod lists;
+
+use clap::Args;
+use serde_json::Value;
+use swarmr_api_types::{Service, ServiceUpdated};
+use swarmr_client::deploy::RESOLVE_DEADLINE;
+use swarmr_client::target;
+use swarmr_spec::ServiceSpec;
+use swarmr_spec::service::{NetworkAttachmentConfig, Platform};
+
+use super::flags::{CommonFlags, Words, words};
+use super::{image, planning, references, steer};
+use crate::connect::context::Context;
+use crate::output::failure::Failure;
+use crate::progress::{self, Operation, ProgressFlags};
+use lists::Lists;
+
+/// Maximum attempts at an update that conflicts with concurrent updates.
+const ATTEMPTS: usize = 8;
+
+#[derive(Debug, Args)]
+pub(crate) struct UpdateArgs {
+    /// Service ID or name
+    service: String,
+    /// New image for the service
+    #[arg(long)]
+    image: Option<String>,
+    /// The platforms of `image`, once it is resolved.
+    #[arg(skip)]
+    platforms: Vec<Platform>,
+    /// Arguments of the service's command
+    #[arg(long, value_name = "COMMAND", value_parser = words, allow_hyphen_values = true)]
+    args: Option<Words>,
+    /// Replace all tasks even if nothing changed; picks up a rebuilt local image
+    #[arg(long)]
+    force: bool,
+    /// Roll back to the previous spec
+    #[arg(long)]
+    rollback: bool,
+    /// Show the steps of the update without applying it
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    common: CommonFlags,
+    #[command(flatten)]
+    lists: Lists,
+    #[command(flatten)]
+    progress: ProgressFlags,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct RollbackArgs {
+    /// Service ID or name
+    service: String,
+    /// Revision to roll back to; "service history" lists them
+    #[arg(long, value_name = "REVISION")]
+    to_revision: Option<u64>,
+    #[command(flatten)]
+    progress: ProgressFlags,
+}
+
+/// The objects that flags refer to by name, resolved to IDs.
+#[derive(Debug, Default)]
+struct Resolved {
+    configs: Vec<Value>,
+    secrets: Vec<Value>,
+    networks: Vec<NetworkAttachmentConfig>,
+    networks_to_remove: Vec<String>,
+}
+
+pub(super) async fn run(context: &Context, args: UpdateArgs) -> Result<(), Failure> {
+    if args.dry_run {
+        return plan(context, args).await;
+    }
+    if args.rollback {
+        return roll_back_by_update(context, &args).await;
+    }
+    let resolved = resolve(context, &args).await?;
+    let (context, args) = &settled(context, args).await?;
+    let before = write(context, &args.service, args.query(), |spec| {
+        args.apply(spec, &resolved, &|name| std::env::var(name).ok())
+    })
+    .await?;
+    context.print(&format!("{}\n", args.service))?;
+    let id = before.id.to_string();
+    let operation = Operation::update(before.update_status);
+    progress::wait(context, &id, operation, &args.progress).await
+}
+
+/// Adds registry credentials to the context if requested, and pins a new image to its digest.
+async fn settled(
+    context: &Context,
+    mut args: UpdateArgs,
+) -> Result<(Context, UpdateArgs), Failure> {
+    let mut spec = ServiceSpec::default();
+    match &args.image {
+        Some(image) => image.clone_into(&mut spec.task_template.container_spec.image),
+        None if args.common.with_registry_auth => {
+            let service: Service = context.get(&["services", &args.service], &[]).await?;
+            spec = ServiceSpec::clone(&service.spec);
+        }
+        None => {}
+    }
+    let mut context = args.common.logged_in(context, &spec).await?;
+    if args.image.is_some() && !args.common.no_resolve_image {
+        image::pin(&context, &mut spec).await;
+        args.platforms = spec.task_template.placement().platforms;
+        args.image = Some(spec.task_template.container_spec.image);
+    }
+    if args.force && args.query().is_empty() {
+        // The daemon may resolve the tag again, which waits for a registry.
+        context.client = context.client.with_deadline(RESOLVE_DEADLINE);
+    }
+    Ok((context, args))
+}
+
+/// Runs `service plan`, which shows what `service update` would do with the same flags.
+pub(super) async fn plan(context: &Context, args: UpdateArgs) -> Result<(), Failure> {
+    let resolved = resolve(context, &args).await?;
+    let (context, args) = &settled(context, args).await?;
+    let service: Service = context.get(&["services", &args.service], &[]).await?;
+    let mut spec = ServiceSpec::clone(&service.spec);
+    args.apply(&mut spec, &resolved, &|name| std::env::var(name).ok())?;
+    let query: &[_] = if args.rollback {
+        &[("rollback", "previous")]
+    } else {
+        args.query()
+    };
+    planning::rehearse_update(context, &service.id.to_string(), &spec, query).await
+}
+
+async fn resolve(context: &Context, args: &UpdateArgs) -> Result<Resolved, Failure> {
+    let container = &args.lists.container;
+    Ok(Resolved {
+        configs: references::configs(context, &container.config_add).await?,
+        secrets: references::secrets(context, &container.secret_add).await?,
+        networks: references::with_ids(context, &args.lists.network_add).await?,
+        networks_to_remove: references::network_ids(context, &args.lists.network_rm).await?,
+    })
+}
+
+pub(super) async fn roll_back(context: &Context, args: RollbackArgs) -> Result<(), Failure> {
+    let before = match args.to_revision {
+        Some(revision) => {
+            let revision = revision.to_string();
+            let query = [("revision", revision.as_str())];
+            steer::ask(context, &args.service, "rollback", &query).await?
+        }
+        None => {
+            let query = [("rollback", "previous")];
+            write(context, &args.service, &query, |_| Ok(())).await?
+        }
+    };
+    context.print(&format!("{}\n", args.service))?;
+    let id = before.id.to_string();
+    let operation = Operation::rollback(before.update_status);
+    progress::wait(context, &id, operation, &args.progress).await
+}
+
+async fn roll_back_by_update(context: &Context, args: &UpdateArgs) -> Result<(), Failure> {
+    let probe = ServiceSpec::default();
+    let mut changed = probe.clone();
+    args.apply(&mut changed, &Resolved::default(), &|_| None)?;
+    if changed != probe {
+        return Err(Failure::usage(
+            "--rollback cannot be used with options that change the service",
+        ));
+    }
+    let args = RollbackArgs {
+        service: args.service.clone(),
+        to_revision: None,
+        progress: args.progress.clone(),
+    };
+    roll_back(context, args).await
+}
+
+/// Reads a service, applies `change` to its spec and writes it back, retrying on version conflicts.
+/// Returns the service as it was before.
+pub(super) async fn write(
+    context: &Context,
+    name: &str,
+    query: &[(&str, &str)],
+    change: impl Fn(&mut ServiceSpec) -> Result<(), Failure>,
+) -> Result<Service, Failure> {
+    let mut attempt = 1;
+    loop {
+        let service: Service = context.get(&["services", name], &[]).await?;
+        let mut spec = ServiceSpec::clone(&service.spec);
+        change(&mut spec)?;
+        let id = service.id.to_string();
+        let version = service.meta.version.index.to_string();
+        let mut all = vec![("version", version.as_str())];
+        all.extend_from_slice(query);
+        let target = target(&["services", &id, "update"], &all);
+        match context
+            .client
+            .post::<_, ServiceUpdated>(&target, &spec)
+            .await
+        {
+            Ok(updated) => {
+                for warning in updated.warnings.unwrap_or_default() {
+                    context.say(&format!("warning: {warning}"));
+                }
+                return Ok(service);
+            }
+            Err(error) if error.is_stale() && attempt < ATTEMPTS => attempt += 1,
+            Err(error) => return Err(error.into()),
+        }
+    }
+}
+
+impl UpdateArgs {
+    /// Returns the query that stops a forced update from resolving the tag, if the flags already
+    /// determine the image.
+    fn query(&self) -> &'static [(&'static str, &'static str)] {
+        match self.force && (self.image.is_some() || self.common.no_resolve_image) {
+            true => &[("keepImage", "true")],
+            false => &[],
+        }
+    }
+
+    fn apply(
+        &self,
+        spec: &mut ServiceSpec,
+        resolved: &Resolved,
+        environment: &dyn Fn(&str) -> Option<String>,
+    ) -> Result<(), Failure> {
+        self.common.apply(spec)?;
+        if let Some(image) = &self.image {
+            image.clone_into(&mut spec.task_template.container_spec.image);
+        }
+        if !self.platforms.is_empty() {
+            let placement = spec.task_template.placement.get_or_insert_default();
+            placement.platforms.clone_from(&self.platforms);
+        }
+        if let Some(Words(args)) = &self.args {
+            args.clone_into(&mut spec.task_template.container_spec.args);
+        }
+        if self.force {
+            spec.task_template.force_update += 1;
+        }
+        self.lists.apply(spec, resolved);
+        let container = &mut spec.task_template.container_spec;
+        self.lists.container.apply(container, resolved, environment)
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,44 @@
+//! Which images the names in a stack's files mean, and the logins at their registries.
+
+use clap::Args;
+use futures::future::try_join_all;
+use swarmr_client::deploy::When;
+use swarmr_spec::ServiceSpec;
+
+use crate::connect::login;
+use crate::output::failure::Failure;
+
+#[derive(Debug, Args)]
+pub(super) struct ImageFlags {
+    /// When to look which image a name means now: always, only where a file names another (changed), or
+    /// never
+    #[arg(long, value_name = "WHEN", default_value = "always", value_parser = when)]
+    pub(super) resolve_image: When,
+    /// Send your logins at the registries of the images along
+    #[arg(long)]
+    with_registry_auth: bool,
+}
+
+fn when(text: &str) -> Result<When, String> {
+    match text {
+        "always" => Ok(When::Always),
+        "changed" => Ok(When::Changed),
+        "never" => Ok(When::Never),
+        _ => Err("want always, changed or never".to_owned()),
+    }
+}
+
+impl ImageFlags {
+    /// For each service the login at its image's registry, if that is wanted and there is one.
+    pub(super) async fn logins(
+        &self,
+        services: &[ServiceSpec],
+    ) -> Result<Vec<Option<String>>, Failure> {
+        if !self.with_registry_auth {
+            return Ok(Vec::new());
+        }
+        let images = services.iter();
+        let images = images.map(|spec| spec.task_template.container_spec.image.as_str());
+        try_join_all(images.map(login::known_for_image)).await
+    }
+}

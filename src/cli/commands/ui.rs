@@ -1,0 +1,89 @@
+//! `swarmr page`: prints a login link for the web UI.
+
+use clap::Args;
+use swarmr_api_types::format::age;
+use swarmr_api_types::page::{PageLinks, PageOpen};
+use swarmr_client::target;
+use swarmr_spec::Nanos;
+
+use super::client::{RoleWord, lifetime};
+use crate::connect::context::Context;
+use crate::output::failure::Failure;
+
+#[derive(Debug, Args)]
+pub(crate) struct PageArgs {
+    /// Role that the link grants: viewer (read only), operator (run services) or admin (full
+    /// access) [default: your own role]
+    #[arg(long)]
+    role: Option<RoleWord>,
+    /// Lifetime of the login session, such as 8h or 7d
+    #[arg(long, value_name = "DURATION", value_parser = lifetime, default_value = "8h")]
+    expires: Nanos,
+}
+
+pub(crate) async fn run(context: &Context, args: PageArgs) -> Result<(), Failure> {
+    let asked = PageOpen {
+        role: args.role.map(Into::into),
+        lifetime: Some(args.expires),
+    };
+    let target = target(&["swarmr", "v1", "page"], &[]);
+    let opened: PageLinks = context.client.post(&target, &asked).await?;
+    for link in &opened.links {
+        context.print(&format!("{link}\n"))?;
+    }
+    context.say(&advice(&opened));
+    Ok(())
+}
+
+fn advice(opened: &PageLinks) -> String {
+    let lifetime = age::in_words(opened.lifetime).to_lowercase();
+    let mut advice = format!(
+        "\nOpen it in a browser within 10 minutes. It lets one in, as {}, for {lifetime}.",
+        opened.role
+    );
+    let local = opened.links.iter().find_map(|link| {
+        let address = link.strip_prefix("http://")?.split('/').next()?;
+        Some(address.rsplit_once(':')?.1)
+    });
+    if let Some(port) = local {
+        advice.push_str(&format!(
+            "\nFrom another machine, first: ssh -L {port}:127.0.0.1:{port} THIS-MACHINE"
+        ));
+    }
+    if opened.links.iter().any(|link| link.starts_with("https:")) {
+        advice.push_str(
+            "\nBrowsers do not know the cluster's root certificate and warn of the link with https, unless ca.pem of \
+             \"swarmr client create\" was given to them.",
+        );
+    }
+    advice
+}
+
+#[cfg(test)]
+mod tests {
+    use swarmr_spec::remote::ClientRole;
+
+    use super::*;
+
+    #[test]
+    fn one_is_told_how_to_get_there_from_elsewhere() {
+        let advice = |links: &[&str]| {
+            advice(&PageLinks {
+                links: links.iter().map(|&link| link.to_owned()).collect(),
+                role: ClientRole::Viewer,
+                lifetime: PageOpen::LIFETIME,
+            })
+        };
+        let here = advice(&["http://127.0.0.1:2374/page/login?code=1"]);
+        assert!(here.contains("as viewer, for 8 hours."), "{here}");
+        assert!(
+            here.ends_with("ssh -L 2374:127.0.0.1:2374 THIS-MACHINE"),
+            "{here}"
+        );
+        let there = advice(&["https://[fd00::1]:2376/page/login?code=1"]);
+        assert!(
+            there.contains("root certificate") && !there.contains("ssh"),
+            "{there}"
+        );
+    }
+}

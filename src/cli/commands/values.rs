@@ -1,0 +1,88 @@
+//! Parsers of option values that several commands share.
+
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use swarmr_spec::extension::{Rebalance, Strategy};
+use swarmr_spec::policy::RestartCondition;
+use swarmr_spec::schedule::Concurrency;
+use swarmr_spec::service::EndpointMode;
+use swarmr_spec::{Availability, FailureAction, Role, UpdateOrder};
+
+/// Returns a parser that maps a fixed set of keywords to values.
+fn words<T: Clone + Send + Sync + 'static>(
+    table: &'static [(&'static str, T)],
+) -> impl TypedValueParser<Value = T> {
+    PossibleValuesParser::new(table.iter().map(|(word, _)| *word)).try_map(move |got| {
+        table
+            .iter()
+            .find(|(word, _)| *word == got)
+            .map(|(_, value)| value.clone())
+            .ok_or("not one of the words above")
+    })
+}
+
+pub(crate) fn availability() -> impl TypedValueParser<Value = Availability> {
+    words(&[
+        ("active", Availability::Active),
+        ("pause", Availability::Pause),
+        ("drain", Availability::Drain),
+    ])
+}
+
+pub(crate) fn role() -> impl TypedValueParser<Value = Role> {
+    words(&[("worker", Role::Worker), ("manager", Role::Manager)])
+}
+
+/// Parses the desired number of managers. With 0, users promote and demote managers themselves.
+pub(crate) fn manager_count() -> impl TypedValueParser<Value = u8> {
+    words(&[("0", 0_u8), ("1", 1), ("3", 3), ("5", 5), ("7", 7)])
+}
+
+pub(crate) fn rebalance() -> impl TypedValueParser<Value = Rebalance> {
+    words(&[("auto", Rebalance::Auto), ("off", Rebalance::Off)])
+}
+
+pub(crate) fn update_order() -> impl TypedValueParser<Value = UpdateOrder> {
+    words(&[
+        ("stop-first", UpdateOrder::StopFirst),
+        ("start-first", UpdateOrder::StartFirst),
+    ])
+}
+
+pub(crate) fn strategy() -> impl TypedValueParser<Value = Strategy> {
+    words(&[("spread", Strategy::Spread), ("binpack", Strategy::Binpack)])
+}
+
+pub(crate) fn update_failure_action() -> impl TypedValueParser<Value = FailureAction> {
+    words(&[
+        ("pause", FailureAction::Pause),
+        ("continue", FailureAction::Continue),
+        ("rollback", FailureAction::Rollback),
+    ])
+}
+
+pub(crate) fn rollback_failure_action() -> impl TypedValueParser<Value = FailureAction> {
+    words(&[
+        ("pause", FailureAction::Pause),
+        ("continue", FailureAction::Continue),
+    ])
+}
+
+pub(crate) fn restart_condition() -> impl TypedValueParser<Value = RestartCondition> {
+    words(&[
+        ("none", RestartCondition::None),
+        ("on-failure", RestartCondition::OnFailure),
+        ("any", RestartCondition::Any),
+    ])
+}
+
+pub(crate) fn endpoint_mode() -> impl TypedValueParser<Value = EndpointMode> {
+    words(&[("vip", EndpointMode::Vip), ("dnsrr", EndpointMode::Dnsrr)])
+}
+
+pub(crate) fn concurrency() -> impl TypedValueParser<Value = Concurrency> {
+    words(&[
+        ("allow", Concurrency::Allow),
+        ("forbid", Concurrency::Forbid),
+        ("replace", Concurrency::Replace),
+    ])
+}

@@ -1,0 +1,267 @@
+//! `swarmr volume backup` and `swarmr volume restore`.
+
+use std::fs::{self, File};
+use std::io::{self, IsTerminal as _, Read};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
+
+use bytes::Bytes;
+use clap::Args;
+use futures::{Stream, stream};
+use hyper::Method;
+use swarmr_api_types::volume_archive::{VolumeRestored, WARNING_HEADER};
+use swarmr_client::{Streamed, target};
+use tempfile::NamedTempFile;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::mpsc;
+
+use crate::connect::context::Context;
+use crate::output::failure::Failure;
+
+const CHUNK_BYTES: usize = 256 << 10;
+
+#[derive(Debug, Args)]
+pub(crate) struct BackupArgs {
+    #[arg(value_name = "VOLUME")]
+    name: String,
+    /// The node whose copy to read [default: the node that the volume is bound to]
+    #[arg(long, value_name = "NODE")]
+    node: Option<String>,
+    /// Write to this file instead of standard output; it is replaced only by a complete backup
+    #[arg(short, long, value_name = "FILE")]
+    output: Option<PathBuf>,
+    /// Stop the services that use the volume, with all their tasks, and start them afterwards
+    #[arg(long, conflicts_with = "pause")]
+    stop: bool,
+    /// Freeze the containers that use the volume during the backup
+    #[arg(long)]
+    pause: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct RestoreArgs {
+    #[arg(value_name = "VOLUME")]
+    name: String,
+    /// The node to restore on [default: the node that the volume is bound to]
+    #[arg(long, value_name = "NODE")]
+    node: Option<String>,
+    /// Read this tar archive instead of standard input
+    #[arg(short, long, value_name = "FILE")]
+    input: Option<PathBuf>,
+    /// Stop the services that use the volume, with all their tasks, and start them afterwards
+    #[arg(long)]
+    stop: bool,
+    /// Replace the content of a volume that is not empty
+    #[arg(short, long)]
+    force: bool,
+}
+
+pub(super) async fn backup(context: &Context, args: BackupArgs) -> Result<(), Failure> {
+    let flags = [("stop", args.stop), ("pause", args.pause)];
+    let path = request(context, (&args.name, "backup"), args.node.as_deref(), flags).await?;
+    let file = args
+        .output
+        .as_deref()
+        .filter(|file| *file != Path::new("-"));
+    let mut output = Output::open(file)?;
+    let download = async {
+        let mut archive = context
+            .client
+            .send_tar(Method::POST, &path, stream::empty())
+            .await?;
+        if let Some(warning) = archive.header(WARNING_HEADER) {
+            context.say(&format!("warning: {warning}"));
+        }
+        while let Some(chunk) = archive
+            .next()
+            .await
+            .map_err(|error| incomplete(&args, &error))?
+        {
+            output.write(&chunk)?;
+        }
+        Ok::<(), Failure>(())
+    };
+    match file {
+        // A signal would leave the temporary file behind.
+        Some(_) => tokio::select! {
+            downloaded = download => downloaded?,
+            () = interrupted() => return Err(incomplete(&args, &"interrupted")),
+        },
+        None => download.await?,
+    }
+    output.finish()
+}
+
+fn incomplete(args: &BackupArgs, error: &impl std::fmt::Display) -> Failure {
+    let failure = Failure::error(format!(
+        "the backup of volume {} is incomplete: {error}",
+        args.name
+    ));
+    failure.next(match args.stop {
+        true => "The manager's log has the reason. Check with \"swarmr service ls\" that the services run again.",
+        false => "The manager's log has the reason.",
+    })
+}
+
+async fn interrupted() {
+    match (
+        signal(SignalKind::interrupt()),
+        signal(SignalKind::terminate()),
+    ) {
+        (Ok(mut interrupt), Ok(mut terminate)) => tokio::select! {
+            _ = interrupt.recv() => {}
+            _ = terminate.recv() => {}
+        },
+        _ => std::future::pending().await,
+    }
+}
+
+pub(super) async fn restore(context: &Context, args: RestoreArgs) -> Result<(), Failure> {
+    let flags = [("stop", args.stop), ("force", args.force)];
+    let path = request(
+        context,
+        (&args.name, "restore"),
+        args.node.as_deref(),
+        flags,
+    )
+    .await?;
+    let file = args.input.as_deref().filter(|file| *file != Path::new("-"));
+    let shown = file.unwrap_or(Path::new("standard input"));
+    let input: Box<dyn Read + Send> = match file {
+        Some(file) => Box::new(File::open(file).map_err(|error| failed("read", file, &error))?),
+        None if io::stdin().is_terminal() => {
+            return Err(Failure::usage(
+                "no archive: use -i FILE, or redirect standard input",
+            ));
+        }
+        None => Box::new(io::stdin()),
+    };
+    let read_error = Arc::new(OnceLock::new());
+    let sent = context
+        .client
+        .send_tar(Method::POST, &path, chunks(input, read_error.clone()));
+    let answer = sent.await.map_err(|error| match read_error.get() {
+        Some(error) => failed("read", shown, error),
+        None => error.into(),
+    })?;
+    let restored = decode(answer).await?;
+    for warning in &restored.warnings {
+        context.say(&format!("warning: {warning}"));
+    }
+    context.print(&format!(
+        "restored volume {} on node {}\n",
+        args.name, restored.hostname
+    ))
+}
+
+/// The path and query of a request.
+async fn request(
+    context: &Context,
+    (name, verb): (&str, &str),
+    node: Option<&str>,
+    flags: [(&str, bool); 2],
+) -> Result<String, Failure> {
+    let node = match node {
+        Some(node) => Some(context.node_name(node).await?),
+        None => None,
+    };
+    let set = flags.into_iter().filter(|(_, is_set)| *is_set);
+    let mut query: Vec<(&str, &str)> = set.map(|(flag, _)| (flag, "1")).collect();
+    query.extend(node.as_deref().map(|node| ("node", node)));
+    Ok(target(&["swarmr", "v1", "volumes", name, verb], &query))
+}
+
+/// Reads on a thread that the runtime does not wait for, because a pipe may stay silent after a refusal.
+fn chunks(
+    mut input: Box<dyn Read + Send>,
+    read_error: Arc<OnceLock<io::Error>>,
+) -> impl Stream<Item = io::Result<Bytes>> + Send + 'static {
+    let (sender, mut receiver) = mpsc::channel(4);
+    std::thread::spawn(move || {
+        let mut buffer = vec![0; CHUNK_BYTES];
+        loop {
+            let chunk = match input.read(&mut buffer) {
+                Ok(0) => return,
+                Ok(length) => Ok(Bytes::copy_from_slice(&buffer[..length])),
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+                Err(error) => Err(read_error.get_or_init(|| error).kind().into()),
+            };
+            if sender.blocking_send(chunk).is_err() || read_error.get().is_some() {
+                return;
+            }
+        }
+    });
+    stream::poll_fn(move |context| receiver.poll_recv(context))
+}
+
+async fn decode(mut answer: Streamed) -> Result<VolumeRestored, Failure> {
+    let mut json = Vec::new();
+    while let Some(chunk) = answer.next().await? {
+        json.extend_from_slice(&chunk);
+    }
+    serde_json::from_slice(&json)
+        .map_err(|error| Failure::error(format!("cannot read the daemon's answer: {error}")))
+}
+
+/// The destination of a backup.
+enum Output {
+    /// Standard output, a pipe or a device.
+    Stream(Box<dyn io::Write + Send>, PathBuf),
+    /// Renamed to the path when it is complete. Only its owner can read it.
+    File(NamedTempFile, PathBuf),
+}
+
+impl Output {
+    fn open(file: Option<&Path>) -> Result<Self, Failure> {
+        let Some(file) = file else {
+            return match io::stdout().is_terminal() {
+                true => Err(Failure::usage(
+                    "will not write an archive to a terminal: use -o FILE, or redirect standard output",
+                )),
+                false => Ok(Self::Stream(
+                    Box::new(io::stdout()),
+                    "standard output".into(),
+                )),
+            };
+        };
+        let opened = if fs::metadata(file).is_ok_and(|found| !found.is_file()) {
+            File::create(file).map(|stream| Self::Stream(Box::new(stream), file.to_owned()))
+        } else {
+            // A link, such as /dev/stdout, is followed and not replaced.
+            let path = file.canonicalize().unwrap_or_else(|_| file.to_owned());
+            NamedTempFile::with_prefix_in(".swarmr-partial-", directory_of(&path))
+                .map(|temporary| Self::File(temporary, path))
+        };
+        opened.map_err(|error| failed("write", file, &error))
+    }
+
+    fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
+        let (output, path): (&mut dyn io::Write, _) = match self {
+            Self::Stream(stream, path) => (stream, path),
+            Self::File(file, path) => (file, path),
+        };
+        let written = output.write_all(bytes).and_then(|()| output.flush());
+        written.map_err(|error| failed("write", path, &error))
+    }
+
+    fn finish(self) -> Result<(), Failure> {
+        let Self::File(file, path) = self else {
+            return Ok(());
+        };
+        let persist = || {
+            file.as_file().sync_all()?;
+            file.persist(&path)?;
+            File::open(directory_of(&path))?.sync_all()
+        };
+        persist().map_err(|error| failed("write", &path, &error))
+    }
+}
+
+fn directory_of(file: &Path) -> &Path {
+    let parent = file.parent().filter(|it| !it.as_os_str().is_empty());
+    parent.unwrap_or(Path::new("."))
+}
+
+fn failed(action: &str, path: &Path, error: &io::Error) -> Failure {
+    Failure::error(format!("cannot {action} {}: {error}", path.display()))
+}

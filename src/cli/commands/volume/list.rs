@@ -1,0 +1,72 @@
+//! `swarmr volume ls`.
+
+use swarmr_api_types::format::{natural, size, word};
+use swarmr_api_types::image::NodeError;
+use swarmr_api_types::volume::{Volume, VolumeCopy, VolumeList};
+use swarmr_client::filters;
+
+use super::PATH;
+use crate::connect::context::{Context, ListArgs};
+use crate::output::data::Data;
+use crate::output::failure::Failure;
+use crate::output::format::{self, Columns};
+
+const COLUMNS: Columns = Columns {
+    default: "{{.Name}}\t{{.Driver}}\t{{.Node}}\t{{.Status}}\t{{.Size}}\t{{.Tasks}}",
+    quiet: "{{.Name}}",
+    headings: &[
+        ("Name", "NAME"),
+        ("Driver", "DRIVER"),
+        ("Node", "NODE"),
+        ("Status", "STATUS"),
+        ("Size", "SIZE"),
+        ("Tasks", "TASKS"),
+        ("Services", "SERVICES"),
+    ],
+};
+
+pub(super) async fn run(context: &Context, args: &ListArgs) -> Result<(), Failure> {
+    let filters = filters(&args.filters).unwrap_or_default();
+    let query = [
+        ("size", if args.quiet { "0" } else { "1" }),
+        ("filters", &filters),
+    ];
+    let mut list: VolumeList = context.get(&PATH, &query).await?;
+    list.volumes
+        .sort_by(|left, right| natural::compare(&left.name, &right.name));
+    // With --quiet each name appears once, so that the output can be passed to other commands.
+    let per_volume = if args.quiet { 1 } else { usize::MAX };
+    let rows: Vec<Data> = list
+        .volumes
+        .iter()
+        .flat_map(|volume| {
+            volume
+                .copies
+                .iter()
+                .take(per_volume)
+                .map(move |copy| row(volume, copy))
+        })
+        .collect();
+    context.print(&format::list(COLUMNS, &rows, args.wanted())?)?;
+    for NodeError { hostname, error } in &list.errors {
+        context.say(&format!(
+            "warning: the sizes on node {hostname} are unknown: {error}"
+        ));
+    }
+    Ok(())
+}
+
+fn row(volume: &Volume, copy: &VolumeCopy) -> Data {
+    let bytes = copy
+        .size
+        .map(|bytes| size(i64::try_from(bytes).unwrap_or(i64::MAX)));
+    format::row([
+        ("Name", volume.name.clone().into()),
+        ("Driver", copy.driver.clone().into()),
+        ("Node", copy.node.clone().into()),
+        ("Status", word(&copy.status).into()),
+        ("Size", bytes.unwrap_or_else(|| "N/A".to_owned()).into()),
+        ("Tasks", copy.tasks.join(", ").into()),
+        ("Services", volume.services.join(", ").into()),
+    ])
+}

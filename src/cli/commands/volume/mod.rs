@@ -1,0 +1,184 @@
+//! `swarmr volume`: the named volumes of all nodes.
+
+mod archive;
+mod list;
+mod moving;
+
+use clap::{Args, Subcommand};
+use swarmr_api_types::volume::{CopyStatus, VolumeList};
+use swarmr_client::target;
+
+use crate::connect::context::{Context, ListArgs};
+use crate::output::data::Data;
+use crate::output::failure::{Exit, Failure};
+use crate::output::go_types;
+
+pub(crate) use moving::move_all_from;
+
+const PATH: [&str; 3] = ["swarmr", "v1", "volumes"];
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum VolumeCommand {
+    /// List the named volumes of all nodes, one row per copy
+    #[command(visible_alias = "list")]
+    Ls(ListArgs),
+    /// Show a volume's binding, copies and tasks
+    Inspect(InspectArgs),
+    /// Delete volumes that no service uses, or one copy of them
+    #[command(visible_alias = "remove")]
+    Rm(RemoveArgs),
+    /// Move a volume and its tasks to another node
+    Move(moving::MoveArgs),
+    /// Bind a volume to the copy on another node, without copying data
+    Bind(BindArgs),
+    /// Give up the data of volumes whose node is lost, so that their tasks start on empty ones
+    Release(ReleaseArgs),
+    /// Write a volume's content as a tar archive
+    Backup(archive::BackupArgs),
+    /// Replace a volume's content with a tar archive
+    Restore(archive::RestoreArgs),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct InspectArgs {
+    #[arg(value_name = "VOLUME", required = true)]
+    volumes: Vec<String>,
+    /// json, or a Go template
+    #[arg(short, long, value_name = "FORMAT")]
+    format: Option<String>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct RemoveArgs {
+    #[arg(value_name = "VOLUME", required = true)]
+    volumes: Vec<String>,
+    /// Delete only the copy on this node [default: all copies]
+    #[arg(long)]
+    node: Option<String>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct BindArgs {
+    volume: String,
+    /// ID, name, or "self". Running tasks restart there
+    node: String,
+    /// Bind it even if that node has no copy, so that tasks start on an empty volume
+    #[arg(short, long)]
+    force: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ReleaseArgs {
+    #[arg(value_name = "VOLUME", required = true)]
+    volumes: Vec<String>,
+}
+
+pub(crate) async fn run(context: &Context, command: VolumeCommand) -> Result<(), Failure> {
+    match command {
+        VolumeCommand::Ls(args) => list::run(context, &args).await,
+        VolumeCommand::Inspect(args) => inspect(context, &args).await,
+        VolumeCommand::Rm(args) => remove(context, &args).await,
+        VolumeCommand::Move(args) => moving::run(context, &args).await,
+        VolumeCommand::Bind(args) => bind(context, &args).await,
+        VolumeCommand::Release(args) => release(context, &args).await,
+        VolumeCommand::Backup(args) => archive::backup(context, args).await,
+        VolumeCommand::Restore(args) => archive::restore(context, args).await,
+    }
+}
+
+/// The volumes that are bound to a node, each with the tasks that mount it there. Empty if the daemon
+/// is of a release without bindings.
+pub(crate) async fn bound_to(
+    context: &Context,
+    node: &str,
+) -> Result<Vec<(String, Vec<String>)>, Failure> {
+    let filters = serde_json::json!({"node": [node]}).to_string();
+    let list: VolumeList = match context.get(&PATH, &[("filters", &filters)]).await {
+        Err(failure) if failure.exit == Exit::NotFound => VolumeList::default(),
+        other => other?,
+    };
+    let bound = list.volumes.into_iter().filter_map(|volume| {
+        let mut copies = volume.copies.into_iter();
+        let copy = copies.find(|it| {
+            matches!(
+                it.status,
+                CopyStatus::Bound | CopyStatus::Moving | CopyStatus::Stranded
+            )
+        })?;
+        Some((volume.name, copy.tasks))
+    });
+    Ok(bound.collect())
+}
+
+fn path<'a>(rest: &[&'a str]) -> Vec<&'a str> {
+    [&PATH[..], rest].concat()
+}
+
+async fn post(
+    context: &Context,
+    volume: &str,
+    verb: &str,
+    node: Option<&str>,
+) -> Result<(), Failure> {
+    let query: Vec<(&str, &str)> = node.map(|node| ("node", node)).into_iter().collect();
+    context
+        .client
+        .post_empty(&target(&path(&[volume, verb]), &query))
+        .await?;
+    Ok(())
+}
+
+async fn inspect(context: &Context, args: &InspectArgs) -> Result<(), Failure> {
+    let (mut found, mut failures) = (Vec::<Data>::new(), Vec::new());
+    for volume in &args.volumes {
+        match context.get(&path(&[volume]), &[("size", "1")]).await {
+            Ok(object) => found.push(object),
+            Err(failure) => failures.push(failure),
+        }
+    }
+    context.print_inspected(&found, go_types::ANY, failures, args.format.as_deref())
+}
+
+async fn remove(context: &Context, args: &RemoveArgs) -> Result<(), Failure> {
+    let node = match &args.node {
+        Some(node) => Some(context.node_name(node).await?),
+        None => None,
+    };
+    let query: Vec<(&str, &str)> = node.iter().map(|node| ("node", node.as_str())).collect();
+    let mut failures = Vec::new();
+    for volume in &args.volumes {
+        match context
+            .client
+            .delete(&target(&path(&[volume]), &query))
+            .await
+        {
+            Ok(()) => context.print(&format!("{volume}\n"))?,
+            Err(error) => failures.push(error.into()),
+        }
+    }
+    Failure::join(failures)
+}
+
+async fn bind(context: &Context, args: &BindArgs) -> Result<(), Failure> {
+    let node = context.node_name(&args.node).await?;
+    let query = [
+        ("node", node.as_str()),
+        ("force", if args.force { "1" } else { "0" }),
+    ];
+    context
+        .client
+        .post_empty(&target(&path(&[&args.volume, "bind"]), &query))
+        .await?;
+    context.print(&format!("{}\n", args.volume))
+}
+
+async fn release(context: &Context, args: &ReleaseArgs) -> Result<(), Failure> {
+    let mut failures = Vec::new();
+    for volume in &args.volumes {
+        match post(context, volume, "release", None).await {
+            Ok(()) => context.print(&format!("{volume}\n"))?,
+            Err(failure) => failures.push(failure),
+        }
+    }
+    Failure::join(failures)
+}

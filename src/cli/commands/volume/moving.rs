@@ -1,0 +1,182 @@
+//! `swarmr volume move`, and the moves of `node drain --move-volumes`.
+
+use std::time::Duration;
+
+use clap::Args;
+use swarmr_api_types::format::{size, word};
+use swarmr_api_types::volume::{CopyStatus, MovePhase, MoveProgress, Volume};
+use swarmr_api_types::{Node, Service};
+use tokio::signal::unix::{SignalKind, signal};
+
+use super::{bound_to, path, post};
+use crate::connect::context::Context;
+use crate::output::failure::{Exit, Failure};
+use crate::progress::{self, Line, Operation, Painter, ProgressFlags};
+
+const POLL_PERIOD: Duration = Duration::from_millis(100);
+/// How long the daemon may fail to answer, which covers an election or a restart.
+const OUTAGE_MAX: Duration = Duration::from_secs(30);
+
+#[derive(Debug, Args)]
+#[command(
+    after_help = "The data is copied while the tasks run. They are then stopped, the changes are copied \
+    and verified, and the tasks start on the new node. Volumes that a task mounts together move together. \
+    The old copy is kept until you run \"swarmr volume rm --node\"."
+)]
+pub(crate) struct MoveArgs {
+    volume: String,
+    /// ID, name, or "self" [default: the eligible node with the fewest volumes]
+    node: Option<String>,
+    /// Cancel the move that is in progress
+    #[arg(long, conflicts_with_all = ["node", "detach"])]
+    cancel: bool,
+    /// Return once the move has started
+    #[arg(short, long)]
+    detach: bool,
+    /// Do not show progress
+    #[arg(short, long)]
+    quiet: bool,
+}
+
+pub(super) async fn run(context: &Context, args: &MoveArgs) -> Result<(), Failure> {
+    let name = &args.volume;
+    let node = match &args.node {
+        Some(node) => Some(context.node_name(node).await?),
+        None => None,
+    };
+    if args.cancel {
+        post(context, name, "cancel-move", None).await?;
+    } else if args.detach {
+        post(context, name, "move", node.as_deref()).await?;
+    } else {
+        move_and_wait(context, name, node.as_deref(), args.quiet).await?;
+    }
+    context.print(&format!("{name}\n"))
+}
+
+/// Moves the volumes that are bound to a node, one group at a time, so that only one is down at once.
+pub(crate) async fn move_all_from(
+    context: &Context,
+    node: &str,
+    quiet: bool,
+) -> Result<(), Failure> {
+    let id = context.get::<Node>(&["nodes", node], &[]).await?.id;
+    for (name, _) in bound_to(context, node).await? {
+        // It may have moved with an earlier one, or this node may have one service's separate copy.
+        let volume: Volume = context.get(&path(&[&name]), &[]).await?;
+        if volume.node_id == Some(id) {
+            move_and_wait(context, &name, None, quiet).await?;
+        } else if volume
+            .copies
+            .iter()
+            .any(|it| it.node_id == id && it.status == CopyStatus::Bound)
+        {
+            context.say(&format!(
+                "warning: volume {name} stays: this node has a service's separate copy, which only \
+                 \"swarmr volume backup\" and \"restore\" can transfer"
+            ));
+        }
+    }
+    Ok(())
+}
+
+async fn move_and_wait(
+    context: &Context,
+    name: &str,
+    node: Option<&str>,
+    quiet: bool,
+) -> Result<(), Failure> {
+    let before: Volume = context.get(&path(&[name]), &[]).await?;
+    if before.moving.is_none() || node.is_some() {
+        post(context, name, "move", node).await?;
+    }
+    let after = follow(context, name, quiet).await?;
+    let Some(outcome) = after
+        .last_move
+        .as_ref()
+        .filter(|it| before.last_move.as_ref() != Some(it))
+    else {
+        // It was already there.
+        return Ok(());
+    };
+    if !outcome.error.is_empty() {
+        let text = format!("volume {name} was not moved: {}", outcome.error);
+        return Err(Failure::error(text).next("Its data is unchanged on the original node."));
+    }
+    let old = before.copies.first().filter(|it| it.node != after.node);
+    if let Some(old) = old.filter(|_| !quiet) {
+        context.say(&format!(
+            "{name}: moved to {}. The old copy is kept; \"swarmr volume rm --node {} {name}\" deletes it.",
+            after.node, old.node
+        ));
+    }
+    wait_for_tasks(context, &before, quiet).await
+}
+
+/// Shows the progress until the move has ended, and returns the volume as it is then.
+async fn follow(context: &Context, name: &str, quiet: bool) -> Result<Volume, Failure> {
+    let mut painter = Painter::new(quiet);
+    let mut interrupt = signal(SignalKind::interrupt())
+        .map_err(|error| Failure::error(format!("cannot listen for signals: {error}")))?;
+    let mut answered_at = tokio::time::Instant::now();
+    loop {
+        match context.get::<Volume>(&path(&[name]), &[]).await {
+            Ok(volume) => match &volume.moving {
+                Some(moving) => {
+                    answered_at = tokio::time::Instant::now();
+                    painter.paint(&lines(name, moving));
+                }
+                None => return Ok(volume),
+            },
+            Err(failure)
+                if matches!(failure.exit, Exit::Unreachable | Exit::TimedOut)
+                    && answered_at.elapsed() < OUTAGE_MAX => {}
+            Err(failure) => return Err(failure.next("The move continues in the background.")),
+        }
+        tokio::select! {
+            () = tokio::time::sleep(POLL_PERIOD) => {}
+            _ = interrupt.recv() => {
+                let failure = Failure::new(Exit::Interrupted, "interrupted: the move continues in the background");
+                return Err(failure.next(format!("\"swarmr volume move --cancel {name}\" cancels it.")));
+            }
+        }
+    }
+}
+
+fn lines(name: &str, moving: &MoveProgress) -> Vec<Line> {
+    let step = match moving.phase {
+        _ if !moving.message.is_empty() => moving.message.clone(),
+        MovePhase::Copying => format!("copying from {} to {}", moving.from, moving.to),
+        MovePhase::Stopping => "stopping its tasks".to_owned(),
+        MovePhase::Verifying => "copying the changes and verifying".to_owned(),
+    };
+    let mut lines = vec![Line::plain(name, step)];
+    if moving.total > 0 {
+        let bytes = |count: u64| size(i64::try_from(count).unwrap_or(i64::MAX));
+        lines.push(Line {
+            id: word(&moving.phase),
+            text: format!("{:>7}", bytes(moving.copied)),
+            bar: Some((moving.copied.min(moving.total) >> 10, moving.total >> 10)),
+        });
+    }
+    lines
+}
+
+/// Waits until the services that were running before the move have converged on the new node.
+async fn wait_for_tasks(context: &Context, before: &Volume, quiet: bool) -> Result<(), Failure> {
+    let tasks: Vec<&String> = before.copies.iter().flat_map(|copy| &copy.tasks).collect();
+    let was_running = |service: &&String| {
+        tasks.iter().any(|task| {
+            task.rsplit_once('.')
+                .is_some_and(|(name, _)| name == service.as_str())
+        })
+    };
+    for service in before.services.iter().filter(was_running) {
+        let known: Service = context.get(&["services", service], &[]).await?;
+        if !known.spec.mode.is_job() {
+            let operation = Operation::update(known.update_status);
+            progress::wait(context, service, operation, &ProgressFlags::waiting(quiet)).await?;
+        }
+    }
+    Ok(())
+}

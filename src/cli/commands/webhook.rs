@@ -1,0 +1,168 @@
+//! `swarmr webhook …`: manages webhooks, which deliver events to external endpoints.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use clap::{Args, Subcommand};
+use swarmr_api_types::format::age;
+use swarmr_api_types::webhook::{Webhook, WebhookCreate, WebhookTested};
+use swarmr_client::target;
+use swarmr_spec::Timestamp;
+
+use crate::connect::context::{Context, ListArgs};
+use crate::connect::input;
+use crate::output::data::Data;
+use crate::output::failure::Failure;
+use crate::output::format::{self, Columns};
+
+const PATH: [&str; 3] = ["swarmr", "v1", "webhooks"];
+const ALERTS: &str = "alert";
+
+const COLUMNS: Columns = Columns {
+    default: "{{.Name}}\t{{.Server}}\t{{.Events}}\t{{.Signed}}\t{{.State}}",
+    quiet: "{{.Name}}",
+    headings: &[
+        ("Name", "NAME"),
+        ("Server", "SERVER"),
+        ("Events", "EVENTS"),
+        ("Signed", "SIGNED"),
+        ("State", "STATE"),
+        ("CreatedAt", "CREATED"),
+    ],
+};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum WebhookCommand {
+    /// Create a webhook that receives one HTTP request for each new event
+    Create(CreateArgs),
+    /// List webhooks and their delivery status
+    #[command(visible_alias = "list")]
+    Ls(ListArgs),
+    /// Remove one or more webhooks
+    #[command(visible_alias = "remove")]
+    Rm(RemoveArgs),
+    /// Send a test event to a webhook and show the result
+    Test(TestArgs),
+}
+
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Each request has one event, as \"swarmr events --format json\" prints it. An event that is not taken \
+        is sent again for a day, under the same webhook-id: it may arrive twice. Signatures are those of \
+        standardwebhooks.com, for which most languages have a library."
+)]
+pub(crate) struct CreateArgs {
+    name: String,
+    /// URL of the receiver: http://… or https://…
+    url: String,
+    /// Event types to send: alert, config, network, node, secret, service, task [default: alert]
+    #[arg(long, value_name = "KIND", value_delimiter = ',')]
+    events: Vec<String>,
+    /// Send alerts in addition to the types in --events
+    #[arg(long)]
+    alerts: bool,
+    /// Key to sign requests with (whsec_…); "new" generates and prints one, "-" reads it from
+    /// standard input
+    #[arg(long, value_name = "KEY|new|-")]
+    secret: Option<String>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct RemoveArgs {
+    #[arg(value_name = "NAME", required = true)]
+    names: Vec<String>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct TestArgs {
+    name: String,
+}
+
+pub(crate) async fn run(context: &Context, command: WebhookCommand) -> Result<(), Failure> {
+    match command {
+        WebhookCommand::Create(args) => create(context, args).await,
+        WebhookCommand::Ls(args) => list(context, args).await,
+        WebhookCommand::Rm(args) => remove(context, args).await,
+        WebhookCommand::Test(args) => test(context, &args.name).await,
+    }
+}
+
+async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
+    let is_new = args.secret.as_deref() == Some("new");
+    let secret = match args.secret.as_deref() {
+        Some("new") => format!("whsec_{}", STANDARD.encode(rand::random::<[u8; 32]>())),
+        Some("-") => {
+            let text = input::stdin_text()
+                .map_err(|error| Failure::error(format!("cannot read the key: {error}")))?;
+            text.trim().to_owned()
+        }
+        secret => secret.unwrap_or_default().to_owned(),
+    };
+    let mut events = args.events;
+    if args.alerts && !events.iter().any(|it| it == ALERTS) {
+        events.push(ALERTS.to_owned());
+    }
+    let webhook = WebhookCreate {
+        name: args.name,
+        url: args.url,
+        events,
+        secret,
+    };
+    context
+        .client
+        .post_bytes(&target(&PATH, &[]), &webhook)
+        .await?;
+    if is_new {
+        context.say("Give the receiver this key. It is not shown again:");
+        return context.print(&format!("{}\n", webhook.secret));
+    }
+    context.print(&format!("{}\n", webhook.name))
+}
+
+async fn list(context: &Context, args: ListArgs) -> Result<(), Failure> {
+    let webhooks: Vec<Webhook> = context.list(&PATH, &args.filters).await?;
+    let now = context.now();
+    let rows: Vec<Data> = webhooks.iter().map(|it| row(it, now)).collect();
+    context.print(&format::list(COLUMNS, &rows, args.wanted())?)
+}
+
+fn row(webhook: &Webhook, now: Timestamp) -> Data {
+    let state = match webhook.trouble.as_str() {
+        "" => "ok".to_owned(),
+        trouble => format!("failing: {trouble}"),
+    };
+    let created = format!("{} ago", age::in_words(now - webhook.created_at));
+    let signed = if webhook.signed { "yes" } else { "no" };
+    format::row([
+        ("Name", webhook.name.clone().into()),
+        ("Server", webhook.server.clone().into()),
+        ("Events", webhook.events.join(",").into()),
+        ("Signed", signed.to_owned().into()),
+        ("State", state.into()),
+        ("CreatedAt", created.into()),
+    ])
+}
+
+async fn remove(context: &Context, args: RemoveArgs) -> Result<(), Failure> {
+    let mut failures = Vec::new();
+    for name in &args.names {
+        let path = [&PATH[..], &[name]].concat();
+        match context.client.delete(&target(&path, &[])).await {
+            Ok(()) => context.print(&format!("{name}\n"))?,
+            Err(error) => failures.push(error.into()),
+        }
+    }
+    Failure::join(failures)
+}
+
+async fn test(context: &Context, name: &str) -> Result<(), Failure> {
+    let path = [&PATH[..], &[name, "test"]].concat();
+    let sent = context.client.post_empty(&target(&path, &[])).await?;
+    let tested: WebhookTested = serde_json::from_slice(&sent)
+        .map_err(|error| Failure::error(format!("the answer was not understood: {error}")))?;
+    match tested.trouble.as_str() {
+        "" => context.print(&format!("{name} has taken it\n")),
+        trouble => Err(Failure::error(format!(
+            "{name} has not taken it: {trouble}"
+        ))),
+    }
+}

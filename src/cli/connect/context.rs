@@ -1,0 +1,189 @@
+//! The context that every command receives, and the options shared by list commands.
+
+use std::io::{self, Write as _};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use serde::de::DeserializeOwned;
+
+use crate::output::data::Data;
+use crate::output::failure::{Exit, Failure};
+use crate::output::format::Wanted;
+use crate::output::harmless;
+use swarmr_api_types::SwarmInfo;
+use swarmr_client::deploy::Audience;
+pub(crate) use swarmr_client::filters;
+use swarmr_client::{Client, target};
+use swarmr_spec::Timestamp;
+
+/// Gives a command access to the API client, the clock and the output streams.
+#[derive(Debug, Clone)]
+pub(crate) struct Context {
+    pub(crate) client: Client,
+}
+
+impl Context {
+    /// Returns a copy whose requests carry the given registry credentials.
+    pub(crate) fn with_login(&self, login: &str) -> Self {
+        Self {
+            client: self.client.with_login(login),
+        }
+    }
+
+    pub(crate) fn now(&self) -> Timestamp {
+        let since_epoch = SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default();
+        Timestamp(i64::try_from(since_epoch.as_nanos()).unwrap_or(i64::MAX))
+    }
+
+    /// Writes data to standard output.
+    pub(crate) fn print(&self, text: &str) -> Result<(), Failure> {
+        write(text).map_err(|error| Failure::unheard(&error))
+    }
+
+    /// Writes a message to standard error, ignoring write errors.
+    pub(crate) fn say(&self, text: &str) {
+        drop(writeln!(io::stderr(), "{}", harmless(text)));
+    }
+
+    /// Sends `GET /path…?query` and decodes the response.
+    pub(crate) async fn get<T: DeserializeOwned>(
+        &self,
+        path: &[&str],
+        query: &[(&str, &str)],
+    ) -> Result<T, Failure> {
+        Ok(self.client.get(&target(path, query)).await?)
+    }
+
+    /// Lists the objects that match the `--filter` arguments.
+    pub(crate) async fn list<T: DeserializeOwned>(
+        &self,
+        path: &[&str],
+        wanted: &[(String, String)],
+    ) -> Result<Vec<T>, Failure> {
+        let filters = filters(wanted);
+        let query: Vec<(&str, &str)> = filters
+            .as_deref()
+            .map(|filters| ("filters", filters))
+            .into_iter()
+            .collect();
+        self.get(path, &query).await
+    }
+
+    /// Returns this node's cluster membership from `GET /info`.
+    pub(crate) async fn swarm_info(&self) -> Result<SwarmInfo, Failure> {
+        #[derive(serde::Deserialize)]
+        #[serde(rename_all = "PascalCase")]
+        struct Info {
+            swarm: SwarmInfo,
+        }
+        let info: Info = self.get(&["info"], &[]).await?;
+        Ok(info.swarm)
+    }
+
+    /// Resolves `self` to this node's ID, and returns any other name unchanged.
+    pub(crate) async fn node_name(&self, name: &str) -> Result<String, Failure> {
+        if name != "self" {
+            return Ok(name.to_owned());
+        }
+        let info = self.swarm_info().await?;
+        if info.node_id.is_empty() {
+            return Err(
+                Failure::new(Exit::Conflict, "this node is not part of a swarm")
+                    .next("Use \"swarmr init\" or \"swarmr join\" first."),
+            );
+        }
+        Ok(info.node_id)
+    }
+
+    /// Fetches each named object. Returns the objects found and the errors for the rest.
+    pub(crate) async fn get_each<T: DeserializeOwned>(
+        &self,
+        kind: &str,
+        names: &[String],
+        query: &[(&str, &str)],
+    ) -> (Vec<T>, Vec<Failure>) {
+        let (mut found, mut failures) = (Vec::new(), Vec::new());
+        for name in names {
+            match self.get(&[kind, name], query).await {
+                Ok(object) => found.push(object),
+                Err(failure) => failures.push(failure),
+            }
+        }
+        (found, failures)
+    }
+
+    /// Prints the inspected objects, then returns the failures, if any.
+    pub(crate) fn print_inspected(
+        &self,
+        objects: &[Data],
+        go_type: &str,
+        failures: Vec<Failure>,
+        format: Option<&str>,
+    ) -> Result<(), Failure> {
+        self.print(&crate::output::inspect::objects(objects, go_type, format)?)?;
+        Failure::join(failures)
+    }
+}
+
+fn write(text: &str) -> io::Result<()> {
+    let mut out = io::stdout().lock();
+    out.write_all(text.as_bytes())?;
+    out.flush()
+}
+
+impl Audience for Context {
+    fn hear(&self, line: &str) -> io::Result<()> {
+        write(line)
+    }
+
+    fn say(&self, text: &str) {
+        Self::say(self, text);
+    }
+}
+
+/// Options of every list command.
+#[derive(Debug, Clone, Default, clap::Args)]
+pub(crate) struct ListArgs {
+    /// Filter the output; may be repeated
+    #[arg(short, long = "filter", value_name = "KEY=VALUE", value_parser = filter)]
+    pub(crate) filters: Vec<(String, String)>,
+    /// Output format: table, "table TEMPLATE", json, or a Go template
+    #[arg(long, value_name = "FORMAT")]
+    pub(crate) format: Option<String>,
+    /// Only print IDs
+    #[arg(short, long)]
+    pub(crate) quiet: bool,
+}
+
+impl ListArgs {
+    pub(crate) fn wanted(&self) -> Wanted<'_> {
+        Wanted {
+            format: self.format.as_deref(),
+            quiet: self.quiet,
+        }
+    }
+}
+
+/// Parses the `key=value` argument of `--filter`.
+pub(crate) fn filter(text: &str) -> Result<(String, String), String> {
+    match text.split_once('=') {
+        Some((key, value)) if !key.trim().is_empty() => {
+            Ok((key.trim().to_lowercase(), value.trim().to_owned()))
+        }
+        _ => Err("want KEY=VALUE, such as name=web".to_owned()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_filter_has_a_key() {
+        let read = filter("Label=a=b").unwrap();
+        assert_eq!(read, ("label".to_owned(), "a=b".to_owned()));
+        assert!(filter("web").is_err());
+        assert!(filter("=web").is_err());
+    }
+}

@@ -1,0 +1,152 @@
+//! Which daemon a command talks to: one on this machine, or a manager elsewhere.
+
+use std::path::{Path, PathBuf};
+use std::str::FromStr;
+use std::{env, fs};
+
+use serde::Deserialize;
+use sha2::{Digest as _, Sha256};
+use swarmr_client::{Client, Identity};
+
+use super::global::Global;
+use crate::output::failure::{Exit, Failure};
+
+/// What `-H` names.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Host {
+    Socket(PathBuf),
+    /// Always with TLS.
+    Manager {
+        host: String,
+        port: u16,
+    },
+}
+
+impl FromStr for Host {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let wrong = || "want unix://PATH or tcp://HOST:PORT".to_owned();
+        if let Some(path) = text.strip_prefix("unix://").filter(|path| !path.is_empty()) {
+            return Ok(Self::Socket(PathBuf::from(path)));
+        }
+        let address = text.strip_prefix("tcp://").ok_or_else(wrong)?;
+        let (host, port) = address.rsplit_once(':').ok_or_else(wrong)?;
+        let host = host.trim_matches(['[', ']']);
+        let port = port.parse().map_err(|_| wrong())?;
+        match host.is_empty() {
+            true => Err(wrong()),
+            false => Ok(Self::Manager {
+                host: host.to_owned(),
+                port,
+            }),
+        }
+    }
+}
+
+/// The client for what the options of a command name.
+pub(crate) fn client(global: &Global, request_id: &str) -> Result<Client, Failure> {
+    let (host, files) = match (&global.context, &global.host) {
+        (Some(name), _) => named(name)?,
+        (None, Some(host)) => (host.clone(), certificates()),
+        (None, None) => return Ok(Client::new(&global.socket(), request_id)),
+    };
+    let (host, port) = match host {
+        Host::Socket(path) => return Ok(Client::new(&path, request_id)),
+        Host::Manager { host, port } => (host, port),
+    };
+    let read = |name: &str| {
+        let path = files.join(name);
+        super::input::file_text(&path).map(String::into_bytes).map_err(|error| {
+            Failure::new(Exit::Denied, format!("{}: {error}", path.display())).next(
+                "Managers elsewhere want a certificate: \"swarmr client create\" on a manager makes one; \
+                 DOCKER_CERT_PATH names its folder.",
+            )
+        })
+    };
+    let identity = Identity {
+        ca: read("ca.pem")?,
+        certificate: read("cert.pem")?,
+        key: read("key.pem")?,
+    };
+    Client::remote(&host, port, &identity, request_id).map_err(Failure::error)
+}
+
+/// Where Docker's client looks for them too.
+fn certificates() -> PathBuf {
+    env::var_os("DOCKER_CERT_PATH").map_or_else(docker_folder, PathBuf::from)
+}
+
+/// Docker's folder of whoever runs this.
+pub(crate) fn docker_folder() -> PathBuf {
+    let folder = env::var_os("DOCKER_CONFIG").map(PathBuf::from);
+    let home = || env::var_os("HOME").map(|home| Path::new(&home).join(".docker"));
+    folder.or_else(home).unwrap_or_default()
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Meta {
+    endpoints: Endpoints,
+}
+
+#[derive(Deserialize)]
+struct Endpoints {
+    docker: Endpoint,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Endpoint {
+    host: String,
+}
+
+/// The name of the directories in which Docker's client stores a context.
+pub(crate) fn context_id(name: &str) -> String {
+    let digest = Sha256::digest(name.as_bytes());
+    digest.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// A context of Docker's client: where it leads, and the folder of its certificate.
+fn named(name: &str) -> Result<(Host, PathBuf), Failure> {
+    let id = context_id(name);
+    let contexts = docker_folder().join("contexts");
+    let path = contexts.join("meta").join(&id).join("meta.json");
+    let text = fs::read(&path).map_err(|error| {
+        Failure::new(
+            Exit::NotFound,
+            format!("context {name}: {}: {error}", path.display()),
+        )
+        .next("\"docker context ls\" lists those that there are.")
+    })?;
+    let unusable = |why: String| Failure::error(format!("context {name}: {why}"));
+    let meta: Meta = serde_json::from_slice(&text).map_err(|error| unusable(error.to_string()))?;
+    let host = meta.endpoints.docker.host.parse().map_err(unusable)?;
+    Ok((host, contexts.join("tls").join(id).join("docker")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hosts_are_sockets_or_managers() {
+        let manager = |host: &str, port| {
+            let host = host.to_owned();
+            Ok(Host::Manager { host, port })
+        };
+        assert_eq!("unix:///run/s".parse(), Ok(Host::Socket("/run/s".into())));
+        assert_eq!("tcp://10.0.0.1:2376".parse(), manager("10.0.0.1", 2376));
+        assert_eq!("tcp://[fd00::1]:2376".parse(), manager("fd00::1", 2376));
+        for wrong in [
+            "/run/s",
+            "unix://",
+            "tcp://a",
+            "tcp://:1",
+            "ssh://a",
+            "tcp://a:b",
+        ] {
+            assert!(wrong.parse::<Host>().is_err(), "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,67 @@
+//! The options that every command accepts.
+
+use std::path::PathBuf;
+
+use clap::Args;
+
+use super::endpoint::Host;
+use super::options;
+
+/// Options that apply to every command.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct Global {
+    /// Path of the daemon's socket
+    #[arg(
+        long,
+        global = true,
+        env = "SWARMR_SOCKET",
+        value_name = "PATH",
+        default_value = options::DEFAULT_SOCKET,
+        value_parser = options::socket_path
+    )]
+    socket: PathBuf,
+    /// Daemon to connect to; tcp:// uses the certificate in DOCKER_CERT_PATH
+    #[arg(short = 'H', long, value_name = "unix://PATH|tcp://HOST:PORT")]
+    pub(crate) host: Option<Host>,
+    /// Name of the Docker context to use
+    #[arg(long, value_name = "NAME", conflicts_with = "host")]
+    pub(crate) context: Option<String>,
+    /// Read the manager's local state, which may be stale; works without a quorum
+    #[arg(long)]
+    pub(crate) stale: bool,
+    /// Accepted for compatibility with Docker; TLS is always verified
+    #[arg(long, hide = true)]
+    tlsverify: bool,
+    /// Log level: error, warn, info, debug, trace, or levels per module
+    #[arg(
+        long,
+        global = true,
+        env = "SWARMR_LOG_LEVEL",
+        value_name = "LEVEL",
+        default_value = "info"
+    )]
+    pub(crate) log_level: String,
+    /// Format of the daemon's log
+    #[arg(
+        long,
+        global = true,
+        env = "SWARMR_LOG_FORMAT",
+        value_name = "FORMAT",
+        default_value = "text",
+        value_parser = ["text", "json"]
+    )]
+    pub(crate) log_format: String,
+}
+
+impl Global {
+    pub(crate) fn socket(&self) -> PathBuf {
+        match &self.host {
+            Some(Host::Socket(path)) => path.clone(),
+            _ => self.socket.clone(),
+        }
+    }
+
+    pub(crate) fn is_default_socket(&self) -> bool {
+        self.socket().as_os_str() == options::DEFAULT_SOCKET
+    }
+}

@@ -1,0 +1,9 @@
+//! The options and the connection that every command receives.
+
+pub(crate) mod context;
+pub(crate) mod docker_context;
+pub(crate) mod endpoint;
+pub(crate) mod global;
+pub(crate) mod input;
+pub(crate) mod login;
+pub(crate) mod options;

@@ -1,0 +1,298 @@
+//! Collects facts about the host, without evaluating them or changing anything.
+
+use std::fs;
+use std::net::{Ipv4Addr, UdpSocket};
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use nix::sys::statvfs::{FsFlags, statvfs};
+use swarmr_client::{Client, ClientError};
+use swarmr_spec::network::{Subnet, TUNNEL_PORT};
+
+use super::Expected;
+use super::facts::{Disk, Engine, Facts, Filters, Module, Port, Route};
+use crate::connect::context::Context;
+use crate::connect::options::MachineFlags;
+
+const ENGINE_DEADLINE: Duration = Duration::from_secs(10);
+const DEFAULT_PORT: u16 = 2377;
+const DEFAULT_DATA_PATH_PORT: u16 = 4789;
+
+/// Collects the input of all checks. Skips the ports if a daemon is running, because it has bound
+/// them.
+pub(super) async fn facts(
+    context: &Context,
+    machine: &MachineFlags,
+    expected: &Expected,
+    daemon_runs: bool,
+) -> Facts {
+    let engine_socket = machine.engine_socket();
+    let real = engine_socket.is_some();
+    let mut ports = Vec::new();
+    let filters = real.then(|| Filters {
+        iptables: said("iptables", &["-w", "5", "-S"]),
+        nftables: said("nft", &["list", "ruleset"]),
+        ports: vec![
+            listen_number(&expected.listen_addr).1,
+            TUNNEL_PORT,
+            data_path_number(expected.data_path_port),
+        ],
+    });
+    if !daemon_runs {
+        ports.push(listen_port(&expected.listen_addr));
+        if real {
+            ports.push(data_path_port(expected.data_path_port));
+            ports.push(tunnel_port());
+        }
+    }
+    let engine = match engine_socket {
+        None => Engine::NotWanted,
+        Some(socket) => engine(context, socket).await,
+    };
+    let mut disks = vec![disk("daemon's state", &machine.state_dir)];
+    if let Engine::Answers(info) = &engine
+        && !info.docker_root_dir.is_empty()
+    {
+        disks.push(disk("engine", Path::new(&info.docker_root_dir)));
+    }
+    Facts {
+        is_root: !real || nix::unistd::geteuid().is_root(),
+        modules: if real { modules() } else { Vec::new() },
+        ip_forward: if real {
+            read("/proc/sys/net/ipv4/ip_forward").map(|text| text.trim() != "0")
+        } else {
+            None
+        },
+        nft: if real {
+            nft_version()
+        } else {
+            Some(String::new())
+        },
+        engine,
+        ports,
+        routes: if real { routes(None) } else { Vec::new() },
+        clock_secs: context.now().0 / 1_000_000_000,
+        memory_bytes: memory_bytes(),
+        disks: disks.into_iter().flatten().collect(),
+        has_cgroups: !real
+            || Path::new("/sys/fs/cgroup")
+                .read_dir()
+                .is_ok_and(|mut dir| dir.next().is_some()),
+        filters,
+        engine_is_swarmr: engine_socket == Some(context.client.socket()),
+    }
+}
+
+/// Returns the routes of process `pid` (this process if `None`), except the default route.
+pub(super) fn routes(pid: Option<i32>) -> Vec<Route> {
+    let path = pid.map_or_else(
+        || "/proc/self/net/route".to_owned(),
+        |pid| format!("/proc/{pid}/net/route"),
+    );
+    read(&path)
+        .map(|table| parse_routes(&table))
+        .unwrap_or_default()
+}
+
+fn parse_routes(table: &str) -> Vec<Route> {
+    table
+        .lines()
+        .skip(1)
+        .filter_map(|line| {
+            let columns: Vec<&str> = line.split_whitespace().collect();
+            let address = |column: usize| {
+                u32::from_str_radix(columns.get(column)?, 16)
+                    .ok()
+                    // The kernel prints the network-order bytes as a native-endian integer.
+                    .map(|value| Ipv4Addr::from(value.to_ne_bytes()))
+            };
+            let (destination, mask) = (address(1)?, address(7)?);
+            let prefix = u8::try_from(u32::from(mask).count_ones()).ok()?;
+            if prefix == 0 {
+                return None;
+            }
+            Some(Route {
+                subnet: Subnet::new(destination, prefix)?,
+                device: (*columns.first()?).to_owned(),
+            })
+        })
+        .collect()
+}
+
+fn read(path: &str) -> Option<String> {
+    fs::read_to_string(path).ok()
+}
+
+fn modules() -> Vec<(&'static str, Module)> {
+    let dependencies = read("/proc/sys/kernel/osrelease").and_then(|release| {
+        let dir = format!("/lib/modules/{}", release.trim());
+        let dep = read(&format!("{dir}/modules.dep"))?;
+        Some(dep + &read(&format!("{dir}/modules.builtin")).unwrap_or_default())
+    });
+    ["vxlan", "br_netfilter"]
+        .into_iter()
+        .map(|name| (name, module(name, dependencies.as_deref())))
+        .collect()
+}
+
+fn module(name: &str, dependencies: Option<&str>) -> Module {
+    let sysctl = "/proc/sys/net/bridge/bridge-nf-call-iptables";
+    if Path::new("/sys/module").join(name).exists()
+        || (name == "br_netfilter" && Path::new(sysctl).exists())
+    {
+        return Module::Loaded;
+    }
+    match dependencies {
+        None => Module::Unknown,
+        Some(list) if list.contains(&format!("/{name}.ko")) => Module::Loadable,
+        Some(_) => Module::Missing,
+    }
+}
+
+fn nft_version() -> Option<String> {
+    Some(output("nft", &["--version"])?.trim().to_owned())
+}
+
+/// Returns a program's standard output, or an empty string if it cannot be run.
+fn said(program: &str, arguments: &[&str]) -> String {
+    output(program, arguments).unwrap_or_default()
+}
+
+fn output(program: &str, arguments: &[&str]) -> Option<String> {
+    let output = Command::new(program)
+        .args(arguments)
+        .stdin(Stdio::null())
+        .output()
+        .ok()?;
+    Some(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+async fn engine(context: &Context, socket: &Path) -> Engine {
+    let client = Client::new(socket, context.client.request_id()).with_deadline(ENGINE_DEADLINE);
+    let socket = socket.to_owned();
+    match client.get("/info").await {
+        Ok(info) => Engine::Answers(info),
+        Err(ClientError::NotRunning { .. }) => Engine::Absent { socket },
+        Err(ClientError::NoPermission { .. }) => Engine::NoPermission { socket },
+        Err(error) => Engine::Silent {
+            socket,
+            error: error.to_string(),
+        },
+    }
+}
+
+/// Splits a listen address into host and port.
+fn listen_number(listen_addr: &str) -> (&str, u16) {
+    match listen_addr.rsplit_once(':') {
+        Some((host, port)) => (host, port.parse().unwrap_or(DEFAULT_PORT)),
+        None => (listen_addr, DEFAULT_PORT),
+    }
+}
+
+const fn data_path_number(port: u16) -> u16 {
+    match port {
+        0 => DEFAULT_DATA_PATH_PORT,
+        port => port,
+    }
+}
+
+fn listen_port(listen_addr: &str) -> Port {
+    let (host, port) = listen_number(listen_addr);
+    // The daemon resolves interface names. The wildcard address is enough to detect a port in use.
+    let host: Ipv4Addr = host.parse().unwrap_or(Ipv4Addr::UNSPECIFIED);
+    Port {
+        number: port,
+        purpose: "all control traffic",
+        refused: bind(host, port),
+    }
+}
+
+fn tunnel_port() -> Port {
+    Port {
+        number: TUNNEL_PORT,
+        purpose: "encrypted networks",
+        refused: bind(Ipv4Addr::UNSPECIFIED, TUNNEL_PORT),
+    }
+}
+
+fn data_path_port(port: u16) -> Port {
+    let number = data_path_number(port);
+    Port {
+        number,
+        purpose: "overlay networks",
+        // VXLAN devices can share a port, so an existing one is not a conflict.
+        refused: bind(Ipv4Addr::UNSPECIFIED, number).filter(|_| !has_vxlan_device()),
+    }
+}
+
+fn bind(host: Ipv4Addr, port: u16) -> Option<String> {
+    UdpSocket::bind((host, port))
+        .err()
+        .map(|error| error.to_string())
+}
+
+fn has_vxlan_device() -> bool {
+    let Ok(devices) = Path::new("/sys/class/net").read_dir() else {
+        return false;
+    };
+    devices.filter_map(Result::ok).any(|device| {
+        fs::read_to_string(device.path().join("uevent"))
+            .is_ok_and(|uevent| uevent.contains("DEVTYPE=vxlan"))
+    })
+}
+
+/// Describes the file system that contains `path`, or that will once it is created.
+fn disk(purpose: &'static str, path: &Path) -> Option<Disk> {
+    let there = path.ancestors().find(|folder| folder.exists())?;
+    let found = statvfs(there).ok()?;
+    Some(Disk {
+        purpose,
+        path: path.to_owned(),
+        free_bytes: found
+            .blocks_available()
+            .saturating_mul(found.fragment_size()),
+        is_read_only: found.flags().contains(FsFlags::ST_RDONLY),
+    })
+}
+
+fn memory_bytes() -> Option<u64> {
+    let line = read("/proc/meminfo")?;
+    let kilobytes: u64 = line
+        .lines()
+        .find_map(|line| line.strip_prefix("MemTotal:"))?
+        .split_whitespace()
+        .next()?
+        .parse()
+        .ok()?;
+    kilobytes.checked_mul(1024)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_kernels_route_table_is_understood() {
+        let table = "Iface\tDestination\tGateway\tFlags\tRefCnt\tUse\tMetric\tMask\tMTU\tWindow\tIRTT\n\
+            eth0\t00000000\t010200C0\t0003\t0\t0\t0\t00000000\t0\t0\t0\n\
+            eth0\t000200C0\t00000000\t0001\t0\t0\t0\t00FFFFFF\t0\t0\t0\n";
+        let routes = parse_routes(table);
+        assert_eq!(
+            routes,
+            [Route {
+                subnet: "192.0.2.0/24".parse().unwrap(),
+                device: "eth0".to_owned()
+            }]
+        );
+    }
+
+    #[test]
+    fn a_port_in_use_is_found_taken() {
+        let holder = UdpSocket::bind("127.0.0.1:0").unwrap();
+        let number = holder.local_addr().unwrap().port();
+        let taken = listen_port(&format!("127.0.0.1:{number}"));
+        assert_eq!(taken.number, number);
+        assert!(taken.refused.is_some());
+    }
+}

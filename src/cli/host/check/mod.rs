@@ -1,0 +1,116 @@
+//! `swarmr check`, and the preflight checks that `init` and `join` run before starting a daemon.
+//!
+//! `gather` collects [`facts::Facts`] from the host, and `judge` evaluates them without I/O.
+
+mod disk;
+mod facts;
+mod firewall;
+mod gather;
+mod judge;
+
+use clap::Args;
+use swarmr_spec::network::Subnet;
+
+use crate::connect::context::Context;
+use crate::connect::global::Global;
+use crate::connect::options::MachineFlags;
+use crate::output::failure::Failure;
+use judge::{Finding, Level};
+
+#[derive(Debug, Args)]
+pub(crate) struct CheckArgs {
+    /// Print the findings as a JSON array
+    #[arg(long)]
+    json: bool,
+    /// Address pool that the cluster would use
+    #[arg(long, value_name = "SUBNET", value_delimiter = ',')]
+    default_addr_pool: Vec<Subnet>,
+    /// Address that the daemon would listen on
+    #[arg(long, value_name = "ADDRESS:PORT", default_value = "0.0.0.0:2377")]
+    listen_addr: String,
+    #[command(flatten)]
+    machine: MachineFlags,
+}
+
+/// The ports and subnets that must be available to a daemon that is about to start.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Expected {
+    /// `ADDRESS:PORT`, an interface name, or empty.
+    pub(crate) listen_addr: String,
+    /// 0 selects the default, 4789.
+    pub(crate) data_path_port: u16,
+    /// The pools that the user specified; empty for the default.
+    pub(crate) address_pools: Vec<Subnet>,
+}
+
+pub(crate) async fn run(
+    context: &Context,
+    _global: &Global,
+    args: &CheckArgs,
+) -> Result<(), Failure> {
+    let expected = Expected {
+        listen_addr: args.listen_addr.clone(),
+        data_path_port: args.machine.data_path_port(0),
+        address_pools: args.machine.address_pools(&args.default_addr_pool),
+    };
+    let running = context.client.ping().await.is_ok();
+    let facts = gather::facts(context, &args.machine, &expected, running).await;
+    let findings = judge::judge(&facts, &expected, args.machine.alongside_swarm);
+    if args.json {
+        let text = serde_json::to_string_pretty(&findings)
+            .map_err(|error| Failure::error(error.to_string()))?;
+        context.print(&format!("{text}\n"))?;
+    } else {
+        let lines: String = findings
+            .iter()
+            .map(|finding| format!("{finding}\n"))
+            .collect();
+        context.print(&lines)?;
+    }
+    match findings
+        .iter()
+        .filter(|it| it.level == Level::Failed)
+        .count()
+    {
+        0 => Ok(()),
+        1 => Err(Failure::error("one check failed")),
+        failed => Err(Failure::error(format!("{failed} checks failed"))),
+    }
+}
+
+/// Runs the preflight checks and prints their warnings. The error lists every check that failed.
+pub(crate) async fn refuse_unfit(
+    context: &Context,
+    machine: &MachineFlags,
+    expected: &Expected,
+) -> Result<(), Failure> {
+    let facts = gather::facts(context, machine, expected, false).await;
+    let findings = judge::judge(&facts, expected, machine.alongside_swarm);
+    for finding in findings.iter().filter(|it| it.level == Level::Warning) {
+        context.say(&finding.to_string());
+    }
+    refuse(&findings)
+}
+
+/// Fails if the requested address pools overlap a route of the running daemon.
+pub(crate) async fn pools_of_running_daemon(
+    context: &Context,
+    expected: &Expected,
+) -> Result<(), Failure> {
+    if expected.address_pools.is_empty() {
+        return Ok(());
+    }
+    let routes = gather::routes(context.client.server_pid().await);
+    refuse(&judge::pools(&routes, &expected.address_pools))
+}
+
+fn refuse(findings: &[Finding]) -> Result<(), Failure> {
+    let failed: Vec<Failure> = findings
+        .iter()
+        .filter(|finding| finding.level == Level::Failed)
+        .map(|finding| Failure::error(finding.sentence()))
+        .collect();
+    Failure::join(failed).map_err(|failure| {
+        failure.next("Nothing was started or changed. \"swarmr check\" shows all checks.")
+    })
+}

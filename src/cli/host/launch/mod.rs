@@ -1,0 +1,311 @@
+//! Makes sure that a daemon answers: `init` and `join` start one where none does.
+
+mod daemon_options;
+pub(crate) mod unit;
+
+use std::fs::{self, OpenOptions};
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use swarmr_client::ClientError;
+use tokio::time::Instant;
+
+use self::daemon_options::DaemonOption;
+use self::unit::{UNIT, Units};
+use super::check::{self, Expected};
+use crate::connect::context::Context;
+use crate::connect::global::Global;
+use crate::connect::options::MachineFlags;
+use crate::output::failure::{Exit, Failure};
+
+const DETACHED: &str = "--detached";
+const START_DEADLINE: Duration = Duration::from_secs(30);
+const PING_PERIOD: Duration = Duration::from_millis(50);
+const LOG_TAIL_LINES: usize = 15;
+
+/// Returns when a daemon answers on the socket. Starts one if none does and the machine is fit.
+pub(crate) async fn ensure_daemon(
+    context: &Context,
+    global: &Global,
+    machine: &MachineFlags,
+    expected: &Expected,
+) -> Result<(), Failure> {
+    match context.client.ping().await {
+        Ok(()) => {
+            apply_to_running(context, global, machine).await?;
+            return check::pools_of_running_daemon(context, expected).await;
+        }
+        Err(ClientError::NotRunning { .. }) => {}
+        Err(error) => return Err(error.into()),
+    }
+    check::refuse_unfit(context, machine, expected).await?;
+    if let Some(units) = Units::of_host() {
+        if unit::applies(global, machine) {
+            configure_unit(context, &units, global, machine)?;
+            // A member of a cluster is one again after a restart of its machine.
+            unit::systemctl(&["enable", "--now", UNIT])?;
+            return wait_for(context, None).await;
+        }
+        context.say(&format!(
+            "Warning: with both its own --socket and --state-dir, this daemon runs outside {UNIT} and does not \
+             come back after a crash or a reboot."
+        ));
+    }
+    let log = machine.state_dir.join("daemon.log");
+    let mut started = start_detached(global, machine, log)?;
+    context.say(&format!(
+        "Started the daemon (process {}), its log is {}",
+        started.process.id(),
+        started.log.display()
+    ));
+    wait_for(context, Some(&mut started)).await
+}
+
+/// Installs the unit if there is none, and stores this command's daemon options for it.
+fn configure_unit(
+    context: &Context,
+    units: &Units,
+    global: &Global,
+    machine: &MachineFlags,
+) -> Result<(), Failure> {
+    let program = this_program()?;
+    let arguments = daemon_options::changed(global, machine);
+    let arguments: Vec<String> = arguments.iter().flat_map(DaemonOption::words).collect();
+    let is_new = !units.is_installed();
+    if is_new {
+        units.install(&program)?;
+        context.say(&format!("Installed the unit {UNIT}"));
+    }
+    if !arguments.is_empty() {
+        let path = units.store_options(&program, &arguments)?;
+        context.say(&format!("Saved the daemon's options in {}", path.display()));
+    }
+    if is_new || !arguments.is_empty() {
+        unit::systemctl(&["daemon-reload"])?;
+    }
+    Ok(())
+}
+
+/// Handles daemon options that the running daemon lacks: the unit's daemon is restarted with them if
+/// it is in no cluster, and any other is left alone with a warning.
+async fn apply_to_running(
+    context: &Context,
+    global: &Global,
+    machine: &MachineFlags,
+) -> Result<(), Failure> {
+    let mut lacking = daemon_options::changed(global, machine);
+    lacking.retain(|option| !option.is_also_for_clients());
+    if lacking.is_empty() {
+        return Ok(());
+    }
+    let Some(pid) = context.client.server_pid().await else {
+        return Ok(());
+    };
+    let read = |file: &str| {
+        let bytes = fs::read(format!("/proc/{pid}/{file}")).ok()?;
+        Some(String::from_utf8_lossy(&bytes).into_owned())
+    };
+    // The process may be in another PID namespace.
+    let Some(arguments) = read("cmdline") else {
+        return Ok(());
+    };
+    let environment = read("environ").unwrap_or_default();
+    lacking.retain(|option| !option.is_set(&arguments, &environment));
+    if lacking.is_empty() {
+        return Ok(());
+    }
+    if let Some(units) = Units::of_host()
+        && unit::main_pid() == Some(pid)
+        && context.swarm_info().await?.local_node_state == "inactive"
+    {
+        configure_unit(context, &units, global, machine)?;
+        unit::systemctl(&["enable", UNIT])?;
+        unit::systemctl(&["restart", UNIT])?;
+        return wait_for(context, None).await;
+    }
+    let flags: Vec<&str> = lacking.iter().map(|option| option.flag).collect();
+    context.say(&format!(
+        "Warning: the running daemon (process {pid}) was not started with this {}. Restart it with the options that \
+         it should have.",
+        flags.join(", ")
+    ));
+    Ok(())
+}
+
+/// A daemon that this command started.
+struct Started {
+    process: Child,
+    log: PathBuf,
+    /// Where in the log it began.
+    log_offset: usize,
+}
+
+fn start_detached(
+    global: &Global,
+    machine: &MachineFlags,
+    log: PathBuf,
+) -> Result<Started, Failure> {
+    const WHAT: &str = "state directory";
+    let state_dir = &machine.state_dir;
+    fs::DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(state_dir)
+        .map_err(|error| cannot_write(WHAT, state_dir, &error))?;
+    let out = OpenOptions::new()
+        .create(true)
+        .append(true)
+        .open(&log)
+        .map_err(|error| cannot_write(WHAT, &log, &error))?;
+    let written = out
+        .metadata()
+        .map_err(|error| cannot_write(WHAT, &log, &error))?
+        .len();
+    let err = out
+        .try_clone()
+        .map_err(|error| cannot_write(WHAT, &log, &error))?;
+    let program = this_program()?;
+    let process = Command::new(&program)
+        .args(daemon_arguments(global, machine))
+        .current_dir("/")
+        .stdin(Stdio::null())
+        .stdout(out)
+        .stderr(err)
+        .spawn()
+        .map_err(|error| Failure::error(format!("{}: {error}", program.display())))?;
+    Ok(Started {
+        process,
+        log,
+        log_offset: usize::try_from(written).unwrap_or(0),
+    })
+}
+
+fn this_program() -> Result<PathBuf, Failure> {
+    std::env::current_exe()
+        .map_err(|error| Failure::error(format!("cannot find this program: {error}")))
+}
+
+/// The arguments of a background daemon. Defaults are spelled out, because it inherits the environment.
+fn daemon_arguments(global: &Global, machine: &MachineFlags) -> Vec<String> {
+    let options = daemon_options::all(global, machine);
+    ["daemon".to_owned(), DETACHED.to_owned()]
+        .into_iter()
+        .chain(options.iter().flat_map(DaemonOption::words))
+        .collect()
+}
+
+fn cannot_write(what: &str, path: &Path, error: &std::io::Error) -> Failure {
+    let exit = match error.kind() {
+        std::io::ErrorKind::PermissionDenied => Exit::Denied,
+        _ => Exit::Error,
+    };
+    Failure::new(
+        exit,
+        format!("{what}: {} cannot be written: {error}", path.display()),
+    )
+    .next("Run the command as root, or choose another place with --state-dir.")
+}
+
+/// Waits until the daemon answers, or says why it does not. `None` is systemd's daemon.
+async fn wait_for(context: &Context, mut started: Option<&mut Started>) -> Result<(), Failure> {
+    let client = context.client.with_deadline(Duration::from_secs(2));
+    let deadline = Instant::now() + START_DEADLINE;
+    loop {
+        if client.ping().await.is_ok() {
+            return Ok(());
+        }
+        if let Some(started) = &mut started
+            && let Ok(Some(status)) = started.process.try_wait()
+        {
+            let how = format!("it ended with {status}");
+            return Err(did_not_start(&how, Some(started)));
+        }
+        if Instant::now() > deadline {
+            let how = format!("it did not answer within {} s", START_DEADLINE.as_secs());
+            return Err(did_not_start(&how, started.as_deref()));
+        }
+        tokio::time::sleep(PING_PERIOD).await;
+    }
+}
+
+fn did_not_start(how: &str, started: Option<&Started>) -> Failure {
+    let failure = Failure::new(
+        Exit::Unreachable,
+        format!("the daemon did not start: {how}"),
+    );
+    let Some(started) = started else {
+        return failure.next(format!("\"journalctl -u {UNIT} -e\" shows why."));
+    };
+    let log = fs::read(&started.log).unwrap_or_default();
+    failure.next(format!(
+        "What it wrote to {}:\n{}",
+        started.log.display(),
+        tail(log.get(started.log_offset..).unwrap_or_default())
+    ))
+}
+
+/// The last lines of a log, indented.
+fn tail(log: &[u8]) -> String {
+    let text = String::from_utf8_lossy(log);
+    let lines: Vec<&str> = text.lines().collect();
+    let start = lines.len().saturating_sub(LOG_TAIL_LINES);
+    let shown: Vec<String> = lines[start..]
+        .iter()
+        .map(|line| format!("    {line}"))
+        .collect();
+    shown.join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser as _;
+
+    use super::*;
+    use crate::args::{Cli, Command};
+
+    #[test]
+    fn a_started_daemon_gets_the_same_options() {
+        let cli = Cli::try_parse_from([
+            "swarmr",
+            "init",
+            "--socket",
+            "/a/s",
+            "--state-dir",
+            "/a/d",
+            "--engine",
+            "fake",
+            "--log-format",
+            "json",
+        ])
+        .unwrap();
+        let Command::Init(init) = cli.command else {
+            panic!("not init");
+        };
+        let arguments = daemon_arguments(&cli.global, init.machine());
+        let words: Vec<&str> = std::iter::once("swarmr")
+            .chain(arguments.iter().map(String::as_str))
+            .collect();
+        let again = Cli::try_parse_from(words).unwrap();
+        let Command::Daemon(flags) = again.command else {
+            panic!("not the daemon");
+        };
+        let daemon = crate::connect::options::daemon_args(&again.global, flags);
+        assert_eq!(daemon.socket, PathBuf::from("/a/s"));
+        assert_eq!(daemon.state_dir, PathBuf::from("/a/d"));
+        assert_eq!(
+            daemon.engine,
+            swarmr_io::engine_address::EngineAddress::Fake
+        );
+        assert!(daemon.detached && daemon.log_json);
+    }
+
+    #[test]
+    fn the_tail_of_a_log_is_its_last_lines() {
+        let log: String = (0..40).map(|line| format!("{line}\n")).collect();
+        let shown = tail(log.as_bytes());
+        assert!(shown.starts_with("    25\n"), "{shown}");
+        assert!(shown.ends_with("    39"), "{shown}");
+    }
+}

@@ -1,0 +1,179 @@
+//! The command line: reads arguments, talks to the daemon through `api::client`, prints.
+//!
+//! `main` calls [`parse`], then either starts the daemon or calls [`run`]. One file or folder per
+//! group of commands. Layer: entry.
+
+mod args;
+mod commands;
+mod connect;
+pub mod fuzzing;
+mod host;
+mod output;
+mod progress;
+
+use std::process::ExitCode;
+
+use clap::{CommandFactory as _, Parser as _};
+
+use self::commands::{
+    audit, backup, client, cluster, events, file, image, import, load, network, node, operation,
+    registry, service, stack, status, system, ui, uninstall, volume, webhook,
+};
+use self::connect::{endpoint, options};
+use self::host::check;
+use args::{Cli, Command};
+use connect::context::Context;
+use connect::global::Global;
+use output::failure::{Exit, Failure};
+
+pub use connect::options::{DaemonArgs, DataplaneArgs};
+
+/// What the arguments ask for.
+#[derive(Debug)]
+pub enum Parsed {
+    /// Become the daemon.
+    Daemon(Box<DaemonArgs>),
+    /// Become the process that holds what outlives a daemon.
+    Dataplane(DataplaneArgs),
+    /// Run one command.
+    Client(Box<ClientCommand>),
+    /// Help was shown, or the arguments were wrong and it was said.
+    Done(ExitCode),
+}
+
+/// One command with its options.
+#[derive(Debug)]
+pub struct ClientCommand {
+    global: Global,
+    command: Command,
+}
+
+/// Reads this process's arguments.
+pub fn parse() -> Parsed {
+    match Cli::try_parse() {
+        Ok(Cli {
+            global,
+            command: Command::Daemon(daemon),
+        }) => Parsed::Daemon(Box::new(options::daemon_args(&global, daemon))),
+        Ok(Cli {
+            global,
+            command: Command::Dataplane(flags),
+        }) => Parsed::Dataplane(options::dataplane_args(&global, flags)),
+        Ok(Cli { global, command }) => Parsed::Client(Box::new(ClientCommand { global, command })),
+        Err(error) => {
+            // Nothing is left to do when even that cannot be written.
+            drop(error.print());
+            Parsed::Done(ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2)))
+        }
+    }
+}
+
+/// Runs one command to its end.
+/// `openapi` builds the description of the API, which is defined with the server.
+pub fn run(command: ClientCommand, openapi: fn() -> serde_json::Value) -> ExitCode {
+    let request_id = request_id();
+    let runtime = match tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+    {
+        Ok(runtime) => runtime,
+        Err(error) => return finish(&Failure::error(format!("cannot start: {error}")), "", false),
+    };
+    let ClientCommand { global, command } = command;
+    let debug = global.log_level.contains("debug") || global.log_level.contains("trace");
+    let context = match endpoint::client(&global, &request_id) {
+        Ok(client) if global.stale => Context {
+            client: client.that_waits_for_nobody(),
+        },
+        Ok(client) => Context { client },
+        Err(failure) => return finish(&failure, &request_id, debug),
+    };
+    let done = runtime.block_on(dispatch(&context, &global, command, openapi));
+    if let Some(age) = context.client.age() {
+        let when = match age.as_str() {
+            "unknown" => "not since it started".to_owned(),
+            age => format!("{age} s ago"),
+        };
+        context.say(&format!(
+            "This is what one manager knows by itself. It was last in touch with the others: {when}."
+        ));
+    }
+    match done {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(failure) => finish(&failure, &request_id, debug),
+    }
+}
+
+fn finish(failure: &Failure, request_id: &str, debug: bool) -> ExitCode {
+    eprint!("{}", failure.report());
+    if debug && failure.exit != Exit::Done {
+        eprintln!("request {request_id}");
+    }
+    failure.exit.into()
+}
+
+/// 64 random bits: enough to tell commands apart in a log.
+fn request_id() -> String {
+    format!("{:016x}", rand::random::<u64>())
+}
+
+async fn dispatch(
+    context: &Context,
+    global: &Global,
+    command: Command,
+    openapi: fn() -> serde_json::Value,
+) -> Result<(), Failure> {
+    if context.client.is_remote() && command.is_about_this_machine() {
+        return Err(Failure::usage(
+            "this command is about the machine that it runs on, not about a manager elsewhere",
+        )
+        .next("Leave -H tcp://… and --context out, or run it there."));
+    }
+    match command {
+        // `parse` has taken it already.
+        Command::Daemon(_) | Command::Dataplane(_) => {
+            Err(Failure::usage("the daemon is not a client's command"))
+        }
+        Command::Init(args) => cluster::init::run(context, global, *args).await,
+        Command::Join(args) => cluster::join::run(context, global, args).await,
+        Command::Leave(args) => cluster::leave(context, args).await,
+        Command::JoinToken(args) => cluster::token::run(context, args).await,
+        Command::Recover(args) => cluster::recover::run(context, &args).await,
+        Command::Backup { command } => backup::run(context, command).await,
+        Command::Restore(args) => backup::restore(context, global, *args).await,
+        Command::Token { command } => cluster::tokens::run(context, command).await,
+        Command::Ca(args) => cluster::ca::run(context, args).await,
+        Command::Update(args) => cluster::update::run(context, args).await,
+        Command::Unlock => cluster::lock::unlock(context).await,
+        Command::UnlockKey(args) => cluster::lock::key(context, args).await,
+        Command::Swarm { command } => cluster::run(context, global, command).await,
+        Command::Status(args) => status::run(context, args).await,
+        Command::Page(args) => ui::run(context, args).await,
+        Command::Top(args) => load::top(context, &args).await,
+        Command::Check(args) => check::run(context, global, &args).await,
+        Command::Uninstall(args) => uninstall::run(context, global, args).await,
+        Command::Events(args) => events::run(context, args).await,
+        Command::Audit(args) => audit::run(context, args).await,
+        Command::Op(args) => operation::run(context, &args).await,
+        Command::Info(args) => system::info(context, args).await,
+        Command::Version(args) => system::version(context, args).await,
+        Command::Node { command } => node::run(context, command).await,
+        Command::Service { command } => service::run(context, command).await,
+        Command::Stack { command } => stack::run(context, command).await,
+        Command::Network { command } => network::run(context, command).await,
+        Command::Image { command } => image::run(context, command).await,
+        Command::Volume { command } => volume::run(context, command).await,
+        Command::Registry { command } => registry::run(context, command).await,
+        Command::Webhook { command } => webhook::run(context, command).await,
+        Command::Client { command } => client::run(context, command).await,
+        Command::Config { command } => file::run(context, file::Kind::Config, command).await,
+        Command::Secret { command } => file::run(context, file::Kind::Secret, command).await,
+        Command::Import(args) => import::run(context, *args).await,
+        Command::Openapi => system::openapi(context, &openapi()),
+        Command::Completion { shell } => {
+            let mut script = Vec::new();
+            clap_complete::generate(shell, &mut Cli::command(), "swarmr", &mut script);
+            context.print(&String::from_utf8_lossy(&script))
+        }
+    }
+}

@@ -1,0 +1,355 @@
+//! The error type of commands: a message, a suggested next step and an exit code.
+//!
+//! This is the only module that maps the daemon's responses to exit codes.
+
+use std::io;
+use std::process::ExitCode;
+
+use hyper::StatusCode;
+use swarmr_api_types::ErrorCode;
+use swarmr_client::ClientError;
+use swarmr_client::deploy::DeployError;
+use swarmr_spec::parse::ParseError;
+
+use super::harmless;
+use super::template::TemplateError;
+
+/// Exit codes. Scripts rely on them, so they must stay stable.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Exit {
+    Done,
+    Error,
+    Usage,
+    NotFound,
+    Conflict,
+    Denied,
+    Unreachable,
+    OutcomeUnknown,
+    RolledBack,
+    CannotBePlaced,
+    JobFailed,
+    TimedOut,
+    Interrupted,
+    /// The exit code of a command that ran in a container and has printed its own errors.
+    OfCommand(u8),
+}
+
+impl Exit {
+    const fn code(self) -> u8 {
+        match self {
+            Self::Done => 0,
+            Self::Error => 1,
+            Self::Usage => 2,
+            Self::NotFound => 3,
+            Self::Conflict => 4,
+            Self::Denied => 5,
+            Self::Unreachable => 6,
+            Self::OutcomeUnknown => 7,
+            Self::RolledBack => 8,
+            Self::CannotBePlaced => 9,
+            Self::JobFailed => 10,
+            Self::TimedOut => 124,
+            Self::Interrupted => 130,
+            Self::OfCommand(code) => code,
+        }
+    }
+}
+
+/// The list of exit codes that `--help` prints.
+pub(crate) const EXIT_CODES: &str = "Exit codes:
+  0    done
+  1    error
+  2    wrong usage
+  3    not found
+  4    conflict: name, port or object in use, changed by somebody else, already or not in a cluster
+  5    denied
+  6    no quorum, or the daemon or another node is unreachable
+  7    outcome unknown: the change may or may not have been made
+  8    update rolled back or paused
+  9    cannot be placed on any node
+  10   tasks of a job or service have failed and are not tried again
+  124  timed out
+  130  interrupted (the operation goes on)";
+
+impl From<Exit> for ExitCode {
+    fn from(exit: Exit) -> Self {
+        Self::from(exit.code())
+    }
+}
+
+/// Why a command failed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub(crate) struct Failure {
+    pub(crate) exit: Exit,
+    /// What failed, in lower case and without a final full stop.
+    pub(crate) message: String,
+    /// The suggested next step.
+    pub(crate) next: Option<String>,
+}
+
+impl Failure {
+    pub(crate) fn new(exit: Exit, message: impl Into<String>) -> Self {
+        Self {
+            exit,
+            message: message.into(),
+            next: None,
+        }
+    }
+
+    pub(crate) fn error(message: impl Into<String>) -> Self {
+        Self::new(Exit::Error, message)
+    }
+
+    pub(crate) fn usage(message: impl Into<String>) -> Self {
+        Self::new(Exit::Usage, message)
+    }
+
+    /// Converts an error from writing to standard output.
+    pub(crate) fn unheard(error: &io::Error) -> Self {
+        match error.kind() {
+            // The reader closed the pipe, as `head` does. That is not an error.
+            io::ErrorKind::BrokenPipe => Self::new(Exit::Done, ""),
+            _ => Self::error(format!("standard output: {error}")),
+        }
+    }
+
+    #[must_use]
+    pub(crate) fn next(mut self, next: impl Into<String>) -> Self {
+        self.next = Some(next.into());
+        self
+    }
+
+    /// Formats the failure: one `swarmr: …` line for each error, followed by the next step.
+    pub(crate) fn report(&self) -> String {
+        let mut text = String::new();
+        for line in self.message.lines() {
+            // Indented lines are continuations and get no prefix.
+            if !line.starts_with(' ') {
+                text.push_str("swarmr: ");
+            }
+            text.push_str(line);
+            text.push('\n');
+        }
+        if let Some(next) = &self.next {
+            text.push_str(next);
+            text.push('\n');
+        }
+        harmless(&text).into_owned()
+    }
+
+    /// Combines the failures of a command that continues after errors. The exit code is theirs if
+    /// they all agree, and `Exit::Error` otherwise.
+    pub(crate) fn join(failures: Vec<Self>) -> Result<(), Self> {
+        let Some(first) = failures.first() else {
+            return Ok(());
+        };
+        let agree = failures.iter().all(|failure| failure.exit == first.exit);
+        let messages: Vec<&str> = failures
+            .iter()
+            .map(|failure| failure.message.as_str())
+            .collect();
+        Err(Self {
+            exit: if agree { first.exit } else { Exit::Error },
+            message: messages.join("\n"),
+            next: first.next.clone(),
+        })
+    }
+}
+
+impl From<ClientError> for Failure {
+    fn from(error: ClientError) -> Self {
+        let message = with_sources(&error);
+        match error {
+            ClientError::NotRunning { .. } => Self::new(
+                Exit::Unreachable,
+                format!("{message}: the daemon is not running"),
+            )
+            .next(
+                "Start it with \"systemctl start swarmr\" or \"swarmr daemon\", \
+                 or say where it listens with --socket.",
+            ),
+            ClientError::NoPermission { .. } => Self::new(Exit::Denied, message)
+                .next("Run the command as root or as a member of the group swarmr."),
+            ClientError::Broken {
+                may_have_happened: true,
+                ..
+            }
+            | ClientError::TimedOut {
+                may_have_happened: true,
+                ..
+            } => Self::new(
+                Exit::OutcomeUnknown,
+                format!("{message}: whether the change was made is not known"),
+            )
+            .next("Look before you repeat it."),
+            ClientError::Unknown { operation, .. } => Self::new(Exit::OutcomeUnknown, message)
+                .next(format!("\"swarmr op {operation}\" tells what became of it.")),
+            ClientError::Broken { .. } => Self::new(Exit::Unreachable, message),
+            ClientError::TimedOut { .. } => Self::new(Exit::TimedOut, message),
+            // Docker also uses 503 for operations that it refuses as unsafe.
+            ClientError::Refused {
+                status: StatusCode::SERVICE_UNAVAILABLE,
+                code: None,
+                ..
+            } if message.contains("--force") => Self::new(Exit::Conflict, message),
+            ClientError::Refused { status, code, .. } => {
+                Self::new(exit_of_refusal(status, code), message)
+            }
+            ClientError::Undecodable { .. } => Self::error(message)
+                .next("Check with \"swarmr version\" that this program and the daemon are of the same version."),
+        }
+    }
+}
+
+impl From<DeployError> for Failure {
+    fn from(error: DeployError) -> Self {
+        let message = error.to_string();
+        match error {
+            DeployError::Asked(error) => error.into(),
+            DeployError::Unheard(error) => Self::unheard(&error),
+            DeployError::Missing { noun, name } => {
+                let make = match noun {
+                    "network" => {
+                        format!("swarmr network create -d overlay --attachable {name}")
+                    }
+                    _ => format!("swarmr {noun} create {name} FILE"),
+                };
+                Self::new(Exit::NotFound, message).next(format!("Make it with \"{make}\"."))
+            }
+            DeployError::Slow { .. } => Self::new(Exit::TimedOut, message)
+                .next("They stop in the background; run the command again for the rest."),
+        }
+    }
+}
+
+impl From<TemplateError> for Failure {
+    fn from(error: TemplateError) -> Self {
+        Self::usage(error.to_string())
+    }
+}
+
+impl From<ParseError> for Failure {
+    fn from(error: ParseError) -> Self {
+        Self::usage(error.to_string())
+    }
+}
+
+/// Returns the exit code for an API error: from its error code if it has one, otherwise from its
+/// HTTP status.
+fn exit_of_refusal(status: StatusCode, code: Option<ErrorCode>) -> Exit {
+    match code {
+        Some(ErrorCode::NoQuorum | ErrorCode::EngineUnreachable | ErrorCode::Unreachable) => {
+            Exit::Unreachable
+        }
+        Some(ErrorCode::OutcomeUnknown) => Exit::OutcomeUnknown,
+        Some(
+            ErrorCode::Locked
+            | ErrorCode::NotInCluster
+            | ErrorCode::NotManager
+            | ErrorCode::AlreadyInCluster
+            | ErrorCode::Stale
+            | ErrorCode::Conflict,
+        ) => Exit::Conflict,
+        Some(ErrorCode::Denied | ErrorCode::Unsafe) => Exit::Denied,
+        Some(ErrorCode::NotBuilt) => Exit::Error,
+        None => match status.as_u16() {
+            401 | 403 => Exit::Denied,
+            404 => Exit::NotFound,
+            409 | 412 => Exit::Conflict,
+            408 | 504 => Exit::TimedOut,
+            502 | 503 => Exit::Unreachable,
+            _ => Exit::Error,
+        },
+    }
+}
+
+/// Formats an error with its chain of sources, which the error's own message does not include.
+fn with_sources(error: &dyn std::error::Error) -> String {
+    let mut text = error.to_string();
+    let mut source = error.source();
+    while let Some(cause) = source {
+        text.push_str(": ");
+        text.push_str(&cause.to_string());
+        source = cause.source();
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn every_answer_has_its_exit_code() {
+        let table = [
+            (400, None, Exit::Error),
+            (401, None, Exit::Denied),
+            (403, None, Exit::Denied),
+            (404, None, Exit::NotFound),
+            (409, None, Exit::Conflict),
+            (500, None, Exit::Error),
+            (501, None, Exit::Error),
+            (503, None, Exit::Unreachable),
+            (504, None, Exit::TimedOut),
+            (400, Some(ErrorCode::Stale), Exit::Conflict),
+            (400, Some(ErrorCode::Conflict), Exit::Conflict),
+            (403, Some(ErrorCode::Conflict), Exit::Conflict),
+            (400, Some(ErrorCode::Denied), Exit::Denied),
+            (500, Some(ErrorCode::OutcomeUnknown), Exit::OutcomeUnknown),
+            (503, Some(ErrorCode::NoQuorum), Exit::Unreachable),
+            (503, Some(ErrorCode::NotManager), Exit::Conflict),
+            (503, Some(ErrorCode::NotInCluster), Exit::Conflict),
+            (503, Some(ErrorCode::AlreadyInCluster), Exit::Conflict),
+            (503, Some(ErrorCode::Unreachable), Exit::Unreachable),
+            (503, Some(ErrorCode::Unsafe), Exit::Denied),
+            (502, Some(ErrorCode::EngineUnreachable), Exit::Unreachable),
+            (501, Some(ErrorCode::NotBuilt), Exit::Error),
+        ];
+        for (status, code, want) in table {
+            let error = ClientError::Refused {
+                status: StatusCode::from_u16(status).unwrap(),
+                code,
+                message: "no".to_owned(),
+            };
+            assert_eq!(Failure::from(error).exit, want, "{status} {code:?}");
+        }
+    }
+
+    #[test]
+    fn a_broken_write_is_unknown_and_a_broken_read_is_not() {
+        let broken = |may_have_happened| ClientError::Broken {
+            socket: "/s".into(),
+            may_have_happened,
+            source: io::Error::other("reset"),
+        };
+        let timed_out = |may_have_happened| ClientError::TimedOut {
+            after: Duration::from_secs(5),
+            may_have_happened,
+        };
+        assert_eq!(Failure::from(broken(true)).exit, Exit::OutcomeUnknown);
+        assert_eq!(Failure::from(broken(false)).exit, Exit::Unreachable);
+        assert_eq!(Failure::from(timed_out(true)).exit, Exit::OutcomeUnknown);
+        assert_eq!(Failure::from(timed_out(false)).exit, Exit::TimedOut);
+        assert_eq!(
+            Failure::from(broken(false)).report(),
+            "swarmr: the connection to /s broke: reset\n"
+        );
+    }
+
+    #[test]
+    fn joined_failures_keep_the_code_they_share() {
+        let gone = |name: &str| Failure::new(Exit::NotFound, format!("service {name} not found"));
+        assert_eq!(Failure::join(vec![]), Ok(()));
+        let both = Failure::join(vec![gone("a"), gone("b")]).unwrap_err();
+        assert_eq!(both.exit, Exit::NotFound);
+        assert_eq!(
+            both.report(),
+            "swarmr: service a not found\nswarmr: service b not found\n"
+        );
+        let mixed = Failure::join(vec![gone("a"), Failure::new(Exit::Denied, "no")]).unwrap_err();
+        assert_eq!(mixed.exit, Exit::Error);
+    }
+}

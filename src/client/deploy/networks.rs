@@ -1,0 +1,102 @@
+//! The networks of a stack: made where they are missing, never changed.
+
+use std::collections::BTreeMap;
+
+use swarmr_api_types::network::{IpamConfig, NetworkIpam};
+use swarmr_api_types::{Network, NetworkCreate, NetworkCreated};
+use swarmr_compose::StackNetwork;
+use swarmr_spec::network::is_nodes_own;
+
+use super::DeployError;
+use super::change::{Journal, Verb};
+use crate::{Client, target};
+
+/// Makes what is missing. Gives the names of all networks by their ids.
+pub(super) async fn place(
+    client: &Client,
+    networks: &[StackNetwork],
+    journal: &mut Journal<'_>,
+) -> Result<BTreeMap<String, String>, DeployError> {
+    let known: Vec<Network> = client.get(&target(&["networks"], &[])).await?;
+    let mut names: BTreeMap<String, String> = known
+        .iter()
+        .map(|network| (network.id.clone(), network.name.clone()))
+        .collect();
+    for network in networks.iter().filter(|it| !is_nodes_own(&it.spec.name)) {
+        let name = &network.spec.name;
+        let there = known
+            .iter()
+            .find(|it| it.name == *name && it.scope == "swarm");
+        match there {
+            Some(there) => {
+                if let (false, Some(what)) = (network.external, difference(network, there)) {
+                    journal.say(&format!(
+                        "warning: network {name} is there and stays as it is, though the file says otherwise \
+                         of {what}: remove the stack to make it anew"
+                    ));
+                }
+            }
+            None if network.external => {
+                return Err(DeployError::Missing {
+                    noun: "network",
+                    name: name.clone(),
+                });
+            }
+            None => {
+                if journal.begin(Verb::Create, &format!("network {name}"), "")? {
+                    let created: NetworkCreated = client
+                        .post(&target(&["networks", "create"], &[]), &body(network))
+                        .await?;
+                    names.insert(created.id, name.clone());
+                }
+            }
+        }
+    }
+    Ok(names)
+}
+
+fn body(network: &StackNetwork) -> NetworkCreate {
+    let spec = network.spec.clone();
+    let config = spec.ipam.config.into_iter().map(|config| IpamConfig {
+        subnet: config.subnet,
+        ip_range: config.ip_range,
+        gateway: config.gateway,
+        ..IpamConfig::default()
+    });
+    NetworkCreate {
+        name: spec.name,
+        check_duplicate: true,
+        driver: network.driver.clone(),
+        // Without it, a driver other than overlay would create a network on one node only.
+        scope: "swarm".to_owned(),
+        enable_ipv6: spec.enable_ipv6,
+        ipam: Some(NetworkIpam {
+            driver: spec.ipam.driver,
+            options: None,
+            config: config.collect(),
+        }),
+        internal: spec.internal,
+        attachable: spec.attachable,
+        options: spec.options,
+        labels: spec.labels,
+        ..NetworkCreate::default()
+    }
+}
+
+/// What the file says otherwise, if anything.
+fn difference(wanted: &StackNetwork, there: &Network) -> Option<&'static str> {
+    let options = |key: &String| wanted.spec.options.get(key) != there.options.get(key);
+    let subnets = wanted.spec.ipam.config.iter().any(|config| {
+        let same = |it: &IpamConfig| it.subnet == config.subnet;
+        !config.subnet.is_empty() && !there.ipam.config.iter().any(same)
+    });
+    [
+        ("internal", wanted.spec.internal != there.internal),
+        ("attachable", wanted.spec.attachable != there.attachable),
+        ("enable_ipv6", wanted.spec.enable_ipv6 != there.enable_ipv6),
+        ("driver_opts", wanted.spec.options.keys().any(options)),
+        ("ipam", subnets),
+    ]
+    .into_iter()
+    .find_map(|(what, differs)| differs.then_some(what))
+}

@@ -1,0 +1,51 @@
+//! The order in which a stack's services are written.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use swarmr_spec::ServiceSpec;
+
+/// Puts first the services that decide where a shared volume is created: its writers, and of these
+/// the ones with constraints. The others can then follow the binding from their first task on.
+pub(super) fn volume_owners_first(services: &mut [ServiceSpec]) {
+    let mut users: BTreeMap<String, usize> = BTreeMap::new();
+    for spec in services.iter() {
+        let sources: BTreeSet<&String> = spec.named_volumes().map(|it| &it.source).collect();
+        for source in sources {
+            *users.entry(source.clone()).or_default() += 1;
+        }
+    }
+    services.sort_by_cached_key(|spec| {
+        let mut shared = spec
+            .named_volumes()
+            .filter(|mount| users[&mount.source] > 1);
+        let binds = shared.any(|it| it.pin().unwrap_or(!it.read_only && spec.is_single()));
+        let is_constrained = !spec.task_template.constraints().is_empty();
+        (!binds, !(binds && is_constrained))
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use swarmr_spec::parse;
+
+    use super::*;
+
+    #[test]
+    fn the_writer_of_a_shared_volume_comes_before_its_readers() {
+        let service = |name: &str, mount: &str| {
+            let mut spec = ServiceSpec {
+                name: name.to_owned(),
+                ..ServiceSpec::default()
+            };
+            spec.task_template.container_spec.mounts = vec![parse::mount(mount).unwrap()];
+            spec
+        };
+        let mut services = [
+            service("cache", "src=cache,dst=/c"),
+            service("nginx", "src=site,dst=/s,ro"),
+            service("php", "src=site,dst=/s"),
+        ];
+        volume_owners_first(&mut services);
+        assert_eq!(services.map(|it| it.name), ["php", "cache", "nginx"]);
+    }
+}

@@ -1,0 +1,137 @@
+//! Errors of the API client.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use hyper::StatusCode;
+use serde::de::DeserializeOwned;
+use swarmr_api_types::{ErrorBody, ErrorCode};
+
+/// The reason why a request failed.
+#[derive(Debug, thiserror::Error)]
+pub enum ClientError {
+    /// The socket does not exist, or no process listens on it.
+    #[error("nothing listens on {}", socket.display())]
+    NotRunning { socket: PathBuf },
+    /// This user may not use the socket.
+    #[error("no permission to use {}", socket.display())]
+    NoPermission { socket: PathBuf },
+    /// The connection broke before the response was complete.
+    #[error("the connection to {} broke", socket.display())]
+    Broken {
+        socket: PathBuf,
+        /// Whether the request may have taken effect.
+        may_have_happened: bool,
+        #[source]
+        source: std::io::Error,
+    },
+    #[error("no answer within {} s", after.as_secs_f32())]
+    TimedOut {
+        after: Duration,
+        may_have_happened: bool,
+    },
+    /// The outcome of a write is unknown. Managers can look it up by `operation`.
+    #[error("whether the change was made is not known")]
+    Unknown {
+        operation: String,
+        #[source]
+        source: Box<Self>,
+    },
+    /// The server responded with an error status.
+    #[error("{message}")]
+    Refused {
+        status: StatusCode,
+        code: Option<ErrorCode>,
+        message: String,
+    },
+    /// The response cannot be decoded by this version.
+    #[error("the answer to {request} was not understood")]
+    Undecodable {
+        request: String,
+        #[source]
+        source: serde_json::Error,
+    },
+}
+
+impl ClientError {
+    /// Returns whether a concurrent write changed the object after it was read.
+    pub fn is_stale(&self) -> bool {
+        let stale = Some(ErrorCode::Stale);
+        matches!(self, Self::Refused { code, .. } if *code == stale)
+    }
+
+    /// Returns whether the write may have taken effect despite the error.
+    pub(crate) fn leaves_open(&self) -> bool {
+        match self {
+            Self::Broken {
+                may_have_happened, ..
+            }
+            | Self::TimedOut {
+                may_have_happened, ..
+            } => *may_have_happened,
+            Self::Refused { code, .. } => *code == Some(ErrorCode::OutcomeUnknown),
+            Self::Unknown { .. } => true,
+            Self::NotRunning { .. } | Self::NoPermission { .. } | Self::Undecodable { .. } => false,
+        }
+    }
+
+    /// Returns whether the error is the managers' definitive rejection of a write.
+    pub(crate) fn decides(&self) -> bool {
+        let unavailable = StatusCode::SERVICE_UNAVAILABLE;
+        matches!(self, Self::Refused { status, .. } if *status != unavailable)
+            && !self.leaves_open()
+    }
+}
+
+pub(crate) fn decode<T: DeserializeOwned>(request: &str, body: &[u8]) -> Result<T, ClientError> {
+    serde_json::from_slice(body).map_err(|source| ClientError::Undecodable {
+        request: request.to_owned(),
+        source,
+    })
+}
+
+/// Builds the error for a failure status, from Docker's `{"message": …}` or else the raw body.
+pub(crate) fn refusal(status: StatusCode, body: &[u8]) -> ClientError {
+    let error = serde_json::from_slice(body).unwrap_or_else(|_| ErrorBody {
+        message: String::from_utf8_lossy(body).trim().to_owned(),
+        ..ErrorBody::default()
+    });
+    let message = if error.message.is_empty() {
+        format!("the daemon answered {status} and said no more")
+    } else {
+        error.message
+    };
+    ClientError::Refused {
+        status,
+        code: error.code,
+        message,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refusal_is_told_in_its_own_words() {
+        let status = StatusCode::NOT_FOUND;
+        let told = |body: &[u8]| refusal(status, body).to_string();
+        assert_eq!(
+            told(br#"{"message":"service x not found"}"#),
+            "service x not found"
+        );
+        assert_eq!(told(b"plain\n"), "plain");
+        assert_eq!(
+            told(b""),
+            "the daemon answered 404 Not Found and said no more"
+        );
+        let coded = refusal(status, br#"{"message":"m","code":"no-quorum"}"#);
+        assert!(matches!(
+            coded,
+            ClientError::Refused {
+                code: Some(ErrorCode::NoQuorum),
+                ..
+            }
+        ));
+    }
+}

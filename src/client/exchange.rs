@@ -1,0 +1,195 @@
+//! Sends one request and reads its response.
+
+use bytes::Bytes;
+use http_body_util::combinators::UnsyncBoxBody;
+use http_body_util::{BodyExt as _, Full};
+use hyper::body::Incoming;
+use hyper::header::{self, HeaderValue};
+use hyper::{Method, Request, Response};
+use hyper_util::rt::TokioIo;
+use swarmr_api_types::{IDEMPOTENCY_KEY, STALE_HEADER};
+
+use crate::error::refusal;
+use crate::{Client, ClientError, REQUEST_ID_HEADER, Streamed, write};
+
+/// Maximum size of a buffered response. Responses are lists of objects, so a larger one is an
+/// error.
+const BODY_LIMIT: usize = 1 << 30;
+
+type RequestBody = UnsyncBoxBody<Bytes, std::io::Error>;
+
+/// A request body and its content type.
+pub(crate) struct Content {
+    pub(crate) kind: &'static str,
+    pub(crate) body: RequestBody,
+}
+
+impl Content {
+    pub(crate) fn json(bytes: Vec<u8>) -> Self {
+        let body = Full::new(Bytes::from(bytes));
+        Self {
+            kind: "application/json",
+            body: body.map_err(|never| match never {}).boxed_unsync(),
+        }
+    }
+}
+
+impl Client {
+    pub(crate) async fn streamed(
+        &self,
+        response: Response<Incoming>,
+    ) -> Result<Streamed, ClientError> {
+        if !response.status().is_success() {
+            return Err(self
+                .within_deadline(false, self.collect(false, response))
+                .await
+                .err()
+                .unwrap_or(ClientError::TimedOut {
+                    after: self.deadline,
+                    may_have_happened: false,
+                }));
+        }
+        let (head, body) = response.into_parts();
+        Ok(Streamed {
+            socket: self.socket.clone(),
+            headers: head.headers,
+            body,
+        })
+    }
+
+    pub async fn exchange(
+        &self,
+        method: Method,
+        target: &str,
+        body: Option<Vec<u8>>,
+    ) -> Result<Bytes, ClientError> {
+        if write::is_named(&method, target) {
+            return self.write(method, target, body).await;
+        }
+        self.exchange_once(method, target, body, None).await
+    }
+
+    pub(crate) async fn exchange_once(
+        &self,
+        method: Method,
+        target: &str,
+        body: Option<Vec<u8>>,
+        key: Option<&str>,
+    ) -> Result<Bytes, ClientError> {
+        let writes = method != Method::GET;
+        self.within_deadline(writes, async {
+            let mut request = self.request(method, target, body.map(Content::json))?;
+            if let Some(key) = key.and_then(|key| HeaderValue::from_str(key).ok()) {
+                request.headers_mut().insert(IDEMPOTENCY_KEY, key);
+            }
+            let response = self.pass(request).await?;
+            self.collect(writes, response).await
+        })
+        .await
+    }
+
+    pub(crate) async fn within_deadline<T>(
+        &self,
+        writes: bool,
+        work: impl Future<Output = Result<T, ClientError>>,
+    ) -> Result<T, ClientError> {
+        tokio::time::timeout(self.deadline, work)
+            .await
+            .unwrap_or(Err(ClientError::TimedOut {
+                after: self.deadline,
+                may_have_happened: writes,
+            }))
+    }
+
+    pub(crate) async fn send(
+        &self,
+        method: Method,
+        target: &str,
+        content: Option<Content>,
+    ) -> Result<Response<Incoming>, ClientError> {
+        let request = self.request(method, target, content)?;
+        self.pass(request).await
+    }
+
+    pub(crate) fn request(
+        &self,
+        method: Method,
+        target: &str,
+        content: Option<Content>,
+    ) -> Result<Request<RequestBody>, ClientError> {
+        let mut request = Request::builder()
+            .method(method)
+            .uri(target)
+            .header(header::HOST, "swarmr")
+            .header(
+                header::USER_AGENT,
+                concat!("swarmr/", env!("CARGO_PKG_VERSION")),
+            )
+            .header(REQUEST_ID_HEADER, &self.request_id);
+        if let Some((header, secret)) = &self.secret {
+            request = request.header(*header, secret);
+        }
+        if self.stale.is_some() {
+            request = request.header(STALE_HEADER, "true");
+        }
+        let content = match content {
+            Some(content) => {
+                request = request.header(header::CONTENT_TYPE, content.kind);
+                content.body
+            }
+            None => Content::json(Vec::new()).body,
+        };
+        request
+            .body(content)
+            .map_err(|error| self.broken(false, std::io::Error::other(error)))
+    }
+
+    /// Sends a request on a new connection.
+    pub async fn pass(
+        &self,
+        request: Request<RequestBody>,
+    ) -> Result<Response<Incoming>, ClientError> {
+        let writes = request.method() != Method::GET && request.method() != Method::HEAD;
+        let broken = |error: hyper::Error| self.broken(writes, std::io::Error::other(error));
+        let stream = self.connect().await?;
+        let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
+            .await
+            .map_err(broken)?;
+        // The task exits when the sender and the body are dropped, that is, with this request.
+        tokio::spawn(connection.with_upgrades());
+        let response = sender.send_request(request).await.map_err(broken)?;
+        if let Some(stale) = &self.stale {
+            stale.note(response.headers());
+        }
+        Ok(response)
+    }
+
+    pub fn broken(&self, may_have_happened: bool, source: std::io::Error) -> ClientError {
+        ClientError::Broken {
+            socket: self.socket.clone(),
+            may_have_happened,
+            source,
+        }
+    }
+
+    pub async fn collect(
+        &self,
+        writes: bool,
+        response: Response<Incoming>,
+    ) -> Result<Bytes, ClientError> {
+        let status = response.status();
+        let body = http_body_util::Limited::new(response.into_body(), BODY_LIMIT)
+            .collect()
+            .await
+            .map_err(|source| ClientError::Broken {
+                socket: self.socket.clone(),
+                may_have_happened: writes,
+                source: std::io::Error::other(source),
+            })?
+            .to_bytes();
+        if status.is_success() {
+            return Ok(body);
+        }
+        Err(refusal(status, &body))
+    }
+}

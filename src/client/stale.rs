@@ -1,0 +1,39 @@
+//! Stale reads, which a manager serves without consulting the others.
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use hyper::header::HeaderMap;
+use swarmr_api_types::AGE_HEADER;
+
+use crate::Client;
+
+/// Maximum age of the data in seconds, as the latest response reported it.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Stale(Arc<Mutex<Option<String>>>);
+
+impl Stale {
+    pub(crate) fn note(&self, headers: &HeaderMap) {
+        let said = headers.get(AGE_HEADER).and_then(|age| age.to_str().ok());
+        if let Some(age) = said {
+            *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(age.to_owned());
+        }
+    }
+}
+
+impl Client {
+    /// Returns a copy of the client that reads the manager's local state.
+    #[must_use]
+    pub fn that_waits_for_nobody(&self) -> Self {
+        Self {
+            stale: Some(Stale::default()),
+            ..self.clone()
+        }
+    }
+
+    /// Returns the maximum age of the latest stale response in seconds, or `None` if there was
+    /// none.
+    pub fn age(&self) -> Option<String> {
+        let age = self.stale.as_ref()?.0.lock();
+        age.unwrap_or_else(PoisonError::into_inner).clone()
+    }
+}

@@ -1,0 +1,202 @@
+//! What runs in a service's containers.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use swarmr_spec::container::{DnsConfig, Healthcheck, Ulimit};
+use swarmr_spec::service::Labels;
+use swarmr_spec::{ContainerSpec, parse};
+
+use super::files::{Kind, references};
+use super::{Scope, mounts};
+use crate::dotenv;
+use crate::fields::Fields;
+use crate::node::Value;
+
+pub(super) fn container(scope: &Scope<'_>, fields: &mut Fields<'_>) -> ContainerSpec {
+    let image = fields.text("image").unwrap_or_default();
+    if image.is_empty() {
+        let message = if fields.take("build").is_some() {
+            "want \"image\" beside \"build\": a stack runs images that are made already"
+        } else {
+            "want an \"image\""
+        };
+        fields.error(message);
+    }
+    let add: BTreeSet<String> = fields
+        .parsed_each("cap_add", parse::capability)
+        .into_iter()
+        .collect();
+    let drop: BTreeSet<String> = fields
+        .parsed_each("cap_drop", parse::capability)
+        .into_iter()
+        .collect();
+    ContainerSpec {
+        image: tagged(image),
+        labels: scope.labelled(labels(scope, fields)),
+        command: entrypoint(fields),
+        args: fields.texts("command"),
+        hostname: fields.text("hostname").unwrap_or_default(),
+        env: environment(scope, fields),
+        dir: fields.text("working_dir").unwrap_or_default(),
+        user: fields.text("user").unwrap_or_default(),
+        groups: fields.texts("group_add"),
+        stop_signal: fields.text("stop_signal").unwrap_or_default(),
+        tty: fields.truth("tty").unwrap_or(false),
+        open_stdin: fields.truth("stdin_open").unwrap_or(false),
+        read_only: fields.truth("read_only").unwrap_or(false),
+        mounts: mounts::mounts(scope, fields),
+        stop_grace_period: fields.duration("stop_grace_period"),
+        healthcheck: fields.inner("healthcheck").map(healthcheck),
+        hosts: fields.parsed_each("extra_hosts", parse::host),
+        dns_config: dns(fields),
+        secrets: references(scope, Kind::Secret, fields),
+        configs: references(scope, Kind::Config, fields),
+        isolation: fields.text("isolation"),
+        init: fields.truth("init"),
+        sysctls: fields.pairs("sysctls"),
+        capability_drop: drop.difference(&add).cloned().collect(),
+        capability_add: add.into_iter().collect(),
+        ulimits: ulimits(fields),
+        oom_score_adj: fields.amount("oom_score_adj", oom_score).unwrap_or(0),
+        other: BTreeMap::new(),
+    }
+}
+
+fn oom_score(text: &str) -> Result<i64, String> {
+    let score = text.parse().ok().filter(|it| (-1000..=1000).contains(it));
+    score.ok_or_else(|| format!("want a number from -1000 to 1000: got {text:?}"))
+}
+
+/// An empty list clears the image's entrypoint. The engine needs one empty word for that.
+fn entrypoint(fields: &mut Fields<'_>) -> Vec<String> {
+    let is_cleared = fields
+        .peek("entrypoint")
+        .is_some_and(|node| node.value == Value::List(Vec::new()));
+    let mut words = fields.texts("entrypoint");
+    words.extend(is_cleared.then(String::new));
+    words
+}
+
+/// An image without a tag or a digest is the latest; Docker's client writes that down, too.
+fn tagged(image: String) -> String {
+    let last = image.rsplit('/').next().unwrap_or_default();
+    if last.is_empty() || last.contains([':', '@']) {
+        image
+    } else {
+        format!("{image}:latest")
+    }
+}
+
+/// Those of files first, then those that stand in the service itself.
+fn environment(scope: &Scope<'_>, fields: &mut Fields<'_>) -> Vec<String> {
+    let mut all: BTreeMap<String, String> = BTreeMap::new();
+    let own = fields.pairs_or_names("environment");
+    let values = own
+        .iter()
+        .filter_map(|(name, value)| Some((name.clone(), value.clone()?)));
+    let values: BTreeMap<String, String> = values.collect();
+    let outer = scope.variables.lookup().or(&values);
+    for mut file in fields.maps("env_file") {
+        let path = file.text("path").unwrap_or_default();
+        let required = file.truth("required").unwrap_or(true);
+        let is_raw = file.word("format", &[("raw", true)]).unwrap_or(false);
+        let (place, at) = (file.place().clone(), file.at().to_owned());
+        let bytes = if required {
+            scope.shelf.file(&path, &place, &at, scope.findings)
+        } else {
+            scope
+                .shelf
+                .file_if_there(&path, &place, &at, scope.findings)
+        };
+        let bytes = scope.counted(bytes, &file);
+        let read = if is_raw {
+            dotenv::read_raw
+        } else {
+            dotenv::read
+        };
+        read(&path, bytes, &outer, &mut all, scope.findings);
+        file.end();
+    }
+    for (name, value) in own {
+        // A name alone is left out if there is no such variable.
+        let value = value.or_else(|| scope.variables.get(&name).map(str::to_owned));
+        match value {
+            Some(value) => all.insert(name, value),
+            None => all.remove(&name),
+        };
+    }
+    all.iter()
+        .map(|(name, value)| format!("{name}={value}"))
+        .collect()
+}
+
+fn labels(scope: &Scope<'_>, fields: &mut Fields<'_>) -> Labels {
+    let mut labels = Labels::new();
+    let (place, at) = (fields.place().clone(), fields.at().to_owned());
+    for file in fields.texts("label_file") {
+        let bytes = scope.shelf.file(&file, &place, &at, scope.findings);
+        dotenv::read(
+            &file,
+            scope.counted(bytes, fields),
+            &scope.variables.lookup(),
+            &mut labels,
+            scope.findings,
+        );
+    }
+    labels.extend(fields.pairs("labels"));
+    labels
+}
+
+fn dns(fields: &mut Fields<'_>) -> Option<DnsConfig> {
+    let mut nameservers = fields.texts("dns");
+    // A variable that is not set leaves an empty one.
+    nameservers.retain(|it| !it.is_empty());
+    let config = DnsConfig {
+        nameservers,
+        search: fields.texts("dns_search"),
+        options: fields.texts("dns_opt"),
+    };
+    (config != DnsConfig::default()).then_some(config)
+}
+
+fn healthcheck(mut fields: Fields<'_>) -> Healthcheck {
+    let disabled = fields.truth("disable").unwrap_or(false);
+    let mut health = Healthcheck {
+        test: fields.texts("test"),
+        interval: fields.duration("interval").unwrap_or_default(),
+        timeout: fields.duration("timeout").unwrap_or_default(),
+        start_period: fields.duration("start_period").unwrap_or_default(),
+        start_interval: fields.duration("start_interval").unwrap_or_default(),
+        retries: fields.number("retries", "a number").unwrap_or(0),
+    };
+    if disabled {
+        // The test may come from a file that this one overrides.
+        health = Healthcheck {
+            test: vec!["NONE".to_owned()],
+            ..Healthcheck::default()
+        };
+    }
+    let kind = health.test.first().map(String::as_str);
+    if !matches!(kind, None | Some("NONE" | "CMD" | "CMD-SHELL")) {
+        fields.error("a \"test\" is a text, or a list that begins with NONE, CMD or CMD-SHELL");
+    }
+    fields.end();
+    health
+}
+
+fn ulimits(fields: &mut Fields<'_>) -> Vec<Ulimit> {
+    let mut limits = Vec::new();
+    for (name, mut limit) in fields.named("ulimits") {
+        let [soft, hard] = ["soft", "hard"].map(|key| {
+            let number = limit.number::<i64>(key, "a number");
+            number.map(|it| it.to_string()).unwrap_or_default()
+        });
+        match parse::ulimit(&format!("{name}={soft}:{hard}")) {
+            Ok(limit) => limits.push(limit),
+            Err(error) => limit.error(error.to_string()),
+        }
+        limit.end();
+    }
+    limits.sort_by(|left, right| left.name.cmp(&right.name));
+    limits
+}

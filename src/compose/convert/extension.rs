@@ -1,0 +1,328 @@
+//! What services of a stack have beyond Docker's: start order, devices, and `x-swarmr`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Map, Value as Json};
+use swarmr_spec::ServiceSpec;
+use swarmr_spec::device::DeviceRequest;
+use swarmr_spec::extension::Extension;
+use swarmr_spec::extension::dependency::{Condition, Dependency};
+use swarmr_spec::parse::{self, ParseError};
+
+use super::Scope;
+use super::host::host_config;
+use crate::fields::Fields;
+use crate::forms::is_cdi_name;
+use crate::node::{Node, Value};
+
+pub(super) fn extension(
+    scope: &Scope<'_>,
+    service: &mut Fields<'_>,
+    resources: Option<&mut Fields<'_>>,
+) -> Extension {
+    let mut extension = service
+        .take("x-swarmr")
+        .map_or_else(Extension::default, |node| own(service, &node));
+    extension.depends_on = dependencies(scope, service);
+    let mut cdi_names = Vec::new();
+    for mut device in service.maps("devices") {
+        let part = |device: &mut Fields<'_>, key| device.text(key).unwrap_or_default();
+        let source = part(&mut device, "source");
+        let target = device.text("target").unwrap_or_else(|| source.clone());
+        let permissions = device
+            .text("permissions")
+            .unwrap_or_else(|| "rwm".to_owned());
+        match parse::device(&format!("{source}:{target}:{permissions}")) {
+            Ok(device) => extension.devices.push(device),
+            Err(_) if is_cdi_name(&source) && target == source => cdi_names.push(source),
+            Err(error) => device.error(error.to_string()),
+        }
+        device.end();
+    }
+    extension.device_requests = gpus(service);
+    if extension.host_config.is_some() {
+        service.error(
+            "x-swarmr.host_config: the service has keys of its own for that, such as shm_size",
+        );
+    }
+    extension.host_config = host_config(scope, service);
+    let reserved = resources.and_then(|resources| {
+        // The rest of it is read by `deploy`.
+        let reservations = resources.peek("reservations")?.get("devices")?.clone();
+        Some(reservations)
+    });
+    if let Some(devices) = reserved {
+        let at = format!("{}.deploy.resources.reservations.devices", service.at());
+        let items = match devices.value {
+            Value::List(items) => items,
+            _ => vec![devices],
+        };
+        for item in items {
+            let request = request(Fields::new(item, at.clone(), scope.findings), false);
+            extension.device_requests.push(request);
+        }
+    }
+    move_cdi_requests(&mut extension, cdi_names);
+    extension
+}
+
+/// Only a node's engine knows what a CDI name stands for. It gets the names, and they are not scheduled.
+fn move_cdi_requests(extension: &mut Extension, mut names: Vec<String>) {
+    const CDI: &str = "cdi";
+    extension.device_requests.retain_mut(|request| {
+        let is_cdi = request.driver == CDI && !request.device_ids.is_empty();
+        if is_cdi {
+            names.append(&mut request.device_ids);
+        }
+        !is_cdi
+    });
+    if !names.is_empty() {
+        extension
+            .host_config
+            .get_or_insert_default()
+            .device_requests = vec![DeviceRequest {
+            driver: CDI.to_owned(),
+            device_ids: names,
+            ..DeviceRequest::default()
+        }];
+    }
+}
+
+/// `all`, a number, or a list of requests.
+fn gpus(service: &mut Fields<'_>) -> Vec<DeviceRequest> {
+    let is_text = service
+        .peek("gpus")
+        .is_some_and(|node| node.as_text().is_some());
+    if is_text {
+        return service.parsed("gpus", parse::gpus).into_iter().collect();
+    }
+    let requests = service.maps("gpus").into_iter();
+    requests.map(|fields| request(fields, true)).collect()
+}
+
+fn request(mut fields: Fields<'_>, is_gpu: bool) -> DeviceRequest {
+    let mut capabilities = fields.texts("capabilities");
+    if is_gpu && !capabilities.iter().any(|it| it == "gpu") {
+        capabilities.insert(0, "gpu".to_owned());
+    }
+    if capabilities.is_empty() {
+        fields.error("want \"capabilities\" that say what kind of device it is, such as [gpu]");
+    }
+    let count = |text: &str| match text {
+        "all" => Ok(-1),
+        text => text
+            .parse::<i64>()
+            .map_err(|_| format!("want a number or all: got {text:?}")),
+    };
+    let mut request = DeviceRequest {
+        driver: fields.text("driver").unwrap_or_default(),
+        count: fields.amount("count", count).unwrap_or(0),
+        device_ids: fields.texts("device_ids"),
+        capabilities: vec![capabilities],
+        options: fields.pairs("options"),
+    };
+    match (request.count, request.device_ids.is_empty()) {
+        // Compose: all of them where nothing is said.
+        (0, true) => request.count = -1,
+        (0, false) | (_, true) => {}
+        (_, false) => fields.error("\"count\" and \"device_ids\" exclude each other"),
+    }
+    fields.end();
+    request
+}
+
+/// The services that this one awaits with `service_completed_successfully`.
+pub(super) fn awaited_completions(service: &Fields<'_>) -> Vec<String> {
+    let dependencies = service
+        .peek("depends_on")
+        .and_then(Node::as_map)
+        .into_iter()
+        .flatten();
+    dependencies
+        .filter(|it| {
+            it.node.get("condition").and_then(Node::as_text)
+                == Some("service_completed_successfully")
+        })
+        .map(|it| it.key.clone())
+        .collect()
+}
+
+fn dependencies(scope: &Scope<'_>, service: &mut Fields<'_>) -> Vec<Dependency> {
+    let conditions = [
+        ("service_started", Condition::Started),
+        ("service_healthy", Condition::Healthy),
+        ("service_completed_successfully", Condition::Completed),
+    ];
+    let mut all = Vec::new();
+    for (name, mut fields) in service.named("depends_on") {
+        let condition = fields.word("condition", &conditions).unwrap_or_default();
+        let required = fields.truth("required").unwrap_or(true);
+        if fields.truth("restart") == Some(true) {
+            let message =
+                "\"restart\" is without effect: a service goes on while another is updated";
+            scope.findings.warn(fields.place(), fields.at(), message);
+        }
+        if scope.services.contains(&name) {
+            all.push(Dependency {
+                service: scope.scoped(&name),
+                condition,
+                on_update: false,
+            });
+        } else if scope.left_out.contains(&name) && required {
+            fields.error("this service is left out by its profiles: add --profile, or say \"required: false\"");
+        } else if required && scope.is_version_3 {
+            fields.warn("without effect: this stack has no such service");
+        } else if required {
+            fields.error("there is no such service");
+        }
+        fields.end();
+    }
+    all
+}
+
+/// Names of services that wait for each other in a circle.
+pub(super) fn circle(services: &[ServiceSpec]) -> Option<Vec<String>> {
+    let waits: BTreeMap<&str, Vec<&str>> = services
+        .iter()
+        .map(|service| {
+            let extension = service.swarmr.iter();
+            let others =
+                extension.flat_map(|it| it.depends_on.iter().map(|it| it.service.as_str()));
+            (service.name.as_str(), others.collect())
+        })
+        .collect();
+    // A depth-first search without recursion, because a chain may be as long as the file.
+    let (mut done, mut on_trail) = (BTreeSet::new(), BTreeSet::new());
+    for (start, others) in &waits {
+        let mut trail = vec![(*start, others.iter())];
+        on_trail.insert(*start);
+        while let Some((name, others)) = trail.last_mut() {
+            let Some(next) = others.find(|other| !done.contains(**other)).copied() else {
+                done.insert(*name);
+                on_trail.remove(*name);
+                trail.pop();
+                continue;
+            };
+            if on_trail.contains(next) {
+                let names = trail
+                    .iter()
+                    .map(|(name, _)| *name)
+                    .skip_while(|name| *name != next);
+                return Some(names.chain([next]).map(str::to_owned).collect());
+            }
+            if let Some(others) = waits.get(next) {
+                on_trail.insert(next);
+                trail.push((next, others.iter()));
+            }
+        }
+    }
+    None
+}
+
+/// Keys whose values are lengths of time.
+const DURATIONS: [&str; 7] = [
+    "replace_after",
+    "missed_window",
+    "progress_deadline",
+    "scale_down_after",
+    "step_delay",
+    "max_delay",
+    "reset",
+];
+/// Keys below which everything is text, whatever it looks like.
+const TEXTS: [&str; 6] = ["labels", "steps", "args", "command", "env", "user"];
+
+/// `x-swarmr`: the settings of the API's `Swarmr` object, spelled as a Compose file spells keys.
+fn own(service: &Fields<'_>, node: &Node) -> Extension {
+    let mut json = spelled(node, "");
+    let understood = autoscale_in_words(&mut json)
+        .map_err(|error| error.to_string())
+        .and_then(|()| serde_json::from_value(json).map_err(|error| error.to_string()));
+    understood.unwrap_or_else(|error| {
+        service.error(format!("x-swarmr: {error}"));
+        Extension::default()
+    })
+}
+
+/// How a service scales may be said in the words of the command line, and so may each of its schedules.
+fn autoscale_in_words(own: &mut Json) -> Result<(), ParseError> {
+    let Some(autoscale) = own.get_mut("Autoscale") else {
+        return Ok(());
+    };
+    if let Json::String(text) = autoscale {
+        let said = parse::autoscale(text, None)?;
+        *autoscale = serde_json::to_value(said).unwrap_or_default();
+    }
+    let schedules = autoscale.get_mut("Schedules").and_then(Json::as_array_mut);
+    for schedule in schedules.into_iter().flatten() {
+        if let Json::String(text) = schedule {
+            let said = parse::autoscale_schedule(text)?;
+            *schedule = serde_json::to_value(said).unwrap_or_default();
+        }
+    }
+    Ok(())
+}
+
+fn spelled(node: &Node, key: &str) -> Json {
+    match &node.value {
+        Value::Null => Json::Null,
+        Value::List(items) => items.iter().map(|item| spelled(item, key)).collect(),
+        Value::Map(entries) => {
+            let entry = |entry: &crate::node::Entry| {
+                if TEXTS.contains(&key) {
+                    (entry.key.clone(), spelled(&entry.node, key))
+                } else {
+                    (in_capitals(&entry.key), spelled(&entry.node, &entry.key))
+                }
+            };
+            Json::Object(entries.iter().map(entry).collect::<Map<_, _>>())
+        }
+        Value::Text { text, quoted } => {
+            if DURATIONS.contains(&key)
+                && let Ok(length) = parse::duration(text)
+            {
+                return length.0.into();
+            }
+            let is_text = *quoted || TEXTS.contains(&key);
+            let typed = (!is_text)
+                .then(|| serde_json::from_str::<Json>(text).ok())
+                .flatten();
+            typed.unwrap_or_else(|| Json::String(text.clone()))
+        }
+    }
+}
+
+/// `time_zone` is `TimeZone`.
+fn in_capitals(key: &str) -> String {
+    key.split('_')
+        .map(|word| {
+            let mut chars = word.chars();
+            let first = chars.next().map(|first| first.to_ascii_uppercase());
+            first.into_iter().chain(chars).collect::<String>()
+        })
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use swarmr_spec::extension::Autoscale;
+
+    use super::*;
+
+    #[test]
+    fn how_a_service_scales_is_said_key_by_key_or_in_words() {
+        let read = |mut own: Json| -> Option<Autoscale> {
+            autoscale_in_words(&mut own).unwrap();
+            serde_json::from_value::<Extension>(own).unwrap().autoscale
+        };
+        let words = read(json!({"Autoscale": "min=2,max=20,cpu=60%"}));
+        let keys = json!({"Min": 2, "Max": 20, "CpuPercent": 60});
+        assert_eq!(words, read(json!({ "Autoscale": keys })));
+        let schedules = ["0 8 * * 1-5 min=10"];
+        let scheduled = read(json!({"Autoscale": {"Max": 20, "Schedules": schedules}}));
+        assert_eq!(scheduled.unwrap().schedules[0].min, Some(10));
+        assert_eq!(read(json!({"Autoscale": "off"})), None);
+        assert_eq!(read(json!({})), None);
+    }
+}

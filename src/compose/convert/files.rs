@@ -1,0 +1,158 @@
+//! Secrets and configs: what is in them, and where services find them.
+
+use serde_json::{Value, json};
+use swarmr_spec::config::Payload;
+
+use super::{Scope, StackFile};
+use crate::fields::Fields;
+use crate::node;
+
+/// One entry of the top-level `secrets` or `configs`.
+pub(super) fn definition(scope: &Scope<'_>, name: &str, mut fields: Fields<'_>) -> StackFile {
+    let (at, place) = (fields.at().to_owned(), fields.place().clone());
+    let external = fields.truth("external").unwrap_or(false);
+    let own_name = fields.text("name");
+    let mut sources = Vec::new();
+    if let Some(path) = fields.text("file") {
+        let bytes = scope.shelf.file(&path, &place, &at, scope.findings);
+        sources.push(bytes.map(<[u8]>::to_vec).unwrap_or_default());
+    }
+    if let Some(content) = fields.text("content") {
+        sources.push(content.into_bytes());
+    }
+    if let Some(variable) = fields.text("environment") {
+        let value = scope.contents.get(&at).map(String::as_str);
+        if value.is_none() {
+            fields.error(format!("the variable {variable} is not set"));
+        }
+        sources.push(value.unwrap_or_default().as_bytes().to_vec());
+    }
+    let file = StackFile {
+        name: own_name.unwrap_or_else(|| {
+            if external {
+                name.to_owned()
+            } else {
+                scope.scoped(name)
+            }
+        }),
+        labels: scope.labelled(fields.pairs("labels")),
+        external,
+        driver: fields.text("driver"),
+        driver_opts: fields.pairs("driver_opts"),
+        template_driver: fields.text("template_driver"),
+        data: (!external)
+            .then(|| sources.first().cloned())
+            .flatten()
+            .map(|it| Payload(it.into())),
+    };
+    let many = sources.len() + usize::from(external) + usize::from(file.driver.is_some());
+    if many != 1 {
+        let message = "want exactly one of file, content, environment, external: true and driver";
+        fields.error(format!("{message}: got {many} of them"));
+    }
+    fields.end();
+    file
+}
+
+/// What services mount.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Kind {
+    Secret,
+    Config,
+}
+
+/// The entries of a service's `secrets` or `configs`, as Docker's API has them but for the ids, which
+/// the daemon knows.
+pub(super) fn references(scope: &Scope<'_>, kind: Kind, service: &mut Fields<'_>) -> Vec<Value> {
+    let (key, word, known) = match kind {
+        Kind::Secret => ("secrets", "Secret", &scope.secrets),
+        Kind::Config => ("configs", "Config", &scope.configs),
+    };
+    let mut references = Vec::new();
+    for mut fields in service.maps(key) {
+        let source = fields.text("source").unwrap_or_default();
+        let target = fields.text("target").unwrap_or_else(|| source.clone());
+        let (uid, gid) = (fields.text("uid"), fields.text("gid"));
+        let mode = file_mode(&mut fields);
+        match known.get(&source) {
+            Some(file) => references.push(json!({
+                "File": {
+                    "Name": target,
+                    "UID": uid.as_deref().unwrap_or("0"),
+                    "GID": gid.as_deref().unwrap_or("0"),
+                    "Mode": mode.unwrap_or(0o444),
+                },
+                format!("{word}ID"): "",
+                format!("{word}Name"): file.name,
+            })),
+            None => fields.error(format!(
+                "there is no {source:?} under the file's own \"{key}\": define it there, perhaps as external"
+            )),
+        }
+        fields.end();
+    }
+    // Docker's client orders them by name, so that both make the same spec.
+    let name = format!("{word}Name");
+    references.sort_by_cached_key(|reference| reference[&name].as_str().map(str::to_owned));
+    references
+}
+
+/// The key `mode`. A string is octal, as in Compose, and a number is decimal unless YAML reads it as octal.
+pub(super) fn file_mode(fields: &mut Fields<'_>) -> Option<u32> {
+    let is_string = matches!(
+        fields.peek("mode").map(|it| &it.value),
+        Some(node::Value::Text { quoted: true, .. })
+    );
+    let (mode, is_doubtful) = fields.parsed("mode", |text| {
+        let octal = is_string.then(|| mode(&format!("0{text}"))).flatten();
+        let wrong = || format!("want an octal mode such as 0440: got {text:?}");
+        octal.or_else(|| mode(text)).ok_or_else(wrong)
+    })?;
+    if is_doubtful {
+        fields.warn(format!(
+            "a number without a zero before it is decimal: the mode is {mode:04o}"
+        ));
+    }
+    Some(mode)
+}
+
+/// A mode, and whether it was written as a decimal number that looks like an octal one. YAML's
+/// octal numbers begin with 0 or 0o.
+fn mode(text: &str) -> Option<(u32, bool)> {
+    let octal = text.strip_prefix("0o").or_else(|| text.strip_prefix('0'));
+    let (mode, is_doubtful) = match octal {
+        Some("") => (0, false),
+        Some(digits) => (u32::from_str_radix(digits, 8).ok()?, false),
+        None => {
+            let looks_octal =
+                text.len() >= 3 && text.bytes().all(|byte| (b'0'..b'8').contains(&byte));
+            let usual = [
+                256, 288, 292, 384, 400, 416, 420, 432, 436, 438, 448, 493, 511, 1016, 1023,
+            ];
+            let mode = text.parse().ok()?;
+            (mode, looks_octal && !usual.contains(&mode))
+        }
+    };
+    (mode <= 0o7777).then_some((mode, is_doubtful))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn modes_are_octal_where_they_say_so() {
+        for (text, expected) in [
+            ("0440", Some((0o440, false))),
+            ("0o440", Some((0o440, false))),
+            ("288", Some((0o440, false))),
+            ("440", Some((440, true))),
+            ("0", Some((0, false))),
+            ("0999", None),
+            ("99999", None),
+            ("rw", None),
+        ] {
+            assert_eq!(mode(text), expected, "{text}");
+        }
+    }
+}

@@ -1,0 +1,202 @@
+//! From the tree to what the API takes: names with the stack's before them, Docker's labels.
+
+mod container;
+mod deploy;
+mod extension;
+mod files;
+mod host;
+mod mounts;
+mod networks;
+mod ports;
+mod service;
+mod tmpfs;
+
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
+
+use swarmr_spec::config::Payload;
+use swarmr_spec::service::Labels;
+use swarmr_spec::{NetworkSpec, ServiceSpec};
+
+use crate::fields::Fields;
+use crate::file_set::Shelf;
+use crate::finding::Findings;
+use crate::load::{MOST_BYTES, Project};
+use crate::node::Node;
+use crate::variables::Variables;
+use mounts::VolumeDefinition;
+
+/// The label that ties objects to a stack.
+pub const NAMESPACE: &str = swarmr_spec::service::STACK_LABEL;
+/// The image as it was written, for clients that pin digests.
+pub const IMAGE: &str = "com.docker.stack.image";
+
+/// A stack as the API takes it, object by object.
+#[derive(Debug, Clone, PartialEq, Default)]
+pub struct Stack {
+    pub name: String,
+    /// Networks that services use.
+    pub networks: Vec<StackNetwork>,
+    pub secrets: Vec<StackFile>,
+    pub configs: Vec<StackFile>,
+    /// They refer to networks, secrets and configs by name.
+    pub services: Vec<ServiceSpec>,
+}
+
+#[derive(Debug, Clone, PartialEq, Default)]
+pub struct StackNetwork {
+    pub spec: NetworkSpec,
+    pub driver: String,
+    /// It must be there already.
+    pub external: bool,
+}
+
+/// A secret or a config.
+#[derive(Debug, Clone, PartialEq, Default)]
+pub struct StackFile {
+    pub name: String,
+    pub labels: Labels,
+    /// `None` where it must be there already, or where a driver has it.
+    pub data: Option<Payload>,
+    /// It must be there already.
+    pub external: bool,
+    /// What fetches a secret.
+    pub driver: Option<String>,
+    pub driver_opts: Labels,
+    pub template_driver: Option<String>,
+}
+
+/// What all parts of a stack share.
+struct Scope<'a> {
+    stack: &'a str,
+    variables: &'a Variables,
+    /// See [`Project::contents`].
+    contents: &'a BTreeMap<String, String>,
+    shelf: &'a Shelf<'a>,
+    /// How many more bytes of env and label files may be read. Every service may name the same one.
+    room: Cell<usize>,
+    findings: &'a Findings,
+    left_out: &'a BTreeSet<String>,
+    /// By their names in the file.
+    volumes: BTreeMap<String, VolumeDefinition>,
+    networks: BTreeMap<String, StackNetwork>,
+    secrets: BTreeMap<String, StackFile>,
+    configs: BTreeMap<String, StackFile>,
+    services: BTreeSet<String>,
+    /// Services whose completion others wait for.
+    run_once: BTreeSet<String>,
+    /// Such a file is written for `docker stack deploy`, which ignores `depends_on`.
+    is_version_3: bool,
+}
+
+impl Scope<'_> {
+    fn scoped(&self, name: &str) -> String {
+        format!("{}_{name}", self.stack)
+    }
+
+    /// Counts a file that a service names towards the limit. A missing file is empty.
+    fn counted<'b>(&self, bytes: Option<&'b [u8]>, fields: &Fields<'_>) -> &'b [u8] {
+        let bytes = bytes.unwrap_or_default();
+        let Some(left) = self.room.get().checked_sub(bytes.len()) else {
+            fields.error(format!(
+                "the env and label files have more than {MOST_BYTES} bytes together, each counted as often as it is named"
+            ));
+            return &[];
+        };
+        self.room.set(left);
+        bytes
+    }
+
+    /// Labels with the stack's own.
+    fn labelled(&self, mut labels: Labels) -> Labels {
+        labels.insert(NAMESPACE.to_owned(), self.stack.to_owned());
+        labels
+    }
+}
+
+/// Converts a loaded project; what is wrong is in `findings`.
+pub(crate) fn convert(
+    stack: &str,
+    project: Project,
+    shelf: &Shelf<'_>,
+    findings: &Findings,
+) -> Stack {
+    let Project {
+        tree,
+        contents,
+        variables,
+        left_out,
+    } = project;
+    let mut top = Fields::new(tree, "", findings);
+    let version = top.take("version");
+    // The name on the command line takes precedence.
+    drop(top.take("name"));
+    top.without_effect(&[("models", "swarmr runs no language models")]);
+    let mut scope = Scope {
+        stack,
+        variables: &variables,
+        contents: &contents,
+        room: Cell::new(MOST_BYTES),
+        shelf,
+        findings,
+        left_out: &left_out,
+        volumes: BTreeMap::new(),
+        networks: BTreeMap::new(),
+        secrets: BTreeMap::new(),
+        configs: BTreeMap::new(),
+        services: BTreeSet::new(),
+        run_once: BTreeSet::new(),
+        is_version_3: version
+            .as_ref()
+            .and_then(Node::as_text)
+            .is_some_and(|it| it.starts_with('3')),
+    };
+    for (name, fields) in top.named("volumes") {
+        let volume = mounts::definition(&scope, &name, fields);
+        scope.volumes.insert(name, volume);
+    }
+    for (name, fields) in top.named("networks") {
+        let network = networks::definition(&scope, &name, fields);
+        scope.networks.insert(name, network);
+    }
+    for (name, fields) in top.named("secrets") {
+        let secret = files::definition(&scope, &name, fields);
+        scope.secrets.insert(name, secret);
+    }
+    for (name, fields) in top.named("configs") {
+        let config = files::definition(&scope, &name, fields);
+        scope.configs.insert(name, config);
+    }
+    let mut services = top.named("services");
+    if services.is_empty() && !findings.any_error() {
+        top.error("there is no service in it: want \"services\" with at least one");
+    }
+    scope.services = services.iter().map(|(name, _)| name.clone()).collect();
+    scope.run_once = services
+        .iter()
+        .flat_map(|(_, fields)| extension::awaited_completions(fields))
+        .collect();
+    service::summarize_harmless_keys(&mut services, findings);
+    let mut used = BTreeSet::new();
+    let place = top.place().clone();
+    let services: Vec<ServiceSpec> = services
+        .into_iter()
+        .map(|(name, fields)| service::service(&scope, &name, fields, &mut used))
+        .collect();
+    if let Some(circle) = extension::circle(&services) {
+        let message = format!(
+            "services wait for each other in a circle: {}",
+            circle.join(", ")
+        );
+        findings.error(&place, "services", message);
+    }
+    top.end();
+    let networks = used.iter().map(|name| networks::used(&scope, name));
+    Stack {
+        name: stack.to_owned(),
+        networks: networks.collect(),
+        secrets: scope.secrets.values().cloned().collect(),
+        configs: scope.configs.values().cloned().collect(),
+        services,
+    }
+}

@@ -1,0 +1,252 @@
+//! Volumes, binds and memory that containers mount.
+
+use serde::Serialize;
+use serde_json::{Map, Value, json};
+use swarmr_spec::container::Mount;
+use swarmr_spec::parse;
+use swarmr_spec::service::Labels;
+
+use super::Scope;
+use super::files::file_mode;
+use crate::fields::Fields;
+
+/// One entry of the top-level `volumes`.
+#[derive(Debug, Clone, Default)]
+pub(super) struct VolumeDefinition {
+    name: String,
+    external: bool,
+    driver: Option<String>,
+    driver_opts: Labels,
+    labels: Labels,
+    pin: Option<bool>,
+}
+
+pub(super) fn definition(
+    scope: &Scope<'_>,
+    name: &str,
+    mut fields: Fields<'_>,
+) -> VolumeDefinition {
+    let external = fields.truth("external").unwrap_or(false);
+    let own_name = fields.text("name");
+    let is_allowed = |char: char| char.is_ascii_alphanumeric() || "._-".contains(char);
+    if own_name.is_none() && !external && !name.chars().all(is_allowed) {
+        fields.error("want a name of letters, digits, '.', '_' and '-'");
+    }
+    if external {
+        let reason = "an external volume exists already";
+        fields.without_effect(&[
+            ("driver", reason),
+            ("driver_opts", reason),
+            ("labels", reason),
+        ]);
+    }
+    let volume = VolumeDefinition {
+        name: own_name.unwrap_or_else(|| {
+            if external {
+                name.to_owned()
+            } else {
+                scope.scoped(name)
+            }
+        }),
+        external,
+        driver: fields.text("driver"),
+        driver_opts: fields.pairs("driver_opts"),
+        labels: scope.labelled(fields.pairs("labels")),
+        pin: pin(&mut fields),
+    };
+    fields.end();
+    volume
+}
+
+/// `x-swarmr.pin` of a volume's definition.
+fn pin(fields: &mut Fields<'_>) -> Option<bool> {
+    let mut own = fields.inner("x-swarmr")?;
+    let pin = own.truth("pin");
+    own.end();
+    pin
+}
+
+/// `x-swarmr` of a mount: `pin` and `bare_engine`.
+fn extension(fields: &mut Fields<'_>) -> (Option<bool>, Option<bool>) {
+    let Some(mut own) = fields.inner("x-swarmr") else {
+        return (None, None);
+    };
+    let options = (own.truth("pin"), own.truth("bare_engine"));
+    own.end();
+    options
+}
+
+/// A service's `volumes`.
+pub(super) fn mounts(scope: &Scope<'_>, service: &mut Fields<'_>) -> Vec<Mount> {
+    let volumes = service.maps("volumes").into_iter();
+    volumes.map(|fields| mount(scope, fields)).collect()
+}
+
+const KINDS: [(&str, &str); 6] = [
+    ("volume", "volume"),
+    ("bind", "bind"),
+    ("tmpfs", "tmpfs"),
+    ("image", "image"),
+    ("npipe", "npipe"),
+    ("cluster", "cluster"),
+];
+
+fn mount(scope: &Scope<'_>, mut fields: Fields<'_>) -> Mount {
+    let kind = fields.word("type", &KINDS).unwrap_or("volume");
+    let mut mount = Mount {
+        kind: Some(kind.to_owned()),
+        source: fields.text("source").unwrap_or_default(),
+        target: fields.text("target").unwrap_or_default(),
+        read_only: fields.truth("read_only").unwrap_or(false),
+        ..Mount::default()
+    };
+    if mount.target.is_empty() {
+        fields.error("want a \"target\": the path inside the container");
+    }
+    if let Some(consistency) = fields.text("consistency") {
+        mount
+            .options
+            .insert("Consistency".to_owned(), json!(consistency));
+    }
+    let mut options = Map::new();
+    if let Some(mut bind) = fields.inner("bind") {
+        put(&mut options, "Propagation", bind.text("propagation"));
+        put(
+            &mut options,
+            "CreateMountpoint",
+            bind.truth("create_host_path").filter(|it| *it),
+        );
+        let recursive = [
+            ("enabled", ""),
+            ("disabled", "NonRecursive"),
+            ("writable", "ReadOnlyNonRecursive"),
+            ("readonly", "ReadOnlyForceRecursive"),
+        ];
+        if let Some(option) = bind
+            .word("recursive", &recursive)
+            .filter(|it| !it.is_empty())
+        {
+            options.insert(option.to_owned(), json!(true));
+        }
+        bind.without_effect(&[("selinux", "engines are not told of SELinux labels")]);
+        belongs(&bind, kind, "bind");
+        bind.end();
+    }
+    if let Some(mut volume) = fields.inner("volume") {
+        put(
+            &mut options,
+            "NoCopy",
+            volume.truth("nocopy").filter(|it| *it),
+        );
+        put(&mut options, "Subpath", volume.text("subpath"));
+        let labels = volume.pairs("labels");
+        put(
+            &mut options,
+            "Labels",
+            (!labels.is_empty()).then_some(labels),
+        );
+        belongs(&volume, kind, "volume");
+        volume.end();
+    }
+    if let Some(mut tmpfs) = fields.inner("tmpfs") {
+        put(
+            &mut options,
+            "SizeBytes",
+            tmpfs.amount("size", parse::bytes),
+        );
+        put(&mut options, "Mode", file_mode(&mut tmpfs));
+        belongs(&tmpfs, kind, "tmpfs");
+        tmpfs.end();
+    }
+    if let Some(mut image) = fields.inner("image") {
+        put(&mut options, "Subpath", image.text("subpath"));
+        belongs(&image, kind, "image");
+        image.end();
+    }
+    let defined = scope
+        .volumes
+        .get(&mount.source)
+        .filter(|_| kind == "volume");
+    let (pin, bare_engine) = extension(&mut fields);
+    match bare_engine {
+        Some(_) if kind != "bind" => fields.error(format!(
+            "x-swarmr.bare_engine is for mounts of the type bind, and this is a {kind}"
+        )),
+        Some(true) => mount.set_bare_engine(),
+        _ => {}
+    }
+    let pin = pin.or_else(|| defined?.pin);
+    if pin.is_some() && kind != "volume" {
+        fields.error(format!(
+            "x-swarmr.pin is for mounts of the type volume, and this is a {kind}"
+        ));
+    }
+    if kind == "volume" && !mount.source.is_empty() {
+        named(scope, &fields, &mut mount, &mut options);
+    }
+    fields.end();
+    let group = match kind {
+        "bind" => "BindOptions",
+        "tmpfs" => "TmpfsOptions",
+        "image" => "ImageOptions",
+        _ => "VolumeOptions",
+    };
+    if !options.is_empty() {
+        mount
+            .options
+            .insert(group.to_owned(), Value::Object(options));
+    }
+    if let Some(pin) = pin {
+        mount.set_pin(pin);
+    }
+    mount
+}
+
+fn belongs(fields: &Fields<'_>, kind: &str, own: &str) {
+    if kind != own {
+        fields.error(format!(
+            "these options are for mounts of the type {own}, and this is a {kind}"
+        ));
+    }
+}
+
+fn put(options: &mut Map<String, Value>, key: &str, value: Option<impl Serialize>) {
+    if let Some(value) = value {
+        options.insert(key.to_owned(), json!(value));
+    }
+}
+
+/// A volume of the stack, or one that is there already.
+fn named(
+    scope: &Scope<'_>,
+    fields: &Fields<'_>,
+    mount: &mut Mount,
+    options: &mut Map<String, Value>,
+) {
+    let Some(volume) = scope.volumes.get(&mount.source) else {
+        fields.error(format!(
+            "there is no volume {:?} under the file's own \"volumes\": define it there, or begin a path with ./ or /",
+            mount.source
+        ));
+        return;
+    };
+    mount.source.clone_from(&volume.name);
+    if volume.external {
+        return;
+    }
+    let mut labels = volume.labels.clone();
+    if let Some(Value::Object(own)) = options.remove("Labels") {
+        let own = own
+            .into_iter()
+            .filter_map(|(key, value)| Some((key, value.as_str()?.to_owned())));
+        labels.extend(own);
+    }
+    options.insert("Labels".to_owned(), json!(labels));
+    if volume.driver.is_some() || !volume.driver_opts.is_empty() {
+        let mut driver = Map::new();
+        put(&mut driver, "Name", volume.driver.clone());
+        let opts = volume.driver_opts.clone();
+        put(&mut driver, "Options", (!opts.is_empty()).then_some(opts));
+        options.insert("DriverConfig".to_owned(), Value::Object(driver));
+    }
+}

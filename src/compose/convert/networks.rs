@@ -1,0 +1,158 @@
+//! Networks, and how services are on them.
+
+use std::collections::BTreeSet;
+
+use swarmr_spec::NetworkSpec;
+use swarmr_spec::network::{Ipam, IpamConfig};
+use swarmr_spec::service::NetworkAttachmentConfig;
+
+use super::{Scope, StackNetwork};
+use crate::fields::Fields;
+
+/// The network of services that name none.
+const DEFAULT: &str = "default";
+const OVERLAY: &str = "overlay";
+
+/// One entry of the top-level `networks`.
+pub(super) fn definition(scope: &Scope<'_>, name: &str, mut fields: Fields<'_>) -> StackNetwork {
+    let external = fields.truth("external").unwrap_or(false);
+    let own_name = fields.text("name");
+    let mut driver = fields.text("driver").unwrap_or_else(|| OVERLAY.to_owned());
+    if driver == "bridge" {
+        let message = "the driver bridge is for one machine: the network is an overlay network";
+        scope.findings.warn(fields.place(), fields.at(), message);
+        OVERLAY.clone_into(&mut driver);
+    }
+    let network = StackNetwork {
+        spec: NetworkSpec {
+            name: own_name.unwrap_or_else(|| {
+                if external {
+                    name.to_owned()
+                } else {
+                    scope.scoped(name)
+                }
+            }),
+            labels: scope.labelled(fields.pairs("labels")),
+            internal: fields.truth("internal").unwrap_or(false),
+            attachable: fields.truth("attachable").unwrap_or(false),
+            enable_ipv6: fields.truth("enable_ipv6").unwrap_or(false),
+            ingress: false,
+            ipam: fields.inner("ipam").map(ipam).unwrap_or_default(),
+            options: fields.pairs("driver_opts"),
+        },
+        driver,
+        external,
+    };
+    if fields.truth("enable_ipv4") == Some(false) {
+        fields.error("a network has addresses of IPv4 always: leave enable_ipv4 away");
+    }
+    fields.end();
+    network
+}
+
+fn ipam(mut fields: Fields<'_>) -> Ipam {
+    let driver = fields.text("driver").unwrap_or_default();
+    let mut config = Vec::new();
+    for mut subnet in fields.maps("config") {
+        config.push(IpamConfig {
+            subnet: subnet.text("subnet").unwrap_or_default(),
+            gateway: subnet.text("gateway").unwrap_or_default(),
+            ip_range: subnet.text("ip_range").unwrap_or_default(),
+        });
+        subnet.without_effect(&[("aux_addresses", "addresses are given to tasks only")]);
+        subnet.end();
+    }
+    fields.without_effect(&[("options", "the driver has none")]);
+    fields.end();
+    Ipam { driver, config }
+}
+
+/// The networks of a service; their names in the file go to `used`.
+pub(super) fn attachments(
+    scope: &Scope<'_>,
+    service: &str,
+    fields: &mut Fields<'_>,
+    used: &mut BTreeSet<String>,
+) -> Vec<NetworkAttachmentConfig> {
+    let mut attachments = Vec::new();
+    for (name, mut network) in fields.named("networks") {
+        if name != DEFAULT && !scope.networks.contains_key(&name) {
+            network.error(
+                "there is no such network under the file's own \"networks\": define it there",
+            );
+            continue;
+        }
+        let mut aliases = network.texts("aliases");
+        aliases.push(service.to_owned());
+        attachments.push(NetworkAttachmentConfig {
+            target: target(scope, &name),
+            aliases,
+            driver_opts: network.pairs("driver_opts"),
+        });
+        used.insert(name);
+        network.without_effect(&[
+            ("ipv4_address", "tasks get their addresses from the cluster"),
+            ("ipv6_address", "tasks get their addresses from the cluster"),
+            (
+                "link_local_ips",
+                "tasks get their addresses from the cluster",
+            ),
+            ("mac_address", "tasks get their addresses from the cluster"),
+            ("interface_name", "devices are named by the cluster"),
+            ("priority", "the cluster orders the networks"),
+            ("gw_priority", "the cluster orders the networks"),
+        ]);
+        network.end();
+    }
+    if let Some(target) = mode(scope, fields, attachments.is_empty()) {
+        attachments.push(NetworkAttachmentConfig {
+            target,
+            ..NetworkAttachmentConfig::default()
+        });
+    }
+    if attachments.is_empty() {
+        used.insert(DEFAULT.to_owned());
+        attachments.push(NetworkAttachmentConfig {
+            target: target(scope, DEFAULT),
+            aliases: vec![service.to_owned()],
+            ..NetworkAttachmentConfig::default()
+        });
+    }
+    attachments.sort_by(|left, right| left.target.cmp(&right.target));
+    attachments
+}
+
+/// `network_mode`, where it names a network that every node has. What is meant for one machine is told.
+fn mode(scope: &Scope<'_>, fields: &mut Fields<'_>, is_alone: bool) -> Option<String> {
+    let mode = fields.unless_empty("network_mode").text("network_mode")?;
+    if !matches!(mode.as_str(), "host" | "none") {
+        let message = format!(
+            "the network_mode {mode} is for one machine: the service is on the stack's networks"
+        );
+        scope.findings.warn(fields.place(), fields.at(), message);
+        return None;
+    }
+    if !is_alone {
+        fields.error("\"network_mode\" and \"networks\" exclude each other: remove one of them");
+    }
+    is_alone.then_some(mode)
+}
+
+fn target(scope: &Scope<'_>, name: &str) -> String {
+    let known = scope.networks.get(name);
+    known.map_or_else(|| scope.scoped(name), |network| network.spec.name.clone())
+}
+
+/// A network that services are on; the default one need not be defined.
+pub(super) fn used(scope: &Scope<'_>, name: &str) -> StackNetwork {
+    let known = scope.networks.get(name).cloned();
+    known.unwrap_or_else(|| StackNetwork {
+        spec: NetworkSpec {
+            name: scope.scoped(name),
+            labels: scope.labelled(Default::default()),
+            ..NetworkSpec::default()
+        },
+        driver: OVERLAY.to_owned(),
+        external: false,
+    })
+}

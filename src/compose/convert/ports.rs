@@ -1,0 +1,102 @@
+//! The ports that a service publishes.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::net::IpAddr;
+
+use swarmr_spec::ServiceSpec;
+use swarmr_spec::extension::{PortExtension, overlap};
+use swarmr_spec::parse::PortAsked;
+use swarmr_spec::service::{PortConfig, Protocol, PublishMode};
+
+use crate::fields::Fields;
+
+/// Publishes the service's `ports`, in the order of Docker's client.
+pub(super) fn publish(spec: &mut ServiceSpec, service: &mut Fields<'_>) {
+    let mut ports = BTreeMap::new();
+    for fields in service.maps("ports") {
+        let asked = port(fields);
+        let PortConfig {
+            published_port,
+            target_port,
+            protocol,
+            publish_mode,
+            ..
+        } = asked.port;
+        let is_host = publish_mode == PublishMode::Host;
+        match ports.entry((published_port, target_port, protocol, is_host)) {
+            Entry::Vacant(entry) => drop(entry.insert(asked)),
+            Entry::Occupied(mut entry) => add_address(entry.get_mut(), asked, service),
+        }
+    }
+    let mut networks = spec
+        .task_template
+        .networks
+        .iter()
+        .map(|it| it.target.as_str());
+    if let Some(network) = networks.find(|it| ["host", "none"].contains(it))
+        && ports.keys().any(|(.., is_host)| !is_host)
+    {
+        service.warn(format!("ports: without effect on the network {network}"));
+        ports.retain(|(.., is_host), _| *is_host);
+    }
+    ports.values().for_each(|port| spec.publish_anew(port));
+}
+
+/// Adds another entry for the same port. Compose keeps addresses that overlap, and then cannot bind them.
+fn add_address(known: &mut PortAsked, asked: PortAsked, service: &Fields<'_>) {
+    let addresses = &mut known.extension.host_ips;
+    let new = asked.extension.host_ips.first().copied();
+    let before = addresses.len();
+    let is_replaced = match new {
+        // It is published on every address already.
+        _ if before == 0 && new.is_none_or(|it| it.is_unspecified()) => return,
+        Some(new) => {
+            addresses.retain(|old| !overlap(*old, new));
+            before == 0 || addresses.len() < before
+        }
+        None => {
+            addresses.clear();
+            true
+        }
+    };
+    addresses.extend(new);
+    if is_replaced {
+        let address = new.map_or_else(|| "all addresses".to_owned(), |it| it.to_string());
+        let port = asked.port.published_port;
+        service.warn(format!(
+            "ports: the entry for port {port} on {address} replaces an earlier one that overlaps with it"
+        ));
+    }
+}
+
+fn port(mut fields: Fields<'_>) -> PortAsked {
+    let allowed = "a port from 1 to 65535";
+    let protocols = [
+        ("tcp", Protocol::Tcp),
+        ("udp", Protocol::Udp),
+        ("sctp", Protocol::Sctp),
+    ];
+    let modes = [
+        ("ingress", PublishMode::Ingress),
+        ("host", PublishMode::Host),
+    ];
+    let port = PortConfig {
+        name: fields.text("name").unwrap_or_default(),
+        protocol: fields.word("protocol", &protocols).unwrap_or_default(),
+        target_port: fields.number("target", allowed).unwrap_or(0),
+        published_port: fields.number("published", allowed).unwrap_or(0),
+        publish_mode: fields.word("mode", &modes).unwrap_or_default(),
+    };
+    let host_ip = fields.unless_empty("host_ip").parsed("host_ip", |text| {
+        let wrong = |_| format!("want an address of a node: got {text:?}");
+        text.parse::<IpAddr>().map_err(wrong)
+    });
+    let extension = PortExtension {
+        host_ips: host_ip.into_iter().collect(),
+        ..PortExtension::about(&port)
+    };
+    fields.without_effect(&[("app_protocol", "nothing here depends on it")]);
+    fields.end();
+    PortAsked { port, extension }
+}

@@ -1,0 +1,158 @@
+//! One service.
+
+use std::collections::BTreeSet;
+
+use swarmr_spec::ServiceSpec;
+use swarmr_spec::service::{EndpointMode, EndpointSpec, Labels, LogDriver, TaskSpec};
+use swarmr_spec::validate::{validate, warnings};
+
+use super::{IMAGE, Scope, container, deploy, extension, networks, ports, tmpfs};
+use crate::fields::Fields;
+use crate::finding::Findings;
+use crate::node::{Node, Value};
+
+/// Keys that the Compose Specification has and a cluster cannot follow.
+const WITHOUT_EFFECT: &[(&str, &str)] = &[
+    ("cpu_count", "use deploy.resources.limits.cpus"),
+    ("cpu_percent", "use deploy.resources.limits.cpus"),
+    ("credential_spec", "it is for Windows"),
+    ("domainname", "containers have the names of their services"),
+    (
+        "external_links",
+        "services on one network find each other by name",
+    ),
+    ("links", "services on one network find each other by name"),
+    ("mac_address", "tasks get their addresses from the cluster"),
+    ("models", "swarmr runs no language models"),
+    ("post_start", "lifecycle hooks are not supported"),
+    ("pre_stop", "lifecycle hooks are not supported"),
+    ("pre_start", "use x-swarmr.init_containers"),
+    ("provider", "services are containers"),
+    ("pull_policy", "tags are resolved at each deployment"),
+    ("pull_refresh_after", "tags are resolved at each deployment"),
+    ("use_api_socket", "mount the socket instead"),
+    (
+        "volume_driver",
+        "name the driver under the file's own \"volumes\"",
+    ),
+    ("volumes_from", "name the volumes themselves"),
+];
+
+/// Keys that a cluster has no use for, and whose absence changes nothing in the container.
+const HARMLESS: [&str; 5] = ["attach", "build", "container_name", "develop", "expose"];
+
+/// Takes the harmless keys of all services, and reports them in one line.
+pub(super) fn summarize_harmless_keys(services: &mut [(String, Fields<'_>)], findings: &Findings) {
+    let (mut keys, mut first) = (BTreeSet::new(), None);
+    for (_, fields) in services {
+        // A service that has only `build` gets an error of its own.
+        let has_image = fields.peek("image").is_some();
+        for key in HARMLESS
+            .into_iter()
+            .filter(|key| has_image || *key != "build")
+        {
+            if let Some(node) = fields.take(key) {
+                keys.insert(key);
+                first.get_or_insert(node.place);
+            }
+        }
+    }
+    if let Some(place) = first {
+        let keys = Vec::from_iter(keys).join(", ");
+        findings.warn(&place, "", format!("without effect in a cluster: {keys}"));
+    }
+}
+
+/// Converts one service; the networks it is on go to `used`.
+pub(super) fn service(
+    scope: &Scope<'_>,
+    name: &str,
+    mut fields: Fields<'_>,
+    used: &mut BTreeSet<String>,
+) -> ServiceSpec {
+    let empty = Node::new(fields.place(), Value::Null);
+    let at = format!("{}.deploy", fields.at());
+    let mut deploy = fields
+        .inner("deploy")
+        .unwrap_or_else(|| Fields::new(empty, at, scope.findings));
+    let mut resources = deploy.inner("resources");
+    let mut labels = scope.labelled(deploy.pairs("labels"));
+    let image = fields.peek("image").and_then(Node::as_text);
+    labels.insert(IMAGE.to_owned(), image.unwrap_or_default().to_owned());
+    let container = container::container(scope, &mut fields);
+    let extension = extension::extension(scope, &mut fields, resources.as_mut());
+    let mut spec = ServiceSpec {
+        name: scope.scoped(name),
+        labels,
+        mode: deploy::mode(&mut fields, &mut deploy),
+        task_template: TaskSpec {
+            container_spec: container,
+            resources: Some(deploy::resources(&mut fields, resources.as_mut())),
+            restart_policy: deploy::restart_policy(&mut fields, &mut deploy),
+            placement: Some(deploy::placement(&mut fields, &mut deploy)),
+            networks: networks::attachments(scope, name, &mut fields, used),
+            log_driver: fields.inner("logging").map(log_driver),
+            ..TaskSpec::default()
+        },
+        update_config: deploy::update_config(&mut deploy, "update_config"),
+        rollback_config: deploy::update_config(&mut deploy, "rollback_config"),
+        networks: Vec::new(),
+        endpoint_spec: Some(endpoint(&mut deploy)),
+        swarmr: Some(extension),
+    };
+    ports::publish(&mut spec, &mut fields);
+    tmpfs::add(&mut spec, &mut fields);
+    if scope.run_once.contains(name) {
+        deploy::run_once(&mut spec, &fields);
+    }
+    heed_labels(&mut spec, &deploy);
+    fields.without_effect(WITHOUT_EFFECT);
+    // Secrets and configs get their ids when they are made.
+    let mut presumed = spec.clone();
+    presumed.task_template.container_spec.presume_files();
+    for problem in validate(&presumed) {
+        // What has no image was told so already.
+        if !(problem.field.ends_with(".Image")
+            && spec.task_template.container_spec.image.is_empty())
+        {
+            fields.error(problem.to_string());
+        }
+    }
+    for mistake in warnings(&presumed) {
+        fields.warn(mistake.to_string());
+    }
+    if let Some(resources) = resources {
+        resources.end();
+    }
+    deploy.end();
+    fields.end();
+    spec
+}
+
+/// A service may scale as its labels say, which Docker's own tools let through.
+fn heed_labels(spec: &mut ServiceSpec, deploy: &Fields<'_>) {
+    let own = spec.autoscale().cloned();
+    if let Err(error) = spec.heed_autoscale_labels(&Labels::new()) {
+        deploy.error(format!("labels: {error}"));
+    }
+    if own.is_some() && spec.autoscale() != own.as_ref() {
+        deploy.error("labels: x-swarmr.autoscale says otherwise: keep one of the two");
+    }
+}
+
+fn log_driver(mut fields: Fields<'_>) -> LogDriver {
+    let driver = LogDriver {
+        name: fields.text("driver").unwrap_or_default(),
+        options: fields.pairs("options"),
+    };
+    fields.end();
+    driver
+}
+
+fn endpoint(deploy: &mut Fields<'_>) -> EndpointSpec {
+    let modes = [("vip", EndpointMode::Vip), ("dnsrr", EndpointMode::Dnsrr)];
+    EndpointSpec {
+        mode: deploy.word("endpoint_mode", &modes),
+        ports: Vec::new(),
+    }
+}

@@ -1,0 +1,124 @@
+//! What is wrong or without effect in a file, and where.
+
+use std::cell::RefCell;
+use std::fmt;
+
+use crate::node::Place;
+
+/// One thing to tell the user.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Finding {
+    pub place: Place,
+    /// The path of the key: `services.web.image`. Empty where it is about the file.
+    pub key: String,
+    pub message: String,
+    /// The keys that there are, where one is given that is none of them.
+    pub known: Vec<&'static str>,
+    pub is_error: bool,
+}
+
+/// Keys that are named in one line.
+const MOST_NAMED: usize = 10;
+
+impl Finding {
+    fn new(place: &Place, key: &str, message: String) -> Self {
+        Self {
+            place: place.clone(),
+            key: key.to_owned(),
+            message,
+            known: Vec::new(),
+            is_error: true,
+        }
+    }
+}
+
+impl fmt::Display for Finding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: ", self.place)?;
+        if !self.key.is_empty() {
+            write!(f, "{}: ", self.key)?;
+        }
+        f.write_str(&self.message)?;
+        if self.known.is_empty() {
+            return Ok(());
+        }
+        let named = &self.known[..self.known.len().min(MOST_NAMED)];
+        write!(f, ": want one of {}", named.join(", "))?;
+        match self.known.len() - named.len() {
+            0 => Ok(()),
+            left => write!(f, " and {left} more"),
+        }
+    }
+}
+
+/// Gathers findings, so that all of them are told at once.
+#[derive(Debug, Default)]
+pub struct Findings(RefCell<Vec<Finding>>);
+
+/// More than anybody reads; a file with more errors has one that causes the others.
+const MOST: usize = 1_000;
+
+impl Findings {
+    pub fn error(&self, place: &Place, key: &str, message: impl Into<String>) {
+        self.add(Finding::new(place, key, message.into()));
+    }
+
+    pub fn warn(&self, place: &Place, key: &str, message: impl Into<String>) {
+        self.add(Finding {
+            is_error: false,
+            ..Finding::new(place, key, message.into())
+        });
+    }
+
+    /// A key that is none of those that are known.
+    pub fn unknown_key(&self, place: &Place, key: &str, mut known: Vec<&'static str>) {
+        known.sort_unstable();
+        self.add(Finding {
+            known,
+            ..Finding::new(place, key, "there is no such key".to_owned())
+        });
+    }
+
+    fn add(&self, finding: Finding) {
+        let mut all = self.0.borrow_mut();
+        // What several services take from one anchor is told once.
+        // The first error is always kept, or many warnings would hide it.
+        let has_room = all.len() < MOST || finding.is_error && !all.iter().any(|it| it.is_error);
+        if has_room && !all.contains(&finding) {
+            all.push(finding);
+        }
+    }
+
+    pub fn any_error(&self) -> bool {
+        self.0.borrow().iter().any(|finding| finding.is_error)
+    }
+
+    /// In the order of the files' lines.
+    pub fn into_sorted(self) -> Vec<Finding> {
+        let mut all = self.0.into_inner();
+        all.sort_by(|left, right| left.place.cmp(&right.place));
+        all
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_list_of_keys_is_cut_in_a_line_and_whole_beside_it() {
+        let place = Place {
+            file: "f".into(),
+            line: 1,
+        };
+        let keys: Vec<&str> = "l k j i h g f e d c b a".split(' ').collect();
+        let findings = Findings::default();
+        findings.unknown_key(&place, "z", keys);
+        let told = findings.into_sorted().remove(0);
+        assert_eq!(
+            told.to_string(),
+            "f:1: z: there is no such key: want one of a, b, c, d, e, f, g, h, i, j and 2 more"
+        );
+        assert_eq!(told.known.len(), 12);
+    }
+}

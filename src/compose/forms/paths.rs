@@ -1,0 +1,84 @@
+//! Where relative paths begin.
+
+use crate::node::{Node, Value};
+
+/// The folder of a file, and what `~` stands for.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Folder {
+    /// An absolute path.
+    pub path: String,
+    pub home: Option<String>,
+}
+
+impl Folder {
+    /// Another folder, as written in a file of this one.
+    #[must_use]
+    pub fn inside(&self, path: &str) -> Self {
+        Self {
+            path: self.absolute(path),
+            home: self.home.clone(),
+        }
+    }
+
+    /// The folder that a file lies in.
+    #[must_use]
+    pub fn of_file(&self, file: &str) -> Self {
+        let file = self.absolute(file);
+        let end = file.rfind('/').unwrap_or_default();
+        self.inside(if end == 0 { "/" } else { &file[..end] })
+    }
+
+    /// A path without `.` and `..`, from the root on.
+    pub fn absolute(&self, path: &str) -> String {
+        let home = path
+            .strip_prefix('~')
+            .filter(|rest| rest.is_empty() || rest.starts_with('/'));
+        let whole = match (home, &self.home) {
+            (Some(rest), Some(home)) => format!("{home}{rest}"),
+            _ if path.starts_with('/') => path.to_owned(),
+            _ => format!("{}/{path}", self.path),
+        };
+        let mut parts: Vec<&str> = Vec::new();
+        for part in whole.split('/') {
+            match part {
+                "" | "." => {}
+                ".." => drop(parts.pop()),
+                part => parts.push(part),
+            }
+        }
+        format!("/{}", parts.join("/"))
+    }
+
+    /// Makes the path absolute that a key holds.
+    pub fn resolve(&self, node: Option<&mut Node>) {
+        if let Some(Value::Text { text, .. }) = node.map(|node| &mut node.value) {
+            *text = self.absolute(text);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn paths_begin_where_their_file_lies() {
+        let folder = Folder {
+            path: "/srv/app".to_owned(),
+            home: Some("/root".to_owned()),
+        };
+        for (path, expected) in [
+            ("a", "/srv/app/a"),
+            ("./a/../b", "/srv/app/b"),
+            ("../../../x", "/x"),
+            ("/etc//x/", "/etc/x"),
+            ("~/x", "/root/x"),
+            ("~x", "/srv/app/~x"),
+            (".", "/srv/app"),
+        ] {
+            assert_eq!(folder.absolute(path), expected, "{path}");
+        }
+        assert_eq!(folder.of_file("sub/compose.yml").path, "/srv/app/sub");
+        assert_eq!(folder.of_file("/compose.yml").path, "/");
+    }
+}

@@ -1,0 +1,123 @@
+//! `volumes` of a service: a text, or a map, for each.
+
+use super::Folder;
+use super::lists::pairs_to_map;
+use crate::finding::Findings;
+use crate::node::{Entry, Node, Value};
+
+const PROPAGATIONS: [&str; 6] = [
+    "rprivate", "private", "rshared", "shared", "rslave", "slave",
+];
+/// `nocopy` is ignored on a bind mount only.
+const IGNORED: [&str; 6] = ["z", "Z", "cached", "delegated", "consistent", "nocopy"];
+
+pub(super) fn write_out(node: &mut Node, at: &str, folder: &Folder, findings: &Findings) {
+    let Value::List(items) = &mut node.value else {
+        return;
+    };
+    items.retain_mut(|item| {
+        let expanded = match item
+            .as_text()
+            .map(|text| short(text, item, at, folder, findings))
+        {
+            Some(value) => value.map(|value| item.value = value),
+            None => long(item, at, folder, findings),
+        };
+        expanded
+            .map_err(|message| findings.error(&item.place, at, message))
+            .is_ok()
+    });
+}
+
+fn long(node: &mut Node, at: &str, folder: &Folder, findings: &Findings) -> Result<(), String> {
+    if node.get("type").and_then(Node::as_text) == Some("bind") {
+        refuse_windows_path(
+            node.get("source")
+                .and_then(Node::as_text)
+                .unwrap_or_default(),
+        )?;
+        folder.resolve(node.get_mut("source"));
+    }
+    if let Some(labels) = node.get_mut("volume").and_then(|it| it.get_mut("labels")) {
+        pairs_to_map(labels, at, findings);
+    }
+    Ok(())
+}
+
+/// `C:\data`, `C:/data` or `\\server\share`.
+fn refuse_windows_path(text: &str) -> Result<(), String> {
+    match text.as_bytes() {
+        [b'a'..=b'z' | b'A'..=b'Z', b':', b'\\' | b'/', ..] | [b'\\', b'\\', ..] => Err(format!(
+            "{text:?} has a Windows path, but nodes run Linux: give the path on the node"
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// `[SOURCE:]TARGET[:OPTION,…]`; a source with a slash, a dot or a tilde first is a path.
+fn short(
+    text: &str,
+    node: &Node,
+    at: &str,
+    folder: &Folder,
+    findings: &Findings,
+) -> Result<Value, String> {
+    let entry = |key: &str, text: &str| Entry::new(key, Node::text(&node.place, text));
+    let yes = |key: &str| Entry::new(key, Node::plain(&node.place, "true"));
+    let group =
+        |key: &str, inner: Entry| Entry::new(key, Node::new(&node.place, Value::Map(vec![inner])));
+    let parts: Vec<&str> = text.split(':').collect();
+    // `c:/data` alone is the volume c.
+    if text.contains('\\') || parts.get(2).is_some_and(|it| it.starts_with('/')) {
+        refuse_windows_path(text)?;
+    }
+    let (source, target, options) = match parts.as_slice() {
+        [target] => ("", *target, ""),
+        ["", ..] => {
+            return Err(format!(
+                "the volume {text:?} has an empty source; is a variable not set?"
+            ));
+        }
+        [source, target] => (*source, *target, ""),
+        [source, target, options] => (*source, *target, *options),
+        _ => {
+            return Err(format!(
+                "the volume {text:?} is not valid: want [SOURCE:]TARGET[:OPTION,...]"
+            ));
+        }
+    };
+    let is_path = source.starts_with(['/', '.', '~']);
+    let mut entries = vec![entry("type", if is_path { "bind" } else { "volume" })];
+    if is_path {
+        entries.push(entry("source", &folder.absolute(source)));
+    } else if !source.is_empty() {
+        entries.push(entry("source", source));
+    }
+    entries.push(entry("target", target));
+    // Of options that contradict each other, the last one counts.
+    let (mut read_only, mut settings) = (false, None);
+    for option in options.split(',').filter(|option| !option.is_empty()) {
+        let is_propagation = PROPAGATIONS.contains(&option);
+        match option {
+            "ro" | "rw" => read_only = option == "ro",
+            "nocopy" if !is_path => settings = Some(group("volume", yes("nocopy"))),
+            _ if is_propagation && is_path => {
+                settings = Some(group("bind", entry("propagation", option)))
+            }
+            _ if is_propagation || IGNORED.contains(&option) => {
+                let message =
+                    format!("the option {option} of the volume {text:?} is without effect");
+                findings.warn(&node.place, at, message);
+            }
+            _ => {
+                return Err(format!(
+                    "the volume {text:?} has the option {option:?}: want ro, rw, nocopy or one of {}",
+                    PROPAGATIONS.join(", ")
+                ));
+            }
+        }
+    }
+    entries.extend(read_only.then(|| yes("read_only")));
+    entries.extend(settings);
+    Ok(Value::Map(entries))
+}

@@ -1,0 +1,121 @@
+//! Determines which node-local data a service's containers have.
+
+use std::collections::BTreeSet;
+
+use swarmr_spec::ServiceSpec;
+use swarmr_spec::container::Mount;
+use swarmr_spec::template::{TemplateFields, expand};
+use swarmr_spec::volume::NameScope;
+
+use super::swarm::{Service, Swarm, Task};
+
+/// Returns the local named volumes that the service writes to.
+pub(super) fn volumes(spec: &ServiceSpec) -> impl Iterator<Item = &Mount> {
+    let written = spec.named_volumes().filter(|mount| is_written(mount));
+    written.filter(|mount| !mount.keeps_no_local_data() && mount.name_scope() != NameScope::Task)
+}
+
+/// Returns the volumes that bind a slot of the service, each with the node that has its data.
+/// Returns `None` if a volume is on several nodes, or if another service has different data under
+/// the same name.
+pub(super) fn bindings(
+    old: &Swarm,
+    service: &Service,
+    spec: &ServiceSpec,
+) -> Option<Vec<(String, String)>> {
+    let own = locations(old, service, spec);
+    let others = old.services.iter().filter(|other| other.id != service.id);
+    let all: BTreeSet<_> = others
+        .flat_map(|it| locations(old, it, &it.spec))
+        .chain(own.clone())
+        .collect();
+    let is_unique =
+        |(name, _): &(String, String)| all.iter().filter(|(other, _)| other == name).count() == 1;
+    let binds = |mount: &Mount| match mount.name_scope() {
+        NameScope::Service => spec.is_single(),
+        NameScope::Slot => !spec.is_global(),
+        NameScope::Node | NameScope::Task => false,
+    };
+    (volumes(spec).all(binds) && own.iter().all(is_unique)).then(|| own.into_iter().collect())
+}
+
+/// Returns a slot with its own volume whose number exceeds the replica count, so that a new service
+/// would not have it.
+pub(super) fn slot_beyond_replicas(
+    old: &Swarm,
+    service: &Service,
+    spec: &ServiceSpec,
+) -> Option<u64> {
+    let replicas = spec
+        .replicas()
+        .filter(|_| volumes(spec).any(|it| it.name_scope() == NameScope::Slot))?;
+    let current = tasks(old, service)
+        .into_iter()
+        .filter(|task| task.is_there());
+    current.map(|task| task.slot).find(|slot| *slot > replicas)
+}
+
+/// Returns the names of the local volumes of the service's tasks, with the host names of their
+/// nodes.
+fn locations(old: &Swarm, service: &Service, spec: &ServiceSpec) -> BTreeSet<(String, String)> {
+    let mut found = BTreeSet::new();
+    for task in tasks(old, service) {
+        let fields = TemplateFields {
+            service_id: service.id.clone(),
+            service_name: spec.name.clone(),
+            service_labels: spec.labels.clone(),
+            task_slot: task.slot.to_string(),
+            ..TemplateFields::default()
+        };
+        let names = volumes(spec).filter_map(|mount| expand(&mount.source, &fields).ok());
+        found
+            .extend(names.filter_map(|name| Some((name, old.hostname(&task.node_id)?.to_owned()))));
+    }
+    found
+}
+
+/// Returns the mounts that an old and a new container would both write to: volumes of any kind, and
+/// host directories.
+pub(super) fn shared(spec: &ServiceSpec) -> Vec<&str> {
+    let mounts = spec.task_template.container_spec.mounts.iter();
+    let shared = mounts.filter(|mount| {
+        let is_socket = mount.source.ends_with(".sock");
+        let is_kernels = ["/proc", "/sys", "/dev"].iter().any(|folder| {
+            mount.source == *folder || mount.source.starts_with(&format!("{folder}/"))
+        });
+        is_written(mount) && mount.kind.as_deref() != Some("tmpfs") && !is_socket && !is_kernels
+    });
+    shared.map(|mount| mount.source.as_str()).collect()
+}
+
+/// Returns the service's current tasks, or its earlier ones if it has none.
+fn tasks<'a>(old: &'a Swarm, service: &Service) -> Vec<&'a Task> {
+    let tasks = old
+        .tasks
+        .iter()
+        .filter(|task| task.service_id == service.id);
+    let (there, ended): (Vec<_>, Vec<_>) = tasks.partition(|task| task.is_there());
+    if there.is_empty() { ended } else { there }
+}
+
+/// Returns the host names of the nodes that those tasks are on.
+pub(super) fn nodes<'a>(old: &'a Swarm, service: &Service) -> Vec<&'a str> {
+    let nodes = tasks(old, service)
+        .into_iter()
+        .filter_map(|it| old.hostname(&it.node_id));
+    nodes.collect::<BTreeSet<_>>().into_iter().collect()
+}
+
+/// Returns whether the service already has a constraint that selects a host name.
+pub(super) fn is_pinned(spec: &ServiceSpec) -> bool {
+    let mut constraints = spec.task_template.constraints().iter();
+    constraints.any(|it| selects_hostname(it))
+}
+
+pub(super) fn selects_hostname(constraint: &str) -> bool {
+    constraint.trim_start().starts_with("node.hostname") && constraint.contains("==")
+}
+
+fn is_written(mount: &Mount) -> bool {
+    !mount.read_only && !mount.source.is_empty()
+}

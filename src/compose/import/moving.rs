@@ -1,0 +1,202 @@
+//! Plans moving services from a swarm on the same hosts, and back.
+//!
+//! A moved service stays in Docker Swarm without tasks, with a label that records its previous
+//! scale. That makes the move visible there, lets an interrupted import resume, and allows undoing
+//! it.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use serde_json::{Value, json};
+use swarmr_spec::ServiceSpec;
+use swarmr_spec::service::PublishMode;
+
+use super::data;
+use super::plan::listed;
+use super::swarm::{Service, Swarm};
+use crate::NAMESPACE;
+
+/// The label of a moved service. Its value is the previous replica count, or `global`.
+const MOVED: &str = "io.swarmr.moved";
+const GLOBAL: &str = "global";
+/// A constraint that no node satisfies. It stops a global service, which cannot be scaled.
+const NOWHERE: &str = "node.labels.io.swarmr.moved==nowhere";
+
+/// The plan for moving one service.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Move {
+    pub service: String,
+    /// Why the old tasks must stop before the new ones start, or `None` if both may run at once.
+    pub stops_first: Option<String>,
+    /// The ports that the service publishes on all nodes.
+    pub ports: Vec<u16>,
+    /// Services that share a network with it and stay in Docker Swarm.
+    pub apart: Vec<String>,
+}
+
+/// Resolves service and stack names to service names. Fails for an unknown name.
+pub fn chosen(old: &Swarm, names: &[String]) -> Result<BTreeSet<String>, String> {
+    let mut chosen = BTreeSet::new();
+    for name in names {
+        let is_meant = |service: &&Service| {
+            let spec = &service.spec;
+            spec.name == *name || spec.labels.get(NAMESPACE) == Some(name)
+        };
+        let services = old.services.iter().filter(is_meant);
+        let before = chosen.len();
+        let meant: Vec<String> = services.map(|it| it.spec.name.clone()).collect();
+        let is_known = !meant.is_empty();
+        chosen.extend(meant);
+        if !is_known && chosen.len() == before {
+            return Err(format!("Docker's Swarm has no service or stack {name}"));
+        }
+    }
+    Ok(chosen)
+}
+
+/// Plans the moves in order. Services with data come first, because others usually depend on them.
+pub fn moves(old: &Swarm, services: &BTreeSet<String>, is_alongside: bool) -> Vec<Move> {
+    let found = old.services.iter();
+    let found = found.filter(|it| services.contains(&it.spec.name) && !is_parked(&it.spec));
+    let mut moves: Vec<Move> = found
+        .map(|service| Move {
+            service: service.spec.name.clone(),
+            stops_first: reason_to_stop(&service.spec, is_alongside),
+            ports: ports(service),
+            apart: apart(old, service, services),
+        })
+        .collect();
+    moves.sort_by_key(|it| (it.stops_first.is_none(), it.service.clone()));
+    moves
+}
+
+/// Returns whether a service was moved.
+pub fn is_parked(spec: &ServiceSpec) -> bool {
+    spec.labels.contains_key(MOVED)
+}
+
+fn reason_to_stop(spec: &ServiceSpec, is_alongside: bool) -> Option<String> {
+    let data = data::shared(spec);
+    if !data.is_empty() {
+        return Some(format!("both would write to {}", listed(&data)));
+    }
+    let mut ports = spec.ports().iter();
+    let port = ports.find(|it| it.publish_mode == PublishMode::Host && it.published_port != 0)?;
+    is_alongside.then(|| format!("port {} of a node can be had once", port.published_port))
+}
+
+fn ports(service: &Service) -> Vec<u16> {
+    let ports = service.endpoint.ports.iter();
+    let ports = ports.filter(|port| port.publish_mode == PublishMode::Ingress);
+    ports.map(|port| port.published_port).collect()
+}
+
+fn apart(old: &Swarm, service: &Service, moved: &BTreeSet<String>) -> Vec<String> {
+    let is_shared = |id: &String| {
+        let mut networks = old.networks.iter();
+        networks.any(|it| it.id == *id && it.scope == "swarm")
+    };
+    let networks = |service: &Service| -> BTreeSet<String> {
+        let networks = service.spec.networks().iter();
+        let networks = networks.map(|it| it.target.clone());
+        networks.filter(is_shared).collect()
+    };
+    let own = networks(service);
+    let others = old.services.iter().filter(|other| {
+        let name = &other.spec.name;
+        let stays = !moved.contains(name) && !is_parked(&other.spec);
+        stays && !networks(other).is_disjoint(&own)
+    });
+    others.map(|it| it.spec.name.clone()).collect()
+}
+
+impl fmt::Display for Move {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let name = &self.service;
+        match &self.stops_first {
+            Some(why) => write!(
+                f,
+                "> service {name}: stops in Docker's Swarm, then starts here, for {why}"
+            )?,
+            None => write!(
+                f,
+                "> service {name}: starts here, then stops in Docker's Swarm"
+            )?,
+        }
+        if !self.ports.is_empty() {
+            let ports: Vec<String> = self.ports.iter().map(ToString::to_string).collect();
+            write!(f, "; its published ports come over: {}", listed(&ports))?;
+        }
+        writeln!(f)?;
+        if !self.apart.is_empty() {
+            let apart = listed(&self.apart);
+            writeln!(
+                f,
+                "    mind: what shares its networks and stays there does not find it by name, nor it \
+                 them: {apart}"
+            )?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the spec that leaves a service without tasks, or `None` if it is a job or already moved.
+/// Works on Docker's raw JSON, so that no field is lost.
+pub fn parked(spec: &Value) -> Option<Value> {
+    if !spec["Labels"][MOVED].is_null() {
+        return None;
+    }
+    let mut spec = spec.clone();
+    let was = if let Some(replicated) = spec["Mode"].get_mut("Replicated") {
+        let replicas = replicated["Replicas"].as_u64().unwrap_or(1);
+        replicated["Replicas"] = json!(0);
+        replicas.to_string()
+    } else if spec["Mode"].get("Global").is_some() {
+        let constraints = &mut spec["TaskTemplate"]["Placement"]["Constraints"];
+        match constraints.as_array_mut() {
+            Some(constraints) => constraints.push(json!(NOWHERE)),
+            None => *constraints = json!([NOWHERE]),
+        }
+        GLOBAL.to_owned()
+    } else {
+        return None;
+    };
+    if spec["Labels"].is_null() {
+        spec["Labels"] = json!({});
+    }
+    spec["Labels"][MOVED] = json!(was);
+    Some(spec)
+}
+
+/// Returns the spec that a service had before it was moved, or `None` if it was not moved.
+pub fn unparked(spec: &Value) -> Option<Value> {
+    let mut spec = spec.clone();
+    let was = spec["Labels"].as_object_mut()?.remove(MOVED)?;
+    let was = was.as_str().unwrap_or_default();
+    if was == GLOBAL {
+        let constraints = &mut spec["TaskTemplate"]["Placement"]["Constraints"];
+        if let Some(constraints) = constraints.as_array_mut() {
+            constraints.retain(|it| it != NOWHERE);
+        }
+    } else {
+        spec["Mode"]["Replicated"]["Replicas"] = json!(was.parse::<u64>().unwrap_or(1));
+    }
+    Some(spec)
+}
+
+/// Returns the spec with a constraint to one node, replacing any earlier one. Docker Swarm has no
+/// other way to keep a task with its volume.
+pub fn constrained_to(mut spec: Value, hostname: &str) -> Value {
+    let constraints = &mut spec["TaskTemplate"]["Placement"]["Constraints"];
+    let mut kept = constraints.as_array().cloned().unwrap_or_default();
+    kept.retain(|it| !it.as_str().is_some_and(data::selects_hostname));
+    kept.push(json!(format!("node.hostname=={hostname}")));
+    *constraints = kept.into();
+    spec
+}
+
+/// Like `unparked`, for a parsed spec.
+pub(super) fn restored(spec: &ServiceSpec) -> Option<ServiceSpec> {
+    let spec = unparked(&serde_json::to_value(spec).ok()?)?;
+    serde_json::from_value(spec).ok()
+}

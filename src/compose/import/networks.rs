@@ -1,0 +1,155 @@
+//! Plans the import of overlay networks.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+use swarmr_spec::NetworkSpec;
+use swarmr_spec::network::Subnet;
+
+use super::plan::{Fate, Item, Kind, Note, THERE, Wishes, listed};
+use super::swarm::{IpamConfig, Network, Swarm};
+
+const SWARM: &str = "swarm";
+const OVERLAY: &str = "overlay";
+/// The option in which Docker stores a network's VXLAN ID. Each cluster assigns its own.
+const NUMBER: &str = "com.docker.network.driver.overlay.vxlanid_list";
+
+pub(super) fn items(old: &Swarm, here: &Swarm, wishes: &Wishes, is_alongside: bool) -> Vec<Item> {
+    let keeps = |subnet: &str| -> Result<(), &'static str> {
+        if is_alongside {
+            return Err("which these machines have for Docker's Swarm");
+        }
+        if !wishes.keeps_subnets && old.pools.may_have_given(subnet) {
+            return Err("from the pool that Docker chooses from (--keep-subnets keeps it)");
+        }
+        match meets(subnet, here) {
+            Some(_) => Err("which a network of the cluster has"),
+            None => Ok(()),
+        }
+    };
+    let ours = |network: &&Network| network.scope == SWARM && !network.ingress;
+    let mut networks: Vec<&Network> = old.networks.iter().filter(ours).collect();
+    networks.sort_by(|left, right| left.name.cmp(&right.name));
+    let there = |name: &str| {
+        let mut here = here.networks.iter().filter(ours);
+        here.any(|it| it.name == name)
+    };
+    let item = |network: &Network| {
+        let mut notes = Vec::new();
+        let fate = match refusal(network) {
+            _ if there(&network.name) => Fate::Stays(THERE.to_owned()),
+            Some(why) => Fate::LeftOut(why),
+            None => Fate::Made(body(network, keeps, &mut notes)),
+        };
+        Item {
+            kind: Kind::Network,
+            name: network.name.clone(),
+            fate,
+            notes,
+        }
+    };
+    networks.into_iter().map(item).collect()
+}
+
+fn refusal(network: &Network) -> Option<String> {
+    let driver = &network.driver;
+    (driver != OVERLAY).then(|| {
+        format!(
+            "its driver is {driver}, and an engine cannot have two copies of it: stop its services in Docker's \
+             Swarm, create it with \"swarmr network create --scope swarm\", and import again"
+        )
+    })
+}
+
+/// Builds the request that creates the network. `keeps` fails with the reason if a subnet cannot be
+/// kept.
+fn body(
+    network: &Network,
+    keeps: impl Fn(&str) -> Result<(), &'static str>,
+    notes: &mut Vec<Note>,
+) -> Value {
+    let mut options = network.options.clone();
+    options.remove(NUMBER);
+    match options.get_mut(NetworkSpec::ENCRYPTED) {
+        // Docker encrypts if the option is present, whatever its value.
+        Some(said) => *said = "true".to_owned(),
+        None => notes.push(Note::Changed(
+            "traffic between nodes is encrypted, as in all networks that do not say encrypted=false"
+                .to_owned(),
+        )),
+    }
+    if !matches!(network.ipam.driver.as_str(), "" | "default") {
+        let driver = &network.ipam.driver;
+        notes.push(Note::Dropped(format!(
+            "the IPAM driver {driver}: swarmr gives addresses itself"
+        )));
+    }
+    let config = network.ipam.config.iter();
+    let config: Vec<Value> = config
+        .filter_map(|config| match keeps(&config.subnet) {
+            Ok(()) => Some(subnet(config, notes)),
+            Err(why) => {
+                let subnet = &config.subnet;
+                notes.push(Note::Dropped(format!(
+                    "the subnet {subnet}, {why}: swarmr chooses one"
+                )));
+                None
+            }
+        })
+        .collect();
+    json!({
+        "Name": network.name, "Driver": OVERLAY, "CheckDuplicate": true,
+        "EnableIPv6": network.enable_ipv6, "Internal": network.internal,
+        "Attachable": network.attachable, "Options": options, "Labels": network.labels,
+        "IPAM": {"Driver": "default", "Config": config},
+    })
+}
+
+fn subnet(config: &IpamConfig, notes: &mut Vec<Note>) -> Value {
+    if !config.auxiliary_addresses.is_empty() {
+        let names: Vec<&String> = config.auxiliary_addresses.keys().collect();
+        notes.push(Note::Dropped(format!(
+            "the addresses kept free for {}: swarmr keeps none free",
+            listed(&names)
+        )));
+    }
+    json!({"Subnet": config.subnet, "Gateway": config.gateway, "IPRange": config.ip_range})
+}
+
+/// Returns the name and subnet of the first cluster network that overlaps `subnet`.
+fn meets<'a>(subnet: &str, here: &'a Swarm) -> Option<(&'a str, &'a str)> {
+    let subnet: Subnet = subnet.parse().ok()?;
+    let networks = here.networks.iter().filter(|it| it.scope == SWARM);
+    let mut subnets = networks.flat_map(|network| {
+        let configs = network.ipam.config.iter();
+        configs.map(|config| (network.name.as_str(), config.subnet.as_str()))
+    });
+    subnets.find(|(_, other)| {
+        let other = other.parse::<Subnet>();
+        other.is_ok_and(|other| other.overlaps(&subnet))
+    })
+}
+
+/// Describes a subnet overlap that prevents a shared engine from running tasks of both clusters.
+pub(super) fn overlap(old: &Swarm, here: &Swarm) -> Option<String> {
+    let networks = old.networks.iter().filter(|it| it.scope == SWARM);
+    let mut subnets = networks.flat_map(|network| {
+        let configs = network.ipam.config.iter();
+        configs.map(|config| (&network.name, &config.subnet))
+    });
+    subnets.find_map(|(name, subnet)| {
+        let (other, taken) = meets(subnet, here)?;
+        Some(format!(
+            "{taken} of the network {other} overlaps {subnet} of Docker's {name}, and an engine runs tasks \
+             of one of them only"
+        ))
+    })
+}
+
+/// Maps the network IDs that services may refer to onto the names that the new cluster uses.
+pub(super) fn names(swarm: &Swarm) -> BTreeMap<&str, &str> {
+    let networks = swarm.networks.iter();
+    networks
+        .map(|network| (network.id.as_str(), network.name.as_str()))
+        .collect()
+}

@@ -1,0 +1,71 @@
+//! Plans the import of node labels. Nodes are matched by host name.
+
+use serde_json::json;
+use swarmr_spec::{Availability, NodeSpec};
+
+use super::plan::{Fate, Item, Kind, Note, THERE, listed};
+use super::swarm::{Node, Swarm};
+
+/// Returns one item for each node that has labels or is not active, sorted by host name.
+pub(super) fn items(old: &Swarm, here: &Swarm) -> Vec<Item> {
+    let mut nodes: Vec<&Node> = old.nodes.iter().collect();
+    nodes.sort_by(|left, right| left.description.hostname.cmp(&right.description.hostname));
+    nodes
+        .into_iter()
+        .filter_map(|node| item(node, here))
+        .collect()
+}
+
+fn item(node: &Node, here: &Swarm) -> Option<Item> {
+    let name = &node.description.hostname;
+    let mut notes = Vec::new();
+    let availability = node.spec.availability;
+    if availability != Availability::Active {
+        notes.push(Note::Mind(format!(
+            "it is set to {availability} in Docker's Swarm; here that is \"swarmr node {availability} {name}\""
+        )));
+    }
+    if node.spec.labels.is_empty() && notes.is_empty() {
+        return None;
+    }
+    Some(Item {
+        kind: Kind::Node,
+        name: name.clone(),
+        fate: fate(node, here, &mut notes),
+        notes,
+    })
+}
+
+fn fate(node: &Node, here: &Swarm, notes: &mut Vec<Note>) -> Fate {
+    let name = &node.description.hostname;
+    let Some(there) = here
+        .nodes
+        .iter()
+        .find(|it| it.description.hostname == *name)
+    else {
+        return Fate::LeftOut(
+            "the cluster has no node of that name yet: let it join and import again".to_owned(),
+        );
+    };
+    let (old, now) = (&node.spec.labels, &there.spec.labels);
+    let others = old
+        .iter()
+        .filter(|(key, value)| now.get(*key).is_some_and(|it| it != *value));
+    let others: Vec<&String> = others.map(|(key, _)| key).collect();
+    if !others.is_empty() {
+        notes.push(Note::Dropped(format!(
+            "{}: the node has other values here, which stay",
+            listed(&others)
+        )));
+    }
+    if old.keys().all(|key| now.contains_key(key)) {
+        return Fate::Stays(THERE.to_owned());
+    }
+    let mut labels = old.clone();
+    labels.extend(now.clone());
+    let spec = NodeSpec {
+        labels,
+        ..there.spec.clone()
+    };
+    Fate::Made(json!({"ID": there.id, "Version": there.version.index, "Spec": spec}))
+}

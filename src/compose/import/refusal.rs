@@ -1,0 +1,33 @@
+//! Detects Docker Swarm services that swarmr does not support.
+
+use swarmr_spec::ServiceSpec;
+use swarmr_spec::nullable::is_trivial;
+
+/// Returns why swarmr cannot run the service, or `None` if it can.
+pub(super) fn of(spec: &ServiceSpec) -> Option<String> {
+    let task = &spec.task_template;
+    let runtime = task.runtime.as_deref().unwrap_or_default();
+    let is_plugin = runtime == "plugin"
+        || task
+            .other
+            .get("PluginSpec")
+            .is_some_and(|it| !is_trivial(it));
+    let privileges = task.container_spec.other.get("Privileges");
+    let credentials = privileges.is_some_and(|it| !is_trivial(&it["CredentialSpec"]));
+    let mut configs = task.container_spec.configs.iter();
+    let why = if is_plugin {
+        "it is an engine's plugin, and swarmr runs containers only: install it on each node with \
+         \"docker plugin install\""
+    } else if !matches!(runtime, "" | "container") {
+        return Some(format!(
+            "its runtime is {runtime}, and swarmr runs containers only"
+        ));
+    } else if credentials {
+        "its credential spec is for Windows, where swarmr does not run"
+    } else if configs.any(|config| config.get("Runtime").is_some_and(|it| !it.is_null())) {
+        "one of its configs is for the runtime and no file, as credential specs for Windows are"
+    } else {
+        return None;
+    };
+    Some(why.to_owned())
+}

@@ -1,0 +1,296 @@
+//! Services: what they come to in the new cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+use swarmr_spec::ServiceSpec;
+use swarmr_spec::container::Mount;
+use swarmr_spec::difference::differences;
+use swarmr_spec::network::is_nodes_own;
+use swarmr_spec::service::PublishMode;
+use swarmr_spec::validate::validate;
+
+use super::data::{self, volumes};
+use super::moving::restored;
+use super::plan::{Fate, Item, Kind, Note, THERE, Wishes, listed};
+use super::swarm::{Service, Swarm};
+use super::{networks, refusal};
+use crate::{filled, same};
+
+/// What all services share.
+struct Scene<'a> {
+    old: &'a Swarm,
+    here: &'a Swarm,
+    wishes: &'a Wishes,
+    is_alongside: bool,
+    /// Networks, secrets and configs, with what becomes of them.
+    others: &'a [Item],
+    /// Names of networks by their ids, in the old swarm and here.
+    networks: [BTreeMap<&'a str, &'a str>; 2],
+}
+
+pub(super) fn items(
+    old: &Swarm,
+    here: &Swarm,
+    wishes: &Wishes,
+    is_alongside: bool,
+    others: &[Item],
+) -> Vec<Item> {
+    let scene = Scene {
+        old,
+        here,
+        wishes,
+        is_alongside,
+        others,
+        networks: [networks::names(old), networks::names(here)],
+    };
+    let mut services: Vec<&Service> = old.services.iter().collect();
+    services.sort_by(|left, right| left.spec.name.cmp(&right.spec.name));
+    services.into_iter().map(|it| scene.item(it)).collect()
+}
+
+impl Scene<'_> {
+    fn item(&self, service: &Service) -> Item {
+        let mut notes = Vec::new();
+        let fate = self.fate(service, &mut notes);
+        if !matches!(fate, Fate::Made(_)) {
+            notes.clear();
+        }
+        Item {
+            kind: Kind::Service,
+            name: service.spec.name.clone(),
+            fate,
+            notes,
+        }
+    }
+
+    fn fate(&self, service: &Service, notes: &mut Vec<Note>) -> Fate {
+        let (former, was_moved) = match restored(&service.spec) {
+            Some(former) => (former, true),
+            None => (service.spec.clone(), false),
+        };
+        let name = &former.name;
+        let there = self.here.service(name);
+        if was_moved && there.is_some() {
+            return Fate::Stays("moved before".to_owned());
+        }
+        if let Some(why) = refusal::of(&former).or_else(|| self.missing(&former)) {
+            return Fate::LeftOut(why);
+        }
+        let spec = self.converted(service, former, notes);
+        if let Some(there) = there {
+            return Fate::Stays(self.compared(&spec, &there.spec));
+        }
+        if spec.mode.is_job() && !self.wishes.with_jobs {
+            return Fate::LeftOut("it is a job, and making it runs it: --jobs does".to_owned());
+        }
+        let mut presumed = spec.clone();
+        presumed.task_template.container_spec.presume_files();
+        if let Some(problem) = validate(&presumed).first() {
+            return Fate::LeftOut(problem.to_string());
+        }
+        let moved = &self.wishes.moved;
+        let one_by_one = self.is_alongside || !moved.is_empty();
+        if one_by_one && !spec.mode.is_job() && !moved.contains(&spec.name) {
+            return Fate::Stays(format!(
+                "goes on in Docker's Swarm until \"--move {}\"",
+                spec.name
+            ));
+        }
+        let lacking = self.lacking(&spec);
+        if !lacking.is_empty() {
+            return Fate::Lacks(lacking);
+        }
+        match serde_json::to_value(&spec) {
+            Ok(body) => Fate::Made(body),
+            Err(error) => Fate::LeftOut(error.to_string()),
+        }
+    }
+
+    /// The same service in the new cluster's terms: others by name and not by id.
+    fn converted(
+        &self,
+        service: &Service,
+        mut spec: ServiceSpec,
+        notes: &mut Vec<Note>,
+    ) -> ServiceSpec {
+        spec.task_template.force_update = 0;
+        by_names(&mut spec, &self.networks[0]);
+        self.constraints(&mut spec, notes);
+        let endpoint = spec.endpoint_spec.iter_mut();
+        for port in endpoint.flat_map(|it| &mut it.ports) {
+            let given = service.endpoint.ports.iter().find(|given| {
+                (given.protocol, given.target_port, given.publish_mode)
+                    == (port.protocol, port.target_port, port.publish_mode)
+            });
+            if let (0, PublishMode::Ingress, Some(given)) =
+                (port.published_port, port.publish_mode, given)
+            {
+                port.published_port = given.published_port;
+                notes.push(Note::Changed(format!(
+                    "port {} was Docker's choice and is now the service's own, so that clients still \
+                     find it",
+                    given.published_port
+                )));
+            }
+        }
+        self.mounts(service, &mut spec, notes);
+        spec
+    }
+
+    /// Ids of nodes mean nothing elsewhere; their names do.
+    fn constraints(&self, spec: &mut ServiceSpec, notes: &mut Vec<Note>) {
+        let placement = spec.task_template.placement.iter_mut();
+        for constraint in placement.flat_map(|it| &mut it.constraints) {
+            let operator = if constraint.contains("!=") {
+                "!="
+            } else {
+                "=="
+            };
+            let Some((key, value)) = constraint.split_once(operator) else {
+                continue;
+            };
+            if !key.trim().eq_ignore_ascii_case("node.id") {
+                continue;
+            }
+            if let Some(hostname) = self.old.hostname(value.trim()) {
+                let new = format!("node.hostname{operator}{hostname}");
+                notes.push(Note::Changed(format!(
+                    "{constraint} is {new}: the node has another id here"
+                )));
+                *constraint = new;
+            }
+        }
+    }
+
+    /// What containers keep on their node is only there.
+    fn mounts(&self, service: &Service, spec: &mut ServiceSpec, notes: &mut Vec<Note>) {
+        let mounts = &spec.task_template.container_spec.mounts;
+        if self.is_alongside && mounts.iter().any(Mount::binds_engine_socket) {
+            notes.push(Note::Mind(
+                "its mount of docker.sock leads to Docker Swarm until the daemon runs without \
+                 --alongside-swarm; to see swarmr's services before that, mount /run/swarmr/docker.sock"
+                    .to_owned(),
+            ));
+        }
+        let sources: Vec<String> = volumes(spec).map(|mount| mount.source.clone()).collect();
+        let volumes: Vec<&str> = sources.iter().map(String::as_str).collect();
+        if volumes.is_empty() {
+            return;
+        }
+        let volumes = listed(&volumes);
+        if !self.is_alongside {
+            notes.push(Note::Mind(format!(
+                "what is in the volumes {volumes} stays on their machines: copy it before tasks start elsewhere"
+            )));
+            return;
+        }
+        if let Some(bindings) = data::bindings(self.old, service, spec) {
+            if let Some(slot) = data::slot_beyond_replicas(self.old, service, spec) {
+                notes.push(Note::Mind(format!(
+                    "it has a task in slot {slot}, but its slots here are numbered from 1 without gaps: that \
+                     slot's volume is not mounted until you scale up or restore it under another name"
+                )));
+            }
+            return notes.extend(
+                bindings
+                    .into_iter()
+                    .map(|(volume, node)| Note::Bound { volume, node }),
+            );
+        }
+        match data::nodes(self.old, service).as_slice() {
+            [] => {}
+            // A volume has one binding, so services with different data under one name cannot use it.
+            [node] => {
+                let mounts = spec.task_template.container_spec.mounts.iter_mut();
+                mounts.filter(|it| sources.contains(&it.source)).for_each(|it| it.set_pin(false));
+                let constraint = format!("node.hostname=={node}");
+                notes.push(Note::Changed(format!(
+                    "it is kept on {node}, which has its volumes {volumes}, by the constraint {constraint} and pin=false"
+                )));
+                if !data::is_pinned(spec) {
+                    let placement = spec.task_template.placement.get_or_insert_default();
+                    placement.constraints.push(constraint);
+                }
+            }
+            nodes => notes.push(Note::Mind(format!(
+                "its volumes {volumes} have data on each of {}: tasks prefer those nodes, and start empty on others",
+                listed(nodes)
+            ))),
+        }
+    }
+
+    /// What is between the service that there is and the one that an import would make.
+    fn compared(&self, wanted: &ServiceSpec, there: &ServiceSpec) -> String {
+        let mut there = there.clone();
+        there.task_template.force_update = 0;
+        by_names(&mut there, &self.networks[1]);
+        if same(wanted, &there) {
+            return THERE.to_owned();
+        }
+        let differences = differences(&filled(&there), &filled(wanted));
+        format!(
+            "there already and stays as it is, though Docker's has another: {}",
+            listed(&differences)
+        )
+    }
+
+    /// Why a service cannot be made: something that it needs is not.
+    fn missing(&self, spec: &ServiceSpec) -> Option<String> {
+        let mut networks = spec.networks().iter();
+        networks.find_map(|network| {
+            let name = self.networks[0].get(network.target.as_str());
+            let name = name.copied().unwrap_or(&network.target);
+            let item = self.other(Kind::Network, name);
+            match item.map(|it| &it.fate) {
+                None if is_nodes_own(name) => None,
+                None => Some(format!("its network {name} is no network of the cluster")),
+                Some(Fate::LeftOut(why)) => Some(format!("its network {name} is left out: {why}")),
+                Some(_) => None,
+            }
+        })
+    }
+
+    /// Secrets of which nobody knows the content.
+    fn lacking(&self, spec: &ServiceSpec) -> BTreeSet<String> {
+        let secrets = spec.task_template.container_spec.secrets.iter();
+        let names = secrets.filter_map(|secret| secret["SecretName"].as_str());
+        let lacks = |name: &&str| {
+            let item = self.other(Kind::Secret, name);
+            !matches!(
+                item.map(|it| &it.fate),
+                Some(Fate::Made(_) | Fate::Stays(_))
+            )
+        };
+        names.filter(lacks).map(str::to_owned).collect()
+    }
+
+    fn other(&self, kind: Kind, name: &str) -> Option<&Item> {
+        let mut others = self.others.iter();
+        others.find(|it| it.kind == kind && it.name == name)
+    }
+}
+
+/// Puts names where ids of networks are, in their order, and takes away those of files.
+fn by_names(spec: &mut ServiceSpec, names: &BTreeMap<&str, &str>) {
+    let former = std::mem::take(&mut spec.networks);
+    let networks = &mut spec.task_template.networks;
+    if networks.is_empty() {
+        *networks = former;
+    }
+    for network in networks.iter_mut() {
+        if let Some(name) = names.get(network.target.as_str()) {
+            network.target = (*name).to_owned();
+        }
+    }
+    networks.sort_by(|left, right| left.target.cmp(&right.target));
+    let container = &mut spec.task_template.container_spec;
+    for (references, id) in [
+        (&mut container.secrets, "SecretID"),
+        (&mut container.configs, "ConfigID"),
+    ] {
+        for reference in references {
+            reference[id] = Value::String(String::new());
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! `include`: the objects of other files are added to this one's.
+
+use std::collections::BTreeMap;
+
+use super::{Loader, SECTIONS, Setting};
+use crate::fields::Fields;
+use crate::forms::{one_to_list, text_to_map};
+use crate::merge::{FILE, merge};
+use crate::node::{Entry, Node, Value, path};
+use crate::yaml;
+
+/// Files that include files, at most.
+const MOST_LEVELS: usize = 16;
+
+impl Loader<'_> {
+    /// The file overrides what it includes key by key, and an earlier include a later one, as in Compose.
+    pub(super) fn include(
+        &self,
+        tree: Node,
+        include: Node,
+        file: &str,
+        setting: &Setting<'_>,
+    ) -> Node {
+        let items = match include.value {
+            Value::List(items) => items,
+            Value::Null => return tree,
+            _ => vec![include],
+        };
+        let included = items
+            .into_iter()
+            .filter_map(|item| self.included(item, file, setting));
+        let mut layers: Vec<Node> = included.collect();
+        self.warn_of_conflicts(&layers);
+        let mut whole = Node::new(&tree.place, Value::Null);
+        let own = tree.as_map().into_iter().flatten();
+        let order: BTreeMap<String, usize> = own.map(|it| it.key.clone()).zip(0..).collect();
+        layers.reverse();
+        layers.push(tree);
+        whole.value = merge(layers, FILE).map_or(Value::Null, |it| it.value);
+        if let Some(entries) = whole.as_map_mut() {
+            entries.sort_by_key(|it| order.get(&it.key).copied().unwrap_or(usize::MAX));
+        }
+        whole
+    }
+
+    /// The sections of the files that one item names.
+    fn included(&self, mut item: Node, file: &str, setting: &Setting<'_>) -> Option<Node> {
+        let place = item.place.clone();
+        text_to_map(&mut item, "path");
+        for key in ["path", "env_file"] {
+            item.get_mut(key).into_iter().for_each(one_to_list);
+        }
+        let mut fields = Fields::new(item, "include", self.findings);
+        let [paths, env_files] = ["path", "env_file"].map(|key| {
+            let paths = fields.texts(key).into_iter();
+            paths
+                .map(|it| setting.folder.absolute(&it))
+                .collect::<Vec<_>>()
+        });
+        let directory = fields.text("project_directory");
+        fields.end_with_warnings();
+        let mut within = setting.within.clone();
+        within.push(setting.folder.absolute(file));
+        let problem = if paths.is_empty() {
+            Some("want a path, or a map with \"path\"".to_owned())
+        } else if paths.iter().any(|path| within.contains(path)) {
+            Some(format!(
+                "the files include each other in a circle: {}",
+                within.join(", ")
+            ))
+        } else if within.len() > MOST_LEVELS {
+            Some(format!(
+                "the files include each other more than {MOST_LEVELS} levels deep"
+            ))
+        } else {
+            None
+        };
+        if let Some(message) = problem {
+            self.findings.error(&place, "include", message);
+            return None;
+        }
+        let folder = match directory {
+            Some(directory) => setting.folder.inside(&directory),
+            None => setting.folder.of_file(paths.first()?),
+        };
+        let own = self.env_files(&folder, &setting.variables, &env_files, &place);
+        let inner = Setting {
+            folder,
+            variables: setting.variables.or(&own),
+            within,
+        };
+        let mut tree = self.files(&paths, &inner, &place);
+        // Other keys stay, so that a misspelt section is reported.
+        let is_local = |key: &str| ["version", "name"].contains(&key) || key.starts_with("x-");
+        tree.as_map_mut()?.retain(|entry| !is_local(&entry.key));
+        Some(tree)
+    }
+
+    /// The including file overrides on purpose. Two included files probably use one name by accident.
+    fn warn_of_conflicts(&self, included: &[Node]) {
+        for section in SECTIONS {
+            let mut seen: BTreeMap<&str, &Entry> = BTreeMap::new();
+            let sections = included.iter().filter_map(|it| it.get(section)?.as_map());
+            for entry in sections.flatten() {
+                let first = *seen.entry(&entry.key).or_insert(entry);
+                if first.place != entry.place
+                    && yaml::write(&first.node) != yaml::write(&entry.node)
+                {
+                    let message = format!(
+                        "it is merged with the definition at {}, which takes precedence",
+                        first.place
+                    );
+                    self.findings
+                        .warn(&entry.place, &path(section, &entry.key), message);
+                }
+            }
+        }
+    }
+}

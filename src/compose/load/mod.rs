@@ -1,0 +1,335 @@
+//! From files to one tree: variables, `include`, `extends`, several files over each other, profiles.
+
+mod extends;
+mod include;
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::fields::{Fields, truth};
+use crate::file_set::Shelf;
+use crate::finding::Findings;
+use crate::forms::{self, Folder};
+use crate::merge::{FILE, clean, merge};
+use crate::node::{Entry, Node, Place, Value, path};
+use crate::variables::{Lookup, Variables};
+use crate::{dotenv, yaml};
+
+/// Most bytes of all files with their variables. One may be named again and again, also by those that it names.
+pub(crate) const MOST_BYTES: usize = 64 << 20;
+/// What a file counts at least.
+const LEAST_BYTES: usize = 16 << 10;
+const SECTIONS: [&str; 5] = ["services", "networks", "volumes", "secrets", "configs"];
+
+/// What is asked for.
+#[derive(Debug, Clone)]
+pub struct Request {
+    /// The stack's name.
+    pub name: String,
+    /// Later ones go over earlier ones.
+    pub files: Vec<String>,
+    /// Where relative paths begin.
+    pub folder: Folder,
+    /// Files of variables; where none is named, `.env` if it is there.
+    pub env_files: Vec<String>,
+    /// The caller's, which go over those of files.
+    pub environment: Variables,
+    pub profiles: BTreeSet<String>,
+    /// Whether variables are put in.
+    pub expands: bool,
+}
+
+/// One tree out of all files.
+#[derive(Debug)]
+pub(crate) struct Project {
+    pub tree: Node,
+    /// The values of the variables that secrets and configs are read from, by the object's path.
+    pub contents: BTreeMap<String, String>,
+    pub variables: Variables,
+    /// Services that no asked-for profile has.
+    pub left_out: BTreeSet<String>,
+}
+
+struct Loader<'a> {
+    request: &'a Request,
+    shelf: &'a Shelf<'a>,
+    findings: &'a Findings,
+    /// What is left of `MOST_BYTES`.
+    room: Cell<usize>,
+    contents: RefCell<BTreeMap<String, String>>,
+}
+
+/// Files that are read together: where their paths begin and what their variables stand for.
+#[derive(Clone)]
+struct Setting<'a> {
+    folder: Folder,
+    variables: Lookup<'a>,
+    /// The files that include these, or take services from them.
+    within: Vec<String>,
+}
+
+/// Loads everything; what is wrong is in `findings`, what is missing on `shelf`.
+pub(crate) fn load(request: &Request, shelf: &Shelf<'_>, findings: &Findings) -> Project {
+    let loader = Loader::new(request, shelf, findings);
+    let nowhere = start_of("command line");
+    let variables = loader.variables();
+    let setting = Setting {
+        folder: request.folder.clone(),
+        variables: variables.lookup(),
+        within: Vec::new(),
+    };
+    let mut tree = loader.files(&request.files, &setting, &nowhere);
+    clean(&mut tree);
+    let mut profiles = request.profiles.clone();
+    if profiles.is_empty() {
+        profiles.extend(variables.list("COMPOSE_PROFILES", ","));
+    }
+    let left_out = leave_out(&mut tree, &profiles, findings);
+    Project {
+        tree,
+        contents: loader.contents.into_inner(),
+        variables,
+        left_out,
+    }
+}
+
+/// The variables that the request's Compose files are interpolated with.
+pub(crate) fn variables(request: &Request, shelf: &Shelf<'_>, findings: &Findings) -> Variables {
+    Loader::new(request, shelf, findings).variables()
+}
+
+fn start_of(file: &str) -> Place {
+    Place {
+        file: file.into(),
+        line: 1,
+    }
+}
+
+impl<'a> Loader<'a> {
+    const fn new(request: &'a Request, shelf: &'a Shelf<'a>, findings: &'a Findings) -> Self {
+        Self {
+            request,
+            shelf,
+            findings,
+            room: Cell::new(MOST_BYTES),
+            contents: RefCell::new(BTreeMap::new()),
+        }
+    }
+
+    fn variables(&self) -> Variables {
+        let request = self.request;
+        let mut variables = request.environment.clone();
+        let name = [("COMPOSE_PROJECT_NAME".to_owned(), request.name.clone())];
+        variables.fill_in(&name.into());
+        let found = self.env_files(
+            &request.folder,
+            &variables.lookup(),
+            &request.env_files,
+            &start_of("command line"),
+        );
+        variables.fill_in(&found);
+        variables
+    }
+
+    /// Whether so many more bytes may be read.
+    fn has_room(&self, bytes: usize, place: &Place) -> bool {
+        self.charge(bytes.max(LEAST_BYTES), place)
+    }
+
+    /// Counts bytes towards the limit, and returns whether they fit.
+    fn charge(&self, bytes: usize, place: &Place) -> bool {
+        let left = self.room.get().saturating_sub(bytes);
+        self.room.set(left);
+        if left == 0 {
+            let message = format!(
+                "the files have more than {MOST_BYTES} bytes together, each counted as often as it is named"
+            );
+            self.findings.error(place, "", message);
+        }
+        left > 0
+    }
+
+    /// The variables of `files`, or else of `.env`. Their values may refer to `variables`.
+    fn env_files(
+        &self,
+        folder: &Folder,
+        variables: &Lookup<'_>,
+        files: &[String],
+        place: &Place,
+    ) -> BTreeMap<String, String> {
+        let mut found = BTreeMap::new();
+        let is_disabled = variables
+            .get("COMPOSE_DISABLE_ENV_FILE")
+            .is_some_and(|it| ["1", "t", "true"].contains(&it.to_ascii_lowercase().as_str()));
+        if files.is_empty() && !is_disabled {
+            let file = folder.absolute(".env");
+            if let Some(bytes) = self.shelf.file_if_there(&file, place, "", self.findings)
+                && self.has_room(bytes.len(), place)
+            {
+                dotenv::read(&file, bytes, variables, &mut found, self.findings);
+            }
+        }
+        for file in files {
+            let file = folder.absolute(file);
+            if let Some(bytes) = self.shelf.file(&file, place, "", self.findings)
+                && self.has_room(bytes.len(), place)
+            {
+                dotenv::read(&file, bytes, variables, &mut found, self.findings);
+            }
+        }
+        found
+    }
+
+    /// Several files over each other.
+    fn files(&self, files: &[String], setting: &Setting<'_>, place: &Place) -> Node {
+        let mut layers = Vec::new();
+        for file in files {
+            let mut tree = self.file(file, setting, place);
+            self.extend_all(&mut tree, file, setting, &layers);
+            layers.push(tree);
+        }
+        merge(layers, FILE).unwrap_or_else(|| Node::new(place, Value::Map(Vec::new())))
+    }
+
+    /// One file, written out, with what it includes; `extends` is as it was.
+    fn file(&self, file: &str, setting: &Setting<'_>, place: &Place) -> Node {
+        let nothing = || Node::new(&start_of(file), Value::Map(Vec::new()));
+        let bytes = self.shelf.file(file, place, "", self.findings);
+        let Some(bytes) = bytes.filter(|bytes| self.has_room(bytes.len(), place)) else {
+            return nothing();
+        };
+        let documents = yaml::documents(file, bytes, self.findings).unwrap_or_else(|error| {
+            self.findings.error(&error.place, "", error.message);
+            Vec::new()
+        });
+        let documents = documents.into_iter().filter(|tree| self.is_compose(tree));
+        let trees = documents.map(|tree| self.document(tree, file, setting));
+        merge(trees.collect(), FILE).unwrap_or_else(nothing)
+    }
+
+    fn document(&self, mut tree: Node, file: &str, setting: &Setting<'_>) -> Node {
+        if self.request.expands {
+            let mut room = self.room.get();
+            for entry in tree.as_map_mut().into_iter().flatten() {
+                if !entry.key.starts_with("x-") {
+                    let variables = &setting.variables;
+                    variables.apply(&mut entry.node, &entry.key, self.findings, &mut room);
+                }
+            }
+            self.room.set(room);
+        }
+        forms::write_out(
+            &mut tree,
+            &setting.folder,
+            self.request.expands,
+            self.findings,
+        );
+        if self.request.expands {
+            self.take_variables(&mut tree, &setting.variables);
+        }
+        match tree.take("include") {
+            Some(include) => self.include(tree, include, file, setting),
+            None => tree,
+        }
+    }
+
+    /// Looks up the variables that a file names without a dollar sign. An included file has its own.
+    fn take_variables(&self, tree: &mut Node, variables: &Lookup<'_>) {
+        let services = tree.get_mut("services").and_then(Node::as_map_mut);
+        for service in services.into_iter().flatten() {
+            let environment = service.node.get_mut("environment");
+            for entry in environment.and_then(Node::as_map_mut).into_iter().flatten() {
+                if entry.node.value == Value::Null
+                    && let Some(value) = variables.get(&entry.key)
+                    && self.charge(value.len(), &entry.place)
+                {
+                    entry.node.value = Node::text(&entry.place, value).value;
+                }
+            }
+        }
+        // These stay out of the tree, which `stack config` prints.
+        for section in ["secrets", "configs"] {
+            for entry in tree
+                .get(section)
+                .and_then(Node::as_map)
+                .into_iter()
+                .flatten()
+            {
+                let Some(name) = entry.node.get("environment").and_then(Node::as_text) else {
+                    continue;
+                };
+                let (mut contents, at) = (self.contents.borrow_mut(), path(section, &entry.key));
+                match variables.get(name) {
+                    Some(value) if self.charge(value.len(), &entry.place) => {
+                        contents.insert(at, value.to_owned())
+                    }
+                    _ => contents.remove(&at),
+                };
+            }
+        }
+    }
+
+    fn is_compose(&self, tree: &Node) -> bool {
+        let Some(entries) = tree.as_map() else {
+            let message = format!("want a map with \"services\": got {}", tree.kind());
+            self.findings.error(&tree.place, "", message);
+            return false;
+        };
+        let is_service = |entry: &&Entry| {
+            !SECTIONS.contains(&entry.key.as_str())
+                && !entry.key.starts_with("x-")
+                && (entry.node.get("image").is_some() || entry.node.get("build").is_some())
+        };
+        if tree.get("services").is_none()
+            && let Some(service) = entries.iter().find(is_service)
+        {
+            let message = "services stand below the key \"services\"; without it the file is of Compose's \
+                           first version, which is not read any more";
+            self.findings.error(&service.place, &service.key, message);
+            return false;
+        }
+        true
+    }
+}
+
+/// Removes the services whose profiles are not enabled, and the optional dependencies on them.
+fn leave_out(
+    tree: &mut Node,
+    profiles: &BTreeSet<String>,
+    findings: &Findings,
+) -> BTreeSet<String> {
+    let mut left_out = BTreeSet::new();
+    let Some(services) = tree.get_mut("services").and_then(Node::as_map_mut) else {
+        return left_out;
+    };
+    services.retain_mut(|service| {
+        let Some(own) = service.node.take("profiles") else {
+            return true;
+        };
+        let own = Node::new(
+            &service.place,
+            Value::Map(vec![Entry::new("profiles", own)]),
+        );
+        let own = Fields::new(own, path("services", &service.key), findings).texts("profiles");
+        let stays = own.is_empty()
+            || profiles.contains("*")
+            || own.iter().any(|profile| profiles.contains(profile));
+        if !stays {
+            left_out.insert(service.key.clone());
+        }
+        stays
+    });
+    for service in services {
+        if let Some(dependencies) = service
+            .node
+            .get_mut("depends_on")
+            .and_then(Node::as_map_mut)
+        {
+            dependencies.retain(|dependency| {
+                let required = dependency.node.get("required").and_then(Node::as_text);
+                !left_out.contains(&dependency.key) || required.and_then(truth) != Some(false)
+            });
+        }
+    }
+    left_out
+}

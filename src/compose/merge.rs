@@ -1,0 +1,247 @@
+//! The merge rules of the Compose Specification: maps are merged by key, lists grow but hold each
+//! thing once, and commands and tests are replaced whole.
+//!
+//! All layers are merged in one pass, so the time does not grow with their number times their size.
+
+use std::collections::BTreeMap;
+
+use crate::finding::Findings;
+use crate::node::{Entry, Merging, Node, Value, path};
+use crate::yaml;
+
+/// The position of a whole file. A position is a path with `*` for the names that users choose.
+pub(crate) const FILE: &str = "";
+/// The position of a service.
+pub(crate) const SERVICE: &str = "services.*";
+
+/// Lists whose later version replaces the earlier one.
+const REPLACED: [&str; 3] = ["command", "entrypoint", "test"];
+/// Maps in which a name without a value replaces an earlier value.
+const PAIRS: [&str; 4] = ["annotations", "environment", "labels", "sysctls"];
+
+/// Merges layers without short forms. Later ones take precedence. `None` if there is no layer.
+pub(crate) fn merge(layers: Vec<Node>, position: &str) -> Option<Node> {
+    let is_tagged = layers.iter().any(|it| it.merging != Merging::Usual);
+    let mut layers = effective(layers, position);
+    let mut merged = if layers.len() == 1 {
+        layers.pop()?
+    } else {
+        let place = layers.first()?.place.clone();
+        let (mut entries, mut items, mut is_map) = (Vec::new(), Vec::new(), false);
+        for layer in layers {
+            is_map = layer.as_map().is_some();
+            match layer.value {
+                Value::Map(own) => entries.extend(own),
+                Value::List(own) => items.extend(own),
+                Value::Null | Value::Text { .. } => {}
+            }
+        }
+        let value = if is_map {
+            Value::Map(merge_entries(entries, position))
+        } else {
+            Value::List(merge_items(items, position))
+        };
+        Node::new(&place, value)
+    };
+    // The result may become a layer itself, and the tag also applies to what is below that.
+    if is_tagged && merged.merging == Merging::Usual {
+        merged.merging = Merging::Override;
+    }
+    Some(merged)
+}
+
+/// Removes the keys that end with `!reset`.
+pub(crate) fn clean(node: &mut Node) {
+    match &mut node.value {
+        Value::Map(entries) => {
+            entries.retain(|entry| entry.node.merging != Merging::Reset);
+            entries.iter_mut().for_each(|entry| clean(&mut entry.node));
+        }
+        Value::List(items) => items.iter_mut().for_each(clean),
+        Value::Null | Value::Text { .. } => {}
+    }
+}
+
+/// Applies the rule for lists within one service's list `key`, where a replacement is probably a mistake.
+pub(crate) fn remove_duplicates(list: &mut Node, key: &str, at: &str, findings: &Findings) {
+    let Value::List(items) = &mut list.value else {
+        return;
+    };
+    for mut same in grouped(std::mem::take(items), |item| identity(item, key)) {
+        let Some(last) = same.pop() else { continue };
+        for earlier in same {
+            if yaml::write(&earlier) != yaml::write(&last) {
+                let message = format!("it replaces the entry on line {}", earlier.place.line);
+                findings.warn(&last.place, at, message);
+            }
+        }
+        items.push(last);
+    }
+}
+
+/// The layers that no later one replaces. If there are several, all are maps or all are lists.
+fn effective(layers: Vec<Node>, position: &str) -> Vec<Node> {
+    let mut parts = position.rsplit('.');
+    let (key, parent) = (parts.next().unwrap_or_default(), parts.next());
+    let is_replaced = REPLACED.contains(&key);
+    let null_counts = is_replaced || parent.is_some_and(|it| PAIRS.contains(&it));
+    let mut kept: Vec<Node> = Vec::new();
+    for layer in layers {
+        if let Some(below) = kept.last() {
+            let adds = match (&below.value, &layer.value) {
+                _ if layer.merging != Merging::Usual => false,
+                // A key that is only named changes nothing: `networks: {a: }`.
+                (_, Value::Null) if !null_counts => continue,
+                _ if below.merging == Merging::Reset => false,
+                (Value::Map(_), Value::Map(_)) => {
+                    position != "services.*.logging" || keeps_driver(&kept, &layer)
+                }
+                (Value::List(_), Value::List(_)) => !is_replaced,
+                _ => false,
+            };
+            if !adds {
+                kept.clear();
+            }
+        }
+        kept.push(layer);
+    }
+    kept
+}
+
+/// Another log driver has other options.
+fn keeps_driver(below: &[Node], layer: &Node) -> bool {
+    fn driver(logging: &Node) -> Option<&str> {
+        logging.get("driver")?.as_text()
+    }
+    driver(layer).is_none_or(|new| {
+        below
+            .iter()
+            .rev()
+            .find_map(driver)
+            .is_none_or(|old| old == new)
+    })
+}
+
+fn merge_entries(entries: Vec<Entry>, position: &str) -> Vec<Entry> {
+    let is_section = !position.is_empty() && !position.contains('.');
+    let has_names = is_section || PAIRS.iter().any(|key| position.ends_with(key));
+    let groups = grouped(entries, |entry| entry.key.clone()).into_iter();
+    let merged = groups.filter_map(|same| {
+        let (key, place) = same.first().map(|it| (it.key.clone(), it.place.clone()))?;
+        let position = path(position, if has_names { "*" } else { &key });
+        let node = merge(same.into_iter().map(|it| it.node).collect(), &position)?;
+        Some(Entry { key, place, node })
+    });
+    merged.collect()
+}
+
+fn merge_items(items: Vec<Node>, position: &str) -> Vec<Node> {
+    let key = position.rsplit('.').next().unwrap_or_default();
+    let groups = grouped(items, |item| identity(item, key)).into_iter();
+    let merged = groups.filter_map(|mut same| match position {
+        "networks.*.ipam.config" => merge(same, &path(position, "*")),
+        _ => same.pop(),
+    });
+    merged.collect()
+}
+
+/// Groups items by key, in the order in which the keys first occur.
+fn grouped<T>(items: Vec<T>, key: impl Fn(&T) -> String) -> Vec<Vec<T>> {
+    let mut groups: Vec<Vec<T>> = Vec::new();
+    let mut index = BTreeMap::new();
+    for item in items {
+        let position = *index.entry(key(&item)).or_insert(groups.len());
+        match groups.get_mut(position) {
+            Some(group) => group.push(item),
+            None => groups.push(vec![item]),
+        }
+    }
+    groups
+}
+
+/// What makes two items of the list `key` the same thing.
+fn identity(item: &Node, key: &str) -> String {
+    let part = |name: &str| {
+        let text = item.get(name).and_then(Node::as_text);
+        text.filter(|text| !text.is_empty())
+    };
+    let file = |directory: &str| {
+        let target = part("target").or_else(|| part("source"))?;
+        Some(match target.strip_prefix('/') {
+            Some(_) => target.to_owned(),
+            None => format!("{directory}/{target}"),
+        })
+    };
+    let identity = match key {
+        "ports" => part("target").map(|target| {
+            let address = part("host_ip").unwrap_or("0.0.0.0");
+            let published = part("published").unwrap_or_default();
+            let protocol = part("protocol").unwrap_or("tcp");
+            format!("{address} {published} {target} {protocol}")
+        }),
+        "volumes" => part("target").map(|it| it.trim_end_matches('/').to_owned()),
+        "secrets" => file("/run/secrets"),
+        "configs" | "devices" => file(""),
+        "env_file" => part("path").map(str::to_owned),
+        "config" => part("subnet").map(str::to_owned),
+        "tmpfs" => item
+            .as_text()
+            .and_then(|it| it.split(':').next())
+            .map(str::to_owned),
+        _ => item.as_text().map(str::to_owned),
+    };
+    identity.unwrap_or_else(|| yaml::write(item))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::yaml::{read, write};
+
+    fn merged(under: &str, over: &str) -> String {
+        let layers = [under, over].map(|text| read("f", text.as_bytes()).unwrap());
+        let mut tree = merge(layers.into(), "services").unwrap();
+        clean(&mut tree);
+        write(&tree)
+    }
+
+    #[test]
+    fn maps_and_lists_grow_and_commands_are_replaced() {
+        let under = "s:\n  command: [a, b]\n  dns: [x]\n  ports: [{target: 80, published: 1}]\n  e: {A: 1}\n";
+        let over = "s:\n  command: [c]\n  dns: [y, x]\n  ports: [{target: 80, published: 1, mode: host}, \
+                    {target: 81}]\n  e: {B: 2}\n  more:\n";
+        let expected = "s:\n  command:\n    - c\n  dns:\n    - x\n    - y\n  ports:\n    - target: 80\n      \
+                        published: 1\n      mode: host\n    - target: 81\n  e:\n    A: 1\n    B: 2\n  more: null\n";
+        assert_eq!(merged(under, over), expected);
+    }
+
+    #[test]
+    fn tags_take_away_and_replace() {
+        let under = "s:\n  ports: [a, b]\n  dns: [x]\n  user: me\n";
+        let over =
+            "s:\n  ports: !reset []\n  dns: !override [y]\n  user: !reset\n  tty: !reset null\n";
+        assert_eq!(merged(under, over), "s:\n  dns:\n    - y\n");
+    }
+
+    #[test]
+    fn subnets_are_merged_by_address() {
+        let layers = ["gateway: g", "ip_range: r"].map(|key| {
+            let text = format!("n: {{ipam: {{config: [{{subnet: s, {key}}}]}}}}");
+            read("f", text.as_bytes()).unwrap()
+        });
+        let merged = write(&merge(layers.into(), "networks").unwrap());
+        assert!(
+            merged.ends_with("- subnet: s\n        gateway: g\n        ip_range: r\n"),
+            "{merged}"
+        );
+    }
+
+    #[test]
+    fn another_log_driver_has_other_options() {
+        let under = "s:\n  logging: {driver: a, options: {x: 1}}\n";
+        let other = merged(under, "s:\n  logging: {driver: b}\n");
+        assert_eq!(other, "s:\n  logging:\n    driver: b\n");
+        let same = merged(under, "s:\n  logging: {options: {z: 2}}\n");
+        assert!(same.contains("x: 1") && same.contains("z: 2"), "{same}");
+    }
+}

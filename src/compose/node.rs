@@ -1,0 +1,176 @@
+//! A value of a file with the place where it was written.
+
+use std::fmt;
+use std::sync::Arc;
+
+/// A line of a file.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Place {
+    /// The path as the user gave it.
+    pub file: Arc<str>,
+    /// From 1.
+    pub line: usize,
+}
+
+impl fmt::Display for Place {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}", self.file, self.line)
+    }
+}
+
+/// One value of a file.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Node {
+    pub place: Place,
+    pub value: Value,
+    /// What the tags `!reset` and `!override` ask of merging.
+    pub merging: Merging,
+}
+
+/// Scalars stay the text that they were written as: who reads them knows what they should be, and
+/// `010` or `1.0` in an environment arrives as it stands there.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Value {
+    Null,
+    Text {
+        text: String,
+        /// Written in a way that makes it a text whatever it looks like.
+        quoted: bool,
+    },
+    List(Vec<Node>),
+    Map(Vec<Entry>),
+}
+
+/// A key with its value. A map has each key once.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Entry {
+    pub key: String,
+    pub place: Place,
+    pub node: Node,
+}
+
+/// How a value meets the one of a former file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum Merging {
+    #[default]
+    Usual,
+    /// The former value goes, and none takes its place.
+    Reset,
+    /// The former value goes whole.
+    Override,
+}
+
+impl Node {
+    pub fn new(place: &Place, value: Value) -> Self {
+        Self {
+            place: place.clone(),
+            value,
+            merging: Merging::Usual,
+        }
+    }
+
+    /// A text that is one whatever it looks like.
+    pub fn text(place: &Place, text: impl Into<String>) -> Self {
+        let text = text.into();
+        Self::new(place, Value::Text { text, quoted: true })
+    }
+
+    /// A number or a truth value.
+    pub fn plain(place: &Place, text: impl Into<String>) -> Self {
+        let (text, quoted) = (text.into(), false);
+        Self::new(place, Value::Text { text, quoted })
+    }
+
+    pub fn as_text(&self) -> Option<&str> {
+        match &self.value {
+            Value::Text { text, .. } => Some(text),
+            _ => None,
+        }
+    }
+
+    pub const fn as_map(&self) -> Option<&Vec<Entry>> {
+        match &self.value {
+            Value::Map(entries) => Some(entries),
+            _ => None,
+        }
+    }
+
+    pub const fn as_map_mut(&mut self) -> Option<&mut Vec<Entry>> {
+        match &mut self.value {
+            Value::Map(entries) => Some(entries),
+            _ => None,
+        }
+    }
+
+    /// The value of a key, if this is a map that has it.
+    pub fn get(&self, key: &str) -> Option<&Self> {
+        let entries = self.as_map()?;
+        let entry = entries.iter().find(|entry| entry.key == key)?;
+        Some(&entry.node)
+    }
+
+    pub fn get_mut(&mut self, key: &str) -> Option<&mut Self> {
+        let entries = self.as_map_mut()?;
+        let entry = entries.iter_mut().find(|entry| entry.key == key)?;
+        Some(&mut entry.node)
+    }
+
+    /// Takes a key out, if this is a map that has it.
+    pub fn take(&mut self, key: &str) -> Option<Self> {
+        let entries = self.as_map_mut()?;
+        let place = entries.iter().position(|entry| entry.key == key)?;
+        Some(entries.remove(place).node)
+    }
+
+    /// Roughly the bytes that it would take in a file.
+    pub fn size(&self) -> usize {
+        const SYNTAX: usize = 8;
+        SYNTAX
+            + match &self.value {
+                Value::Null => 0,
+                Value::Text { text, .. } => text.len(),
+                Value::List(items) => items.iter().map(Self::size).sum(),
+                Value::Map(entries) => entries.iter().map(|it| it.key.len() + it.node.size()).sum(),
+            }
+    }
+
+    /// Whether any text in it has a dollar sign.
+    pub fn has_dollar(&self) -> bool {
+        match &self.value {
+            Value::Null => false,
+            Value::Text { text, .. } => text.contains('$'),
+            Value::List(items) => items.iter().any(Self::has_dollar),
+            Value::Map(entries) => entries.iter().any(|it| it.node.has_dollar()),
+        }
+    }
+
+    /// What it is, for messages.
+    pub fn kind(&self) -> String {
+        match &self.value {
+            Value::Null => "nothing".to_owned(),
+            Value::Text { text, .. } => format!("{text:?}"),
+            Value::List(_) => "a list".to_owned(),
+            Value::Map(_) => "a map".to_owned(),
+        }
+    }
+}
+
+impl Entry {
+    /// An entry that stands where its value does.
+    pub fn new(key: impl Into<String>, node: Node) -> Self {
+        Self {
+            key: key.into(),
+            place: node.place.clone(),
+            node,
+        }
+    }
+}
+
+/// `services.web` and `image` make `services.web.image`.
+pub(crate) fn path(parent: &str, key: &str) -> String {
+    if parent.is_empty() {
+        key.to_owned()
+    } else {
+        format!("{parent}.{key}")
+    }
+}

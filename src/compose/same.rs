@@ -1,0 +1,144 @@
+//! Whether a service is already what a file asks for.
+
+use serde_json::Value;
+use swarmr_spec::policy::{FailureAction, UpdateConfig, UpdateOrder};
+use swarmr_spec::{Mode, ServiceSpec};
+
+/// Whether two specs mean the same, be they as a client wrote them or as the daemon keeps them. They
+/// name their networks, secrets and configs alike.
+pub fn same(left: &ServiceSpec, right: &ServiceSpec) -> bool {
+    settled(left) == settled(right)
+}
+
+/// The same spec with the words that the daemon fills in.
+pub fn filled(spec: &ServiceSpec) -> ServiceSpec {
+    let mut spec = spec.clone();
+    spec.task_template
+        .runtime
+        .get_or_insert("container".to_owned());
+    let container = &mut spec.task_template.container_spec;
+    if container.isolation.as_deref().is_none_or(str::is_empty) {
+        container.isolation = Some("default".to_owned());
+    }
+    if let Mode::Replicated(replicated) = &mut spec.mode {
+        replicated.replicas.get_or_insert(1);
+    }
+    if let Mode::ReplicatedJob(job) = &mut spec.mode {
+        let (most, total) = (job.max_concurrent(), job.total_completions());
+        (job.max_concurrent, job.total_completions) = (Some(most), Some(total));
+    }
+    let endpoint = spec.endpoint_spec.get_or_insert_default();
+    endpoint.mode.get_or_insert_default();
+    for config in [&mut spec.update_config, &mut spec.rollback_config] {
+        config.as_mut().into_iter().for_each(fill_words);
+    }
+    spec
+}
+
+/// Filled in, and without what says nothing.
+fn settled(spec: &ServiceSpec) -> Value {
+    let mut spec = filled(spec);
+    spec.task_template.force_update = 0;
+    // Docker's client and ours spell these differently.
+    let container = &mut spec.task_template.container_spec;
+    let image = container.image.trim_start_matches("docker.io/");
+    container.image = image.strip_prefix("library/").unwrap_or(image).to_owned();
+    for mount in &mut container.mounts {
+        if mount.source.len() > 1 && mount.source.ends_with('/') {
+            mount.source.pop();
+        }
+    }
+    for network in &mut spec.task_template.networks {
+        if network.target == "host" {
+            network.aliases.clear();
+        }
+    }
+    let mut value = serde_json::to_value(&spec).unwrap_or_default();
+    // Docker's client sends one that asks for nothing.
+    let privileges = value.pointer_mut("/TaskTemplate/ContainerSpec/Privileges");
+    if let Some(Value::Object(privileges)) = privileges {
+        privileges.retain(|_, value| *value != Value::Bool(false));
+    }
+    strip(&mut value);
+    value
+}
+
+fn fill_words(config: &mut UpdateConfig) {
+    config.failure_action.get_or_insert(FailureAction::Pause);
+    config.order.get_or_insert(UpdateOrder::StopFirst);
+}
+
+/// Takes away what is empty. Numbers and truth values stay: a delay of 0 is not the usual one.
+fn strip(value: &mut Value) {
+    let is_empty = |value: &Value| match value {
+        Value::Null => true,
+        Value::String(text) => text.is_empty(),
+        Value::Array(items) => items.is_empty(),
+        Value::Object(fields) => fields.is_empty(),
+        Value::Bool(_) | Value::Number(_) => false,
+    };
+    match value {
+        Value::Object(fields) => {
+            fields.values_mut().for_each(strip);
+            // A mode is a name for something empty.
+            fields.retain(|key, value| !is_empty(value) || key.starts_with("Global"));
+        }
+        Value::Array(items) => items.iter_mut().for_each(strip),
+        _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn spec(value: Value) -> ServiceSpec {
+        serde_json::from_value(value).unwrap()
+    }
+
+    #[test]
+    fn the_spellings_of_both_clients_are_the_same() {
+        let written = |image: &str, source: &str, aliases: &[&str]| {
+            spec(
+                json!({"TaskTemplate": {"Networks": [{"Target": "host", "Aliases": aliases}],
+                "ContainerSpec": {"Image": image, "Mounts": [{"Type": "bind", "Source": source}]}}}),
+            )
+        };
+        let docker = written("mysql:8", "/data/", &[]);
+        assert!(same(
+            &docker,
+            &written("docker.io/library/mysql:8", "/data", &["db"])
+        ));
+        assert!(!same(&docker, &written("mysql:8@sha256:a", "/data", &[])));
+        assert!(!same(
+            &docker,
+            &written("registry.example/mysql:8", "/data", &[])
+        ));
+    }
+
+    #[test]
+    fn what_says_nothing_makes_no_difference() {
+        let written = spec(
+            json!({"Name": "a", "Mode": {"Replicated": {}}, "Swarmr": {},
+            "UpdateConfig": {"Parallelism": 1}, "TaskTemplate": {"Placement": {}, "ForceUpdate": 3}}),
+        );
+        let kept = spec(json!({"Name": "a", "Mode": {"Replicated": {"Replicas": 1}},
+            "EndpointSpec": {"Mode": "vip"},
+            "UpdateConfig": {"Parallelism": 1, "FailureAction": "pause", "Order": "stop-first"},
+            "TaskTemplate": {"Runtime": "container", "ContainerSpec": {"Isolation": "default",
+                "Privileges": {"CredentialSpec": null, "NoNewPrivileges": false}}}}));
+        assert!(same(&written, &kept));
+        for (pointer, value) in [
+            ("/Mode", json!({"Global": {}})),
+            ("/Mode", json!({"Replicated": {"Replicas": 0}})),
+            ("/TaskTemplate", json!({"RestartPolicy": {"Delay": 0}})),
+            ("/Labels", json!({"a": "b"})),
+        ] {
+            let mut other = serde_json::to_value(&kept).unwrap();
+            *other.pointer_mut(pointer).unwrap() = value.clone();
+            assert!(!same(&written, &spec(other)), "{value}");
+        }
+    }
+}

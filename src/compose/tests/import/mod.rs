@@ -1,0 +1,308 @@
+//! Tests of importing a Docker Swarm. The fixture is the API output of a Swarm that uses most
+//! features.
+
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+use std::path::PathBuf;
+
+use serde_json::{Value, json};
+use swarmr_compose::import::{
+    Fate, Kind, Plan, Swarm, Wishes, chosen, moves, parked, plan, unparked,
+};
+
+fn folder() -> PathBuf {
+    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/import")
+}
+
+fn dockers() -> Swarm {
+    let text = std::fs::read(folder().join("swarm.json")).unwrap();
+    serde_json::from_slice(&text).unwrap()
+}
+
+/// Returns a cluster that has only nodes.
+fn cluster(nodes: &[(&str, &str)]) -> Swarm {
+    let node = |(name, address): &(&str, &str)| {
+        json!({"ID": format!("id-of-{name}"), "Version": {"Index": 7},
+            "Spec": {"Labels": {"disk": "nvme"}, "Role": "manager", "Availability": "active"},
+            "Description": {"Hostname": name}, "Status": {"State": "ready", "Addr": address}})
+    };
+    let nodes: Vec<Value> = nodes.iter().map(node).collect();
+    serde_json::from_value(json!({"Nodes": nodes})).unwrap()
+}
+
+fn elsewhere() -> Swarm {
+    cluster(&[("one", "198.51.100.1"), ("three", "198.51.100.3")])
+}
+
+fn same_machines() -> Swarm {
+    cluster(&[
+        ("one", "192.0.2.1"),
+        ("two", "192.0.2.2"),
+        ("three", "192.0.2.3"),
+    ])
+}
+
+fn wishes(contents: &[&str], moved: &[&str]) -> Wishes {
+    let owned = |names: &[&str]| names.iter().map(|it| (*it).to_owned()).collect::<Vec<_>>();
+    Wishes {
+        contents: owned(contents).into_iter().collect(),
+        moved: chosen(&dockers(), &owned(moved)).unwrap(),
+        ..Wishes::default()
+    }
+}
+
+/// Returns the cluster after the plan is executed. Every object gets a new ID, by which others
+/// refer to it.
+fn carried_out(plan: &Plan, here: Swarm) -> Swarm {
+    let mut value = serde_json::to_value(here).unwrap();
+    for (number, item) in plan.items.iter().enumerate() {
+        let Fate::Made(body) = &item.fate else {
+            continue;
+        };
+        let id = format!("new-{number}");
+        let mut object = match item.kind {
+            Kind::Network => {
+                let mut network = body.clone();
+                network["Scope"] = json!("swarm");
+                network["Id"] = json!(id);
+                network
+            }
+            _ => json!({"ID": id, "Spec": body}),
+        };
+        if item.kind == Kind::Node {
+            let nodes = value["Nodes"].as_array_mut().unwrap().iter_mut();
+            let node = nodes.into_iter().find(|it| it["ID"] == body["ID"]);
+            node.unwrap()["Spec"] = body["Spec"].clone();
+            continue;
+        }
+        let networks = value["Networks"].as_array().unwrap().clone();
+        let references = object.pointer_mut("/Spec/TaskTemplate/Networks");
+        for reference in references
+            .into_iter()
+            .flat_map(|it| it.as_array_mut().unwrap())
+        {
+            let network = networks.iter().find(|it| it["Name"] == reference["Target"]);
+            if let Some(network) = network {
+                reference["Target"] = network["Id"].clone();
+            }
+        }
+        let list = match item.kind {
+            Kind::Network => "Networks",
+            Kind::Config => "Configs",
+            Kind::Secret => "Secrets",
+            _ => "Services",
+        };
+        value[list].as_array_mut().unwrap().push(object);
+    }
+    serde_json::from_value(value).unwrap()
+}
+
+fn compare(golden: &str, now: &str) {
+    let path = folder().join(format!("{golden}.golden"));
+    if std::env::var_os("SWARMR_BLESS").is_some() {
+        return std::fs::write(&path, now).unwrap();
+    }
+    let before = std::fs::read_to_string(&path).unwrap();
+    for (number, (before, now)) in before.lines().zip(now.lines()).enumerate() {
+        let line = number + 1;
+        assert_eq!(
+            before, now,
+            "{golden}.golden, line {line}: bless it if that is right"
+        );
+    }
+    assert_eq!(
+        before.len(),
+        now.len(),
+        "{golden}.golden has another length"
+    );
+}
+
+/// Formats the plan and the requests that it results in.
+fn shown(plan: &Plan) -> String {
+    let mut text = format!("{plan}---\n");
+    for item in &plan.items {
+        if let Fate::Made(body) = &item.fate {
+            writeln!(text, "{} {}: {body:#}", item.kind, item.name).unwrap();
+        }
+    }
+    text
+}
+
+#[test]
+fn an_import_into_other_machines_makes_all_that_swarmr_can_have() {
+    let plan = plan(&dockers(), &elsewhere(), &wishes(&["shop_key"], &[]));
+    assert!(!plan.is_alongside);
+    compare("elsewhere", &shown(&plan));
+}
+
+#[test]
+fn services_whose_secrets_nobody_tells_are_named() {
+    let plan = plan(&dockers(), &elsewhere(), &wishes(&[], &[]));
+    let lacking: Vec<&str> = plan.lacking().into_iter().collect();
+    assert_eq!(lacking, ["shop_key", "token"]);
+    compare("lacking", &plan.to_string());
+}
+
+#[test]
+fn on_the_same_machines_services_go_over_one_by_one() {
+    let (old, here) = (dockers(), same_machines());
+    let wishes = wishes(&["shop_key"], &["shop", "agent"]);
+    let plan = plan(&old, &here, &wishes);
+    assert!(plan.is_alongside);
+    let told = |services: &BTreeSet<String>| -> String {
+        let moves = moves(&old, services, true);
+        moves.iter().map(ToString::to_string).collect()
+    };
+    let (all, one) = (told(&wishes.moved), told(&["shop_web".to_owned()].into()));
+    compare("alongside", &format!("{plan}---\n{all}---\n{one}"));
+}
+
+#[test]
+fn a_second_import_changes_nothing() {
+    for (here, moved) in [
+        (elsewhere(), &[][..]),
+        (same_machines(), &["shop", "agent"]),
+    ] {
+        let mut wishes = wishes(&["shop_key", "token"], moved);
+        wishes.with_jobs = true;
+        let first = plan(&dockers(), &here, &wishes);
+        assert!(first.changes() > 5, "{first}");
+        let here = carried_out(&first, here);
+        let second = plan(&dockers(), &here, &wishes);
+        assert_eq!(second.changes(), 0, "{second}");
+        let said = second.to_string();
+        assert!(!said.contains("Docker's has another"), "{said}");
+    }
+}
+
+#[test]
+fn networks_with_the_same_addresses_cannot_be_on_the_same_machines() {
+    let network = |subnet: &str| {
+        let network =
+            json!({"Name": "n", "Scope": "swarm", "IPAM": {"Config": [{"Subnet": subnet}]}});
+        serde_json::from_value(network).unwrap()
+    };
+    for (subnet, overlap) in [
+        (
+            "10.0.0.0/20",
+            Some("overlaps 10.0.0.0/24 of Docker's ingress"),
+        ),
+        (
+            "172.30.8.0/24",
+            Some("overlaps 172.30.0.0/16 of Docker's office"),
+        ),
+        ("10.64.0.0/20", None),
+    ] {
+        for mut here in [same_machines(), elsewhere()] {
+            here.networks.push(network(subnet));
+            let plan = plan(&dockers(), &here, &wishes(&[], &[]));
+            let said = plan.overlap.unwrap_or_default();
+            match overlap.filter(|_| plan.is_alongside) {
+                Some(overlap) => assert!(said.contains(overlap), "{subnet}: {said}"),
+                None => assert_eq!(said, "", "{subnet}"),
+            }
+        }
+    }
+}
+
+#[test]
+fn subnets_are_kept_where_nobody_else_has_them() {
+    let mut wishes = wishes(&[], &[]);
+    wishes.keeps_subnets = true;
+    let mut here = elsewhere();
+    let taken =
+        json!({"Name": "n", "Scope": "swarm", "IPAM": {"Config": [{"Subnet": "172.30.0.0/20"}]}});
+    here.networks.push(serde_json::from_value(taken).unwrap());
+    let said = plan(&dockers(), &here, &wishes).to_string();
+    assert!(!said.contains("10.0.1.0/24"), "{said}");
+    assert!(
+        said.contains("the subnet 172.30.0.0/16, which a network of the cluster has"),
+        "{said}"
+    );
+}
+
+#[test]
+fn who_moves_one_service_gets_one() {
+    for here in [elsewhere(), same_machines()] {
+        let plan = plan(&dockers(), &here, &wishes(&["shop_key"], &["shop_web"]));
+        let services = plan.items.iter().filter(|it| it.kind == Kind::Service);
+        let made = services.filter(|it| matches!(it.fate, Fate::Made(_)));
+        let made: Vec<&str> = made.map(|it| it.name.as_str()).collect();
+        assert_eq!(made, ["shop_web"]);
+    }
+}
+
+#[test]
+fn what_differs_is_told_and_stays() {
+    let wishes = wishes(&["shop_key"], &[]);
+    let mut old = dockers();
+    let here = carried_out(&plan(&old, &elsewhere(), &wishes), elsewhere());
+    let mut services = old.services.iter_mut();
+    let web = services.find(|it| it.spec.name == "shop_web").unwrap();
+    web.spec.task_template.container_spec.user = "nobody".to_owned();
+    old.configs[0].spec.data = "Yg==".to_owned();
+    let again = plan(&old, &here, &wishes);
+    assert_eq!(again.changes(), 0, "{again}");
+    let said = again.to_string();
+    for line in [
+        "= config shop_site: there already, with another content, which stays",
+        "= service shop_web: there already and stays as it is, though Docker's has another: other \
+         container settings",
+    ] {
+        assert!(said.lines().any(|it| it == line), "{said}");
+    }
+}
+
+#[test]
+fn what_was_moved_has_no_tasks_and_can_come_back() {
+    let old = dockers();
+    for name in ["shop_web", "agent"] {
+        let spec = serde_json::to_value(&old.service(name).unwrap().spec).unwrap();
+        let left = parked(&spec).unwrap();
+        assert_ne!(left, spec);
+        assert_eq!(parked(&left), None, "twice is once");
+        let back = unparked(&left).unwrap();
+        let (back, spec): (swarmr_spec::ServiceSpec, _) = (
+            serde_json::from_value(back).unwrap(),
+            serde_json::from_value(spec).unwrap(),
+        );
+        assert!(swarmr_compose::same(&back, &spec));
+    }
+    let job = serde_json::to_value(&old.service("migrate").unwrap().spec).unwrap();
+    assert_eq!((parked(&job), unparked(&job)), (None, None));
+}
+
+#[test]
+fn an_import_goes_on_where_it_was_interrupted() {
+    let wishes = wishes(&["shop_key"], &["shop_web"]);
+    let (mut old, here) = (dockers(), same_machines());
+    let here = carried_out(&plan(&old, &here, &wishes), here);
+    // The service was created in swarmr, but has not been stopped in Docker yet.
+    assert_eq!(moves(&old, &wishes.moved, true).len(), 1);
+    let mut services = old.services.iter_mut();
+    let web = services.find(|it| it.spec.name == "shop_web").unwrap();
+    let left = parked(&serde_json::to_value(&web.spec).unwrap()).unwrap();
+    web.spec = serde_json::from_value(left).unwrap();
+    assert_eq!(moves(&old, &wishes.moved, true), []);
+    let done = plan(&old, &here, &wishes).to_string();
+    assert!(done.contains("= service shop_web: moved before"), "{done}");
+    // If a user removes it from swarmr, it is imported again with its original scale.
+    let again = plan(&old, &same_machines(), &wishes);
+    let mut items = again.items.iter();
+    let Fate::Made(body) = &items.find(|it| it.name == "shop_web").unwrap().fate else {
+        panic!("{again}");
+    };
+    assert_eq!(body["Mode"]["Replicated"]["Replicas"], 3);
+    assert!(body["Labels"]["io.swarmr.moved"].is_null());
+}
+
+#[test]
+fn names_that_mean_nothing_are_refused() {
+    let unknown = chosen(&dockers(), &["shop".to_owned(), "shap".to_owned()]);
+    assert_eq!(
+        unknown,
+        Err("Docker's Swarm has no service or stack shap".to_owned())
+    );
+    let shop: BTreeSet<String> = chosen(&dockers(), &["shop".to_owned()]).unwrap();
+    assert_eq!(shop, ["shop_db".to_owned(), "shop_web".to_owned()].into());
+}

@@ -1,0 +1,172 @@
+//! Whole files. `SWARMR_BLESS=1 cargo test --test it stack` writes down what they come to now.
+
+use serde_json::{Value, json};
+use swarmr_compose as stack;
+use swarmr_compose::{Request, Stack, StackFile, StackNetwork};
+use swarmr_spec::{NetworkSpec, ServiceSpec};
+
+use super::{folder, read, request, settle, told};
+
+/// What the files come to: what is said of them, the one file that they make, and the objects.
+fn shown(request: &Request) -> String {
+    let objects = settle(request, read, stack::convert);
+    let (objects, findings) = match objects {
+        Ok((made, findings)) => (json_of(&made), findings),
+        Err(findings) => (Value::Null, findings),
+    };
+    let file = settle(request, read, stack::compose)
+        .map_or_else(|findings| told(&findings), |(file, _)| file);
+    format!("{}---\n{file}---\n{objects:#}\n", told(&findings))
+}
+
+fn json_of(stack: &Stack) -> Value {
+    let network = |network: &StackNetwork| json!({"Driver": network.driver, "External": network.external, "Spec": network.spec});
+    let file = |file: &StackFile| {
+        json!({"Name": file.name, "Labels": file.labels, "Data": file.data, "External": file.external,
+            "Driver": file.driver, "Options": file.driver_opts, "Templating": file.template_driver})
+    };
+    json!({
+        "Networks": stack.networks.iter().map(network).collect::<Vec<_>>(),
+        "Secrets": stack.secrets.iter().map(file).collect::<Vec<_>>(),
+        "Configs": stack.configs.iter().map(file).collect::<Vec<_>>(),
+        "Services": stack.services,
+    })
+}
+
+fn compare(golden: &str, request: &Request) {
+    let path = folder().join(format!("{golden}.golden"));
+    let now = shown(request);
+    if std::env::var_os("SWARMR_BLESS").is_some() {
+        return std::fs::write(&path, now).unwrap();
+    }
+    let before = std::fs::read_to_string(&path).unwrap();
+    for (number, (before, now)) in before.lines().zip(now.lines()).enumerate() {
+        assert_eq!(
+            before,
+            now,
+            "{golden}.golden, line {}: bless it if that is right",
+            number + 1
+        );
+    }
+    assert_eq!(
+        before.len(),
+        now.len(),
+        "{golden}.golden has another length now"
+    );
+}
+
+#[test]
+fn files_of_dockers_schema() {
+    compare("docker", &request(&["docker.yml"], &[]));
+}
+
+#[test]
+fn files_of_production() {
+    let variables = [("DOMAIN", "example.com"), ("EMAIL", "a@example.com")];
+    compare("proxy", &request(&["proxy.yml"], &variables));
+    compare("monitoring", &request(&["monitoring.yml"], &[]));
+}
+
+#[test]
+fn a_file_over_another() {
+    compare(
+        "layers",
+        &request(&["layers.yml", "layers.prod.yml"], &[("TAG", "7")]),
+    );
+}
+
+#[test]
+fn files_of_todays_specification() {
+    let mut request = request(&["today.yml"], &[]);
+    request.env_files = vec!["today.env".to_owned()];
+    request.profiles.insert("debug".to_owned());
+    compare("today", &request);
+}
+
+#[test]
+fn files_for_one_machine_say_what_has_no_effect() {
+    compare("machine", &request(&["machine.yml"], &[]));
+}
+
+/// `docker.recorded.json` is what Docker's own client (28.2) sends for `docker.yml`.
+#[test]
+fn dockers_own_client_makes_the_same_of_a_file() {
+    let recorded = std::fs::read(folder().join("docker.recorded.json")).unwrap();
+    let mut recorded: Value = serde_json::from_slice(&recorded).unwrap();
+    let (stack, findings) = settle(&request(&["docker.yml"], &[]), read, stack::convert).unwrap();
+    assert_eq!(told(&findings), "");
+
+    let mut services = recorded["services"].take();
+    for service in services.as_array_mut().unwrap() {
+        let container = &mut service["TaskTemplate"]["ContainerSpec"];
+        for (list, id) in [("Secrets", "SecretID"), ("Configs", "ConfigID")] {
+            for reference in container[list].as_array_mut().into_iter().flatten() {
+                reference[id] = "".into();
+            }
+        }
+        let theirs: ServiceSpec = serde_json::from_value(service.clone()).unwrap();
+        let ours = stack
+            .services
+            .iter()
+            .find(|ours| ours.name == theirs.name)
+            .unwrap();
+        if !stack::same(ours, &theirs) {
+            let (ours, theirs) = (serde_json::to_value(ours), serde_json::to_value(theirs));
+            panic!("ours: {:#}\ntheirs: {:#}", ours.unwrap(), theirs.unwrap());
+        }
+    }
+    assert_eq!(services.as_array().unwrap().len(), stack.services.len());
+
+    for network in recorded["networks"].as_array().unwrap() {
+        let theirs: NetworkSpec = serde_json::from_value(network.clone()).unwrap();
+        let ours = stack
+            .networks
+            .iter()
+            .find(|ours| ours.spec.name == theirs.name)
+            .unwrap();
+        assert_eq!(ours.spec, theirs);
+        assert_eq!(network["Driver"], ours.driver);
+    }
+    for (kind, files) in [("secrets", &stack.secrets), ("configs", &stack.configs)] {
+        let ours: Vec<&StackFile> = files.iter().filter(|file| !file.external).collect();
+        assert_eq!(recorded[kind].as_array().unwrap().len(), ours.len());
+        for theirs in recorded[kind].as_array().unwrap() {
+            let ours = ours
+                .iter()
+                .find(|ours| theirs["Name"] == ours.name)
+                .unwrap();
+            assert_eq!(theirs["Data"], json!(ours.data));
+            assert_eq!(theirs["Labels"], json!(ours.labels));
+            assert_eq!(theirs["Templating"]["Name"], json!(ours.template_driver));
+        }
+    }
+}
+
+/// What `stack config` prints is a file that comes to the same.
+#[test]
+fn the_one_file_reads_as_all_of_them() {
+    let variables = [
+        ("DOMAIN", "example.com"),
+        ("EMAIL", "a@example.com"),
+        ("TAG", "7"),
+    ];
+    for files in [
+        ["docker.yml"].as_slice(),
+        &["proxy.yml"],
+        &["monitoring.yml"],
+        &["layers.yml", "layers.prod.yml"],
+        &["machine.yml"],
+    ] {
+        let mut first = request(files, &variables);
+        let (stack, _) = settle(&first, read, stack::convert).unwrap();
+        let (file, _) = settle(&first, read, stack::compose).unwrap();
+        first.files = vec!["printed.yml".to_owned()];
+        let read_again = |path: &str| match path {
+            "printed.yml" => stack::Content::Bytes(file.clone().into_bytes()),
+            path => read(path),
+        };
+        let (again, _) = settle(&first, read_again, stack::convert).unwrap();
+        assert_eq!(stack, again, "{files:?}");
+        assert_eq!(settle(&first, read_again, stack::compose).unwrap().0, file);
+    }
+}

@@ -1,0 +1,355 @@
+//! Files that are wrong: where, what is there, what is allowed.
+
+use swarmr_compose as stack;
+use swarmr_compose::{Content, Files, Outcome};
+
+use super::{read, request, settle, told};
+
+/// Everything that is said of a file with this text.
+fn said(text: &str) -> String {
+    let from = |path: &str| match path {
+        "c.yml" => Content::Bytes(text.as_bytes().to_vec()),
+        "/app/c.yml" => Content::Bytes(text.as_bytes().to_vec()),
+        path => read(path),
+    };
+    match settle(&request(&["c.yml"], &[]), from, stack::convert) {
+        Ok((_, findings)) | Err(findings) => told(&findings),
+    }
+}
+
+#[test]
+fn every_mistake_is_told_with_its_line_and_what_is_allowed() {
+    let web = "services:\n  web:\n    image: a\n    ";
+    let table: &[(&str, &str, &str)] = &[
+        ("a tab", "services:\n\tweb:\n", "c.yml:2: "),
+        (
+            "a key twice",
+            "services:\n  a: {image: a}\n  a: {image: b}\n",
+            "c.yml:3: the key \"a\" is here again: it was given on line 2",
+        ),
+        (
+            "a slip",
+            &format!("{web}enviroment: {{}}\n"),
+            "c.yml:4: services.web.enviroment: there is no such key; did you mean environment?",
+        ),
+        (
+            "a wrong type",
+            &format!("{web}deploy: {{replicas: three}}\n"),
+            "c.yml:4: services.web.deploy.replicas: want a number of tasks, 0 or more: got \"three\"",
+        ),
+        (
+            "a negative number",
+            &format!("{web}deploy: {{replicas: -1}}\n"),
+            "services.web.deploy.replicas: want a number of tasks",
+        ),
+        (
+            "a list where a map is",
+            "services: [a]\n",
+            "c.yml:1: services: want a map: got a list",
+        ),
+        (
+            "a service that is a text",
+            "services: {web: nginx}\n",
+            "services.web: want a map: got \"nginx\"",
+        ),
+        ("no services", "networks: {}\n", "there is no service in it"),
+        ("an empty file", "", "there is no service in it"),
+        (
+            "only a text",
+            "hello\n",
+            "c.yml:1: want a map with \"services\": got \"hello\"",
+        ),
+        (
+            "the first version",
+            "web:\n  image: a\n",
+            "c.yml:1: web: services stand below the key \"services\"",
+        ),
+        (
+            "only build",
+            "services:\n  web:\n    build: .\n",
+            "want \"image\" beside \"build\"",
+        ),
+        (
+            "no image",
+            "services:\n  web:\n    tty: true\n",
+            "services.web: want an \"image\"",
+        ),
+        (
+            "an unknown network",
+            &format!("{web}networks: [front]\n"),
+            "c.yml:4: services.web.networks.front: there is no such network",
+        ),
+        (
+            "an unknown volume",
+            &format!("{web}volumes: ['data:/data']\n"),
+            "there is no volume \"data\" under the file's own \"volumes\"",
+        ),
+        (
+            "an unknown secret",
+            &format!("{web}secrets: [key]\n"),
+            "there is no \"key\" under the file's own \"secrets\"",
+        ),
+        (
+            "an unknown config",
+            &format!("{web}configs: [key]\n"),
+            "there is no \"key\" under the file's own \"configs\"",
+        ),
+        (
+            "an unknown dependency",
+            &format!("{web}depends_on: [db]\n"),
+            "services.web.depends_on.db: there is no such service",
+        ),
+        (
+            "a circle",
+            "services:\n  a: {image: a, depends_on: [b]}\n  b: {image: b, depends_on: [a]}\n",
+            "services wait for each other in a circle: s_a, s_b, s_a",
+        ),
+        (
+            "extends in a circle",
+            "services:\n  a: {extends: b}\n  b: {extends: {service: a}}\n",
+            "services extend each other in a circle: a, b, a",
+        ),
+        (
+            "extends of nothing",
+            "services:\n  a: {extends: b}\n",
+            "c.yml:2: services.a.extends: there is no service b in c.yml",
+        ),
+        (
+            "an include of itself",
+            "include: [c.yml]\nservices: {a: {image: a}}\n",
+            "c.yml:1: include: the files include each other in a circle",
+        ),
+        (
+            "a missing include",
+            "include: [none.yml]\nservices: {a: {image: a}}\n",
+            "c.yml:1: there is no file /app/none.yml",
+        ),
+        (
+            "an open variable",
+            &format!("{web}user: ${{X\n"),
+            "c.yml:4: services.web.user: \"${X\": \"${\" is not closed",
+        ),
+        (
+            "a required variable",
+            &format!("{web}user: ${{X:?say who}}\n"),
+            "services.web.user: the variable X is required and has no value: say who",
+        ),
+        (
+            "an undefined alias",
+            &format!("{web}labels: *labels\n"),
+            "c.yml:4: ",
+        ),
+        (
+            "a port too large",
+            &format!("{web}ports: ['99999:80']\n"),
+            "c.yml:4: services.web.ports: the port \"99999:80\" is not valid",
+        ),
+        (
+            "uneven ranges",
+            &format!("{web}ports: ['80-82:80-81']\n"),
+            "as many published ports as targets",
+        ),
+        (
+            "a port twice",
+            &format!("{web}ports: ['80:80', '80:81']\n"),
+            "duplicate published ports",
+        ),
+        (
+            "dnsrr with the mesh",
+            &format!("{web}ports: ['80:80']\n    deploy: {{endpoint_mode: dnsrr}}\n"),
+            "can't be used with dnsrr mode",
+        ),
+        (
+            "a wrong duration",
+            &format!("{web}stop_grace_period: 5\n"),
+            "services.web.stop_grace_period: duration \"5\" is not valid: want numbers with a unit",
+        ),
+        (
+            "a wrong size",
+            &format!("{web}mem_limit: 5x\n"),
+            "size \"5x\" is not valid",
+        ),
+        (
+            "too little memory",
+            &format!("{web}mem_limit: 1m\n"),
+            "Must be at least 4MiB",
+        ),
+        (
+            "a health test of no kind",
+            &format!("{web}healthcheck: {{test: [curl]}}\n"),
+            "begins with NONE, CMD or CMD-SHELL",
+        ),
+        (
+            "replicas of a global service",
+            &format!("{web}deploy: {{mode: global, replicas: 2}}\n"),
+            "\"replicas\" is for the modes replicated and replicated-job",
+        ),
+        (
+            "an unknown mode",
+            &format!("{web}deploy: {{mode: everywhere}}\n"),
+            "want replicated, global, replicated-job, global-job: got \"everywhere\"",
+        ),
+        (
+            "a wrong constraint",
+            &format!("{web}deploy: {{placement: {{constraints: ['node.role=worker']}}}}\n"),
+            "node.role=worker",
+        ),
+        (
+            "a secret of two sources",
+            &format!("secrets: {{a: {{file: /app/motd, content: x}}}}\n{web}tty: true\n"),
+            "secrets.a: want exactly one of file, content, environment",
+        ),
+        (
+            "a secret without its file",
+            &format!("secrets: {{a: {{file: nowhere}}}}\n{web}tty: true\n"),
+            "there is no file /app/nowhere",
+        ),
+        (
+            "a mode that is no octal number",
+            &format!("secrets: {{a: {{content: x}}}}\n{web}secrets: [{{source: a, mode: 0999}}]\n"),
+            "want an octal mode such as 0440: got \"0999\"",
+        ),
+        (
+            "an unknown key at the top",
+            "service: {}\nservices: {a: {image: a}}\n",
+            "c.yml:1: service: there is no such key; did you mean services?",
+        ),
+        (
+            "a wrong setting of ours",
+            &format!("{web}x-swarmr: {{strategy: heap}}\n"),
+            "x-swarmr: unknown variant `heap`",
+        ),
+        (
+            "an unknown setting of ours",
+            &format!("{web}x-swarmr: {{stratgy: binpack}}\n"),
+            "Stratgy",
+        ),
+        (
+            "a number of tasks that is none",
+            &format!("{web}x-swarmr: {{autoscale: 'max=many'}}\n"),
+            "whole number",
+        ),
+        (
+            "a service that scales in two ways",
+            &format!(
+                "{web}deploy: {{labels: {{swarmr.autoscale: 'max=5,requests=9/s'}}}}\n    \
+                 x-swarmr: {{autoscale: 'max=6,requests=9/s'}}\n"
+            ),
+            "keep one of the two",
+        ),
+        (
+            "an image in capitals",
+            "services: {a: {image: Nginx}}\n",
+            "invalid image reference",
+        ),
+        (
+            "an open quote",
+            &format!("{web}command: \"sh -c 'x\"\n"),
+            "every quote to be closed",
+        ),
+        (
+            "a mount twice",
+            &format!("{web}volumes: [/a, /b]\n    tmpfs: [/a]\n"),
+            "duplicate mount point",
+        ),
+        (
+            "options of another type",
+            &format!(
+                "{web}volumes: [{{type: bind, source: /a, target: /b, volume: {{nocopy: true}}}}]\n"
+            ),
+            "these options are for mounts of the type volume, and this is a bind",
+        ),
+    ];
+    for (what, text, expected) in table {
+        let said = said(text);
+        assert!(
+            said.contains("error: ") && said.contains(expected),
+            "{what}: {said}"
+        );
+    }
+}
+
+#[test]
+fn files_that_are_no_text_or_are_missing_are_told() {
+    let from = |content: &Content| {
+        let answer = settle(
+            &request(&["c.yml"], &[]),
+            |path| {
+                if path == "c.yml" {
+                    content.clone()
+                } else {
+                    Content::Missing
+                }
+            },
+            stack::convert,
+        );
+        told(&answer.unwrap_err())
+    };
+    let binary = Content::Bytes(b"services:\n  a: \xff\n".to_vec());
+    assert!(from(&binary).contains("c.yml:2: the file is not UTF-8 text"));
+    assert!(from(&Content::Missing).contains("there is no file c.yml"));
+    let denied = Content::Unreadable("permission denied".to_owned());
+    assert!(from(&denied).contains("the file c.yml cannot be read: permission denied"));
+    assert!(matches!(
+        stack::convert(&request(&["c.yml"], &[]), &Default::default()),
+        Outcome::Wants(_)
+    ));
+}
+
+#[test]
+fn files_that_name_others_again_and_again_are_told() {
+    let mut files: Files = [("/app/.env".to_owned(), Content::Missing)].into();
+    for level in 0..14 {
+        let next = vec![format!("/app/{}.yml", level + 1); 20].join(", ");
+        let text = format!("include: [{next}]\n");
+        files.insert(format!("/app/{level}.yml"), Content::Bytes(text.into()));
+    }
+    let last = Content::Bytes(b"services: {a: {image: a}}\n".to_vec());
+    files.insert("/app/14.yml".to_owned(), last);
+    let Outcome::Refused(findings) = stack::convert(&request(&["/app/0.yml"], &[]), &files) else {
+        panic!("they come to more than anybody has");
+    };
+    let said = told(&findings);
+    assert!(
+        said.contains("each counted as often as it is named"),
+        "{said}"
+    );
+}
+
+#[test]
+fn a_service_from_the_file_that_includes_its_own_is_told() {
+    let text = |text: &str| Content::Bytes(text.into());
+    let files = Files::from([
+        ("/app/.env".to_owned(), Content::Missing),
+        (
+            "/app/a.yml".to_owned(),
+            text("include: [b.yml]\nservices: {a: {image: a}}\n"),
+        ),
+        (
+            "/app/b.yml".to_owned(),
+            text("services: {b: {extends: {file: a.yml, service: a}}}\n"),
+        ),
+    ]);
+    let Outcome::Refused(findings) = stack::convert(&request(&["/app/a.yml"], &[]), &files) else {
+        panic!("they have no end");
+    };
+    let said = told(&findings);
+    let circle = "in a circle: /app/a.yml, /app/b.yml, /app/a.yml";
+    assert!(said.contains(circle), "{said}");
+}
+
+#[test]
+fn variables_that_stand_for_much_in_many_places_are_told() {
+    let much = "x".repeat(1_000_000);
+    let text = format!(
+        "services: {{a: {{image: a, command: [{}]}}}}\n",
+        "$MUCH, ".repeat(100)
+    );
+    let read = |path: &str| match path {
+        "c.yml" => Content::Bytes(text.clone().into()),
+        _ => Content::Missing,
+    };
+    let request = request(&["c.yml"], &[("MUCH", &much)]);
+    let findings = settle(&request, read, stack::convert).unwrap_err();
+    assert!(told(&findings).contains("make the files too long"));
+}

@@ -1,0 +1,79 @@
+//! Stacks: Compose files of all kinds, what they come to, and what is said of wrong ones.
+
+mod compatibility;
+mod corpus;
+mod forms;
+mod malformed;
+mod merging;
+mod properties;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+
+use swarmr_compose::{Content, Files, Finding, Folder, Outcome, Request, Variables};
+
+/// Where the files of the corpus seem to lie.
+const APP: &str = "/app";
+
+fn folder() -> PathBuf {
+    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/stack/corpus")
+}
+
+fn request(files: &[&str], variables: &[(&str, &str)]) -> Request {
+    let owned = |text: &&str| (*text).to_owned();
+    let variables = variables
+        .iter()
+        .map(|(name, value)| (owned(name), owned(value)))
+        .collect();
+    Request {
+        name: "s".to_owned(),
+        files: files.iter().map(owned).collect(),
+        folder: Folder {
+            path: APP.to_owned(),
+            home: Some("/root".to_owned()),
+        },
+        env_files: Vec::new(),
+        environment: Variables(variables),
+        profiles: BTreeSet::new(),
+        expands: true,
+    }
+}
+
+/// Asks again until everything was read that is wanted.
+fn settle<T>(
+    request: &Request,
+    read: impl Fn(&str) -> Content,
+    ask: impl Fn(&Request, &Files) -> Outcome<T>,
+) -> Result<(T, Vec<Finding>), Vec<Finding>> {
+    let mut files: Files = BTreeMap::new();
+    for _ in 0..100 {
+        match ask(request, &files) {
+            Outcome::Wants(paths) => {
+                for path in paths {
+                    let content = read(&path);
+                    assert!(files.insert(path, content).is_none(), "asked twice");
+                }
+            }
+            Outcome::Made(made, findings) => return Ok((made, findings)),
+            Outcome::Refused(findings) => return Err(findings),
+        }
+    }
+    panic!("it always wants more")
+}
+
+/// A file of the corpus.
+fn read(path: &str) -> Content {
+    let relative = path
+        .strip_prefix(APP)
+        .unwrap_or(path)
+        .trim_start_matches('/');
+    std::fs::read(folder().join(relative)).map_or(Content::Missing, Content::Bytes)
+}
+
+fn told(findings: &[Finding]) -> String {
+    let line = |finding: &Finding| {
+        let kind = if finding.is_error { "error" } else { "warning" };
+        format!("{kind}: {finding}\n")
+    };
+    findings.iter().map(line).collect()
+}

@@ -1,0 +1,378 @@
+//! `$NAME`, `${NAME:-default}` and their kin, as the Compose Specification has them.
+
+use std::collections::BTreeMap;
+
+use crate::finding::Findings;
+use crate::node::{Node, Place, Value, path};
+
+/// Defaults inside of defaults, at most.
+const MOST_LEVELS: usize = 16;
+/// Keeps the search for matching braces linear in the input.
+const BRACE_LOOKAHEAD: usize = 256;
+/// Most bytes of a text with its variables.
+const MOST_TEXT_BYTES: usize = 1 << 20;
+
+/// Names and what they stand for.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Variables(pub BTreeMap<String, String>);
+
+/// Several sets of variables, of which the first that has a name gives its value. Nothing is copied.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Lookup<'a>(Vec<&'a BTreeMap<String, String>>);
+
+/// A text whose variables were put in.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Expanded {
+    pub text: String,
+    /// Variables that have no value and were given no default; they stand for nothing.
+    pub unset: Vec<String>,
+}
+
+impl Expanded {
+    pub(crate) fn warn_of_unset(&self, place: &Place, key: &str, findings: &Findings) {
+        for name in &self.unset {
+            let message = format!(
+                "the variable {name} is not set and expands to nothing; write $$ for a dollar sign"
+            );
+            findings.warn(place, key, message);
+        }
+    }
+}
+
+impl Variables {
+    pub fn get(&self, name: &str) -> Option<&str> {
+        self.0.get(name).map(String::as_str)
+    }
+
+    /// The non-empty items of a variable that holds a list.
+    pub fn list<'a>(
+        &'a self,
+        name: &str,
+        separator: &'a str,
+    ) -> impl Iterator<Item = String> + use<'a> {
+        let items = self.get(name).unwrap_or_default().split(separator);
+        items
+            .map(str::trim)
+            .filter(|item| !item.is_empty())
+            .map(str::to_owned)
+    }
+
+    /// Adds those that are not there yet.
+    pub fn fill_in(&mut self, others: &BTreeMap<String, String>) {
+        for (name, value) in others {
+            self.0.entry(name.clone()).or_insert_with(|| value.clone());
+        }
+    }
+
+    pub fn expand(&self, text: &str) -> Result<Expanded, String> {
+        self.lookup().expand(text)
+    }
+
+    /// Interpolates every text below `node`. `room` is by how many bytes all texts together may grow.
+    pub fn apply(&self, node: &mut Node, at: &str, findings: &Findings, room: &mut usize) {
+        self.lookup().apply(node, at, findings, room);
+    }
+
+    pub(crate) fn lookup(&self) -> Lookup<'_> {
+        Lookup(vec![&self.0])
+    }
+}
+
+impl<'a> Lookup<'a> {
+    /// These variables, and then `others`.
+    pub(crate) fn or(&self, others: &'a BTreeMap<String, String>) -> Self {
+        Self(self.0.iter().copied().chain([others]).collect())
+    }
+
+    pub(crate) fn get(&self, name: &str) -> Option<&'a str> {
+        self.0
+            .iter()
+            .find_map(|set| set.get(name))
+            .map(String::as_str)
+    }
+
+    pub(crate) fn expand(&self, text: &str) -> Result<Expanded, String> {
+        let mut expanded = Expanded::default();
+        expanded.text = self.all(text, 0, &mut expanded.unset)?;
+        Ok(expanded)
+    }
+
+    /// Puts variables into every text below `node`; keys are left as they are. `room` is by how many bytes
+    /// all texts together may grow.
+    pub(crate) fn apply(&self, node: &mut Node, at: &str, findings: &Findings, room: &mut usize) {
+        match &mut node.value {
+            Value::Null => {}
+            _ if *room == 0 => {}
+            Value::Text { text, .. } if !text.contains('$') => {}
+            Value::Text { text, quoted } => match self.expand(text) {
+                Ok(expanded) => {
+                    expanded.warn_of_unset(&node.place, at, findings);
+                    let grown = expanded.text.len().saturating_sub(text.len());
+                    *room = room.saturating_sub(grown);
+                    if *room == 0 {
+                        let message = "up to here the variables make the files too long";
+                        findings.error(&node.place, at, message);
+                    }
+                    *text = expanded.text;
+                    // The result is a string, as in Compose. Our own settings take their type from the text.
+                    *quoted |= !at.contains(".x-swarmr");
+                }
+                Err(message) => findings.error(&node.place, at, message),
+            },
+            Value::List(items) => {
+                for (number, item) in items.iter_mut().enumerate() {
+                    self.apply(item, &format!("{at}[{number}]"), findings, room);
+                }
+            }
+            Value::Map(entries) => {
+                for entry in entries {
+                    self.apply(&mut entry.node, &path(at, &entry.key), findings, room);
+                }
+            }
+        }
+    }
+
+    fn all(&self, text: &str, level: usize, unset: &mut Vec<String>) -> Result<String, String> {
+        let mut made = String::new();
+        let mut rest = text;
+        while let Some(dollar) = rest.find('$') {
+            if made.len() > MOST_TEXT_BYTES {
+                return Err(format!(
+                    "with its variables it has more than {MOST_TEXT_BYTES} bytes"
+                ));
+            }
+            made.push_str(&rest[..dollar]);
+            rest = &rest[dollar + 1..];
+            if let Some(after) = rest.strip_prefix('$') {
+                made.push('$');
+                rest = after;
+            } else if let Some(inside) = rest.strip_prefix('{') {
+                let end = closing(inside).ok_or_else(|| {
+                    format!(
+                        "{text:?}: \"${{\" is not closed; a dollar sign that is meant is written $$"
+                    )
+                })?;
+                made.push_str(&self.braced(&inside[..end], level, unset)?);
+                rest = &inside[end + 1..];
+            } else {
+                let name = name_of(rest);
+                if name.is_empty() {
+                    made.push('$');
+                } else {
+                    made.push_str(&self.value(name, unset));
+                }
+                rest = &rest[name.len()..];
+            }
+        }
+        made.push_str(rest);
+        Ok(made)
+    }
+
+    fn value(&self, name: &str, unset: &mut Vec<String>) -> String {
+        self.get(name).map_or_else(
+            || {
+                unset.push(name.to_owned());
+                String::new()
+            },
+            str::to_owned,
+        )
+    }
+
+    /// What stands between the braces.
+    fn braced(
+        &self,
+        inside: &str,
+        level: usize,
+        unset: &mut Vec<String>,
+    ) -> Result<String, String> {
+        let name = name_of(inside);
+        let rest = &inside[name.len()..];
+        let wrong = || {
+            format!(
+                "${{{inside}}} is not understood: want ${{NAME}}, or NAME followed by :-DEFAULT, \
+                 -DEFAULT, :?MESSAGE, ?MESSAGE, :+OTHER or +OTHER"
+            )
+        };
+        if name.is_empty() {
+            return Err(wrong());
+        }
+        if level >= MOST_LEVELS {
+            return Err(format!(
+                "defaults are nested more than {MOST_LEVELS} levels deep"
+            ));
+        }
+        if rest.is_empty() {
+            return Ok(self.value(name, unset));
+        }
+        // With a colon, an empty value is none.
+        let (counts_empty, rest) = match rest.strip_prefix(':') {
+            Some(rest) => (false, rest),
+            None => (true, rest),
+        };
+        let value = self
+            .get(name)
+            .filter(|value| counts_empty || !value.is_empty());
+        let mut other = |text: &str| self.all(text, level + 1, unset);
+        match (rest.get(..1), rest.get(1..)) {
+            (Some("-"), Some(default)) => {
+                value.map_or_else(|| other(default), |value| Ok(value.to_owned()))
+            }
+            (Some("+"), Some(instead)) => {
+                value.map_or_else(|| Ok(String::new()), |_| other(instead))
+            }
+            (Some("?"), Some(message)) => match value {
+                Some(value) => Ok(value.to_owned()),
+                None => {
+                    let message = other(message)?;
+                    let said = if message.is_empty() { "" } else { ": " };
+                    Err(format!(
+                        "the variable {name} is required and has no value{said}{message}"
+                    ))
+                }
+            },
+            _ => Err(wrong()),
+        }
+    }
+}
+
+/// Doubles the dollar signs of what [`Lookup::apply`] would change.
+pub(crate) fn escape(tree: &mut Node) {
+    for entry in tree.as_map_mut().into_iter().flatten() {
+        if !entry.key.starts_with("x-") {
+            double(&mut entry.node);
+        }
+    }
+}
+
+fn double(node: &mut Node) {
+    match &mut node.value {
+        Value::Null => {}
+        Value::Text { text, .. } => *text = text.replace('$', "$$"),
+        Value::List(items) => items.iter_mut().for_each(double),
+        Value::Map(entries) => entries.iter_mut().for_each(|entry| double(&mut entry.node)),
+    }
+}
+
+/// The name at the beginning of a text.
+fn name_of(text: &str) -> &str {
+    let ends = |(place, char): (usize, char)| {
+        let fits =
+            char == '_' || char.is_ascii_alphabetic() || (place > 0 && char.is_ascii_digit());
+        (!fits).then_some(place)
+    };
+    let end = text.char_indices().find_map(ends).unwrap_or(text.len());
+    &text[..end]
+}
+
+/// Where the brace closes that was opened before `text`.
+fn closing(text: &str) -> Option<usize> {
+    let first = matching_brace(text, false)?;
+    // A default may hold a template such as `{{.Node.ID}}`. An unmatched brace is plain text.
+    let near = text.floor_char_boundary(first + BRACE_LOOKAHEAD);
+    Some(matching_brace(&text[..near], true).unwrap_or(first))
+}
+
+fn matching_brace(text: &str, counts_plain: bool) -> Option<usize> {
+    let mut open = 1_usize;
+    let mut before = ' ';
+    for (place, char) in text.char_indices() {
+        match char {
+            '{' if counts_plain || before == '$' => open += 1,
+            '}' => open -= 1,
+            _ => {}
+        }
+        if open == 0 {
+            return Some(place);
+        }
+        before = char;
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn variables() -> Variables {
+        let pairs = [("X", "x"), ("EMPTY", ""), ("a_1", "one")];
+        Variables(
+            pairs
+                .map(|(name, value)| (name.to_owned(), value.to_owned()))
+                .into(),
+        )
+    }
+
+    #[test]
+    fn every_form_is_understood() {
+        for (text, expected) in [
+            ("$X ${X} $$X $a_1.", "x x $X one."),
+            ("${X:-d} ${X-d} ${NO:-d} ${NO-d}", "x x d d"),
+            ("[${EMPTY:-d}] [${EMPTY-d}]", "[d] []"),
+            (
+                "${X:+r} ${X+r} [${EMPTY:+r}] [${EMPTY+r}] [${NO+r}]",
+                "r r [] [r] []",
+            ),
+            ("${X:?e} ${X?e} [${EMPTY?e}]", "x x []"),
+            ("${NO:-${ALSO:-$X}-{}", "x-{"),
+            ("${NO:-http://a:1/?q=1}", "http://a:1/?q=1"),
+            ("5$ $1 $(date) $- ^a$", "5$ $1 $(date) $- ^a$"),
+            (
+                "${X:-{{.Node.ID}}} ${NO:-{{.Node.ID}}} ${X:-a}b}",
+                "x {{.Node.ID}} xb}",
+            ),
+            ("{{.Node.Hostname}}", "{{.Node.Hostname}}"),
+        ] {
+            let expanded = variables().expand(text);
+            assert_eq!(
+                expanded.map(|it| it.text),
+                Ok(expected.to_owned()),
+                "{text}"
+            );
+        }
+        assert_eq!(variables().expand("$NO${X}").unwrap().unset, ["NO"]);
+        assert_eq!(
+            variables().expand("${NO:-}").unwrap().unset,
+            Vec::<String>::new()
+        );
+    }
+
+    #[test]
+    fn what_is_wrong_is_said_with_what_is_allowed() {
+        for (text, expected) in [
+            ("${X", "is not closed"),
+            ("${}", "is not understood"),
+            ("${X!y}", "is not understood"),
+            ("${X:}", "is not understood"),
+            (
+                "${NO:?set it, $X}",
+                "the variable NO is required and has no value: set it, x",
+            ),
+            (
+                "${EMPTY:?}",
+                "the variable EMPTY is required and has no value",
+            ),
+        ] {
+            let error = variables().expand(text).unwrap_err();
+            assert!(error.contains(expected), "{text}: {error}");
+        }
+        let deep = "${N:-".repeat(10_000) + &"}".repeat(10_000);
+        assert!(
+            variables()
+                .expand(&deep)
+                .unwrap_err()
+                .contains("levels deep")
+        );
+    }
+
+    proptest! {
+        #[test]
+        fn no_text_is_too_strange(text in "[${}:?+A-C \\-ä]{0,24}|\\PC*") {
+            drop(variables().expand(&text));
+            if !text.contains('$') {
+                prop_assert_eq!(variables().expand(&text).unwrap().text, text);
+            }
+        }
+    }
+}

@@ -1,0 +1,9 @@
+//! YAML as text and as values.
+
+mod read;
+mod write;
+
+pub(crate) use read::documents;
+#[cfg(test)]
+pub(crate) use read::read;
+pub(crate) use write::write;

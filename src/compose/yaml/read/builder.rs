@@ -1,0 +1,349 @@
+//! From a parser's events to values: anchors and their aliases, `<<`, and bounds on all of it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use granit_parser::{Event, ScalarStyle, ScanError, Span, Tag};
+
+use super::{MOST_BYTES, ReadError};
+use crate::finding::Findings;
+use crate::node::{Entry, Merging, Node, Place, Value};
+
+/// Most values of a file, those that aliases repeat included.
+const MOST_VALUES: usize = 200_000;
+/// Most bytes of its texts, those that aliases repeat included.
+const MOST_TEXT_BYTES: usize = 4 * MOST_BYTES;
+/// Deepest nesting, that of aliases included. Later passes call themselves for each level.
+const MOST_LEVELS: usize = 100;
+
+/// A list or a map whose end has not come.
+struct Open {
+    node: Node,
+    anchor: usize,
+    /// Of a map: the key that waits for its value.
+    key: Option<(String, Place)>,
+    /// Of a map: the line of each key so far.
+    lines: BTreeMap<String, usize>,
+    /// Of a map: what `<<` brings.
+    merged: Vec<Node>,
+    /// Levels below it.
+    height: usize,
+}
+
+struct Anchored {
+    node: Node,
+    height: usize,
+    size: Size,
+}
+
+/// What a value takes, with all below it.
+#[derive(Clone, Copy, Default)]
+struct Size {
+    values: usize,
+    text_bytes: usize,
+}
+
+pub(super) struct Builder<'a> {
+    findings: &'a Findings,
+    file: Arc<str>,
+    open: Vec<Open>,
+    anchors: BTreeMap<usize, Anchored>,
+    size: Size,
+    pub(super) documents: Vec<Node>,
+}
+
+impl<'a> Builder<'a> {
+    pub(super) fn new(file: Arc<str>, findings: &'a Findings) -> Self {
+        Self {
+            findings,
+            file,
+            open: Vec::new(),
+            anchors: BTreeMap::new(),
+            size: Size::default(),
+            documents: Vec::new(),
+        }
+    }
+
+    fn place(&self, span: &Span) -> Place {
+        Place {
+            file: self.file.clone(),
+            line: span.start.line().max(1),
+        }
+    }
+
+    pub(super) fn take(&mut self, event: Event<'_>, span: &Span) -> Result<(), ReadError> {
+        let place = self.place(span);
+        match event {
+            Event::Scalar {
+                value,
+                style,
+                anchor_id,
+                tag,
+                ..
+            } => {
+                let suffix = tag.as_deref().map(Tag::suffix);
+                let quoted = !matches!(style, ScalarStyle::Plain { .. })
+                    || matches!(suffix, Some("str" | "binary"));
+                let value = if !quoted && matches!(&*value, "" | "~" | "null" | "Null" | "NULL") {
+                    Value::Null
+                } else if suffix == Some("binary") {
+                    let text = binary(&value, &place)?;
+                    Value::Text { text, quoted }
+                } else {
+                    let text = value.into_owned();
+                    Value::Text { text, quoted }
+                };
+                let mut node = Node::new(&place, value);
+                node.merging = self.merging(tag.as_deref(), &place);
+                self.count(&place, Size::of(&node))?;
+                self.put(node, anchor_id, 0)?;
+            }
+            Event::SequenceStart { anchor_id, tag, .. } => {
+                self.begin(
+                    Node::new(&place, Value::List(Vec::new())),
+                    anchor_id,
+                    tag.as_deref(),
+                )?;
+            }
+            Event::MappingStart { anchor_id, tag, .. } => {
+                self.begin(
+                    Node::new(&place, Value::Map(Vec::new())),
+                    anchor_id,
+                    tag.as_deref(),
+                )?;
+            }
+            Event::SequenceEnd { .. } | Event::MappingEnd { .. } => self.end()?,
+            Event::Alias { anchor_id, .. } => self.repeat(&place, anchor_id)?,
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn merging(&self, tag: Option<&Tag>, place: &Place) -> Merging {
+        match tag.map(Tag::suffix) {
+            Some("reset") => return Merging::Reset,
+            Some("override") => return Merging::Override,
+            None
+            | Some(
+                "str" | "int" | "float" | "bool" | "null" | "map" | "seq" | "binary" | "merge",
+            ) => {}
+            Some(other) => {
+                let message =
+                    format!("the tag !{other} is without effect: want !reset or !override");
+                self.findings.warn(place, "", message);
+            }
+        }
+        Merging::Usual
+    }
+
+    fn count(&mut self, place: &Place, size: Size) -> Result<(), ReadError> {
+        self.size.grow(size);
+        let (most, what) = if self.size.values > MOST_VALUES {
+            (MOST_VALUES, "values")
+        } else if self.size.text_bytes > MOST_TEXT_BYTES {
+            (MOST_TEXT_BYTES, "bytes of text")
+        } else {
+            return Ok(());
+        };
+        Err(ReadError {
+            place: place.clone(),
+            message: format!(
+                "the file has more than {most} {what}, those that aliases repeat included"
+            ),
+        })
+    }
+
+    fn begin(&mut self, mut node: Node, anchor: usize, tag: Option<&Tag>) -> Result<(), ReadError> {
+        self.count(&node.place.clone(), Size::of(&node))?;
+        self.fits(&node.place, 0)?;
+        node.merging = self.merging(tag, &node.place);
+        self.open.push(Open {
+            node,
+            anchor,
+            key: None,
+            lines: BTreeMap::new(),
+            merged: Vec::new(),
+            height: 0,
+        });
+        Ok(())
+    }
+
+    /// Whether something with so many levels may stand here.
+    fn fits(&self, place: &Place, height: usize) -> Result<(), ReadError> {
+        if self.open.len() + height < MOST_LEVELS {
+            return Ok(());
+        }
+        Err(ReadError {
+            place: place.clone(),
+            message: format!("values are nested more than {MOST_LEVELS} levels deep"),
+        })
+    }
+
+    fn end(&mut self) -> Result<(), ReadError> {
+        let Some(mut open) = self.open.pop() else {
+            return Ok(());
+        };
+        if let Value::Map(entries) = &mut open.node.value {
+            for merged in open.merged {
+                bring(entries, &mut open.lines, merged)?;
+            }
+        }
+        self.put(open.node, open.anchor, open.height + 1)
+    }
+
+    fn repeat(&mut self, place: &Place, anchor: usize) -> Result<(), ReadError> {
+        let Some(anchored) = self.anchors.get(&anchor) else {
+            return Err(ReadError {
+                place: place.clone(),
+                message: "the alias stands inside of what it repeats".to_owned(),
+            });
+        };
+        let (height, size) = (anchored.height, anchored.size);
+        self.count(place, size)?;
+        self.fits(place, height)?;
+        let node = self.anchors.get(&anchor).map(|it| it.node.clone());
+        node.map_or(Ok(()), |node| self.put(node, 0, height))
+    }
+
+    /// Puts a whole value where it belongs.
+    fn put(&mut self, node: Node, anchor: usize, height: usize) -> Result<(), ReadError> {
+        if anchor != 0 {
+            // It is kept for its aliases, as often as anchors stand around it.
+            let size = Size::of(&node);
+            self.count(&node.place, size)?;
+            let anchored = Anchored {
+                node: node.clone(),
+                height,
+                size,
+            };
+            self.anchors.insert(anchor, anchored);
+        }
+        let Some(parent) = self.open.last_mut() else {
+            self.documents.push(node);
+            return Ok(());
+        };
+        parent.height = parent.height.max(height);
+        match &mut parent.node.value {
+            Value::List(items) => items.push(node),
+            Value::Map(entries) => match parent.key.take() {
+                None => parent.key = Some(key(node)?),
+                Some((key, _)) if key == "<<" => parent.merged.push(node),
+                Some((key, place)) => {
+                    let mut node = node;
+                    if !matches!(node.value, Value::Text { .. }) {
+                        // A list or a map is where its key is, and not where its first value is.
+                        node.place = place.clone();
+                    }
+                    if let Some(first) = parent.lines.insert(key.clone(), place.line) {
+                        return Err(ReadError {
+                            place,
+                            message: format!(
+                                "the key {key:?} is here again: it was given on line {first}"
+                            ),
+                        });
+                    }
+                    entries.push(Entry { key, place, node });
+                }
+            },
+            Value::Null | Value::Text { .. } => {}
+        }
+        Ok(())
+    }
+
+    pub(super) fn refused(&self, error: &ScanError, text: &str) -> ReadError {
+        let line = error.marker().line().max(1);
+        let written = text.lines().nth(line - 1).unwrap_or_default();
+        let mut message = error.info();
+        if written.trim_start_matches(' ').starts_with('\t') {
+            message.push_str("; the line is indented by a tab, and YAML wants spaces");
+        }
+        ReadError {
+            place: Place {
+                file: self.file.clone(),
+                line,
+            },
+            message,
+        }
+    }
+}
+
+impl Size {
+    fn of(node: &Node) -> Self {
+        let mut whole = Self {
+            values: 1,
+            text_bytes: node.as_text().map_or(0, str::len),
+        };
+        match &node.value {
+            Value::Null | Value::Text { .. } => {}
+            Value::List(items) => {
+                for item in items {
+                    whole.grow(Self::of(item));
+                }
+            }
+            Value::Map(entries) => {
+                for entry in entries {
+                    whole.grow(Self::of(&entry.node));
+                    whole.text_bytes += entry.key.len();
+                }
+            }
+        }
+        whole
+    }
+
+    const fn grow(&mut self, other: Self) {
+        self.values += other.values;
+        self.text_bytes += other.text_bytes;
+    }
+}
+
+fn binary(encoded: &str, place: &Place) -> Result<String, ReadError> {
+    let bytes = STANDARD.decode(encoded.split_whitespace().collect::<String>());
+    let text = bytes.ok().and_then(|bytes| String::from_utf8(bytes).ok());
+    text.ok_or_else(|| ReadError {
+        place: place.clone(),
+        message: "!!binary wants UTF-8 text in base64; put other data in a file".to_owned(),
+    })
+}
+
+fn key(node: Node) -> Result<(String, Place), ReadError> {
+    match node.value {
+        Value::Text { text, .. } => Ok((text, node.place)),
+        _ => Err(ReadError {
+            message: format!("a key is a text: got {}", node.kind()),
+            place: node.place,
+        }),
+    }
+}
+
+/// `<<`: the keys of another map, or of several, that are not there yet.
+fn bring(
+    entries: &mut Vec<Entry>,
+    lines: &mut BTreeMap<String, usize>,
+    merged: Node,
+) -> Result<(), ReadError> {
+    match merged.value {
+        Value::Map(others) => {
+            for other in others {
+                if lines.insert(other.key.clone(), other.place.line).is_none() {
+                    entries.push(other);
+                }
+            }
+            Ok(())
+        }
+        Value::List(maps) => {
+            for map in maps {
+                if matches!(map.value, Value::List(_)) {
+                    return bring(entries, lines, Node::new(&map.place, Value::Null));
+                }
+                bring(entries, lines, map)?;
+            }
+            Ok(())
+        }
+        _ => Err(ReadError {
+            message: "\"<<\" takes a map, or a list of maps, such as <<: *defaults".to_owned(),
+            place: merged.place,
+        }),
+    }
+}

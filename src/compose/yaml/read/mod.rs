@@ -1,0 +1,161 @@
+//! From text to values, with bounds on what a small file can grow to.
+
+mod builder;
+
+use std::sync::Arc;
+
+use granit_parser::Parser;
+use swarmr_spec::text_file;
+
+use self::builder::Builder;
+use crate::finding::Findings;
+use crate::node::{Node, Place, Value};
+
+/// Most bytes of a file.
+const MOST_BYTES: usize = 4 << 20;
+
+/// Why a file is not understood.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct ReadError {
+    pub place: Place,
+    pub message: String,
+}
+
+/// Reads a file of one document.
+#[cfg(test)]
+pub(crate) fn read(file: &str, bytes: &[u8]) -> Result<Node, ReadError> {
+    documents(file, bytes, &Findings::default()).map(|mut documents| documents.remove(0))
+}
+
+/// Reads the documents of a file, without the empty ones.
+pub(crate) fn documents(
+    file: &str,
+    bytes: &[u8],
+    findings: &Findings,
+) -> Result<Vec<Node>, ReadError> {
+    let file: Arc<str> = file.into();
+    let top = Place {
+        file: file.clone(),
+        line: 1,
+    };
+    let wrong = |place: &Place, message: String| ReadError {
+        place: place.clone(),
+        message,
+    };
+    if bytes.len() > MOST_BYTES {
+        let message = format!("the file has more than {MOST_BYTES} bytes");
+        return Err(wrong(&top, message));
+    }
+    let text = &text_file::decode(bytes).map_err(|error| {
+        let place = Place {
+            line: error.line,
+            ..top.clone()
+        };
+        wrong(&place, error.to_string())
+    })?;
+    let mut builder = Builder::new(file, findings);
+    let options = granit_parser::options! { emit_comments: false };
+    for event in Parser::new_from_str_with_options(text, options) {
+        match event {
+            Ok((event, span)) => builder.take(event, &span)?,
+            Err(error) => return Err(builder.refused(&error, text)),
+        }
+    }
+    builder
+        .documents
+        .retain(|document| document.value != Value::Null);
+    Ok(builder.documents)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn tree(text: &str) -> Result<Node, String> {
+        read("f", text.as_bytes()).map_err(|error| format!("{}: {}", error.place, error.message))
+    }
+
+    #[test]
+    fn scalars_stay_what_they_were_written_as() {
+        let node = tree("a: 0440\nb: yes\nc: 1.0\nd: \"null\"\ne: ~\nf:\n").unwrap();
+        let texts = ["a", "b", "c", "d", "e", "f"].map(|key| node.get(key).unwrap().as_text());
+        assert_eq!(
+            texts,
+            [
+                Some("0440"),
+                Some("yes"),
+                Some("1.0"),
+                Some("null"),
+                None,
+                None
+            ]
+        );
+    }
+
+    #[test]
+    fn aliases_repeat_and_merges_fill_in() {
+        let text = "x: &x {a: 1, b: 2}\ny: &y {b: 3, c: 4}\nz:\n  <<: [*x, *y]\n  a: 5\nw: *x\n";
+        let node = tree(text).unwrap();
+        let z = node.get("z").unwrap();
+        let values = ["a", "b", "c"].map(|key| z.get(key).unwrap().as_text().unwrap());
+        assert_eq!(values, ["5", "2", "4"]);
+        assert_eq!(node.get("w").unwrap().get("a").unwrap().place.line, 1);
+        // Two keys `<<` are what some write instead of a list.
+        let node = tree("x: &x {a: 1}\ny: &y {c: 4}\nz:\n  <<: *x\n  <<: *y\n").unwrap();
+        assert!(node.get("z").unwrap().get("c").is_some());
+    }
+
+    #[test]
+    fn what_is_wrong_has_its_line() {
+        for (text, expected) in [
+            (
+                "a: 1\nb: 2\na: 3\n",
+                "f:3: the key \"a\" is here again: it was given on line 1",
+            ),
+            ("a:\n\t- b\n", "f:2: "),
+            ("a: [1, 2\nb: 3\n", "f:"),
+            ("a: *nothing\n", "f:1: "),
+            ("? [a]\n: b\n", "f:1: a key is a text: got a list"),
+            ("a: &a [*a]\n", "f:1: the alias stands inside"),
+            ("a: {<<: 3}\n", "f:1: \"<<\" takes a map"),
+        ] {
+            let error = tree(text).unwrap_err();
+            assert!(error.starts_with(expected), "{text:?}: {error}");
+        }
+        let error = read("f", b"a: 1\nb: \xff\n").unwrap_err();
+        assert_eq!(error.place.line, 2);
+        assert!(error.message.contains("the byte 0xff"), "{error:?}");
+        assert!(read("f", &vec![b' '; MOST_BYTES + 1]).is_err());
+        assert_eq!(
+            tree("\u{feff}a: 1\n").unwrap().get("a").unwrap().as_text(),
+            Some("1")
+        );
+    }
+
+    #[test]
+    fn small_files_cannot_grow_large_or_deep() {
+        let mut bomb = "a0: &a0 [x,x,x,x,x,x,x,x,x]\n".to_owned();
+        let mut tower = "a0: &a0 [x]\n".to_owned();
+        for level in 1..200 {
+            let before = level - 1;
+            let many = vec![format!("*a{before}"); 9].join(",");
+            bomb.push_str(&format!("a{level}: &a{level} [{many}]\n"));
+            tower.push_str(&format!("a{level}: &a{level} [*a{before}]\n"));
+        }
+        assert!(tree(&bomb).unwrap_err().contains("more than 200000 values"));
+        assert!(tree(&tower).unwrap_err().contains("levels deep"));
+        let text = format!(
+            "a: &a {}\nb: [*a{}]\n",
+            "x".repeat(1 << 20),
+            ", *a".repeat(20)
+        );
+        assert!(tree(&text).unwrap_err().contains("bytes of text"));
+        let within = (0..90)
+            .map(|level| format!("&a{level} ["))
+            .collect::<String>();
+        let text = format!("{within}{}{}", "x,".repeat(5_000), "]".repeat(90));
+        assert!(tree(&text).unwrap_err().contains("more than 200000 values"));
+        assert!(tree(&"[".repeat(10_000)).is_err());
+        assert!(tree(&"a: ".repeat(10_000)).is_err());
+    }
+}

@@ -1,0 +1,62 @@
+//! Admission of autoscaled services: applies the autoscaling labels and interprets the replica
+//! count that a client sends. A client that is unaware of autoscaling must neither remove it nor
+//! override it.
+
+use swarmr_spec::validate::{allow_stored, validate};
+use swarmr_spec::{Mode, ServiceSpec};
+use swarmr_state::Service;
+
+use super::{AdmissionError, require_none};
+
+/// Sets up autoscaling for a new service from its labels.
+pub fn scale_new(spec: &mut ServiceSpec) -> Result<(), AdmissionError> {
+    heed_labels(spec, &ServiceSpec::default())
+}
+
+/// Sets up autoscaling for an updated service from its labels.
+///
+/// A client that knows swarmr's extensions (`knows_ours`) means the replica count that it sends,
+/// unless that is the count it read. Other clients send the count from their files, which takes
+/// effect only if it differs from the one sent before.
+pub fn scale_changed(
+    spec: &mut ServiceSpec,
+    service: &Service,
+    knows_ours: bool,
+) -> Result<(), AdmissionError> {
+    heed_labels(spec, &service.spec)?;
+    let scales = spec.autoscale().is_some() && service.spec.autoscale().is_some();
+    if let Mode::Replicated(mode) = &mut spec.mode
+        && scales
+        && !knows_ours
+        && mode.replicas == service.scaling.asked
+    {
+        mode.replicas = None;
+    }
+    Ok(())
+}
+
+fn heed_labels(spec: &mut ServiceSpec, stored: &ServiceSpec) -> Result<(), AdmissionError> {
+    spec.heed_autoscale_labels(&stored.labels)
+        .map_err(|error| AdmissionError::Refused(error.to_string()))?;
+    if spec.autoscale().is_none() {
+        return Ok(());
+    }
+    // The settings came from labels, so they may conflict with the rest of the spec.
+    let mut problems = validate(spec);
+    allow_stored(&mut problems, stored);
+    require_none("service", problems)
+}
+
+/// Returns a notice about the effect of a replica count on an autoscaled service. `read` is the
+/// version of the service that the client read.
+pub fn asked_for(service: &Service, spec: &ServiceSpec, read: u64) -> Option<String> {
+    let bounds = spec.autoscale()?.widest();
+    let asked = service.newly_asked(spec, read)?;
+    let (name, from) = (&spec.name, bounds.nearest(asked));
+    Some(match from == asked {
+        true => format!("{name} scales by itself, {bounds} tasks: it goes on from {from}"),
+        false => {
+            format!("{name} scales by itself, {bounds} tasks: it goes on from {from}, not {asked}")
+        }
+    })
+}

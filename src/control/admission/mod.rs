@@ -1,0 +1,71 @@
+//! Admission: the defaults and the validation of specs, whichever front end decoded them. Performs no
+//! I/O.
+
+pub mod autoscale;
+pub mod ports;
+pub mod service;
+
+use swarmr_spec::validate::{
+    Problem, allow_stored, validate, validate_config, validate_network, validate_node,
+    validate_secret,
+};
+use swarmr_state::command::ServiceChange;
+use swarmr_state::{FindError, Op, State};
+
+/// The reason why a spec is not admitted.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum AdmissionError {
+    /// Fields of the spec are invalid. `kind` names the type of object, such as `service`.
+    #[error("invalid {kind}:{}", list(problems))]
+    Invalid {
+        kind: &'static str,
+        problems: Vec<Problem>,
+    },
+    /// The spec is unacceptable as a whole.
+    #[error("{0}")]
+    Refused(String),
+    /// The spec refers to an object that cannot be found.
+    #[error(transparent)]
+    Reference(#[from] FindError),
+}
+
+fn list(problems: &[Problem]) -> String {
+    let separator = if problems.len() == 1 { " " } else { "\n  " };
+    problems
+        .iter()
+        .map(|it| format!("{separator}{it}"))
+        .collect()
+}
+
+/// Fails unless `problems` is empty.
+fn require_none(kind: &'static str, problems: Vec<Problem>) -> Result<(), AdmissionError> {
+    match problems.is_empty() {
+        true => Ok(()),
+        false => Err(AdmissionError::Invalid { kind, problems }),
+    }
+}
+
+/// Validates the spec in an operation. Front ends validate earlier, to report all problems of a request
+/// together; this check keeps one that does not from storing an invalid spec.
+pub(crate) fn check(op: &Op, state: &State) -> Result<(), AdmissionError> {
+    match op {
+        Op::CreateService { spec, .. } => {
+            require_none("service", validate(spec))?;
+            ports::check_reserved(spec, state)
+        }
+        Op::UpdateService { id, change, .. } => {
+            let (ServiceChange::Spec(spec), Some(service)) = (&**change, state.service(*id)) else {
+                return Ok(());
+            };
+            let mut problems = validate(spec);
+            allow_stored(&mut problems, &service.spec);
+            require_none("service", problems)?;
+            ports::check_reserved(spec, state)
+        }
+        Op::CreateNetwork { spec, .. } => require_none("network", validate_network(spec)),
+        Op::CreateConfig { spec, .. } => require_none("config", validate_config(spec)),
+        Op::CreateSecret { spec, .. } => require_none("secret", validate_secret(spec)),
+        Op::UpdateNode { spec, .. } => require_none("node", validate_node(spec)),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,90 @@
+//! The canonical form of a service spec.
+
+use swarmr_spec::network::is_nodes_own;
+use swarmr_spec::nullable::is_trivial;
+use swarmr_spec::policy::{FailureAction, UpdateConfig, UpdateOrder};
+use swarmr_spec::service::{EndpointMode, NetworkAttachmentConfig};
+use swarmr_spec::{Mode, ServiceSpec};
+use swarmr_state::{AnyNetwork, FindError, State};
+
+use super::AdmissionError;
+
+/// Puts the ids of networks where the client wrote names.
+pub fn resolve_networks(spec: &mut ServiceSpec, state: &State) -> Result<(), AdmissionError> {
+    for network in &mut spec.task_template.networks {
+        let found = match state.find_any_network(&network.target) {
+            Err(FindError::NotFound { .. }) if is_nodes_own(&network.target) => continue,
+            found => found?,
+        };
+        if matches!(&*found, AnyNetwork::Overlay(overlay) if overlay.spec.ingress) {
+            return Err(AdmissionError::Refused(format!(
+                "Service cannot be explicitly attached to the ingress network \"{}\": publish a port instead",
+                found.name()
+            )));
+        }
+        network.target = found.id().to_string();
+    }
+    let mut distinct: Vec<NetworkAttachmentConfig> = Vec::new();
+    for network in std::mem::take(&mut spec.task_template.networks) {
+        match distinct.iter_mut().find(|it| it.target == network.target) {
+            Some(first) => {
+                first.aliases.extend(network.aliases);
+                first.driver_opts.extend(network.driver_opts);
+            }
+            None => distinct.push(network),
+        }
+    }
+    spec.task_template.networks = distinct;
+    Ok(())
+}
+
+/// Brings a service to the form in which it is stored and shown.
+pub fn normalise(spec: &mut ServiceSpec) {
+    let template = &mut spec.task_template;
+    let former: Vec<NetworkAttachmentConfig> = std::mem::take(&mut spec.networks);
+    if template.networks.is_empty() {
+        template.networks = former;
+    }
+    for mount in &mut template.container_spec.mounts {
+        // Docker's default type is bind. Other sources stay the names of volumes, which Docker fails to mount.
+        let is_volume = mount
+            .options
+            .get("VolumeOptions")
+            .is_some_and(|it| !is_trivial(it));
+        if mount.kind.is_none() && mount.source.starts_with('/') && !is_volume {
+            mount.kind = Some("bind".to_owned());
+        }
+    }
+    let isolation = &mut template.container_spec.isolation;
+    if isolation.as_deref().is_none_or(str::is_empty) {
+        *isolation = Some("default".to_owned());
+    }
+    if template.runtime.as_deref().is_none_or(str::is_empty) {
+        template.runtime = Some("container".to_owned());
+    }
+    match &mut spec.mode {
+        Mode::Replicated(replicated) => {
+            replicated.replicas.get_or_insert(1);
+        }
+        Mode::ReplicatedJob(job) => {
+            let (most, total) = (job.max_concurrent(), job.total_completions());
+            (job.max_concurrent, job.total_completions) = (Some(most), Some(total));
+        }
+        Mode::Global(_) | Mode::GlobalJob(_) => {}
+    }
+    spec.endpoint_spec
+        .get_or_insert_default()
+        .mode
+        .get_or_insert(EndpointMode::Vip);
+    for config in [&mut spec.update_config, &mut spec.rollback_config]
+        .into_iter()
+        .flatten()
+    {
+        fill_words(config);
+    }
+}
+
+pub(crate) fn fill_words(config: &mut UpdateConfig) {
+    config.failure_action.get_or_insert(FailureAction::Pause);
+    config.order.get_or_insert(UpdateOrder::StopFirst);
+}

@@ -1,0 +1,48 @@
+//! Starts the background tasks that all front ends share.
+
+use std::sync::Arc;
+
+use tokio::sync::mpsc;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use crate::daemon::Control;
+use crate::events::hub::{self, EventHub};
+use crate::request::caller::Caller;
+use crate::request::traces::Tracer;
+use crate::request::{RequestContext, denials};
+use crate::status::alerts;
+use crate::webhooks;
+
+/// Starts the event hub, alert evaluation, webhook delivery and the audit of denied requests on
+/// `tasks`, until `shutdown`. Call it once per daemon, and give each front end a clone of the
+/// result, whose caller is a local administrator.
+pub fn start(
+    control: Arc<dyn Control>,
+    tasks: &TaskTracker,
+    shutdown: CancellationToken,
+) -> RequestContext {
+    let events = Arc::new(EventHub::default());
+    tasks.spawn(hub::follow(
+        events.clone(),
+        control.clone(),
+        shutdown.clone(),
+    ));
+    let (denials, denied) = mpsc::channel(denials::QUEUE);
+    tasks.spawn(denials::commit(denied, control.clone(), shutdown.clone()));
+    tasks.spawn(alerts::follow(control.clone(), shutdown.clone()));
+    let context = RequestContext {
+        tracer: control
+            .traces()
+            .map(|target| Tracer::new(target, tasks.clone())),
+        control,
+        events,
+        caller: Caller::Socket { uid: None },
+        write: None,
+        is_stale: false,
+        shutdown,
+        denials,
+    };
+    tasks.spawn(webhooks::follow(context.clone()));
+    context
+}

@@ -1,0 +1,16 @@
+//! What all front ends share: the write path, admission, the status report, alerts, events and webhooks.
+//!
+//! A front end decodes a request in its own protocol, and then reads and writes the cluster through a
+//! [`request::RequestContext`]. The daemon implements [`daemon::Control`], so this crate depends on
+//! neither the manager nor the agent.
+
+pub mod admission;
+mod background;
+pub mod daemon;
+pub mod events;
+pub mod metrics;
+pub mod request;
+pub mod status;
+pub mod webhooks;
+
+pub use self::background::start;

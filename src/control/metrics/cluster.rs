@@ -1,0 +1,138 @@
+//! Metrics of the cluster and of a manager. Performs no I/O.
+
+use std::collections::BTreeMap;
+
+use swarmr_api_types::format::word;
+use swarmr_api_types::service;
+use swarmr_api_types::status::StatusReport;
+use swarmr_metrics::Page;
+use swarmr_metrics::manager::ManagerFigures;
+use swarmr_metrics::table::{
+    ALERT, BACKUP, NODES, RAFT_FLUSH, RAFT_INDEX, RAFT_LEADER, RAFT_LOG_WRITTEN, RAFT_PROPOSAL,
+    RAFT_PROPOSALS_FAILED, RAFT_TERM, RAFT_VOTERS, ROLLOUTS, SCHEDULER_CHANGES, SCHEDULER_STAGE,
+    SERVICE_TASKS_RUNNING, SERVICE_TASKS_WANTED, SERVICES, TASKS, TASKS_WAITING,
+};
+use swarmr_protocol::status::Consensus;
+use swarmr_spec::{Mode, NodeId};
+use swarmr_state::State;
+use swarmr_state::objects::task::{TaskState, Waiting};
+
+/// A count for each combination of labels.
+type Counts<const LABELS: usize> = BTreeMap<[String; LABELS], u64>;
+
+pub fn tell(state: &State, report: &StatusReport, page: &mut Page) {
+    let mut nodes = Counts::new();
+    for node in state.nodes() {
+        let labels = [
+            node.spec.role.to_string(),
+            word(&node.status.state),
+            node.spec.availability.to_string(),
+        ];
+        *nodes.entry(labels).or_default() += 1;
+    }
+    for ([role, state, availability], count) in &nodes {
+        page.add(NODES, &[role, state, availability], count);
+    }
+    tell_services(state, page);
+    tell_tasks(state, page);
+    for alert in &report.alerts {
+        let labels = [&*alert.id, alert.severity.word(), &*alert.about];
+        page.add(ALERT, &labels, 1);
+    }
+    if let Some(at) = state.backed_up_at() {
+        page.add(BACKUP, &[], at.0 / 1_000_000_000);
+    }
+}
+
+fn tell_services(state: &State, page: &mut Page) {
+    let (mut modes, mut rollouts) = (Counts::new(), Counts::new());
+    for service in state.services() {
+        let mode = match service.spec.mode {
+            Mode::Replicated(_) => "replicated",
+            Mode::Global(_) => "global",
+            Mode::ReplicatedJob(_) => "replicated-job",
+            Mode::GlobalJob(_) => "global-job",
+        };
+        *modes.entry([mode.to_owned()]).or_default() += 1;
+        if let Some(rollout) = &service.rollout {
+            let rollout = word(&rollout.shown_state());
+            *rollouts.entry([rollout]).or_default() += 1;
+        }
+        let (name, counts) = (service.name(), service::status(service, state));
+        page.add(SERVICE_TASKS_WANTED, &[name], counts.desired_tasks);
+        page.add(SERVICE_TASKS_RUNNING, &[name], counts.running_tasks);
+    }
+    for ([mode], count) in &modes {
+        page.add(SERVICES, &[mode], count);
+    }
+    for ([state], count) in &rollouts {
+        page.add(ROLLOUTS, &[state], count);
+    }
+}
+
+fn tell_tasks(state: &State, page: &mut Page) {
+    let mut states: BTreeMap<TaskState, u64> = BTreeMap::new();
+    let mut reasons: BTreeMap<&str, u64> = BTreeMap::new();
+    for task in state.tasks() {
+        *states.entry(task.status.state).or_default() += 1;
+        if let Some(waiting) = &task.waiting {
+            *reasons.entry(reason(waiting)).or_default() += 1;
+        }
+    }
+    for (state, count) in states {
+        page.add(TASKS, &[&word(&state)], count);
+    }
+    for (reason, count) in reasons {
+        page.add(TASKS_WAITING, &[reason], count);
+    }
+}
+
+/// Returns the label for a reason. It omits names and times, to keep the cardinality bounded.
+const fn reason(waiting: &Waiting) -> &'static str {
+    match waiting {
+        Waiting::NoSuitableNode(_) => "no-suitable-node",
+        Waiting::RestartDelay(_) => "restart-delay",
+        Waiting::Predecessor(_) => "predecessor",
+        Waiting::AddressesExhausted(_) => "no-address",
+        Waiting::Dependency(_) => "dependency",
+        Waiting::Leaving(_) => "leaving",
+        Waiting::CrashLoop(_) => "crash-loop",
+        Waiting::Fence(_) => "fence",
+        Waiting::Volume(_) => "volume",
+        Waiting::NodeDown(_) => "node-down",
+    }
+}
+
+/// Adds the metrics of this manager.
+pub fn tell_manager(
+    here: NodeId,
+    consensus: &Consensus,
+    manager: &ManagerFigures,
+    page: &mut Page,
+) {
+    let leads = consensus.leader == Some(here);
+    page.add(RAFT_LEADER, &[], u8::from(leads));
+    page.add(RAFT_TERM, &[], consensus.term);
+    let silent = consensus.unreachable.len();
+    let answering = consensus.voters.len().saturating_sub(silent);
+    for (state, count) in [("answering", answering), ("silent", silent)] {
+        page.add(RAFT_VOTERS, &[state], count);
+    }
+    for (of, index) in [
+        ("written", consensus.last_log_index),
+        ("committed", manager.committed),
+        ("applied", consensus.applied_index),
+        ("snapshot", manager.snapshot),
+    ] {
+        page.add(RAFT_INDEX, &[of], index);
+    }
+    page.add_times(RAFT_PROPOSAL, &[], &manager.proposals);
+    page.add(RAFT_PROPOSALS_FAILED, &[], manager.proposals_failed);
+    page.add_times(RAFT_FLUSH, &[], &manager.flushes);
+    page.add(RAFT_LOG_WRITTEN, &[], manager.log_bytes);
+    for (stage, times) in &manager.stages {
+        page.add_times(SCHEDULER_STAGE, &[stage], times);
+    }
+    page.add(SCHEDULER_CHANGES, &["taken"], manager.changes_taken);
+    page.add(SCHEDULER_CHANGES, &["skipped"], manager.changes_skipped);
+}

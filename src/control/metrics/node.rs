@@ -1,0 +1,126 @@
+//! Metrics that every node exports. Performs no I/O.
+
+use std::collections::BTreeMap;
+
+use swarmr_metrics::table::{
+    BUILD, DNS_QUESTIONS, GOSSIP_FALSE_ALARMS, GOSSIP_MEMBERS, NETWORK_BACKENDS, NETWORK_CHANGES,
+    NETWORK_MENDED, NODE_CORES, NODE_CORES_USED, NODE_DISK, NODE_DISK_USED, NODE_MEMORY,
+    NODE_MEMORY_USED, NODE_TRAFFIC, TASK_CONNECTIONS, TASK_CORES_USED, TASK_COUNT,
+    TASK_MEMORY_USED, TASK_TRAFFIC, TUNNEL_BYTES, TUNNEL_PEERS,
+};
+use swarmr_metrics::{Metric, Page};
+use swarmr_net::datapath;
+use swarmr_protocol::load::{NodeLoad, Usage};
+use swarmr_state::Level;
+
+use super::values::{Figures, GossipFigures, TaskFigures};
+
+/// Adds the node's metrics. Usage is reported per task with `by_task`, and otherwise per service.
+pub fn tell(figures: &Figures, by_task: bool, page: &mut Page) {
+    let level = Level::NEWEST.to_string();
+    page.add(BUILD, &[env!("CARGO_PKG_VERSION"), &level], 1);
+    if let Some(network) = &figures.network {
+        tell_network(network, page);
+    }
+    if let Some(gossip) = figures.gossip {
+        tell_gossip(gossip, page);
+    }
+    if let Some(load) = &figures.load {
+        tell_load(load, page);
+    }
+    tell_tasks(&figures.tasks, by_task, page);
+}
+
+fn tell_network(network: &datapath::Figures, page: &mut Page) {
+    page.add(NETWORK_BACKENDS, &[], network.backends);
+    page.add(NETWORK_CHANGES, &[], network.changes);
+    for (part, count) in &network.mended {
+        page.add(NETWORK_MENDED, &[&part.to_string()], count);
+    }
+    if let Some(answered) = network.answered {
+        for (answer, count) in [
+            ("found", answered.found),
+            ("empty", answered.empty),
+            ("not_found", answered.not_found),
+            ("refused", answered.refused),
+            ("forwarded", answered.forwarded),
+        ] {
+            page.add(DNS_QUESTIONS, &[answer], count);
+        }
+    }
+    if let Some(tunnel) = network.tunnel {
+        page.add(TUNNEL_PEERS, &[], tunnel.peers);
+        page.add(TUNNEL_BYTES, &["received"], tunnel.received_bytes);
+        page.add(TUNNEL_BYTES, &["sent"], tunnel.sent_bytes);
+    }
+}
+
+fn tell_gossip(gossip: GossipFigures, page: &mut Page) {
+    for (state, count) in [
+        ("present", gossip.present),
+        ("suspected", gossip.suspected),
+        ("gone", gossip.gone),
+    ] {
+        page.add(GOSSIP_MEMBERS, &[state], count);
+    }
+    page.add(GOSSIP_FALSE_ALARMS, &[], gossip.false_alarms);
+}
+
+fn tell_load(load: &NodeLoad, page: &mut Page) {
+    let usage = &load.usage;
+    let mut known = |metric: Metric, labels: &[&str], figure: Option<u64>| {
+        if let Some(figure) = figure {
+            page.add(metric, labels, figure);
+        }
+    };
+    known(NODE_CORES, &[], load.cores_total);
+    known(NODE_MEMORY, &[], load.memory_total_bytes);
+    known(NODE_MEMORY_USED, &[], usage.memory_bytes);
+    known(NODE_TRAFFIC, &["received"], usage.received_bytes_per_s);
+    known(NODE_TRAFFIC, &["sent"], usage.sent_bytes_per_s);
+    for (disk, load) in [("engine", load.engine_disk), ("state", load.state_disk)] {
+        known(NODE_DISK, &[disk], load.map(|it| it.total_bytes));
+        known(NODE_DISK_USED, &[disk], load.map(|it| it.used_bytes));
+    }
+    if let Some(cores) = usage.cores {
+        page.add(NODE_CORES_USED, &[], cores);
+    }
+}
+
+fn tell_tasks(tasks: &[TaskFigures], by_task: bool, page: &mut Page) {
+    let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
+    let mut usages: BTreeMap<(&str, &str), Usage> = BTreeMap::new();
+    for figures in tasks {
+        let service = figures.service.as_str();
+        let task = if by_task { figures.task.as_str() } else { "" };
+        *counts.entry(service).or_default() += 1;
+        usages
+            .entry((service, task))
+            .or_default()
+            .add(&figures.usage);
+    }
+    for (service, count) in counts {
+        page.add(TASK_COUNT, &[service], count);
+    }
+    for ((service, task), usage) in &usages {
+        if let Some(cores) = usage.cores {
+            page.add(TASK_CORES_USED, &[service, task], cores);
+        }
+        for (metric, figure) in [
+            (TASK_MEMORY_USED, usage.memory_bytes),
+            (TASK_CONNECTIONS, usage.connections),
+        ] {
+            if let Some(figure) = figure {
+                page.add(metric, &[service, task], figure);
+            }
+        }
+        for (direction, bytes) in [
+            ("received", usage.received_bytes_per_s),
+            ("sent", usage.sent_bytes_per_s),
+        ] {
+            if let Some(bytes) = bytes {
+                page.add(TASK_TRAFFIC, &[service, task, direction], bytes);
+            }
+        }
+    }
+}

@@ -1,0 +1,221 @@
+//! Compares the complete metrics of a synthetic manager with `golden.txt`.
+//!
+//! `SWARMR_BLESS=1 cargo test --lib metrics` updates the file.
+
+use std::path::Path;
+use std::time::Duration;
+
+use swarmr_metrics::manager::ManagerFigures;
+use swarmr_metrics::{Distribution, METRICS, Page};
+use swarmr_net::datapath::{self, Part};
+use swarmr_net::dns::Answered;
+use swarmr_net::tunnel::Traffic;
+use swarmr_protocol::load::{DiskLoad, NodeLoad, Usage};
+use swarmr_protocol::status::{Consensus, Standing};
+use swarmr_spec::{ClusterId, NodeId, Role, ServiceId, ServiceSpec, TaskId, Timestamp};
+use swarmr_state::command::{NewTask, NodeObservation};
+use swarmr_state::encoding::rare::Rare;
+use swarmr_state::objects::alert::{Alert, Severity};
+use swarmr_state::objects::node::NodeState;
+use swarmr_state::objects::task::{DesiredState, Slot, Waiting};
+use swarmr_state::testing::{add_node, begun_by};
+use swarmr_state::{Change, Command, Level, Op, State};
+
+use super::values::{Figures, GossipFigures, TaskFigures};
+use super::{cluster, node};
+use crate::status::status_report;
+
+const HERE: NodeId = NodeId::from_bits(1);
+const WEB: ServiceId = ServiceId::from_bits(7);
+
+/// Two nodes, one of them down, and a service whose only task is pending.
+fn state() -> State {
+    let mut state = State::default();
+    let observed = |id, state| NodeObservation {
+        node: NodeId::from_bits(id),
+        state: Some((state, String::new())),
+        description: None,
+        addr: None,
+    };
+    let task = TaskId::of(WEB, 1);
+    for op in [
+        Op::InitCluster(Box::new(begun_by(add_node(1, Role::Manager)))),
+        Op::AddNode(Box::new(add_node(2, Role::Worker))),
+        Op::ObserveNodes(vec![
+            observed(1, NodeState::Ready),
+            observed(2, NodeState::Down),
+        ]),
+        Op::CreateService {
+            id: WEB,
+            spec: Box::new(ServiceSpec {
+                name: "web".to_owned(),
+                ..ServiceSpec::default()
+            }),
+            login: None,
+        },
+        Op::Plan(vec![
+            Change::CreateTask(NewTask {
+                id: task,
+                service: WEB,
+                slot: Slot::Replica(1),
+                spec_version: 4,
+                node: None,
+                desired: DesiredState::Running,
+                gate: Rare::default(),
+                in_rollout: false,
+                in_move: false,
+                taken_at: None,
+                restarts: Rare::default(),
+            }),
+            Change::SetWaiting {
+                task,
+                waiting: Some(Box::new(Waiting::NoSuitableNode(Vec::new()))),
+            },
+        ]),
+        Op::ChangeAlerts {
+            raised: vec![Alert {
+                id: "node-down".to_owned(),
+                severity: Severity::Warning,
+                about: "n2".to_owned(),
+                since: Timestamp(3),
+                raised_at: Timestamp::default(),
+                what: String::new(),
+                next: String::new(),
+            }],
+            ended: Vec::new(),
+        },
+        Op::NoteBackup,
+    ] {
+        let index = state.index() + 1;
+        let at = Timestamp(i64::try_from(index).unwrap() * 1_000_000_000);
+        state.apply(index, Command::new(at, op));
+    }
+    state
+}
+
+fn times() -> Distribution {
+    let millis = Duration::from_millis;
+    Distribution {
+        within: vec![(millis(1), 1), (millis(10), 3)],
+        count: 4,
+        sum: millis(250),
+    }
+}
+
+fn figures() -> Figures {
+    let usage = |cores, memory_bytes| Usage {
+        cores: Some(cores),
+        memory_bytes: Some(memory_bytes),
+        received_bytes_per_s: Some(100),
+        sent_bytes_per_s: Some(200),
+        connections: Some(3),
+        ..Usage::default()
+    };
+    let task = |name: &str| TaskFigures {
+        service: "web".to_owned(),
+        task: name.to_owned(),
+        usage: usage(0.25, 64),
+    };
+    Figures {
+        manager: Some(ManagerFigures {
+            committed: 12,
+            snapshot: 10,
+            proposals: times(),
+            proposals_failed: 1,
+            flushes: times(),
+            log_bytes: 4_096,
+            stages: [("plan", times())].into(),
+            changes_taken: 7,
+            changes_skipped: 1,
+        }),
+        network: Some(datapath::Figures {
+            backends: 4,
+            changes: 3,
+            mended: [(Part::Rules, 2)].into(),
+            answered: Some(Answered {
+                found: 9,
+                forwarded: 1,
+                ..Answered::default()
+            }),
+            tunnel: Some(Traffic {
+                peers: 1,
+                received_bytes: 10,
+                sent_bytes: 20,
+            }),
+        }),
+        gossip: Some(GossipFigures {
+            present: 1,
+            gone: 1,
+            false_alarms: 2,
+            ..GossipFigures::default()
+        }),
+        load: Some(NodeLoad {
+            usage: usage(0.5, 1_000),
+            cores_total: Some(2),
+            memory_total_bytes: Some(4_000),
+            state_disk: Some(DiskLoad {
+                used_bytes: 5,
+                total_bytes: 50,
+            }),
+            ..NodeLoad::default()
+        }),
+        tasks: vec![task("web.1"), task("web.2")],
+    }
+}
+
+fn page() -> String {
+    let (state, figures) = (state(), figures());
+    let consensus = Consensus {
+        term: 3,
+        leader: Some(HERE),
+        voters: vec![HERE],
+        last_log_index: 12,
+        applied_index: 12,
+        ..Consensus::default()
+    };
+    let standing = Standing::Member {
+        node: HERE,
+        cluster: ClusterId::from_bits(1),
+        role: Role::Manager,
+        addr: String::new(),
+        managers: Vec::new(),
+    };
+    let report = status_report(&state, &consensus, &standing, state.clock());
+    let mut page = Page::default();
+    node::tell(&figures, false, &mut page);
+    cluster::tell(&state, &report, &mut page);
+    cluster::tell_manager(HERE, &consensus, &figures.manager.unwrap(), &mut page);
+    page.finish()
+}
+
+#[test]
+fn a_page_is_as_it_always_was() {
+    let program = format!(
+        r#"version="{}",level="{}""#,
+        env!("CARGO_PKG_VERSION"),
+        Level::NEWEST
+    );
+    let text = page().replace(&program, r#"version="1.2.3",level="9""#);
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("metrics/golden.txt");
+    if std::env::var_os("SWARMR_BLESS").is_some() {
+        return std::fs::write(path, text).unwrap();
+    }
+    let golden = std::fs::read_to_string(path).unwrap();
+    let missing: Vec<&str> = golden.lines().filter(|line| !text.contains(line)).collect();
+    assert!(text == golden, "missing: {missing:#?}\nnow:\n{text}");
+}
+
+#[test]
+fn every_metric_of_the_list_can_be_seen() {
+    let text = page();
+    // Only the server counts requests, and the test state has no rollout.
+    let elsewhere = [
+        "swarmr_api_requests_total",
+        "swarmr_api_request_seconds",
+        "swarmr_rollouts",
+    ];
+    for metric in METRICS.iter().filter(|it| !elsewhere.contains(&it.name)) {
+        let line = format!("# TYPE {} ", metric.name);
+        assert!(text.contains(&line), "{} is never told", metric.name);
+    }
+}

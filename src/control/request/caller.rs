@@ -1,0 +1,115 @@
+//! The sender of a request: a local user, a task, or a remote client with the role that it was given.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use swarmr_access::Denied;
+use swarmr_spec::remote::ClientRole;
+use swarmr_spec::{ClientId, Nanos};
+use swarmr_state::Client;
+
+#[derive(Debug, Clone)]
+pub enum Caller {
+    /// Whoever may open it could as well be root. The kernel tells who it is.
+    Socket {
+        uid: Option<u32>,
+    },
+    /// A task that mounts the engine's socket, which is equivalent to root on its node.
+    Task {
+        name: Arc<str>,
+    },
+    Elsewhere {
+        client: Arc<Client>,
+        from: IpAddr,
+    },
+    /// Somebody at the page, who was let in by a link.
+    Guest {
+        invitation: Arc<Invitation>,
+        from: IpAddr,
+    },
+}
+
+impl Caller {
+    pub fn role(&self) -> ClientRole {
+        match self {
+            Self::Socket { .. } | Self::Task { .. } => ClientRole::Admin,
+            Self::Elsewhere { client, .. } => client.role,
+            Self::Guest { invitation, .. } => invitation.role,
+        }
+    }
+
+    /// Who it is, as the audit trail says it. No client is called like a user of this machine, for names
+    /// have no colons.
+    pub fn name(&self) -> String {
+        match self {
+            Self::Socket { uid: Some(uid) } => format!("uid:{uid}"),
+            Self::Socket { uid: None } => "uid:unknown".to_owned(),
+            Self::Task { name } => format!("task:{name}"),
+            Self::Elsewhere { client, .. } => client.name.clone(),
+            Self::Guest { invitation, .. } => invitation.by.clone(),
+        }
+    }
+
+    pub fn address(&self) -> String {
+        let from = self.ip().map(|from| from.to_string());
+        from.unwrap_or_else(|| "socket".to_owned())
+    }
+
+    /// Where a request comes from that came over a network.
+    pub const fn ip(&self) -> Option<IpAddr> {
+        match self {
+            Self::Socket { .. } | Self::Task { .. } => None,
+            Self::Elsewhere { from, .. } | Self::Guest { from, .. } => Some(*from),
+        }
+    }
+
+    /// The client by whose certificate all this is allowed, if it is by one.
+    pub fn client(&self) -> Option<ClientId> {
+        match self {
+            Self::Socket { .. } | Self::Task { .. } => None,
+            Self::Elsewhere { client, .. } => Some(client.id),
+            Self::Guest { invitation, .. } => invitation.client,
+        }
+    }
+
+    /// Runs `authorize` unless the caller is an admin, who may do everything.
+    pub fn check(&self, authorize: impl FnOnce() -> Result<(), Denied>) -> Result<(), Forbidden> {
+        match self.role() {
+            ClientRole::Admin => Ok(()),
+            _ => authorize().map_err(|denied| self.refuse(&denied)),
+        }
+    }
+
+    /// Adds the caller's name and role to a denial.
+    pub fn refuse(&self, denied: &Denied) -> Forbidden {
+        Forbidden(match self {
+            Self::Socket { .. } | Self::Task { .. } => denied.to_string(),
+            Self::Elsewhere { client, .. } => {
+                format!(
+                    "client {} has the role {}: {denied}",
+                    client.name, client.role
+                )
+            }
+            Self::Guest { invitation, .. } => {
+                format!("you are here as {}: {denied}", invitation.role)
+            }
+        })
+    }
+}
+
+/// The caller's role does not permit the request.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct Forbidden(String);
+
+/// The permissions that a sign-in link grants, and its issuer.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Invitation {
+    /// The caller who requested the link, as named in the audit log.
+    pub by: String,
+    /// The issuer's client ID. Revoking that client also revokes the link's session.
+    pub client: Option<ClientId>,
+    pub role: ClientRole,
+    /// Lifetime of the session.
+    pub lifetime: Nanos,
+}

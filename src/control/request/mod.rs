@@ -1,0 +1,145 @@
+//! The single write path of all front ends.
+//!
+//! [`RequestContext::propose`] authorizes an operation, checks that its spec is admissible, and
+//! commits it with the origin that the audit log records and that makes a retry idempotent. Its
+//! errors carry no HTTP status, so each front end maps them to its own protocol.
+
+pub mod caller;
+pub(crate) mod denials;
+pub mod idempotency;
+pub mod traces;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use swarmr_protocol::status::{ProposeError, Standing, Unavailable};
+use swarmr_spec::{NodeId, OperationId};
+use swarmr_state::command::origin::Refusal;
+use swarmr_state::{Op, Rejected, Reply, State};
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+use self::caller::{Caller, Forbidden};
+use self::idempotency::IdempotentWrite;
+use self::traces::Tracer;
+use crate::admission::{self, AdmissionError};
+use crate::daemon::Control;
+use crate::events::hub::EventHub;
+
+/// Docker's own deadline for a request to the managers.
+const MANAGER_DEADLINE: Duration = Duration::from_secs(20);
+
+/// A caller's access to the cluster for one request. [`crate::start`] creates the first context, and
+/// all others are derived from it.
+#[derive(Debug, Clone)]
+pub struct RequestContext {
+    pub control: Arc<dyn Control>,
+    pub events: Arc<EventHub>,
+    pub caller: Caller,
+    /// Set if the request changes the cluster.
+    pub write: Option<Arc<IdempotentWrite>>,
+    /// Whether reads are served from this manager's state without contacting the leader.
+    pub is_stale: bool,
+    /// Set if the daemon exports traces.
+    pub tracer: Option<Tracer>,
+    /// Cancelled when the daemon stops.
+    pub shutdown: CancellationToken,
+    pub(crate) denials: mpsc::Sender<Refusal>,
+}
+
+/// The reason why a write failed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum WriteError {
+    #[error(transparent)]
+    Forbidden(#[from] Forbidden),
+    #[error(transparent)]
+    Inadmissible(#[from] AdmissionError),
+    /// The operation was committed, but the state machine refused it.
+    #[error(transparent)]
+    Rejected(#[from] Rejected),
+    /// The proposal failed. `operation` names it for `swarmr op`, in case its outcome is unknown.
+    #[error("{error}")]
+    Failed {
+        error: ProposeError,
+        operation: String,
+    },
+}
+
+impl RequestContext {
+    /// Returns a state that contains every write acknowledged before the call, unless the request
+    /// is a stale read.
+    pub async fn read(&self) -> Result<Arc<State>, Unavailable> {
+        if self.is_stale && self.control.standing().is_manager() {
+            let state = self.control.local_state();
+            if state.cluster().is_some() {
+                return Ok(state);
+            }
+        }
+        timeout(MANAGER_DEADLINE, self.control.read())
+            .await
+            .unwrap_or_else(|_| Err(Unavailable::NoQuorum(timed_out())))
+    }
+
+    /// Checks that the caller's role permits an operation.
+    pub fn authorize(&self, op: &Op) -> Result<(), Forbidden> {
+        self.caller
+            .check(|| swarmr_access::proposal(self.caller.role(), op, &self.control.local_state()))
+    }
+
+    /// Authorizes, admits and commits an operation. Without [`Self::write`], it gets an operation ID
+    /// of its own.
+    pub async fn propose(&self, op: Op) -> Result<Reply, WriteError> {
+        self.authorize(&op)?;
+        admission::check(&op, &self.control.local_state())?;
+        let write = self.write.clone().unwrap_or_else(|| self.new_write(None));
+        let origin = self.here().map(|here| write.origin(&self.caller, here));
+        let begin = self.control.now();
+        let proposed = timeout(MANAGER_DEADLINE, self.control.propose(op, origin))
+            .await
+            .unwrap_or_else(|_| Err(ProposeError::Unknown(timed_out())));
+        write.note_proposal(begin, self.control.now());
+        match proposed {
+            Ok(Reply::Rejected(rejected)) => {
+                write.note_rejection(&rejected);
+                Err(rejected.into())
+            }
+            Ok(reply) => Ok(reply),
+            Err(error) => Err(WriteError::Failed {
+                error,
+                operation: write.name(),
+            }),
+        }
+    }
+
+    /// Starts a write, whose operation ID is derived from the client's idempotency key or generated.
+    pub fn new_write(&self, key: Option<String>) -> Arc<IdempotentWrite> {
+        let id = key.as_deref().map_or_else(
+            || OperationId::fresh(self.control.now(), self.control.fresh_id()),
+            OperationId::of_key,
+        );
+        Arc::new(IdempotentWrite::new(id, key))
+    }
+
+    /// Records that a backup was taken, which suppresses the reminder.
+    pub async fn record_backup(&self) -> Result<(), ProposeError> {
+        self.control.propose(Op::NoteBackup, None).await.map(drop)
+    }
+
+    /// Returns this node's ID, if it is a member of a cluster.
+    pub fn here(&self) -> Option<NodeId> {
+        match self.control.standing() {
+            Standing::Member { node, .. } => Some(node),
+            Standing::Inactive | Standing::Pending | Standing::Locked | Standing::Twin { .. } => {
+                None
+            }
+        }
+    }
+}
+
+fn timed_out() -> String {
+    format!(
+        "the managers did not answer within {} s",
+        MANAGER_DEADLINE.as_secs()
+    )
+}

@@ -1,0 +1,188 @@
+//! Builds the spans of a service request from the events of its tasks. Performs no I/O.
+
+use std::collections::BTreeMap;
+
+use swarmr_api_types::Event;
+use swarmr_spec::{ServiceId, Timestamp};
+
+use super::otlp::Span;
+
+/// The span name for each of Docker's task states.
+const STEPS: [(&str, &str); 7] = [
+    ("new", "plan"),
+    ("pending", "choose a node"),
+    ("assigned", "reach the node"),
+    ("accepted", "begin"),
+    ("preparing", "pull the image and create the container"),
+    ("ready", "wait to start"),
+    ("starting", "start until it is healthy"),
+];
+const SERVICE: &str = "com.docker.swarm.service.id";
+/// Maximum number of tasks in a trace. Collectors reject oversized traces, which are unreadable
+/// anyway.
+const MOST_TASKS: usize = 500;
+
+/// The tasks that a request created.
+#[derive(Debug)]
+pub(super) struct Story {
+    service: String,
+    since: Timestamp,
+    tasks: BTreeMap<String, TaskStory>,
+}
+
+#[derive(Debug)]
+struct TaskStory {
+    name: String,
+    node: String,
+    created_at: Timestamp,
+    /// Each step with its start time.
+    steps: Vec<(&'static str, Timestamp)>,
+    end: Option<(Timestamp, Option<String>)>,
+}
+
+impl Story {
+    pub(super) fn new(service: ServiceId, since: Timestamp) -> Self {
+        Self {
+            service: service.to_string(),
+            since,
+            tasks: BTreeMap::new(),
+        }
+    }
+
+    /// Records an event if it belongs to this trace, and returns whether it did.
+    pub(super) fn hear(&mut self, event: &Event) -> bool {
+        let said = |key: &str| event.actor.attributes.get(key).cloned().unwrap_or_default();
+        let at = Timestamp(event.time_nano);
+        if event.kind != "task" || said(SERVICE) != self.service || at < self.since {
+            return false;
+        }
+        let id = &event.actor.id;
+        if event.action == "create" && self.tasks.len() < MOST_TASKS {
+            let task = TaskStory {
+                name: said("name"),
+                node: String::new(),
+                created_at: at,
+                steps: Vec::new(),
+                end: None,
+            };
+            self.tasks.insert(id.clone(), task);
+        }
+        // Ignore older tasks, for which only the final events arrive.
+        let Some(task) = self.tasks.get_mut(id).filter(|task| task.end.is_none()) else {
+            return false;
+        };
+        task.node = said("node");
+        let state = said("state.new");
+        match STEPS.iter().find(|(of, _)| *of == state) {
+            Some((_, step)) => task.steps.push((*step, at)),
+            None if state.is_empty() => {}
+            None => {
+                let is_well = matches!(&*state, "running" | "complete");
+                let trouble = (!is_well).then(|| format!("{state}: {}", said("error")));
+                task.end = Some((at, trouble));
+            }
+        }
+        true
+    }
+
+    /// Returns whether any task is still starting.
+    pub(super) fn goes_on(&self) -> bool {
+        self.tasks.values().any(|task| task.end.is_none())
+    }
+
+    /// Appends a span for each task, as a child of `parent`, and one for each of its steps.
+    pub(super) fn tell(&self, parent: usize, now: Timestamp, spans: &mut Vec<Span>) {
+        for task in self.tasks.values() {
+            let (end, trouble) = task.end.clone().unwrap_or((now, None));
+            let whole = spans.len();
+            spans.push(Span {
+                name: format!("task {}", task.name),
+                parent: Some(parent),
+                begin: task.created_at,
+                end,
+                said: vec![("swarmr.node", task.node.clone())],
+                trouble,
+            });
+            let ends = task.steps.iter().skip(1).map(|(_, at)| *at).chain([end]);
+            for ((step, begin), end) in task.steps.iter().zip(ends) {
+                spans.push(Span {
+                    name: (*step).to_owned(),
+                    parent: Some(whole),
+                    begin: *begin,
+                    end,
+                    said: Vec::new(),
+                    trouble: None,
+                });
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use swarmr_api_types::Actor;
+
+    use super::*;
+
+    fn event(task: &str, service: ServiceId, at: i64, action: &str, state: &str) -> Event {
+        let said = [
+            (SERVICE, service.to_string()),
+            ("state.new", state.to_owned()),
+        ];
+        let said = said.into_iter().chain([("name", format!("web.{task}"))]);
+        Event {
+            kind: "task".to_owned(),
+            action: action.to_owned(),
+            actor: Actor {
+                id: task.to_owned(),
+                attributes: said.map(|(key, value)| (key.to_owned(), value)).collect(),
+            },
+            time_nano: at,
+            ..Event::default()
+        }
+    }
+
+    #[test]
+    fn of_very_many_tasks_only_some_are_told() {
+        let web = ServiceId::from_bits(1);
+        let mut story = Story::new(web, Timestamp(0));
+        for task in 0..2 * MOST_TASKS {
+            story.hear(&event(&task.to_string(), web, 1, "create", "running"));
+        }
+        let mut spans = Vec::new();
+        story.tell(0, Timestamp(2), &mut spans);
+        assert_eq!(spans.len(), MOST_TASKS);
+    }
+
+    #[test]
+    fn each_new_task_is_told_by_its_steps() {
+        let (web, db) = (ServiceId::from_bits(1), ServiceId::from_bits(2));
+        let mut story = Story::new(web, Timestamp(10));
+        for event in [
+            event("0", web, 5, "create", "pending"),
+            event("1", web, 11, "create", "assigned"),
+            event("2", db, 12, "create", "assigned"),
+            event("0", web, 13, "update", "shutdown"),
+            event("1", web, 14, "update", "preparing"),
+            event("1", web, 20, "update", "starting"),
+        ] {
+            story.hear(&event);
+        }
+        assert!(story.goes_on());
+        story.hear(&event("1", web, 25, "update", "running"));
+        story.hear(&event("1", web, 90, "update", "shutdown"));
+        assert!(!story.goes_on());
+        let mut spans = Vec::new();
+        story.tell(0, Timestamp(99), &mut spans);
+        let told = spans.iter().map(|it| (&*it.name, it.begin.0, it.end.0));
+        assert_eq!(
+            told.collect::<Vec<_>>(),
+            [
+                ("task web.1", 11, 25),
+                ("reach the node", 11, 14),
+                ("pull the image and create the container", 14, 20),
+                ("start until it is healthy", 20, 25),
+            ]
+        );
+    }
+}

@@ -1,0 +1,197 @@
+//! Debounces current findings into alerts. Performs no I/O.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use swarmr_api_types::alert_kind::Kind;
+use swarmr_spec::{Nanos, Timestamp};
+use swarmr_state::objects::alert::{Alert, AlertKey, Severity};
+use swarmr_state::{Op, State};
+
+use super::subject;
+
+/// Maximum number of firing alerts. More would add no useful information.
+const MOST: usize = 500;
+
+/// The leader's recent findings. A new leader starts empty, but knows the start times that the
+/// state records.
+#[derive(Debug, Default)]
+pub(super) struct Memory(BTreeMap<AlertKey, Seen>);
+
+#[derive(Debug, Clone, Copy)]
+struct Seen {
+    since: Timestamp,
+    last: Timestamp,
+}
+
+impl Memory {
+    /// Records the current findings and returns the operation that raises and resolves alerts, if
+    /// one is needed.
+    pub(super) fn look(&mut self, state: &State, found: Vec<Alert>, now: Timestamp) -> Option<Op> {
+        let mut current: BTreeMap<AlertKey, Alert> = BTreeMap::new();
+        for alert in found {
+            let seen = self.0.entry(alert.key()).or_insert(Seen {
+                since: now,
+                last: now,
+            });
+            *seen = Seen {
+                since: seen.since.min(alert.since),
+                last: now,
+            };
+            // If one alert has two causes, report the first.
+            current.entry(alert.key()).or_insert(alert);
+        }
+        for alert in state.alerts() {
+            // For an alert that a previous leader raised, the delay for resolving it starts here.
+            self.0.entry(alert.key()).or_insert(Seen {
+                since: alert.since,
+                last: now,
+            });
+        }
+        let is_over = |key: &AlertKey, seen: &Seen| {
+            let kind = Kind::of(&key.0);
+            let patience = kind.map_or(Nanos::ZERO, |kind| kind.ends_after);
+            let is_removed = || match state.alert(key) {
+                Some(alert) => subject::is_obsolete(state, alert),
+                None => !subject::existed(state, &key.0, &key.1, seen.last),
+            };
+            !current.contains_key(key) && (now - seen.last >= patience || is_removed())
+        };
+        let ended = state.alerts().map(|alert| alert.key());
+        let ended = ended.filter(|key| self.0.get(key).is_some_and(|seen| is_over(key, seen)));
+        let ended: Vec<AlertKey> = ended.collect();
+        self.0.retain(|key, seen| !is_over(key, seen));
+
+        let room = MOST.saturating_sub(state.alerts().len());
+        let is_due = |alert: &Alert, since: Timestamp| {
+            let kind = Kind::of(&alert.id);
+            let is_new = state.alert(&alert.key()).is_none();
+            is_new && kind.is_some_and(|kind| now - since >= kind.begins_after)
+        };
+        let raised = current.into_iter().filter_map(|(key, alert)| {
+            let since = self.0.get(&key)?.since;
+            is_due(&alert, since).then_some(Alert { since, ..alert })
+        });
+        let mut raised: Vec<Alert> = raised.collect();
+        // Critical alerts may exceed the limit: there are few kinds, and none applies to many
+        // objects.
+        raised.sort_by_key(|alert| Reverse(alert.severity));
+        let urgent = raised.partition_point(|alert| alert.severity == Severity::Critical);
+        raised.truncate(room.max(urgent));
+        (!raised.is_empty() || !ended.is_empty()).then_some(Op::ChangeAlerts { raised, ended })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use swarmr_api_types::alert_kind::{CLOCK_OFF, NODE_DOWN, QUORUM_AT_RISK};
+    use swarmr_spec::{NodeId, Role};
+    use swarmr_state::Command;
+    use swarmr_state::testing::{add_node, begun_by};
+
+    use super::*;
+
+    struct Story {
+        state: State,
+        memory: Memory,
+    }
+
+    impl Story {
+        /// Runs one check at `second` and returns the alerts that are firing afterwards.
+        fn at(&mut self, second: i64, found: &[(&Kind, &str, i64)]) -> Vec<(String, i64)> {
+            let now = Timestamp(second * 1_000_000_000);
+            let found = found.iter().map(|(kind, about, since)| Alert {
+                id: kind.id.to_owned(),
+                severity: kind.severity,
+                about: (*about).to_owned(),
+                since: Timestamp(since * 1_000_000_000),
+                raised_at: Timestamp::default(),
+                what: String::new(),
+                next: String::new(),
+            });
+            if let Some(op) = self.memory.look(&self.state, found.collect(), now) {
+                let index = self.state.index() + 1;
+                self.state.apply(index, Command::new(now, op));
+            }
+            let standing = self.state.alerts();
+            let told = standing.map(|it| (it.about.clone(), it.since.0 / 1_000_000_000));
+            told.collect()
+        }
+    }
+
+    /// Creates a cluster with the workers h2 and h3.
+    fn story() -> Story {
+        let mut state = State::default();
+        let first = Op::InitCluster(Box::new(begun_by(add_node(1, Role::Manager))));
+        state.apply(1, Command::new(Timestamp(1), first));
+        for number in [2, 3] {
+            let mut node = add_node(number, Role::Worker);
+            node.description.hostname = format!("h{number}");
+            let add = Command::new(Timestamp(1), Op::AddNode(Box::new(node)));
+            state.apply(state.index() + 1, add);
+        }
+        Story {
+            state,
+            memory: Memory::default(),
+        }
+    }
+
+    #[test]
+    fn what_passes_soon_is_no_alert_and_what_flickers_is_one() {
+        let mut story = story();
+        let off = |second| (CLOCK_OFF, "h2", second);
+        assert_eq!(story.at(0, &[off(0)]), []);
+        assert_eq!(story.at(30, &[]), []);
+        assert_eq!(story.at(90, &[]), [], "it was well for long enough");
+        assert_eq!(story.at(100, &[off(100)]), []);
+        assert_eq!(story.at(130, &[]), []);
+        let raised = [("h2".to_owned(), 100)];
+        assert_eq!(story.at(160, &[off(160)]), raised);
+        assert_eq!(story.at(200, &[]), raised);
+        assert_eq!(story.at(210, &[off(210)]), raised);
+        assert_eq!(story.at(269, &[]), raised);
+        assert_eq!(story.at(270, &[]), []);
+    }
+
+    #[test]
+    fn an_alert_ends_with_its_object() {
+        let mut story = story();
+        let down = [(NODE_DOWN, "h2", 0), (NODE_DOWN, "h3", 0)];
+        assert_eq!(story.at(60, &down).len(), 2);
+        let remove = Op::RemoveNode {
+            id: NodeId::from_bits(3),
+            force: true,
+        };
+        let index = story.state.index() + 1;
+        story.state.apply(index, Command::new(Timestamp(1), remove));
+        assert_eq!(crate::status::alerts::standing(&story.state, &[]).len(), 1);
+        assert_eq!(story.at(61, &[]), [("h2".to_owned(), 0)]);
+    }
+
+    #[test]
+    fn among_very_many_alerts_there_is_room_for_an_urgent_one() {
+        let mut story = story();
+        let names: Vec<String> = (0..2 * MOST).map(|node| format!("h{node}")).collect();
+        let down = names.iter().map(|name| (NODE_DOWN, name.as_str(), 0_i64));
+        let mut found: Vec<(&Kind, &str, i64)> = down.collect();
+        assert_eq!(story.at(60, &found).len(), MOST);
+        found.push((QUORUM_AT_RISK, "", 0));
+        let standing = story.at(65, &found);
+        assert_eq!(standing.len(), MOST + 1);
+        assert!(standing.iter().any(|(about, _)| about.is_empty()));
+    }
+
+    #[test]
+    fn what_the_state_says_since_when_needs_no_memory() {
+        let mut story = story();
+        let down = [(NODE_DOWN, "h3", 0)];
+        assert_eq!(story.at(59, &down), []);
+        story.memory = Memory::default();
+        let raised = [("h3".to_owned(), 0)];
+        assert_eq!(story.at(60, &down), raised);
+        // A new leader resolves the previous leader's alert, but only after the usual delay.
+        story.memory = Memory::default();
+        assert_eq!(story.at(70, &[]), raised);
+        assert_eq!(story.at(100, &[]), []);
+    }
+}

@@ -1,0 +1,101 @@
+//! Alerts: problems that have lasted long enough to need attention.
+//!
+//! The status report detects current problems, each in one place. `kind` lists the kinds of alert,
+//! `memory` waits until a problem has lasted, and the leader commits the alert to the state. It
+//! then appears in the status of every manager, in `/metrics` and in events, and is sent to
+//! webhooks.
+
+mod disks;
+mod memory;
+mod subject;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, MissedTickBehavior, interval_at};
+use tokio_util::sync::CancellationToken;
+
+pub(crate) use swarmr_api_types::alert_kind::*;
+pub use swarmr_api_types::alert_kind::{KINDS, Kind};
+use swarmr_protocol::status::{Consensus, Standing};
+use swarmr_state::State;
+use swarmr_state::objects::alert::Alert;
+
+use self::memory::Memory;
+use crate::daemon::Control;
+
+/// Interval between the leader's checks.
+const LOOK_EVERY: Duration = Duration::from_secs(5);
+/// Disks are checked only once in this many checks, because that takes a request to every node.
+const DISKS_EVERY: u32 = 12;
+
+/// Returns the firing alerts, updated from the current findings, most severe first.
+pub(crate) fn standing(state: &State, found: &[Alert]) -> Vec<Alert> {
+    let lost = found.iter().filter(|alert| alert.id == QUORUM_LOST.id);
+    let mut standing: Vec<Alert> = lost.cloned().collect();
+    standing.extend(state.alerts().filter_map(|alert| {
+        // Prefer the current text, because the durations in the stored one are out of date.
+        let is_same = |it: &&Alert| it.id == alert.id && it.about == alert.about;
+        let now = found.iter().find(is_same);
+        // The leader resolves it at its next check.
+        if now.is_none() && subject::is_obsolete(state, alert) {
+            return None;
+        }
+        Some(Alert {
+            since: alert.since,
+            raised_at: alert.raised_at,
+            ..now.map_or_else(|| Alert::clone(alert), Alert::clone)
+        })
+    }));
+    standing.sort_by_key(|alert| std::cmp::Reverse(alert.severity));
+    standing
+}
+
+/// Raises and resolves alerts while this manager is the leader. Runs until the server shuts down.
+pub(crate) async fn follow(control: Arc<dyn Control>, shutdown: CancellationToken) {
+    let (mut memory, mut full_disks, mut count) = (Memory::default(), Vec::new(), 0_u32);
+    let mut looks = interval_at(Instant::now() + LOOK_EVERY, LOOK_EVERY);
+    looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        tokio::select! {
+            () = shutdown.cancelled() => return,
+            _ = looks.tick() => {}
+        }
+        let (consensus, standing) = (control.consensus(), control.standing());
+        if !leads(&consensus, &standing) {
+            (memory, count) = (Memory::default(), 0);
+            continue;
+        }
+        if count.is_multiple_of(DISKS_EVERY) {
+            full_disks = tokio::select! {
+                () = shutdown.cancelled() => return,
+                found = disks::nearly_full(&*control) => found,
+            };
+        }
+        count = count.wrapping_add(1);
+        let (state, now) = (control.local_state(), control.now());
+        let report = super::examine(&state, &consensus, &standing, now);
+        if !report.has_quorum {
+            // A proposal would only be committed after the outage has ended.
+            continue;
+        }
+        let mut found = report.alerts;
+        full_disks.retain(|alert| subject::existed(&state, &alert.id, &alert.about, now));
+        found.extend_from_slice(&full_disks);
+        let Some(change) = memory.look(&state, found, now) else {
+            continue;
+        };
+        let proposed = tokio::select! {
+            () = shutdown.cancelled() => return,
+            proposed = control.propose(change, None) => proposed,
+        };
+        if let Err(error) = proposed {
+            tracing::debug!(%error, "alerts were not written down");
+        }
+    }
+}
+
+/// Returns whether this node is the leader.
+pub(crate) fn leads(consensus: &Consensus, standing: &Standing) -> bool {
+    matches!(standing, Standing::Member { node, .. } if consensus.leader == Some(*node))
+}

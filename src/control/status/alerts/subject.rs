@@ -1,0 +1,62 @@
+//! The object that an alert is about. An alert ends as soon as its object is removed.
+
+use swarmr_api_types::alert_kind::*;
+use swarmr_spec::Timestamp;
+use swarmr_state::State;
+use swarmr_state::objects::alert::Alert;
+
+use crate::status::name;
+
+const OF_NODES: &[&Kind] = &[
+    MANAGER_SILENT,
+    NODE_DOWN,
+    NODE_CUT_OFF,
+    CERTIFICATE,
+    ROOT_HELD_UP,
+    DISK_FILLING,
+    CLOCK_OFF,
+    KEY_EXPOSED,
+    DRAIN_BLOCKED,
+    NETWORK_CONFLICT,
+    NETWORK_FAULT,
+];
+const OF_SERVICES: &[&Kind] = &[
+    TASKS_PENDING,
+    CRASH_LOOP,
+    SERVICE_FLAPPING,
+    ROLLOUT_STUCK,
+    JOB_FAILED,
+    VOLUME_LEFT_BEHIND,
+];
+
+/// Whether the alert's object was removed, or replaced by another of the same name.
+pub(super) fn is_obsolete(state: &State, alert: &Alert) -> bool {
+    !existed(
+        state,
+        &alert.id,
+        &alert.about,
+        alert.raised_at.max(alert.since),
+    )
+}
+
+/// Whether the object exists and was created no later than `by`. The cluster itself always has.
+pub(super) fn existed(state: &State, kind: &str, about: &str, by: Timestamp) -> bool {
+    let is_among = |kinds: &[&Kind]| kinds.iter().any(|it| it.id == kind);
+    let meta = if is_among(OF_NODES) {
+        let mut nodes = state.nodes();
+        return nodes.any(|it| name(it) == about && it.meta.created_at <= by);
+    } else if is_among(OF_SERVICES) {
+        let service = state.find_service(about).ok();
+        service.filter(|it| it.name() == about).map(|it| it.meta)
+    } else if is_among(&[NETWORK_FULL]) {
+        let mut networks = state.networks();
+        networks.find(|it| it.name() == about).map(|it| it.meta)
+    } else if is_among(&[VOLUME_LOST]) {
+        return state.volume_binding(about).is_some();
+    } else if is_among(&[WEBHOOK_FAILING]) {
+        state.webhook(about).map(|it| it.meta)
+    } else {
+        return true;
+    };
+    meta.is_some_and(|meta| meta.created_at <= by)
+}

@@ -1,0 +1,107 @@
+//! Certificate findings of `status`: failed renewals and the progress of a root rotation.
+
+use swarmr_api_types::status::{StatusProblem, StatusReport};
+use swarmr_spec::Timestamp;
+use swarmr_state::{Level, State};
+
+use super::alerts::{CERTIFICATE, NODE_CUT_OFF, ROOT_HELD_UP};
+use super::name;
+
+/// Maximum number of nodes that are listed individually.
+const MOST_NAMED: usize = 20;
+
+pub(crate) fn describe(state: &State, now: Timestamp, report: &mut StatusReport) {
+    let troubled = state.nodes().filter_map(|node| {
+        let certificate = node.description.certificate.as_ref()?;
+        let is_told = !certificate.trouble.is_empty() && !node.is_down();
+        is_told.then_some((node, certificate))
+    });
+    for (node, certificate) in troubled.take(MOST_NAMED) {
+        let name = name(node);
+        let StatusProblem { what, next } =
+            trouble(name, certificate.expires_at, now, &certificate.trouble);
+        report.problem(CERTIFICATE, (name, None), what, next);
+    }
+    describe_rotation(state, report);
+    for node in state.nodes().filter(|node| state.is_cut_off(node)) {
+        let name = name(node);
+        report.problem(
+            NODE_CUT_OFF,
+            (name, None),
+            format!(
+                "node {name} trusts no manager: it did not answer when the root was replaced in an emergency"
+            ),
+            format!(
+                "run the command on {name} that swarmr join-token worker shows; if it is gone for good: swarmr node rm \
+                 {name}"
+            ),
+        );
+    }
+}
+
+/// Returns the renewal problem that a worker reports about itself.
+pub(crate) fn of_this_node(why: &str) -> StatusProblem {
+    StatusProblem {
+        what: format!("this node cannot renew its certificate: {why}"),
+        next: "mend that: it tries again by itself".to_owned(),
+    }
+}
+
+/// Describes why a node has not renewed a certificate that is due.
+fn trouble(node: &str, expires_at: Timestamp, now: Timestamp, why: &str) -> StatusProblem {
+    let end = if expires_at <= now {
+        format!("expired at {}", expires_at.whole_seconds())
+    } else {
+        format!("expires at {}", expires_at.whole_seconds())
+    };
+    StatusProblem {
+        what: format!("node {node} cannot renew its certificate, which {end}: {why}"),
+        next: format!(
+            "mend that: the node tries again by itself; without a certificate {node} is cut off when its \
+             connections end"
+        ),
+    }
+}
+
+fn describe_rotation(state: &State, report: &mut StatusReport) {
+    let Some(cluster) = state.cluster().filter(|it| it.rotation.is_some()) else {
+        return;
+    };
+    let all = state.nodes().filter(|node| !node.status.has_left()).count();
+    let waiting: Vec<_> = state.nodes_under_former_root().collect();
+    report.converging.push(format!(
+        "root certificate: {} of {all} nodes have one under the new root",
+        all - waiting.len()
+    ));
+    let stay = "to stay with the former root: swarmr ca --abort";
+    let down = waiting.iter().filter(|node| node.is_down());
+    for node in down.take(MOST_NAMED) {
+        let name = name(node);
+        report.problem(
+            ROOT_HELD_UP,
+            (name, None),
+            format!(
+                "the former root certificate of cluster {} cannot go: node {name} is down and knows no other",
+                cluster.id
+            ),
+            format!("start {name}; if it is gone for good: swarmr node rm {name}; {stay}"),
+        );
+    }
+    // Nodes of older releases never report which certificate they have.
+    let older = waiting
+        .iter()
+        .filter(|node| !node.is_down() && node.description.level() < Level::SECOND);
+    for node in older.take(MOST_NAMED) {
+        let name = name(node);
+        report.problem(
+            ROOT_HELD_UP,
+            (name, None),
+            format!(
+                "the former root certificate of cluster {} cannot go: the swarmr on node {name} is too old to do \
+                 without it",
+                cluster.id
+            ),
+            format!("upgrade swarmr on {name}; {stay}"),
+        );
+    }
+}

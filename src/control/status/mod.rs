@@ -1,0 +1,206 @@
+//! `/swarmr/v1/status`: a one-screen summary of the cluster. It is built from this node's local
+//! state, so it works when nothing else does.
+
+pub mod alerts;
+mod certificates;
+pub mod conditions;
+mod engines;
+mod nodes;
+mod services;
+mod volumes;
+mod warnings;
+
+use std::time::Duration;
+
+use swarmr_api_types::status::{StatusNode, StatusProblem, StatusReport};
+use swarmr_protocol::status::{Consensus, Standing};
+use swarmr_spec::{NodeId, Role, Timestamp};
+use swarmr_state::{Node, State};
+use tokio::time::timeout;
+
+use crate::request::RequestContext;
+use nodes::{blocked_drains, describe_nodes, missing_managers, missing_workers};
+use services::describe_service;
+
+/// Maximum number of problems of one kind that are listed. The rest are only counted.
+const MOST_PROBLEMS: usize = 20;
+
+/// Deadline for a quorum read, after which the report shows that there is no quorum.
+const AGREE_WITHIN: Duration = Duration::from_secs(2);
+
+/// Returns the current report, with the firing alerts.
+pub async fn now(context: &RequestContext) -> StatusReport {
+    let report = findings(context).await;
+    let alerts = alerts::standing(&context.control.local_state(), &report.alerts);
+    StatusReport { alerts, ..report }
+}
+
+/// Returns the current report, with every alert that would fire if nothing changed.
+pub async fn findings(context: &RequestContext) -> StatusReport {
+    let mut consensus = context.control.consensus();
+    if consensus.leader.is_some() {
+        // A follower cannot know locally whether the leader it knows is still the leader.
+        let agreed = timeout(AGREE_WITHIN, context.control.read()).await;
+        if !matches!(agreed, Ok(Ok(_))) {
+            consensus.leader = None;
+        }
+    }
+    let state = context.control.local_state();
+    let (standing, now) = (context.control.standing(), context.control.now());
+    let mut report = StatusReport {
+        at: now,
+        ..examine(&state, &consensus, &standing, now)
+    };
+    if report.has_quorum {
+        report.autopilot = context.control.autopilot(&state);
+    }
+    // Only workers add this, because managers already report it for all nodes.
+    let trouble = context.control.certificate_trouble();
+    if let Some(why) = trouble.filter(|_| report.role == Role::Worker.to_string()) {
+        report.problems.push(certificates::of_this_node(&why));
+    }
+    report
+}
+
+/// Builds the cluster's status report as one node sees it.
+pub fn status_report(
+    state: &State,
+    consensus: &Consensus,
+    standing: &Standing,
+    now: Timestamp,
+) -> StatusReport {
+    let report = examine(state, consensus, standing, now);
+    StatusReport {
+        at: now,
+        alerts: alerts::standing(state, &report.alerts),
+        ..report
+    }
+}
+
+/// Like `status_report`, but with every alert that would fire if nothing changed.
+pub(crate) fn examine(
+    state: &State,
+    consensus: &Consensus,
+    standing: &Standing,
+    now: Timestamp,
+) -> StatusReport {
+    let Standing::Member {
+        node,
+        cluster,
+        role,
+        managers,
+        ..
+    } = standing
+    else {
+        return outside(standing);
+    };
+    let mut report = StatusReport {
+        at: now,
+        node: node.to_string(),
+        role: role.to_string(),
+        cluster: cluster.to_string(),
+        ..StatusReport::default()
+    };
+    if *role == Role::Worker {
+        describe_worker(managers, &mut report);
+        return report;
+    }
+    report.has_quorum = has_quorum(consensus);
+    report.locks_managers = state.cluster().map(|it| it.unlock_key.is_some());
+    report.leader = consensus.leader.map(|leader| name_of(state, leader));
+    describe_nodes(state, consensus, &mut report);
+    blocked_drains(state, &mut report);
+    certificates::describe(state, now, &mut report);
+    conditions::describe(state, consensus, &mut report);
+    missing_managers(state, consensus, now, &mut report);
+    missing_workers(state, now, &mut report);
+    for service in state.services() {
+        describe_service(state, service, &mut report);
+    }
+    volumes::describe_volumes(state, &mut report);
+    warnings::add(state, consensus, &mut report);
+    report
+}
+
+fn outside(standing: &Standing) -> StatusReport {
+    let (role, what, next) = match standing {
+        Standing::Pending => (
+            "joining",
+            "this node is joining a cluster",
+            "wait, or run swarmr leave --force to give up",
+        ),
+        Standing::Locked => (
+            "locked",
+            "this manager is locked: it takes no part in its cluster, and its containers go on",
+            "run swarmr unlock, and give it the key that swarmr unlock-key shows on another manager",
+        ),
+        Standing::Twin { of } => {
+            let what = format!(
+                "this machine runs with a copy of the disk of the node at {of}, which is that node: here nothing runs"
+            );
+            let next = "run swarmr leave, then swarmr join, and it is a node of its own";
+            return alone("twin", what, next);
+        }
+        _ => (
+            "none",
+            "this node is in no cluster",
+            "run swarmr init to make one, or swarmr join to enter one",
+        ),
+    };
+    alone(role, what.to_owned(), next)
+}
+
+/// Returns the report of a node that is not an active member of a cluster.
+fn alone(role: &str, what: String, next: &str) -> StatusReport {
+    StatusReport {
+        role: role.to_owned(),
+        problems: vec![StatusProblem {
+            what,
+            next: next.to_owned(),
+        }],
+        ..StatusReport::default()
+    }
+}
+
+fn describe_worker(managers: &[(NodeId, String)], report: &mut StatusReport) {
+    report.managers = managers
+        .iter()
+        .map(|(id, addr)| StatusNode {
+            id: id.to_string(),
+            addr: addr.clone(),
+            state: "unknown".to_owned(),
+            ..StatusNode::default()
+        })
+        .collect();
+    report.warnings.push(
+        "this node is a worker: it does not know the state of the cluster; ask a manager"
+            .to_owned(),
+    );
+}
+
+/// Returns whether enough voters respond to commit a write.
+fn has_quorum(consensus: &Consensus) -> bool {
+    consensus.leader.is_some() && answering(consensus) >= consensus.quorum()
+}
+
+fn answering(consensus: &Consensus) -> usize {
+    let voters = consensus.voters.iter();
+    let answering = voters.filter(|voter| !consensus.unreachable.contains(voter));
+    answering.count()
+}
+
+pub fn name(node: &Node) -> &str {
+    if node.spec.name.is_empty() {
+        &node.description.hostname
+    } else {
+        &node.spec.name
+    }
+}
+
+fn name_of(state: &State, id: NodeId) -> String {
+    state
+        .node(id)
+        .map(|node| name(node))
+        .filter(|name| !name.is_empty())
+        .map_or_else(|| id.to_string(), str::to_owned)
+}

@@ -1,0 +1,200 @@
+//! The nodes in the status report: the list, missing nodes and blocked drains.
+
+use std::collections::BTreeSet;
+
+use swarmr_api_types::status::{StatusNode, StatusProblem, StatusReport};
+use swarmr_protocol::status::Consensus;
+use swarmr_spec::{NodeId, Timestamp};
+use swarmr_state::objects::node::NodeState;
+use swarmr_state::objects::task::Waiting;
+use swarmr_state::{Node, State};
+
+use super::alerts::{DRAIN_BLOCKED, MANAGER_SILENT, NODE_DOWN, QUORUM_AT_RISK, QUORUM_LOST};
+use super::{MOST_PROBLEMS, answering, name, name_of};
+
+pub(super) fn describe_nodes(state: &State, consensus: &Consensus, report: &mut StatusReport) {
+    for node in state.nodes() {
+        let silent = consensus.unreachable.contains(&node.id);
+        let described = StatusNode {
+            id: node.id.to_string(),
+            hostname: name(node).to_owned(),
+            addr: node.addr.clone(),
+            state: match (silent, node.status.state) {
+                (false, _) if node.goes_down() => "going down",
+                _ if node.is_expected_back(report.at) => "shut down",
+                (true, _) => "unreachable",
+                _ if node.is_unreachable() => "unreachable",
+                (false, NodeState::Ready) => "ready",
+                (false, NodeState::Down) => "down",
+                (false, NodeState::Unknown) => "unknown",
+            }
+            .to_owned(),
+            availability: node.spec.availability.to_string(),
+            tasks: state
+                .tasks_on(node.id)
+                .filter(|task| state.is_serving(task))
+                .count() as u64,
+        };
+        if node.is_manager() {
+            report.managers.push(described);
+        } else {
+            report.workers.push(described);
+        }
+    }
+}
+
+pub(super) fn missing_managers(
+    state: &State,
+    consensus: &Consensus,
+    now: Timestamp,
+    report: &mut StatusReport,
+) {
+    let is_lost = |id: &&NodeId| {
+        let node = state.node(**id);
+        node.is_none_or(|node| !node.is_expected_back(now))
+    };
+    // Raft reports only its members, and a follower may not know of an outage yet.
+    let down = state
+        .nodes()
+        .filter(|node| node.is_manager() && node.is_down());
+    let down = down.map(|node| &node.id);
+    let missing: BTreeSet<&NodeId> = consensus.unreachable.iter().chain(down).collect();
+    let lost: Vec<&NodeId> = missing.into_iter().filter(is_lost).collect();
+    for id in lost.iter().copied() {
+        let node = state.node(*id);
+        let since = match consensus.missed_since.get(id) {
+            Some(since) => since_then(*since, now),
+            None => node.map(|node| since(node, now)).unwrap_or_default(),
+        };
+        let addr = node.map_or("unknown", |node| node.addr.as_str());
+        let name = name_of(state, *id);
+        let missed_since = consensus.missed_since.get(id).copied();
+        report.problem(
+            MANAGER_SILENT,
+            (&name, missed_since),
+            format!("manager {name} ({addr}) does not answer{since}"),
+            format!(
+                "start it again, or check that UDP traffic to {addr} passes; if it is lost for good: swarmr node rm --force {id}"
+            ),
+        );
+    }
+    let is_at_risk =
+        !consensus.unreachable.is_empty() && answering(consensus) == consensus.quorum();
+    if !report.has_quorum {
+        let voters = consensus.voters.len();
+        let what = format!(
+            "no quorum: {} of {voters} managers must answer, {} do; nothing can be changed, what runs goes on running",
+            consensus.quorum(),
+            voters.saturating_sub(consensus.unreachable.len()),
+        );
+        let next = if consensus.unreachable.is_empty() {
+            "wait a moment: the managers are choosing a leader".to_owned()
+        } else {
+            let lost: Vec<String> = consensus
+                .unreachable
+                .iter()
+                .map(|id| name_of(state, *id))
+                .collect();
+            format!(
+                "start {} again; if they are lost for good, run swarmr init --force-new-cluster here",
+                lost.join(" or ")
+            )
+        };
+        report.alert(QUORUM_LOST, ("", None), &what, &next);
+        report.problems.insert(0, StatusProblem { what, next });
+    } else if is_at_risk && lost.is_empty() {
+        let what = "no other manager may be lost until those are back that were shut down";
+        report.warnings.push(what.to_owned());
+    } else if is_at_risk {
+        report.problem(
+            QUORUM_AT_RISK,
+            ("", None),
+            "no other manager may be lost: without it nothing can be changed any more".to_owned(),
+            "start those that are missing, or let another node be a manager: swarmr node promote"
+                .to_owned(),
+        );
+    }
+}
+
+pub(super) fn missing_workers(state: &State, now: Timestamp, report: &mut StatusReport) {
+    let mut down: Vec<_> = state
+        .nodes()
+        .filter(|node| !node.responds() && !node.is_manager() && !node.is_expected_back(now))
+        .collect();
+    // Oldest first, so that a new failure does not displace a node that is still down and resolve
+    // its alert.
+    down.sort_by_key(|node| node.status.since);
+    for node in down.iter().take(MOST_PROBLEMS) {
+        let (name, since) = (name(node), since(node, now));
+        let why = match node.reason() {
+            "" => String::new(),
+            reason => format!(": {reason}"),
+        };
+        let (what, next) = match node.is_down() {
+            true => (
+                "down",
+                format!("start it again. If it is gone for good: swarmr node rm {name}"),
+            ),
+            false => (
+                "unreachable",
+                "start its daemon again before the node is declared down".to_owned(),
+            ),
+        };
+        let what = format!("node {name} ({}) is {what}{since}{why}", node.addr);
+        report.problem(NODE_DOWN, (name, Some(node.status.since)), what, next);
+    }
+    if let Some(more) = down
+        .len()
+        .checked_sub(MOST_PROBLEMS)
+        .filter(|more| *more > 0)
+    {
+        report.problems.push(StatusProblem {
+            what: format!("{more} more nodes are down"),
+            next: "swarmr node ls shows them".to_owned(),
+        });
+    }
+}
+
+/// Reports nodes that cannot be drained because no other node can take their tasks.
+pub(super) fn blocked_drains(state: &State, report: &mut StatusReport) {
+    for node in state.nodes().filter(|node| node.is_drained()) {
+        let blocked: Vec<_> = state
+            .tasks_on(node.id)
+            .filter_map(|task| match task.waiting.as_deref() {
+                Some(Waiting::Leaving(stay)) if stay.is_blocked() => Some(stay),
+                _ => None,
+            })
+            .collect();
+        let Some(first) = blocked.first() else {
+            continue;
+        };
+        let (name, count) = (name(node), blocked.len());
+        let tasks = if count == 1 { "task" } else { "tasks" };
+        report.problem(
+            DRAIN_BLOCKED,
+            (name, None),
+            format!("node {name} is not drained: {count} {tasks} left: {first}"),
+            format!(
+                "make room on other nodes, or stop what is left with swarmr node drain --force {name}"
+            ),
+        );
+    }
+}
+
+fn since(node: &Node, now: Timestamp) -> String {
+    match node.is_down() {
+        true => since_then(node.status.since, now),
+        false => String::new(),
+    }
+}
+
+fn since_then(then: Timestamp, now: Timestamp) -> String {
+    let seconds = (now - then).0.max(0) / 1_000_000_000;
+    let age = match seconds {
+        0..120 => format!("{seconds} s"),
+        120..7200 => format!("{} min", seconds / 60),
+        7200..172_800 => format!("{} h", seconds / 3600),
+        _ => format!("{} days", seconds / 86_400),
+    };
+    format!(" since {then} ({age})")
+}

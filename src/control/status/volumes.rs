@@ -1,0 +1,136 @@
+//! Status findings about volumes: moves, bindings that need attention, and copies that were left behind.
+
+use std::collections::BTreeSet;
+
+use swarmr_api_types::status::StatusReport;
+use swarmr_api_types::volume::progress;
+use swarmr_spec::NodeId;
+use swarmr_state::objects::volume::{Affinity, BindCause, Volume, VolumeProblem};
+use swarmr_state::{Service, State};
+
+use super::MOST_PROBLEMS;
+use super::alerts::{VOLUME_LEFT_BEHIND, VOLUME_LOST};
+
+pub(super) fn describe_volumes(state: &State, report: &mut StatusReport) {
+    for moving in state.volume_moves() {
+        let Some(name) = moving.volumes.keys().next() else {
+            continue;
+        };
+        let progress = progress(name, moving, state);
+        let detail = match progress.message.as_str() {
+            "" => String::new(),
+            message => format!(": {message}"),
+        };
+        let (names, from, to) = (progress.volumes.join(", "), progress.from, progress.to);
+        report.converging.push(format!(
+            "volume {names}: moving from {from} to {to}{detail}"
+        ));
+    }
+    let mut outdated = Vec::new();
+    for volume in state.volumes() {
+        describe_loss(state, volume, report);
+        describe_upgrade(state, volume, report);
+        if state.volume_move(&volume.name).is_none() {
+            let copies = state
+                .volume_copies(&volume.name)
+                .filter(|it| volume.outdated.contains(it));
+            outdated.extend(copies.map(|node| (&volume.name, node)));
+        }
+    }
+    for (name, node) in outdated.into_iter().take(MOST_PROBLEMS) {
+        let host = state.volume_host(name, node);
+        report.warnings.push(format!(
+            "node {host} keeps an outdated copy of volume {name}: swarmr volume rm --node {host} {name} deletes it"
+        ));
+    }
+    for service in state.services().filter(|it| it.spec.has_named_volumes()) {
+        describe_left_behind(state, service, report);
+    }
+}
+
+fn describe_loss(state: &State, volume: &Volume, report: &mut StatusReport) {
+    let (name, Some(binding)) = (&volume.name, &volume.binding) else {
+        return;
+    };
+    let problem = match state.volume_node_problem(binding.node) {
+        Some(VolumeProblem::Removed) => VolumeProblem::Removed,
+        _ if state.is_volume_missing(name) => VolumeProblem::Missing,
+        _ => return,
+    };
+    let wait = state.volume_wait(name, binding.node, problem);
+    report.problem(VOLUME_LOST, (name, None), wait.summary(), wait.advice());
+}
+
+/// Lists a service that an upgrade has bound, until the service is next changed.
+fn describe_upgrade(state: &State, volume: &Volume, report: &mut StatusReport) {
+    let Some(binding) = volume
+        .binding
+        .as_ref()
+        .filter(|it| it.cause == BindCause::Upgrade)
+    else {
+        return;
+    };
+    for (service, used) in state.volume_users(&volume.name) {
+        let Some(node) = used
+            .bound_node()
+            .filter(|_| service.spec_written < binding.since)
+        else {
+            continue;
+        };
+        let (name, host) = (&volume.name, state.volume_host(&volume.name, node));
+        let mut mounts = service.spec.named_volumes();
+        let mount = match mounts.clone().any(|mount| mount.source == *name) {
+            true => Some(name),
+            false => mounts
+                .find(|mount| mount.source.contains("{{"))
+                .map(|mount| &mount.target),
+        };
+        report.warnings.push(format!(
+            "the upgrade bound service {0} to volume {name} on node {host}, so it no longer fails over; to unbind \
+             it: swarmr service update --volume-pin {1}=false {0}",
+            service.name(),
+            mount.unwrap_or(name)
+        ));
+    }
+}
+
+/// Replicas that share a volume name each have their own copy. One that changed nodes has lost its data.
+fn describe_left_behind(state: &State, service: &Service, report: &mut StatusReport) {
+    let wanted = || state.tasks_of(service.id).filter(|task| task.is_wanted());
+    let occupied: BTreeSet<NodeId> = wanted().filter_map(|task| task.node).collect();
+    let placed: BTreeSet<_> = wanted()
+        .filter(|it| it.node.is_some())
+        .map(|it| it.slot)
+        .collect();
+    let mut left = BTreeSet::new();
+    let earlier = state
+        .tasks_of(service.id)
+        .filter(|task| !task.is_wanted() && task.running_since.is_some());
+    for task in earlier.filter(|task| placed.contains(&task.slot)) {
+        let Some(node) = task.node.filter(|node| !occupied.contains(node)) else {
+            continue;
+        };
+        let uses = state.task_volumes(task).into_iter();
+        let uses = uses.filter(|used| used.writable && used.affinity == Affinity::Preferred);
+        let exists = |name: &String| state.volume_holders(name).contains(&node);
+        left.extend(
+            uses.map(|used| used.name)
+                .filter(exists)
+                .map(|name| (name, node)),
+        );
+    }
+    let Some((name, node)) = left.first() else {
+        return;
+    };
+    let (service, host) = (service.name(), state.volume_host(name, *node));
+    let more = match left.len() {
+        1 => String::new(),
+        count => format!(" ({count} copies in all)"),
+    };
+    let what = format!(
+        "a replica of {service} moved to another node and left its copy of volume {name} behind on node {host}{more}"
+    );
+    let next =
+        format!("save what you need from it, then run swarmr volume rm --node {host} {name}");
+    report.warning(VOLUME_LEFT_BEHIND, service, &what, &next);
+}

@@ -1,0 +1,213 @@
+//! What is not wrong yet, for the status report.
+
+use std::collections::BTreeMap;
+
+use swarmr_api_types::cluster::changed_raft_settings;
+use swarmr_api_types::status::StatusReport;
+use swarmr_protocol::status::Consensus;
+use swarmr_spec::extension::Connections;
+use swarmr_spec::{Availability, Nanos};
+use swarmr_state::objects::level::Release;
+use swarmr_state::objects::node::NodeState;
+use swarmr_state::{Level, Service, State};
+
+use super::alerts::{
+    BACKUP_OLD, MANAGERS_MISSING, NETWORK_FULL, SERVICE_FLAPPING, VERSIONS_DIFFER, WEBHOOK_FAILING,
+};
+use super::name;
+
+/// Nodes of one version that are named one by one.
+const MOST_NAMED: usize = 5;
+
+/// A service whose tasks have failed so often in so long a time comes and goes.
+const FLAPPING: (usize, Nanos) = (5, Nanos::from_secs(600));
+/// Tasks of which one may fail in that time: where there are thousands, a few always do.
+const TASKS_PER_FAILURE: usize = 50;
+/// A cluster should have been backed up since then.
+const BACKED_UP_WITHIN: Nanos = Nanos::from_secs(7 * 24 * 3600);
+
+/// Adds all of it to `report`.
+pub(crate) fn add(state: &State, consensus: &Consensus, report: &mut StatusReport) {
+    for service in state.services() {
+        warn_of_weights(state, service, report);
+        warn_of_failures(state, service, report);
+    }
+    warn_of_nodes(state, consensus, report);
+    warn_of_versions(state, report);
+    report.warnings.extend(super::engines::warnings(state));
+    warn_of_full_networks(state, report);
+    warn_of_missing_managers(state, report);
+    warn_of_old_backup(state, report);
+    warn_of_raft_settings(state, report);
+    for webhook in state
+        .webhooks()
+        .filter(|it| !it.progress.trouble.is_empty())
+    {
+        let name = &webhook.name;
+        let what = format!(
+            "events do not reach webhook {name}: {}",
+            webhook.progress.trouble
+        );
+        let next =
+            format!("swarmr webhook test {name} tries it; what waits is sent once it answers");
+        report.warning(WEBHOOK_FAILING, name, &what, &next);
+    }
+}
+
+fn warn_of_failures(state: &State, service: &Service, report: &mut StatusReport) {
+    let (most, lately) = FLAPPING;
+    let since = report.at + Nanos(-lately.0);
+    let tasks = || state.tasks_of(service.id);
+    let failed = tasks().filter(|task| task.has_failed() && task.status.applied_at >= since);
+    let count = failed.count();
+    if count >= most && count * TASKS_PER_FAILURE >= tasks().filter(|it| it.is_wanted()).count() {
+        let name = service.name();
+        let what = format!("{count} tasks of {name} have failed within 10 minutes");
+        let next = format!(
+            "swarmr service ps {name} shows how, and swarmr service logs {name} what they said"
+        );
+        report.warning(SERVICE_FLAPPING, name, &what, &next);
+    }
+}
+
+/// That they are missing stands above, in the planner's words.
+fn warn_of_missing_managers(state: &State, report: &mut StatusReport) {
+    let Some(wanted) = state.autopilot().map(|it| usize::from(it.managers)) else {
+        return;
+    };
+    let managers = state
+        .nodes()
+        .filter(|node| node.member.is_some() && !node.is_down());
+    let has = managers.count();
+    if has < wanted {
+        let what = format!("the cluster wants {wanted} managers and has {has}");
+        let next =
+            "add a node, or start those that are down; swarmr status says what is in the way";
+        report.alert(MANAGERS_MISSING, ("", None), &what, next);
+    }
+}
+
+/// The response to an update of the swarm has no place for warnings.
+fn warn_of_raft_settings(state: &State, report: &mut StatusReport) {
+    let changed = state.cluster().map(|it| changed_raft_settings(&it.spec));
+    if let Some(names) = changed.filter(|names| !names.is_empty()) {
+        report.warnings.push(format!(
+            "these Raft settings of the swarm have no effect, because swarmr chooses its own: {}",
+            names.join(", ")
+        ));
+    }
+}
+
+fn warn_of_old_backup(state: &State, report: &mut StatusReport) {
+    let Some(cluster) = state.cluster() else {
+        return;
+    };
+    let (since, what) = match state.backed_up_at() {
+        Some(at) => (
+            at,
+            format!(
+                "the last backup of the cluster is of {}",
+                at.whole_seconds()
+            ),
+        ),
+        None => (
+            cluster.meta.created_at,
+            "the cluster was never backed up".to_owned(),
+        ),
+    };
+    if report.at - since > BACKED_UP_WITHIN {
+        let next = "swarmr backup create writes all of its state into one file";
+        report.warning(BACKUP_OLD, "", &what, next);
+    }
+}
+
+fn warn_of_nodes(state: &State, consensus: &Consensus, report: &mut StatusReport) {
+    // Where the cluster chooses them, it does not stay at that.
+    let voters = consensus.voters.len();
+    if voters > 0 && voters.is_multiple_of(2) && state.autopilot().is_none() {
+        report.warnings.push(match voters {
+            2 => "two managers tolerate the loss of none: add a third, or demote one".to_owned(),
+            _ => format!(
+                "{voters} managers tolerate the loss of {}, as {} do: add one, or demote one",
+                voters / 2 - 1,
+                voters - 1
+            ),
+        });
+    }
+    for node in state.nodes() {
+        // Of one that is down it is why.
+        if node.status.state == NodeState::Ready && !node.status.message.is_empty() {
+            let warning = format!("node {}: {}", name(node), node.status.message);
+            report.warnings.push(warning);
+        }
+    }
+    let idle = state
+        .nodes()
+        .filter(|node| node.spec.availability != Availability::Active)
+        .count();
+    if idle > 0 && idle == state.nodes().count() {
+        report
+            .warnings
+            .push("no node takes tasks: all are paused or drained".to_owned());
+    }
+}
+
+/// An upgrade goes on, or was forgotten half-way.
+fn warn_of_versions(state: &State, report: &mut StatusReport) {
+    let mut releases: BTreeMap<Option<&Release>, Vec<&str>> = BTreeMap::new();
+    for node in state.nodes().filter(|node| !node.status.has_left()) {
+        let release = node.description.release.as_ref();
+        releases.entry(release).or_default().push(name(node));
+    }
+    if releases.len() > 1 {
+        let told: Vec<String> = releases
+            .iter()
+            .map(|(release, nodes)| {
+                let version = release.map_or("an older one", |release| release.version.as_str());
+                match nodes.as_slice() {
+                    [.., last] if nodes.len() > MOST_NAMED => {
+                        format!("{version} on {} nodes, {last} among them", nodes.len())
+                    }
+                    nodes => format!("{version} on {}", nodes.join(", ")),
+                }
+            })
+            .collect();
+        let what = format!("not all nodes run the same swarmr: {}", told.join("; "));
+        report.alert(VERSIONS_DIFFER, ("", None), &what, "upgrade the others");
+        report.warnings.push(what);
+    }
+    if state.cluster().is_some_and(|it| it.spec.holds_level()) && state.level() < Level::NEWEST {
+        report.warnings.push(format!(
+            "the cluster is held at level {}, without what is new since: \"swarmr update --hold-level=false\" lets \
+             it rise, and no node back to an older swarmr",
+            state.level()
+        ));
+    }
+}
+
+fn warn_of_full_networks(state: &State, report: &mut StatusReport) {
+    for network in state.networks().filter(|network| network.is_nearly_full()) {
+        let (name, subnet) = (network.name(), network.subnet);
+        let (free, usable) = (network.free(), network.usable());
+        let what = format!("network {name} has {free} of {usable} addresses left in {subnet}");
+        let next = "move services to another network, or to one with a larger --subnet";
+        report.warning(NETWORK_FULL, name, &what, next);
+    }
+}
+
+fn warn_of_weights(state: &State, service: &Service, report: &mut StatusReport) {
+    let Some(connections) = service.spec.connections() else {
+        return;
+    };
+    for node in state.nodes() {
+        if let Some(said) = connections.no_weight(&node.spec.labels) {
+            report.warnings.push(format!(
+                "service {} gives node {} the weight 1: its label {}={said} is no number from 1 to {}",
+                service.name(),
+                name(node),
+                connections.weight_label,
+                Connections::HEAVIEST
+            ));
+        }
+    }
+}

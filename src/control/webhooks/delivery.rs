@@ -1,0 +1,127 @@
+//! Delivery of one event to one URL. It follows Standard Webhooks, so receivers can verify it with
+//! existing libraries.
+
+use aws_lc_rs::hmac;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use hyper::header::{HeaderMap, HeaderName, HeaderValue};
+use sha2::{Digest as _, Sha256};
+use swarmr_api_types::Event;
+use swarmr_io::http::{PostError, Target};
+use swarmr_spec::Timestamp;
+use swarmr_state::objects::webhook::WebhookWant;
+
+const ID: HeaderName = HeaderName::from_static("webhook-id");
+const TIMESTAMP: HeaderName = HeaderName::from_static("webhook-timestamp");
+const SIGNATURE: HeaderName = HeaderName::from_static("webhook-signature");
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Delivery {
+    /// Identical across retries and managers.
+    pub(super) id: String,
+    body: Vec<u8>,
+}
+
+impl Delivery {
+    pub(super) fn new(webhook: &str, event: &Event) -> Self {
+        let Event {
+            kind,
+            action,
+            actor,
+            time_nano,
+            ..
+        } = event;
+        // Several alerts of one kind may be raised at the same time.
+        let about = actor.attributes.get("about").map_or("", String::as_str);
+        let time = time_nano.to_string();
+        let mut all = Sha256::new();
+        for part in [webhook, kind, action, &actor.id, about, &time] {
+            all.update(part);
+            all.update("\n");
+        }
+        let hash = all.finalize();
+        let digits = hash.iter().take(16).map(|byte| format!("{byte:02x}"));
+        Self {
+            id: format!("msg_{}", digits.collect::<String>()),
+            // Serializing an event cannot fail.
+            body: serde_json::to_vec(event).unwrap_or_default(),
+        }
+    }
+
+    pub(super) async fn send(&self, want: &WebhookWant, now: Timestamp) -> Result<(), PostError> {
+        let target = want.url.parse::<Target>();
+        let target = target.map_err(|error| PostError::Unreachable(error.to_string()))?;
+        target
+            .post(self.headers(want, now), self.body.clone())
+            .await
+    }
+
+    fn headers(&self, want: &WebhookWant, now: Timestamp) -> HeaderMap {
+        let second = now.0 / 1_000_000_000;
+        let signature = want.secret.as_ref().map(|secret| {
+            let key = hmac::Key::new(hmac::HMAC_SHA256, secret.expose());
+            let mut signed = hmac::Context::with_key(&key);
+            signed.update(format!("{}.{second}.", self.id).as_bytes());
+            signed.update(&self.body);
+            format!("v1,{}", STANDARD.encode(signed.sign()))
+        });
+        let all = [
+            (ID, Some(self.id.clone())),
+            (TIMESTAMP, Some(second.to_string())),
+            (SIGNATURE, signature),
+        ];
+        let said = all.into_iter().filter_map(|(name, value)| {
+            let value = HeaderValue::from_str(&value?).ok()?;
+            Some((name, value))
+        });
+        said.collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use swarmr_spec::secret::SecretPayload;
+
+    use super::*;
+
+    /// Uses the example from the specification (standard-webhooks/spec).
+    #[test]
+    fn it_is_signed_as_the_standard_has_it() {
+        let secret = STANDARD.decode("MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw").unwrap();
+        let want = WebhookWant {
+            url: String::new(),
+            events: Vec::new(),
+            secret: Some(SecretPayload::new(secret)),
+        };
+        let delivery = Delivery {
+            id: "msg_p5jXN8AQM9LWM0D4loKWxJek".to_owned(),
+            body: br#"{"test": 2432232314}"#.to_vec(),
+        };
+        let headers = delivery.headers(&want, Timestamp(1_614_265_330_000_000_000));
+        let said = |name: HeaderName| headers.get(name).unwrap().to_str().unwrap().to_owned();
+        assert_eq!(said(TIMESTAMP), "1614265330");
+        assert_eq!(
+            said(SIGNATURE),
+            "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE="
+        );
+    }
+
+    #[test]
+    fn a_delivery_has_one_id_for_each_event_and_webhook() {
+        let event = |time_nano| Event {
+            time_nano,
+            ..Event::default()
+        };
+        let id = |webhook: &str, time| Delivery::new(webhook, &event(time)).id;
+        assert_eq!(id("a", 1), id("a", 1));
+        assert_ne!(id("a", 1), id("a", 2));
+        assert_ne!(id("a", 1), id("b", 1));
+        let alert = |about: &str| {
+            let mut event = event(1);
+            let attributes = &mut event.actor.attributes;
+            attributes.insert("about".to_owned(), about.to_owned());
+            Delivery::new("a", &event).id
+        };
+        assert_ne!(alert("h1"), alert("h2"));
+    }
+}

@@ -1,0 +1,115 @@
+//! Webhooks: delivers cluster events to external URLs.
+//!
+//! The leader delivers. An event has the same ID and time on all managers, and each webhook's
+//! progress is in the replicated state. A leader change therefore skips nothing, and an event that
+//! is sent again keeps its ID. The only queue is the buffer in `events`.
+
+mod delivery;
+mod worker;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use swarmr_api_types::{Actor, Event};
+use swarmr_io::http::PostError;
+use swarmr_spec::Timestamp;
+use swarmr_state::objects::webhook::Delivered;
+use swarmr_state::{Op, State, Webhook};
+use tokio::time::sleep;
+
+use self::delivery::Delivery;
+use self::worker::Courier;
+use crate::request::RequestContext;
+use crate::status::alerts::leads;
+
+/// Interval for checking the leadership and the set of webhooks.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// Progress is committed once in this many checks. Events delivered in between may be sent twice.
+const NOTE_EVERY: u32 = 5;
+
+/// Delivers events while this manager is the leader. Runs until the server shuts down.
+pub(crate) async fn follow(context: RequestContext) {
+    tokio::select! {
+        () = context.shutdown.cancelled() => {}
+        () = deliver(&context) => {}
+    }
+}
+
+async fn deliver(context: &RequestContext) {
+    let control = &context.control;
+    let mut states = control.watch_state();
+    let mut couriers: BTreeMap<String, Courier> = BTreeMap::new();
+    let mut looks: u32 = 0;
+    loop {
+        if couriers.is_empty() {
+            // Most clusters have no webhooks, so wait for one instead of polling.
+            let has_some = |state: &Arc<State>| state.webhooks().next().is_some();
+            if states.wait_for(has_some).await.is_err() {
+                return;
+            }
+        }
+        let state = control.local_state();
+        match leads(&control.consensus(), &control.standing()) {
+            true => employ(context, &state, &mut couriers),
+            false => couriers.clear(),
+        }
+        looks = looks.wrapping_add(1);
+        let news = news(&state, &couriers);
+        if looks.is_multiple_of(NOTE_EVERY) && !news.is_empty() {
+            // A failed proposal is retried at the next interval.
+            let noted = control.propose(Op::NoteDeliveries(news), None).await;
+            if let Err(error) = noted {
+                tracing::debug!(%error, "it was not written down how far webhooks are");
+            }
+        }
+        sleep(LOOK_EVERY).await;
+    }
+}
+
+/// Starts and stops workers so that each webhook has exactly one.
+fn employ(context: &RequestContext, state: &State, couriers: &mut BTreeMap<String, Courier>) {
+    couriers.retain(|name, courier| {
+        let webhook = state.webhook(name);
+        webhook.is_some_and(|it| it.meta.created_at == courier.made_at)
+    });
+    for webhook in state.webhooks() {
+        couriers.entry(webhook.name.clone()).or_insert_with(|| {
+            Courier::start(
+                context.control.clone(),
+                context.events.clone(),
+                webhook.clone(),
+            )
+        });
+    }
+}
+
+/// Returns the progress of the workers that differs from the state.
+fn news(state: &State, couriers: &BTreeMap<String, Courier>) -> Vec<(String, Delivered)> {
+    let progress = couriers.iter().map(|(name, courier)| {
+        let progress = courier.progress.borrow().clone();
+        (name.clone(), progress)
+    });
+    let is_news = |(name, progress): &(String, Delivered)| {
+        let known = state.webhook(name);
+        known.is_some_and(|known| known.progress != *progress)
+    };
+    progress.filter(is_news).collect()
+}
+
+/// Sends a test event to a webhook.
+pub async fn send_test(webhook: &Webhook, now: Timestamp) -> Result<(), PostError> {
+    let name = webhook.name.as_str();
+    let event = Event {
+        kind: "webhook".to_owned(),
+        action: "test".to_owned(),
+        actor: Actor {
+            id: name.to_owned(),
+            attributes: [("name".to_owned(), name.to_owned())].into(),
+        },
+        scope: "swarm".to_owned(),
+        time: now.0 / 1_000_000_000,
+        time_nano: now.0,
+    };
+    Delivery::new(name, &event).send(&webhook.want, now).await
+}

@@ -1,0 +1,486 @@
+//! The daemon as the API sees it.
+
+mod metrics;
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use swarmr_api_types::planning::{Explanation, Rehearsal};
+use swarmr_api_types::service::Settled;
+use swarmr_control::daemon::{
+    Control, InitRequest, JoinRequest, LifecycleError, RestoreRequest, StandaloneControl,
+};
+use swarmr_control::metrics::values::Figures;
+use swarmr_docker_api::load_history_of;
+use swarmr_io::http::Target;
+use swarmr_io::pipe::Pipe;
+use swarmr_manager::{Manager, peers};
+use swarmr_net::identity::{Ca, Token};
+use swarmr_protocol::ARCHIVE;
+use swarmr_protocol::control::{Answer, Ask};
+use swarmr_protocol::examination::Examination;
+use swarmr_protocol::image::{HeldImage, ImageHolder};
+use swarmr_protocol::load::{HistoryWant, LoadHistory, Loads};
+use swarmr_protocol::status::{Consensus, Lag, ProposeError, Standing, Unavailable};
+use swarmr_protocol::volume::{ARCHIVE_CHUNK_BYTES, HeldVolume};
+use swarmr_spec::{NodeId, Role, ServiceId, TaskId, Timestamp, UnlockKey};
+use swarmr_state::assignment::Assignment;
+use swarmr_state::{Op, Origin, Rejected, Reply, Service, State};
+use tokio::sync::watch;
+
+use crate::Daemon;
+use crate::node::Node;
+use crate::peers::attachments::Attachments;
+use crate::peers::engines;
+use crate::storage::audit_log;
+
+/// A voter that the leader has not heard of for this long is shown as unreachable.
+const UNREACHABLE_AFTER: std::time::Duration = std::time::Duration::from_secs(2);
+
+/// For another node to look at all that it has, and to mend it.
+const EXAMINE_WITHIN: std::time::Duration = std::time::Duration::from_secs(60);
+
+/// For another node's engine to list its images.
+const IMAGES_WITHIN: std::time::Duration = std::time::Duration::from_secs(5);
+const MISSING_WITHIN: std::time::Duration = std::time::Duration::from_secs(2);
+const LOAD_HISTORY_WITHIN: std::time::Duration = std::time::Duration::from_secs(5);
+const REMOVE_IMAGE_WITHIN: std::time::Duration = std::time::Duration::from_secs(30);
+/// For another node to list its volumes and add up their sizes.
+const VOLUMES_WITHIN: std::time::Duration = std::time::Duration::from_secs(6);
+/// Removing many files takes long.
+const REMOVE_VOLUME_WITHIN: std::time::Duration = std::time::Duration::from_secs(120);
+/// How long a request waits for the manager of a node that is to be one.
+const MANAGER_WITHIN: std::time::Duration = std::time::Duration::from_millis(1_800);
+
+fn address_of(state: &State, node: NodeId) -> Result<String, String> {
+    let found = state.node(node).map(|node| node.addr.clone());
+    found.ok_or_else(|| format!("node {node} is not in the cluster"))
+}
+
+/// Another node's answer, unless it refuses or there is none.
+async fn ask(
+    here: &Node,
+    node: NodeId,
+    addr: &str,
+    question: &Ask,
+    within: std::time::Duration,
+) -> Result<Answer, String> {
+    match peers::ask(&here.pool, node, addr, question, within).await {
+        Ok(Answer::Refused(why)) => Err(why),
+        Ok(answer) => Ok(answer),
+        Err(error) => Err(error.to_string()),
+    }
+}
+
+fn unasked(answer: &Answer) -> String {
+    format!("an answer that was not asked for: {answer:?}")
+}
+
+impl Daemon {
+    /// This node's part in the cluster.
+    fn here(&self) -> Result<Arc<Node>, String> {
+        let here = self.node.borrow().clone();
+        here.ok_or_else(|| Unavailable::NotInCluster.to_string())
+    }
+
+    fn manager(&self) -> Result<Arc<Manager>, Unavailable> {
+        let node = self.node.borrow().clone();
+        match node {
+            None if self.is_locked() => Err(Unavailable::Locked),
+            None => Err(Unavailable::NotInCluster),
+            // A demoted node's manager runs on until the others do without it; for clients it is none.
+            Some(node) => match node.manager() {
+                Some(manager) if node.role() == Role::Manager => Ok(manager),
+                _ if node.role() == Role::Manager => Err(Unavailable::NoQuorum(
+                    "this node is about to become a manager: retry in a moment".to_owned(),
+                )),
+                _ => Err(Unavailable::NotManager),
+            },
+        }
+    }
+
+    /// The same for whoever can wait a moment: a manager is made anew when the cluster rises to another level, and
+    /// clients should not see that.
+    async fn manager_soon(&self) -> Result<Arc<Manager>, Unavailable> {
+        let node = self.node.borrow().clone();
+        if let Some(node) = node.filter(|node| node.role() == Role::Manager) {
+            let mut manager = node.watch_manager();
+            let begun = manager.wait_for(Option::is_some);
+            let _ = tokio::time::timeout(MANAGER_WITHIN, begun).await;
+        }
+        self.manager()
+    }
+}
+
+#[async_trait]
+impl Control for Daemon {
+    fn standing(&self) -> Standing {
+        let node = self.node.borrow().clone();
+        let Some(node) = node else {
+            return if self.is_locked() {
+                Standing::Locked
+            } else if let Some(of) = self.original() {
+                Standing::Twin { of }
+            } else if self.lifecycle.try_read().is_ok() {
+                Standing::Inactive
+            } else {
+                Standing::Pending
+            };
+        };
+        let settings = node.settings();
+        Standing::Member {
+            node: node.id,
+            cluster: node.cluster,
+            role: node.role(),
+            addr: settings.advertise.to_string(),
+            managers: settings
+                .managers
+                .into_iter()
+                .map(|manager| (manager.node, manager.addr))
+                .collect(),
+        }
+    }
+
+    fn listen_ip(&self) -> Option<IpAddr> {
+        let node = self.node.borrow().clone()?;
+        Some(node.settings().listen.ip())
+    }
+
+    fn local_state(&self) -> Arc<State> {
+        self.manager()
+            .map(|manager| manager.state())
+            .unwrap_or_default()
+    }
+
+    fn watch_state(&self) -> watch::Receiver<Arc<State>> {
+        self.states.subscribe()
+    }
+
+    async fn read(&self) -> Result<Arc<State>, Unavailable> {
+        self.manager_soon().await?.store().read().await
+    }
+
+    fn lag(&self) -> Lag {
+        let Ok(manager) = self.manager() else {
+            return Lag::default();
+        };
+        let raft = manager.store().raft();
+        let status = raft.status();
+        let (known, made) = (status.committed.unwrap_or(0), status.applied.unwrap_or(0));
+        Lag {
+            silence: raft.last_contact().map(|at| at.elapsed()),
+            changes: known.saturating_sub(made),
+        }
+    }
+
+    async fn written_trail(&self) -> Result<String, String> {
+        let folder = self.disk.audit();
+        let read = tokio::task::spawn_blocking(move || audit_log::read(&folder)).await;
+        let read = read.map_err(|error| error.to_string())?;
+        read.map_err(|error| format!("{error:#}"))
+    }
+
+    async fn propose(&self, op: Op, origin: Option<Origin>) -> Result<Reply, ProposeError> {
+        let is_about_lock = matches!(op, Op::UpdateCluster { .. });
+        let reply = self
+            .manager_soon()
+            .await?
+            .store()
+            .propose(op, origin)
+            .await?;
+        // Who has just locked the managers may take this one's power away next.
+        if is_about_lock
+            && let Some(node) = self.node.borrow().clone()
+            && let Err(error) = node.follow_lock()
+        {
+            tracing::error!(
+                error = format!("{error:#}"),
+                "this manager's keys are not locked"
+            );
+        }
+        Ok(reply)
+    }
+
+    async fn init(&self, request: InitRequest) -> Result<NodeId, LifecycleError> {
+        let is_member = self.node.borrow().is_some();
+        match request.force_new_cluster && is_member {
+            true => self.recover_cluster(&request).await,
+            false => self.init_cluster(request).await,
+        }
+    }
+
+    async fn join(&self, request: JoinRequest) -> Result<NodeId, LifecycleError> {
+        self.join_cluster(request).await
+    }
+
+    async fn leave(&self, force: bool) -> Result<(), LifecycleError> {
+        self.leave_cluster(force).await
+    }
+
+    async fn restore(&self, request: RestoreRequest) -> Result<NodeId, LifecycleError> {
+        self.restore_cluster(request).await
+    }
+
+    async fn unlock(&self, key: UnlockKey) -> Result<(), LifecycleError> {
+        self.unlock_cluster(key).await
+    }
+
+    async fn hand_over(&self, to: NodeId) -> Result<(), Unavailable> {
+        self.manager()?.store().hand_over(to).await
+    }
+
+    fn fresh_token(&self) -> Result<String, Unavailable> {
+        let state = self.manager()?.state();
+        let cluster = state.cluster().ok_or(Unavailable::NotInCluster)?;
+        let authority = Ca::from_pem(&cluster.authority.root_pem, &cluster.authority.key_pem)
+            .map_err(|error| Unavailable::NoQuorum(error.to_string()))?;
+        Ok(Token::generate(authority.digest()).to_string())
+    }
+
+    fn fresh_id(&self) -> u128 {
+        crate::node::fresh_id()
+    }
+
+    fn now(&self) -> Timestamp {
+        self.clock.now()
+    }
+
+    fn explain(&self, state: &State, service: &Service) -> Explanation {
+        swarmr_preview::explain(state, service, self.now())
+    }
+
+    fn current_tasks(&self, state: &State, service: &Service) -> BTreeSet<TaskId> {
+        swarmr_plan::current_tasks(state, service.id, self.now())
+    }
+
+    fn settled(&self, state: &State, service: &Service) -> Option<Settled> {
+        swarmr_preview::settled(state, service, self.now())
+    }
+
+    fn rehearse(
+        &self,
+        state: &State,
+        op: Op,
+        service: (ServiceId, &str),
+    ) -> Result<Rehearsal, Rejected> {
+        swarmr_preview::rehearse(state, op, service, self.now())
+    }
+
+    async fn examine(&self, node: NodeId, addr: &str, mend: bool) -> Result<Examination, String> {
+        let here = self.here()?;
+        if node == here.id {
+            return Ok(here.agent.examine(mend).await);
+        }
+        match ask(&here, node, addr, &Ask::Examine { mend }, EXAMINE_WITHIN).await? {
+            Answer::Examined(examination) => Ok(*examination),
+            other => Err(unasked(&other)),
+        }
+    }
+
+    fn is_alongside_swarm(&self) -> bool {
+        self.is_alongside_swarm
+    }
+
+    fn assignment(&self) -> Option<Arc<Assignment>> {
+        self.here().ok()?.agent.assignment()
+    }
+
+    fn standalone(&self) -> Option<Arc<dyn StandaloneControl>> {
+        let node = self.here().ok()?;
+        Some(Arc::new(Attachments {
+            tracker: node.agent.standalone().clone(),
+            managers: node.manager_client(),
+        }))
+    }
+
+    async fn images(&self, node: NodeId, addr: &str) -> Result<Vec<HeldImage>, String> {
+        let here = self.here()?;
+        if node == here.id {
+            return here.agent.images().await.map_err(|error| error.to_string());
+        }
+        match ask(&here, node, addr, &Ask::Images, IMAGES_WITHIN).await? {
+            Answer::Images(images) => Ok(images),
+            other => Err(unasked(&other)),
+        }
+    }
+
+    async fn image_holders(&self, reference: &str) -> Vec<ImageHolder> {
+        match self.here() {
+            Ok(here) => here.agent.image_holders(reference).await,
+            Err(_) => Vec::new(),
+        }
+    }
+
+    async fn missing_paths(
+        &self,
+        node: NodeId,
+        addr: &str,
+        paths: Vec<String>,
+    ) -> Result<Vec<String>, String> {
+        let here = self.here()?;
+        if node == here.id {
+            return Ok(here.agent.missing_paths(paths).await);
+        }
+        match ask(&here, node, addr, &Ask::Missing { paths }, MISSING_WITHIN).await? {
+            Answer::Missing(paths) => Ok(paths),
+            other => Err(unasked(&other)),
+        }
+    }
+
+    async fn remove_image(&self, node: NodeId, addr: &str, image: &str) -> Result<(), String> {
+        let here = self.here()?;
+        if node == here.id {
+            let removed = here.agent.remove_image(image).await;
+            return removed.map_err(|error| error.to_string());
+        }
+        let question = Ask::RemoveImage {
+            image: image.to_owned(),
+        };
+        match ask(&here, node, addr, &question, REMOVE_IMAGE_WITHIN).await? {
+            Answer::Done => Ok(()),
+            other => Err(unasked(&other)),
+        }
+    }
+
+    async fn volumes_of(&self, node: NodeId) -> Result<Vec<HeldVolume>, String> {
+        let here = self.here()?;
+        if node == here.id {
+            return match tokio::time::timeout(VOLUMES_WITHIN, here.agent.volumes()).await {
+                Ok(listed) => listed.map_err(|error| error.to_string()),
+                Err(_) => Err(format!("no answer within {VOLUMES_WITHIN:?}")),
+            };
+        }
+        let addr = address_of(&self.local_state(), node)?;
+        match ask(&here, node, &addr, &Ask::Volumes, VOLUMES_WITHIN).await? {
+            Answer::Volumes(volumes) => Ok(volumes),
+            other => Err(unasked(&other)),
+        }
+    }
+
+    async fn remove_volume(&self, node: NodeId, name: &str) -> Result<(), String> {
+        let here = self.here()?;
+        if node == here.id {
+            let removed = here.agent.remove_volume(name).await;
+            return removed.map_err(|error| error.to_string());
+        }
+        let (addr, name) = (address_of(&self.local_state(), node)?, name.to_owned());
+        let request = Ask::RemoveVolume { name };
+        match ask(&here, node, &addr, &request, REMOVE_VOLUME_WITHIN).await? {
+            Answer::Done => Ok(()),
+            other => Err(unasked(&other)),
+        }
+    }
+
+    async fn reach_volumes(&self, node: NodeId) -> Result<Pipe, String> {
+        let here = self.here()?;
+        if node == here.id {
+            let (ours, theirs) = tokio::io::duplex(4 * ARCHIVE_CHUNK_BYTES);
+            let volumes = here.agent.volume_service().clone();
+            tokio::spawn(volumes.serve_archive(Box::new(theirs)));
+            return Ok(Box::new(ours));
+        }
+        let addr = address_of(&self.local_state(), node)?;
+        engines::open_protocol(&here.pool, node, &addr, ARCHIVE).await
+    }
+
+    async fn loads(&self, nodes: &[NodeId]) -> Result<Loads, Unavailable> {
+        Ok(self.manager()?.loads().of(nodes).await)
+    }
+
+    async fn scaling(&self, state: &State, service: &Service) -> Vec<String> {
+        let Ok(manager) = self.manager() else {
+            return Vec::new();
+        };
+        if service.spec.autoscale().is_none() {
+            return Vec::new();
+        }
+        let measured = manager.loads().of_tasks(state, &[service.id]).await;
+        swarmr_preview::scaling(state, service, &measured, self.now())
+    }
+
+    async fn load_history(
+        &self,
+        node: NodeId,
+        addr: &str,
+        want: HistoryWant,
+    ) -> Result<LoadHistory, String> {
+        let here = self.here()?;
+        if node == here.id {
+            return Ok(here.agent.load_history(want));
+        }
+        let asked = async {
+            let door = engines::open(&here.pool, node, addr).await?;
+            load_history_of(door, want).await
+        };
+        let answer = tokio::time::timeout(LOAD_HISTORY_WITHIN, asked).await;
+        answer.unwrap_or_else(|_| Err(format!("no answer within {LOAD_HISTORY_WITHIN:?}")))
+    }
+
+    async fn reach_engine(&self, node: NodeId, addr: &str) -> Result<Pipe, String> {
+        let here = self.here()?;
+        engines::open(&here.pool, node, addr).await
+    }
+
+    fn autopilot(&self, state: &State) -> Option<String> {
+        let consensus = self.consensus();
+        let voters = swarmr_plan::Voters {
+            nodes: consensus.voters,
+            leader: consensus.leader,
+        };
+        let outlook = swarmr_plan::choose_managers(state, &voters, self.now());
+        outlook.map(|outlook| outlook.to_string())
+    }
+
+    async fn figures(&self) -> Figures {
+        self.gather_figures().await
+    }
+
+    fn metrics_address(&self) -> Option<SocketAddr> {
+        self.metrics
+    }
+
+    fn traces(&self) -> Option<Target> {
+        self.traces.clone()
+    }
+
+    fn certificate_trouble(&self) -> Option<String> {
+        let node = self.node.borrow().clone()?;
+        let certificate = node.agent.describe().certificate?;
+        Some(certificate.trouble).filter(|trouble| !trouble.is_empty())
+    }
+
+    fn consensus(&self) -> Consensus {
+        let Ok(manager) = self.manager() else {
+            return Consensus::default();
+        };
+        let (status, missing) = (manager.store().status(), manager.store().missing());
+        let id_of = |member: &swarmr_raft::Member| member.label.parse::<NodeId>().ok();
+        let missed_since = |member: &swarmr_raft::Member| {
+            let id = id_of(member)?;
+            Some((id, missing.since(id)?))
+        };
+        let silent = |member: &&swarmr_raft::Member| match status.peers.get(&member.id) {
+            Some(peer) => peer
+                .last_ack
+                .is_none_or(|at| at.elapsed() > UNREACHABLE_AFTER),
+            // Only the leader hears from all of them; others go by gossip.
+            None => !status.is_leader() && missed_since(member).is_some(),
+        };
+        Consensus {
+            term: status.term,
+            leader: status.leader.as_ref().and_then(id_of),
+            voters: status.members.iter().filter_map(id_of).collect(),
+            unreachable: status
+                .members
+                .iter()
+                .filter(silent)
+                .filter_map(id_of)
+                .collect(),
+            missed_since: status.members.iter().filter_map(missed_since).collect(),
+            last_log_index: status.last_log.unwrap_or(0),
+            applied_index: status.applied.unwrap_or(0),
+        }
+    }
+}

@@ -1,0 +1,189 @@
+//! The container engine of this machine: Docker's, or the fake one; and the data path beside it.
+
+use std::net::Ipv4Addr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use swarmr_agent::{
+    Agent, AgentConfig, FakeNetworkDriver, ImageSharing, Inventory, NetDriver, NetworkDriver,
+    TaskSockets, clear_memory, described_volumes, remove_everything,
+};
+use swarmr_io::engine_address::EngineAddress;
+use swarmr_net::datapath::DataPath;
+use swarmr_net::quic::Pool;
+use swarmr_runtime::Runtime;
+use swarmr_runtime::fake::FakeRuntime;
+use swarmr_runtime::images::ImageEngine;
+use swarmr_runtime_docker::Docker;
+use swarmr_spec::{ClusterId, NodeId};
+use swarmr_state::objects::host_network::HostNetwork;
+use swarmr_state::objects::node::NodeDescription;
+use tokio::sync::watch;
+
+use super::dataplane;
+use super::monitor::{self, Host};
+use crate::process::options::DaemonOptions;
+use crate::storage::disk::StateDirectory;
+
+const VOLUMES_WITHIN: Duration = Duration::from_secs(2);
+
+/// What runs containers here, and what carries their packets.
+#[derive(Debug, Clone)]
+pub(crate) struct Engine {
+    /// Docker's socket; `None` is the fake engine.
+    socket: Option<PathBuf>,
+    runtime: Arc<dyn Runtime>,
+    driver: Arc<dyn NetworkDriver>,
+    /// `None` beside the fake engine, which has none to hand on.
+    images: Option<Arc<dyn ImageEngine>>,
+    host: watch::Receiver<Arc<Host>>,
+    inventory: Inventory,
+    encrypt_in_user_space: bool,
+    /// `None` beside the fake engine, whose containers read nothing.
+    memory_dir: Option<PathBuf>,
+    /// `None` with the fake engine.
+    task_sockets: Option<Arc<TaskSockets>>,
+    /// Of this start of the daemon alone: another machine with the same disk has another.
+    start: u64,
+}
+
+impl Engine {
+    pub(crate) async fn connect(
+        options: &DaemonOptions,
+        disk: &StateDirectory,
+    ) -> anyhow::Result<Self> {
+        let host = monitor::watch().await?;
+        let mut images: Option<Arc<dyn ImageEngine>> = None;
+        let (runtime, driver): (Arc<dyn Runtime>, Arc<dyn NetworkDriver>) = match &options.engine {
+            Some(socket) => {
+                let launch =
+                    dataplane::launch(disk.root(), &options.log_level, options.log_format)?;
+                // The agent passes the upstream name servers with each table.
+                let path = DataPath::start_beside(&[], launch)
+                    .context("cannot reach the kernel's network tables: swarmr must run as root")?;
+                let runtime = Docker::new(&socket.to_string_lossy());
+                images = Some(Arc::new(runtime.clone()));
+                (Arc::new(runtime), Arc::new(NetDriver::new(Arc::new(path))))
+            }
+            None => {
+                let file = disk.fake_engine();
+                let runtime = FakeRuntime::open(file.clone(), Default::default())
+                    .with_context(|| format!("cannot use {}", file.display()))?;
+                (Arc::new(runtime), Arc::new(FakeNetworkDriver::default()))
+            }
+        };
+        Ok(Self {
+            socket: options.engine.clone(),
+            runtime,
+            driver,
+            images,
+            host,
+            inventory: options.inventory.clone(),
+            encrypt_in_user_space: options.encrypt_in_user_space,
+            memory_dir: options.engine.is_some().then(|| disk.memory()),
+            task_sockets: None,
+            start: rand::random::<u64>().max(1),
+        })
+    }
+
+    pub(crate) fn set_task_sockets(&mut self, sockets: Arc<TaskSockets>) {
+        self.task_sockets = Some(sockets);
+    }
+
+    /// This machine's name.
+    pub(crate) fn hostname(&self) -> String {
+        self.host.borrow().name.clone()
+    }
+
+    /// The host's name and network, kept current.
+    pub(crate) fn host(&self) -> watch::Receiver<Arc<Host>> {
+        self.host.clone()
+    }
+
+    /// The host's network as this node reports it.
+    pub(crate) fn host_network(&self, data_path_addr: Ipv4Addr) -> HostNetwork {
+        HostNetwork {
+            data_path_addr: Some(data_path_addr),
+            ..self.reported_network()
+        }
+    }
+
+    /// The fake engine installs no networks, so none can conflict with the host's.
+    fn reported_network(&self) -> HostNetwork {
+        match self.socket {
+            Some(_) => self.host.borrow().network.clone(),
+            None => HostNetwork::default(),
+        }
+    }
+
+    /// Where the API hands on what is not swarmr's.
+    pub(crate) fn address(&self) -> EngineAddress {
+        match &self.socket {
+            Some(socket) => EngineAddress::Unix(socket.clone()),
+            None => EngineAddress::Fake,
+        }
+    }
+
+    pub(crate) fn start_agent(
+        &self,
+        node: NodeId,
+        cluster: ClusterId,
+        disk: &StateDirectory,
+        pool: &Pool,
+        data_path_addr: Ipv4Addr,
+    ) -> anyhow::Result<Agent> {
+        let mut config = AgentConfig::new(node, cluster, self.hostname(), disk.root().to_owned());
+        config.host_network = self.host_network(data_path_addr);
+        config.inventory = self.inventory.clone();
+        config.underlay.in_user_space = self.encrypt_in_user_space;
+        config.memory_dir = self.memory_dir.clone();
+        config.sockets = self.task_sockets.clone();
+        config.vault = Some(Arc::new(disk.keyring().clone()));
+        config.images = self.images.clone().map(|engine| ImageSharing {
+            engine,
+            pool: pool.clone(),
+        });
+        config.pool = Some(pool.clone());
+        config.ipv6 = swarmr_net::overlay::has_ipv6();
+        config.start = self.start;
+        Agent::start(config, self.runtime.clone(), self.driver.clone())
+            .context("the agent cannot be started")
+    }
+
+    /// What this machine is, for its first appearance in a cluster.
+    pub(crate) async fn describe(&self) -> Result<NodeDescription, String> {
+        let described = self.runtime.describe().await.map_err(|error| {
+            let place = self.socket.as_ref().map_or_else(|| "fake".to_owned(), |socket| socket.display().to_string());
+            format!(
+                "the container engine at {place} does not answer: {error}. Install or start Docker 20.10 or newer, or \
+                 give --engine unix://PATH; swarmr check names everything that is missing"
+            )
+        })?;
+        // A volume plugin may hang. The agent reports the volumes later in that case.
+        let volumes = tokio::time::timeout(VOLUMES_WITHIN, described_volumes(&*self.runtime)).await;
+        Ok(NodeDescription {
+            volumes: volumes.ok().and_then(Result::ok),
+            hostname: self.hostname(),
+            host_network: self.reported_network(),
+            start: self.start,
+            ..self.inventory.complete(described)
+        })
+    }
+
+    /// Stops and removes all that runs here for a cluster that this node has left.
+    pub(crate) async fn remove_everything(&self, cluster: ClusterId) {
+        if let Err(error) =
+            remove_everything(self.runtime.clone(), self.driver.as_ref(), cluster).await
+        {
+            tracing::warn!(%error, "not everything of the cluster could be removed from the engine");
+        }
+        if let Some(Err(error)) = self.memory_dir.as_deref().map(clear_memory) {
+            tracing::warn!(%error, "secrets and configs stay in memory");
+        }
+        if let Some(sockets) = &self.task_sockets {
+            sockets.release_all();
+        }
+    }
+}

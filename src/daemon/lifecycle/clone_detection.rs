@@ -1,0 +1,146 @@
+//! Handles this host being a clone of another node, as when a VM's image was copied after it had
+//! joined. A clone does not participate until it leaves and joins as a new node. It reports its
+//! presence to the managers, so that they can show it.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use bytes::Bytes;
+use swarmr_control::daemon::LifecycleError;
+use swarmr_net::quic::{Credentials, Door};
+use swarmr_protocol::session::{ToAgent, ToManager};
+use swarmr_protocol::{FRAME_BYTES_MAX, SESSION};
+use swarmr_state::Level;
+use swarmr_state::assignment::{ManagerAddr, Stamp};
+use swarmr_state::encoding::codec;
+use swarmr_state::objects::node::NodeDescription;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+use crate::{Daemon, STOP_DEADLINE};
+
+/// Interval between reports. Managers forget a clone after about three times as long.
+const TELL_EVERY: Duration = Duration::from_secs(10);
+/// Deadline for one manager's response.
+const TELL_WITHIN: Duration = Duration::from_secs(3);
+
+/// Stops the node and reports to the managers whenever this host is found to be a clone. Runs until
+/// the daemon stops.
+pub(crate) async fn follow(daemon: Arc<Daemon>, stop: CancellationToken) {
+    let mut original = daemon.original.subscribe();
+    loop {
+        let of = original.borrow_and_update().clone();
+        let is_twin = of.is_some();
+        if let Some(of) = of {
+            daemon.stand_aside(&of).await;
+            let told = tokio::select! {
+                () = stop.cancelled() => return,
+                told = daemon.tell_managers() => told,
+            };
+            if let Err(error) = told {
+                tracing::debug!(
+                    error = format!("{error:#}"),
+                    "managers do not know that this machine is there"
+                );
+            }
+        }
+        tokio::select! {
+            () = stop.cancelled() => return,
+            changed = original.changed() => if changed.is_err() { return },
+            () = tokio::time::sleep(TELL_EVERY), if is_twin => {}
+        }
+    }
+}
+
+impl Daemon {
+    /// Returns the original node's address if this host is a clone.
+    pub(crate) fn original(&self) -> Option<String> {
+        self.original.borrow().clone()
+    }
+
+    /// Stops the node and removes its containers, which the original node runs.
+    async fn stand_aside(&self, of: &str) {
+        let _one_at_a_time = self.lifecycle.write().await;
+        let Some(node) = self.node.borrow().clone() else {
+            return;
+        };
+        tracing::error!(
+            of,
+            "this machine runs with a copy of that node's disk and takes part in nothing: run swarmr leave, then swarmr \
+             join, and it is a node of its own"
+        );
+        if let Err(error) = node.remember(|settings| settings.twin_of = Some(of.to_owned())) {
+            // The next start detects the clone again.
+            tracing::warn!(error = format!("{error:#}"), "that is not written down");
+        }
+        self.retire(node).await;
+    }
+
+    /// Deletes the cluster data without notifying the managers, because a clone must not make the
+    /// original node leave.
+    pub(crate) async fn leave_as_twin(&self) -> Result<(), LifecycleError> {
+        let node = self.node.borrow().clone();
+        if let Some(node) = node {
+            self.retire(node).await;
+        }
+        let cleared = self.disk.clear_all();
+        cleared.map_err(|error| LifecycleError::Failed(format!("{error:#}")))?;
+        self.original.send_replace(None);
+        Ok(())
+    }
+
+    async fn tell_managers(&self) -> anyhow::Result<()> {
+        // Older managers would mistake the clone for the node.
+        anyhow::ensure!(self.disk.level() >= Level::SECOND, "they may be too old");
+        let settings = self.disk.load_settings()?.context("no settings")?;
+        let identity = self.disk.load_identity()?.context("no certificate")?;
+        let any = match settings.listen.ip() {
+            IpAddr::V4(_) => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
+            IpAddr::V6(_) => IpAddr::V6(Ipv6Addr::UNSPECIFIED),
+        };
+        let door = Door::bind(SocketAddr::new(any, 0), Credentials::new(identity)?)?;
+        let hello = ToManager::Hello {
+            addr: settings.advertise.to_string(),
+            description: NodeDescription {
+                hostname: self.engine.hostname().to_owned(),
+                ..NodeDescription::default()
+            },
+            applied: Stamp::default(),
+            is_twin: true,
+        };
+        let hello = Bytes::from(codec::encode(&hello)?);
+        for manager in &settings.managers {
+            let answer = match say(&door, manager, &hello).await {
+                Some(ToAgent::Redirect {
+                    leader: Some(leader),
+                }) => say(&door, &leader, &hello).await,
+                answer => answer,
+            };
+            if matches!(answer, Some(ToAgent::Twin { .. })) {
+                break;
+            }
+        }
+        door.close(STOP_DEADLINE).await;
+        Ok(())
+    }
+}
+
+/// Sends `hello` to a manager and returns its response, if any.
+async fn say(door: &Door, manager: &ManagerAddr, hello: &Bytes) -> Option<ToAgent> {
+    let id = manager.node.to_string();
+    let said = async {
+        let connection = door.connect(manager.addr.as_str(), &id, SESSION, TELL_WITHIN);
+        let mut stream = connection
+            .await
+            .ok()?
+            .open_framed(FRAME_BYTES_MAX)
+            .await
+            .ok()?;
+        stream.send(hello.clone()).await.ok()?;
+        let answer = stream.recv().await.ok()??;
+        codec::decode(&answer).ok()
+    };
+    timeout(TELL_WITHIN, said).await.ok()?
+}

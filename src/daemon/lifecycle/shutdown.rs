@@ -1,0 +1,155 @@
+//! Drains the node when its host shuts down or reboots, so that no requests are lost.
+//!
+//! systemd stops the daemon in the same way when only swarmr is restarted or upgraded, and
+//! containers and their traffic must then be left alone. `shutdown.target` distinguishes the two
+//! cases: it has a job only while the whole host stops. The engine and the network stay up until
+//! the daemon has exited, because its unit is ordered after theirs.
+
+use std::process::Stdio;
+use std::time::Duration;
+
+use swarmr_manager::peers::ask;
+use swarmr_protocol::control::{Answer, Ask};
+use tokio::process::Command;
+use tokio::time::{sleep, timeout};
+
+use crate::Daemon;
+use crate::node::Node;
+use crate::process::socket;
+
+/// Deadline for systemd's response. Everything on the host stops at once, so a small host takes
+/// seconds.
+const SYSTEMD_WITHIN: Duration = Duration::from_secs(10);
+/// Deadline for the whole drain: the unit's stop timeout, minus the time that the daemon needs to
+/// exit.
+const LIMIT: Duration = Duration::from_secs(60);
+/// Interval between checks of the remaining tasks.
+const LOOK_EVERY: Duration = Duration::from_millis(200);
+/// Deadline for one manager's response. It may have to find a leader first.
+const ANSWER_WITHIN: Duration = Duration::from_millis(1_500);
+/// Deadline for any manager to confirm the drain. Without a quorum, the tasks cannot be
+/// rescheduled.
+const AGREED_WITHIN: Duration = Duration::from_secs(5);
+
+impl Daemon {
+    /// Returns when the daemon may exit, which is immediately unless the host is shutting down. A
+    /// second signal aborts the drain.
+    pub(crate) async fn see_tasks_off(&self) -> anyhow::Result<()> {
+        let node = self.node.borrow().clone();
+        let Some(node) = node else { return Ok(()) };
+        if !machine_goes_down().await {
+            return Ok(());
+        }
+        tracing::info!("this machine is being shut down: its tasks go elsewhere first");
+        tokio::select! {
+            left = timeout(LIMIT, clear(&node)) => match left {
+                Ok(Ok(())) => tracing::info!("no task is left on this machine"),
+                Ok(Err(why)) => tracing::warn!(why, "this machine goes down with its tasks"),
+                Err(_) => tracing::warn!("this machine goes down with tasks that did not end in time"),
+            },
+            signal = socket::wait_for_signal() => signal?,
+        }
+        node.agent.note_host_shutdown(self.clock.now());
+        Ok(())
+    }
+}
+
+/// Returns whether systemd is shutting the host down. Always `false` without systemd.
+async fn machine_goes_down() -> bool {
+    let asked = Command::new("systemctl")
+        .args(["show", "--property=Job", "--value", "shutdown.target"])
+        .stdin(Stdio::null())
+        .kill_on_drop(true)
+        .output();
+    match timeout(SYSTEMD_WITHIN, asked).await {
+        Ok(Ok(output)) => has_job(&output.stdout),
+        Ok(Err(error)) => {
+            tracing::debug!(%error, "there is no systemd to ask");
+            false
+        }
+        Err(_) => {
+            tracing::warn!("systemd does not say whether this machine is being shut down");
+            false
+        }
+    }
+}
+
+/// Returns whether systemd's output is a job ID. It is zero or empty if the unit has no job.
+fn has_job(said: &[u8]) -> bool {
+    let said = String::from_utf8_lossy(said);
+    said.trim().parse::<u32>().is_ok_and(|job| job > 0)
+}
+
+/// Waits until no task runs on this node. Fails if no manager can perform the drain.
+async fn clear(node: &Node) -> Result<(), String> {
+    let_another_lead(node).await;
+    loop {
+        let asked = timeout(AGREED_WITHIN, tasks_left(node)).await;
+        let left = asked.unwrap_or_else(|_| Err("the managers do not answer".to_owned()))?;
+        if left == 0 {
+            return Ok(());
+        }
+        sleep(LOOK_EVERY).await;
+    }
+}
+
+/// Transfers leadership first, so that no election pauses writes or delays the drain.
+async fn let_another_lead(node: &Node) {
+    let Some(manager) = node.manager() else {
+        return;
+    };
+    let raft = manager.store().raft();
+    if raft.status().is_leader()
+        && let Err(error) = raft.transfer_leader(None).await
+    {
+        tracing::info!(%error, "no other manager leads yet");
+    }
+}
+
+/// Requests the drain, which is idempotent, and returns the number of tasks left on this node.
+async fn tasks_left(node: &Node) -> Result<u64, String> {
+    if let Some(manager) = node.manager() {
+        return count(manager.answer(node.id, Ask::ShutDown).await);
+    }
+    let mut why = "no manager is known".to_owned();
+    for manager in node.known_managers() {
+        let asked = ask(
+            &node.pool,
+            manager.node,
+            &manager.addr,
+            &Ask::ShutDown,
+            ANSWER_WITHIN,
+        );
+        match asked
+            .await
+            .map_err(|error| error.to_string())
+            .and_then(count)
+        {
+            Ok(left) => return Ok(left),
+            Err(error) => why = error,
+        }
+    }
+    Err(why)
+}
+
+fn count(answer: Answer) -> Result<u64, String> {
+    match answer {
+        Answer::TasksLeft(left) => Ok(left),
+        Answer::Refused(why) | Answer::Unknown(why) => Err(why),
+        other => Err(format!("a manager answered {other:?}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_machine_goes_down_while_there_is_a_job_for_it() {
+        let rows = [("1234\n", true), ("", false), ("\n", false), ("0\n", false)];
+        for (said, goes_down) in rows {
+            assert_eq!(has_job(said.as_bytes()), goes_down, "{said:?}");
+        }
+        assert!(!has_job(b"System has not been booted with systemd\n"));
+    }
+}

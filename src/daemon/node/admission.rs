@@ -1,0 +1,172 @@
+//! Authorizes peers by their current role. Removed nodes and demoted managers are refused even
+//! though their certificates are still valid.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use swarmr_access::nodes::{self, Certified, Known, Rank, Told};
+use swarmr_agent::Agent;
+use swarmr_manager::Manager;
+use swarmr_manager::authority::role_of;
+use swarmr_net::identity::PeerIdentity;
+use swarmr_net::quic::{Access, Door, Refusal};
+use swarmr_spec::NodeId;
+use swarmr_state::State;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+/// Interval between checks of whether a demoted manager has left the Raft group.
+const AGAIN: Duration = Duration::from_millis(200);
+
+/// This node's knowledge of its peers' roles: from its assignment and, on a manager, from the
+/// current state.
+#[derive(Clone)]
+pub(crate) struct Admission {
+    agent: Arc<Agent>,
+    manager: watch::Receiver<Option<Arc<Manager>>>,
+    states: watch::Receiver<Arc<State>>,
+}
+
+impl Admission {
+    pub(crate) const fn new(
+        agent: Arc<Agent>,
+        manager: watch::Receiver<Option<Arc<Manager>>>,
+        states: watch::Receiver<Arc<State>>,
+    ) -> Self {
+        Self {
+            agent,
+            manager,
+            states,
+        }
+    }
+
+    /// Returns the current rank of the node with this certificate, as far as this node knows.
+    pub(crate) fn rank(&self, peer: &PeerIdentity) -> Rank {
+        let Ok(node) = peer.node_id.parse::<NodeId>() else {
+            return Rank::Stranger;
+        };
+        let certified = Certified {
+            role: role_of(peer.role),
+            as_of: peer.as_of,
+        };
+        let known = Known {
+            told: self.told(node),
+            is_removed: self.is_removed(node),
+            votes: self.group().contains(&node),
+        };
+        Rank::of(certified, known)
+    }
+
+    /// Installs the check that the QUIC endpoint runs on every incoming and outgoing connection.
+    pub(crate) fn guard(&self, door: &Door) {
+        let this = self.clone();
+        door.set_admission(move |peer, access, protocol| {
+            let needs = match access {
+                Access::Anonymous | Access::Node => Rank::Member,
+                Access::Manager => nodes::least(protocol).max(Rank::Voter),
+            };
+            let (node, rank) = (&peer.node_id, this.rank(peer));
+            match rank {
+                _ if rank >= needs => Ok(()),
+                Rank::Stranger => Err(Refusal::not_admitted(format!(
+                    "node {node} was removed from the cluster"
+                ))),
+                _ => Err(Refusal::not_admitted(format!(
+                    "node {node} is not a manager"
+                ))),
+            }
+        });
+    }
+
+    /// Closes the connections of nodes that are removed or demoted. Also closes those opened under
+    /// a revoked root, in case this node got its new certificate before it learned of the
+    /// revocation.
+    pub(crate) async fn follow(mut self, door: Door, stopping: CancellationToken) {
+        let mut assignments = self.agent.assignments();
+        let mut looked_at = (None, None);
+        let (mut named, mut voters) = ((BTreeSet::new(), Vec::new()), BTreeMap::new());
+        let mut former_is_lost = false;
+        loop {
+            assignments.mark_unchanged();
+            let cluster = self.states.borrow_and_update().cluster().cloned();
+            let sources = (self.agent.assignment(), cluster);
+            let (mut differs, mut ended) = (false, 0);
+            // Most state changes affect neither source.
+            if !same(&sources.0, &looked_at.0) || !same(&sources.1, &looked_at.1) {
+                let trust = sources.0.as_ref().map(|it| it.trust.clone());
+                let trust = trust.unwrap_or_default();
+                if trust.former_is_lost && !former_is_lost {
+                    ended += door.end_untrusted();
+                }
+                former_is_lost = trust.former_is_lost;
+                let now = (self.revoked(), trust.managers);
+                differs = now != named;
+                (named, looked_at) = (now, sources);
+            }
+            let now = self.voters();
+            differs |= now != voters;
+            voters = now;
+            if differs {
+                ended += door.recheck();
+            }
+            if ended > 0 {
+                tracing::info!(
+                    connections = ended,
+                    "ended the connections of nodes that were removed or demoted, or whose root was given up"
+                );
+            }
+            let is_one_leaving = voters.values().any(|stays| !stays);
+            tokio::select! {
+                () = stopping.cancelled() => return,
+                changed = assignments.changed() => if changed.is_err() { return },
+                changed = self.states.changed() => if changed.is_err() { return },
+                () = tokio::time::sleep(AGAIN), if is_one_leaving => {}
+            }
+        }
+    }
+
+    /// Returns the most recent information on a node's role.
+    fn told(&self, node: NodeId) -> Option<Told> {
+        let here = Told::by_state(&self.states.borrow(), node);
+        let assignment = self.agent.assignment();
+        let told = assignment.and_then(|it| Told::by_trust(&it.trust, node));
+        here.into_iter().chain(told).max_by_key(|told| told.as_of)
+    }
+
+    fn is_removed(&self, node: NodeId) -> bool {
+        let told = self.agent.assignment();
+        let state = self.states.borrow();
+        let mut known = state.cluster().into_iter().flat_map(|it| it.turned_away());
+        told.is_some_and(|it| it.trust.revoked.contains(&node)) || known.any(|it| it == node)
+    }
+
+    fn revoked(&self) -> BTreeSet<NodeId> {
+        let told = self.agent.assignment();
+        let told = told.iter().flat_map(|it| it.trust.revoked.iter().copied());
+        let state = self.states.borrow();
+        let cluster = state.cluster();
+        let known = cluster.iter().flat_map(|it| it.turned_away());
+        told.chain(known).collect()
+    }
+
+    /// Returns the members of the Raft group, or an empty set if this node is not one.
+    fn group(&self) -> BTreeSet<NodeId> {
+        let manager = self.manager.borrow().clone();
+        manager.map_or_else(BTreeSet::new, |manager| manager.group())
+    }
+
+    /// Returns the members of the Raft group, each with whether it is to remain one.
+    fn voters(&self) -> BTreeMap<NodeId, bool> {
+        let stays = |node| self.told(node).is_none_or(|told| told.is_manager);
+        let group = self.group().into_iter();
+        group.map(|node| (node, stays(node))).collect()
+    }
+}
+
+fn same<T>(one: &Option<Arc<T>>, other: &Option<Arc<T>>) -> bool {
+    match (one, other) {
+        (Some(one), Some(other)) => Arc::ptr_eq(one, other),
+        (one, other) => one.is_none() && other.is_none(),
+    }
+}

@@ -1,0 +1,247 @@
+//! Renews this node's certificate: before it expires, when the cluster requires a change, or after
+//! it expired while the node was offline. Open connections keep the certificate that they were
+//! opened with.
+
+use std::time::{Duration, SystemTime};
+
+use bytes::Bytes;
+use rand::seq::SliceRandom as _;
+use swarmr_io::clock::timestamp;
+use swarmr_manager::peers::ask;
+use swarmr_manager::returning::hexadecimal;
+use swarmr_net::identity::NodeIdentity;
+use swarmr_net::in_words;
+use swarmr_net::quic::{Connection, DialError, call};
+use swarmr_protocol::control::{Answer, Ask};
+use swarmr_protocol::join::{ReturnReply, ReturnRequest};
+use swarmr_protocol::{ANSWER_BYTES_MAX, RETURN};
+use swarmr_spec::Role;
+use swarmr_state::assignment::ManagerAddr;
+use swarmr_state::encoding::codec;
+use swarmr_state::objects::certificate::NodeCertificate;
+
+use super::Node;
+
+const DEADLINE: Duration = Duration::from_secs(5);
+
+/// A certificate that a manager issued.
+struct Renewed {
+    chain_pem: String,
+    roots_pem: String,
+    since: u64,
+}
+
+/// A manager's refusal to renew.
+enum Refused {
+    /// Another manager may succeed.
+    Here(String),
+    /// Every manager would refuse.
+    Everywhere(String),
+}
+
+/// Returns whether the certificate should be renewed. `since` is the log index of the cluster's
+/// last change to certificates.
+pub(crate) fn is_due(node: &Node, identity: &NodeIdentity, since: u64) -> bool {
+    identity.renew_at() <= SystemTime::now() || node.settings().certificates_since < since
+}
+
+/// Gets a new certificate for the same key from the first manager that issues one.
+pub(crate) async fn renew(
+    node: &Node,
+    identity: &NodeIdentity,
+    managers: &[ManagerAddr],
+) -> Result<(), String> {
+    let csr_pem = identity.key().csr().map_err(|error| in_words(&error))?;
+    let has_expired = identity.not_after() <= SystemTime::now();
+    let mut managers = managers.to_vec();
+    // Spread the load when all nodes renew at once.
+    managers.shuffle(&mut rand::rng());
+    let mut why = "no manager is known".to_owned();
+    for manager in &managers {
+        let renewed = match has_expired {
+            false => ask_for_another(node, manager, &csr_pem).await,
+            // This node rejects its own expired certificate, as others do.
+            true if manager.node == node.id => continue,
+            true => come_back(node, identity, manager, &csr_pem).await,
+        };
+        match renewed {
+            Ok(renewed) => return adopt(node, identity, &renewed, &managers),
+            Err(Refused::Everywhere(reason)) => {
+                return Err(format!("the certificate cannot be renewed: {reason}"));
+            }
+            Err(Refused::Here(reason)) => why = reason,
+        }
+    }
+    if has_expired && let Some(manager) = node.manager() {
+        // If the whole cluster was offline for long, no manager can contact another.
+        match manager.certify_itself(&csr_pem) {
+            Ok(issued) => {
+                let renewed = Renewed {
+                    chain_pem: issued.chain_pem,
+                    roots_pem: issued.roots_pem,
+                    since: issued.since,
+                };
+                return adopt(node, identity, &renewed, &managers);
+            }
+            Err(reason) => why = format!("{why}; {reason}"),
+        }
+    }
+    Err(format!("the certificate could not be renewed: {why}"))
+}
+
+/// Reports this node's certificate to the managers, with the reason if a due renewal keeps failing.
+pub(crate) fn tell(node: &Node, trouble: &str) {
+    let Some(identity) = node.identity() else {
+        return;
+    };
+    node.agent.certified(NodeCertificate {
+        since: node.settings().certificates_since,
+        expires_at: timestamp(identity.not_after()),
+        key: hexadecimal(&identity.key().digest()),
+        trouble: trouble.to_owned(),
+    });
+}
+
+async fn ask_for_another(
+    node: &Node,
+    manager: &ManagerAddr,
+    csr_pem: &str,
+) -> Result<Renewed, Refused> {
+    let question = Ask::Renew {
+        csr_pem: csr_pem.to_owned(),
+    };
+    let answer = ask(&node.pool, manager.node, &manager.addr, &question, DEADLINE);
+    match answer.await {
+        Ok(Answer::Renewed {
+            chain_pem,
+            roots_pem,
+            since,
+        }) => Ok(Renewed {
+            chain_pem,
+            roots_pem,
+            since,
+        }),
+        Ok(Answer::Refused(why)) => Err(Refused::Here(why)),
+        Ok(other) => Err(Refused::Here(format!(
+            "manager {} answered {other:?}",
+            manager.node
+        ))),
+        Err(error) => Err(Refused::Here(error.to_string())),
+    }
+}
+
+/// Renews an expired certificate. The manager must be under a root that this node trusts, and
+/// identifies the node by its key.
+async fn come_back(
+    node: &Node,
+    identity: &NodeIdentity,
+    manager: &ManagerAddr,
+    csr_pem: &str,
+) -> Result<Renewed, Refused> {
+    let here = |why: String| Refused::Here(why);
+    let mut connection = Err(DialError::NoIdentity);
+    // Try the newest root first. During a rotation there are two, and a manager presents one or
+    // both.
+    for digest in identity.trusted().into_iter().rev() {
+        connection = node
+            .door
+            .connect_pinned(manager.addr.as_str(), digest, RETURN, DEADLINE)
+            .await;
+        if !matches!(connection, Err(DialError::WrongRoot { .. })) {
+            break;
+        }
+    }
+    let connection = connection.map_err(|error| here(in_words(&error)))?;
+    ask_to_return(node, &connection, csr_pem).await
+}
+
+/// Renews the certificate of a node that missed an emergency root rotation and so trusts no
+/// manager. `digest` identifies the current root, as in a join token.
+pub(crate) async fn come_back_under(
+    node: &Node,
+    identity: &NodeIdentity,
+    digest: [u8; 32],
+    addr: &str,
+) -> Result<(), String> {
+    let csr_pem = identity.key().csr().map_err(|error| in_words(&error))?;
+    let connection = node.door.connect_pinned(addr, digest, RETURN, DEADLINE);
+    let connection = connection.await.map_err(|error| in_words(&error))?;
+    let renewed = ask_to_return(node, &connection, &csr_pem).await;
+    let renewed = renewed.map_err(|refused| match refused {
+        Refused::Here(why) | Refused::Everywhere(why) => why,
+    })?;
+    adopt(node, identity, &renewed, &node.known_managers())?;
+    node.door.end_untrusted();
+    Ok(())
+}
+
+/// Requests a certificate from a manager that identifies this node by its key.
+async fn ask_to_return(
+    node: &Node,
+    connection: &Connection,
+    csr_pem: &str,
+) -> Result<Renewed, Refused> {
+    let here = |why: String| Refused::Here(why);
+    let request = ReturnRequest {
+        node: node.id,
+        csr_pem: csr_pem.to_owned(),
+    };
+    let request = codec::encode(&request).map_err(|error| here(error.to_string()))?;
+    let reply = call(connection, Bytes::from(request), DEADLINE, ANSWER_BYTES_MAX)
+        .await
+        .map_err(|error| here(in_words(&error)))?;
+    match codec::decode(&reply).map_err(|error| here(error.to_string()))? {
+        ReturnReply::Welcome {
+            chain_pem,
+            roots_pem,
+            since,
+        } => Ok(Renewed {
+            chain_pem,
+            roots_pem,
+            since,
+        }),
+        ReturnReply::Refused(why) => Err(Refused::Everywhere(why)),
+        ReturnReply::Unavailable(why) => Err(here(why)),
+    }
+}
+
+/// Saves the new certificate, then uses it for future handshakes.
+fn adopt(
+    node: &Node,
+    identity: &NodeIdentity,
+    renewed: &Renewed,
+    managers: &[ManagerAddr],
+) -> Result<(), String> {
+    let identity = NodeIdentity::from_pem(
+        &renewed.chain_pem,
+        identity.key().clone(),
+        &renewed.roots_pem,
+    )
+    .map_err(|error| in_words(&error))?;
+    node.disk
+        .save_identity(&identity)
+        .map_err(|error| format!("{error:#}"))?;
+    let before = node.role();
+    node.door
+        .adopt(identity)
+        .map_err(|error| in_words(&error))?;
+    node.remember(|settings| settings.certificates_since = renewed.since)
+        .map_err(|error| format!("{error:#}"))?;
+    if (before, node.role()) == (Role::Worker, Role::Manager) {
+        // Open connections still use the worker certificate.
+        for manager in managers {
+            node.pool.remove(&manager.node.to_string());
+        }
+    }
+    let assignment = node.agent.assignment();
+    if assignment.is_some_and(|it| it.trust.former_is_lost) {
+        let connections = node.door.end_untrusted();
+        tracing::info!(
+            connections,
+            "ended what was opened under a root that was given up"
+        );
+    }
+    tell(node, "");
+    tracing::info!(role = %node.role(), "certificate renewed");
+    Ok(())
+}

@@ -1,0 +1,194 @@
+//! Monitors the host for problems that the operator should know of: low disk space for a manager's
+//! log, and key files stored next to the data that they protect. The findings reach the managers in
+//! the node's description.
+
+use std::path::{Path, PathBuf};
+use std::sync::Weak;
+use std::time::{Duration, SystemTime};
+use std::{fs, io};
+
+use nix::sys::statvfs::statvfs;
+use nix::unistd::Uid;
+use swarmr_manager::SEGMENT_BYTES;
+use swarmr_spec::UnlockKey;
+use swarmr_state::backup::BackupKey;
+use swarmr_state::objects::condition::{Condition, Room, Shortage};
+use tokio_util::sync::CancellationToken;
+
+use super::Node;
+
+/// Interval between disk space checks.
+const EVERY: Duration = Duration::from_secs(2);
+/// Number of disk space checks per scan for key files.
+const KEYS_EVERY: u32 = 30;
+/// Larger files are not scanned for keys.
+const KEY_FILE_BYTES_MAX: u64 = 4 << 10;
+/// Maximum number of entries scanned per directory. A larger directory is an unlikely place to look
+/// for a key.
+const FILES_MAX: usize = 1_000;
+const KEYS_MAX: usize = 5;
+
+/// The inputs of one check.
+struct Look {
+    log: PathBuf,
+    root: PathBuf,
+    /// The previous findings.
+    before: Condition,
+    is_manager: bool,
+}
+
+/// Runs the checks until the node stops.
+pub(crate) async fn watch(node: Weak<Node>, stopping: CancellationToken) {
+    let mut looks: u32 = 0;
+    while let Some(look) = node.upgrade().map(|node| Look::at(&node)) {
+        let with_keys = looks.is_multiple_of(KEYS_EVERY);
+        looks = looks.wrapping_add(1);
+        let looked = tokio::task::spawn_blocking(move || look.carry_out(with_keys));
+        let looked = tokio::select! {
+            () = stopping.cancelled() => return,
+            looked = looked => looked,
+        };
+        if let (Ok((shortage, exposed_keys)), Some(node)) = (looked, node.upgrade()) {
+            node.agent.found(|condition| {
+                if let (Some(shortage), None) = (&shortage, &condition.shortage) {
+                    tracing::error!(%shortage, "the disk of this manager is nearly full");
+                }
+                condition.shortage = shortage;
+                condition.exposed_keys = exposed_keys;
+            });
+        }
+        tokio::select! {
+            () = stopping.cancelled() => return,
+            () = tokio::time::sleep(EVERY) => {}
+        }
+    }
+}
+
+impl Look {
+    fn at(node: &Node) -> Self {
+        Self {
+            log: node.disk.raft(),
+            root: node.disk.root().to_owned(),
+            before: node.agent.describe().condition,
+            is_manager: node.manager().is_some(),
+        }
+    }
+
+    /// Blocks on the disk.
+    fn carry_out(self, with_keys: bool) -> (Option<Shortage>, Vec<String>) {
+        let shortage = match self.is_manager {
+            true => look_for_room(&self.log, self.before.shortage),
+            false => None,
+        };
+        let exposed_keys = match with_keys {
+            true => exposed_keys(&self.root),
+            false => self.before.exposed_keys,
+        };
+        (shortage, exposed_keys)
+    }
+}
+
+/// Checks the free space for the log. Keeps the previous result if the file system cannot be
+/// queried.
+fn look_for_room(log: &Path, before: Option<Shortage>) -> Option<Shortage> {
+    let Ok(disk) = statvfs(log) else {
+        return before;
+    };
+    // Some file systems report no capacity.
+    if disk.blocks() == 0 {
+        return None;
+    }
+    // Root can also use the reserved blocks.
+    let blocks = match Uid::effective().is_root() {
+        true => disk.blocks_free(),
+        false => disk.blocks_available(),
+    };
+    let room = Room {
+        bytes: blocks.saturating_mul(disk.fragment_size()),
+        files: (disk.files() > 0).then(|| disk.files_free()),
+    };
+    let snapshot_bytes = newest_bytes(&log.join("snapshots")).unwrap_or(0);
+    let path = log.display().to_string();
+    Shortage::find(&path, room, snapshot_bytes, SEGMENT_BYTES, before.as_ref())
+}
+
+/// Returns the size of the newest file in a directory.
+fn newest_bytes(folder: &Path) -> io::Result<u64> {
+    let mut newest = (SystemTime::UNIX_EPOCH, 0);
+    for entry in fs::read_dir(folder)? {
+        // Skip files that are deleted concurrently.
+        if let Ok(file) = entry.and_then(|entry| entry.metadata()) {
+            newest = newest.max((file.modified()?, file.len()));
+        }
+    }
+    Ok(newest.1)
+}
+
+/// Finds files that contain an unlock key or a backup key, in the state directory or its parent.
+fn exposed_keys(root: &Path) -> Vec<String> {
+    let folders = [Some(root), root.parent()];
+    let files = folders.into_iter().flatten().flat_map(files_in);
+    let with_key = files.filter(|file| holds_key(file));
+    with_key
+        .take(KEYS_MAX)
+        .map(|file| file.display().to_string())
+        .collect()
+}
+
+fn files_in(folder: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    let mut files: Vec<PathBuf> = entries
+        .take(FILES_MAX)
+        .filter(|entry| {
+            let file = entry.metadata();
+            file.is_ok_and(|file| file.is_file() && file.len() <= KEY_FILE_BYTES_MAX)
+        })
+        .map(|entry| entry.path())
+        .collect();
+    files.sort();
+    files
+}
+
+fn holds_key(file: &Path) -> bool {
+    let text = fs::read_to_string(file).unwrap_or_default();
+    let mut words = text.split_whitespace();
+    words.any(|word| UnlockKey::parse(word).is_ok() || word.parse::<BackupKey>().is_ok())
+}
+
+#[cfg(test)]
+mod tests {
+    use swarmr_state::objects::condition::Scarce;
+
+    use super::*;
+
+    #[test]
+    fn keys_are_found_beside_the_data_and_nothing_else_is_taken_for_one() {
+        let folder = tempfile::tempdir().unwrap();
+        let root = folder.path().join("state");
+        fs::create_dir_all(root.join("node")).unwrap();
+        fs::write(root.join("VERSION"), "2\n").unwrap();
+        fs::write(root.join("node/keys"), "not looked at").unwrap();
+        fs::write(folder.path().join("notes"), "SWMKEY-1- is how it begins").unwrap();
+        assert_eq!(exposed_keys(&root), Vec::<String>::new());
+
+        let (unlock, backup) = (root.join("key"), folder.path().join("backup.key"));
+        let instructions = format!("provide the key:\n\n    {}\n", UnlockKey::from_bits([1, 2]));
+        fs::write(&unlock, instructions).unwrap();
+        fs::write(&backup, BackupKey::new([7; 32]).reveal()).unwrap();
+        let found = [unlock, backup].map(|file| file.display().to_string());
+        assert_eq!(exposed_keys(&root), found);
+    }
+
+    #[test]
+    fn a_folder_that_is_not_there_changes_nothing() {
+        let short = Shortage {
+            path: "/log".to_owned(),
+            of: Scarce::Bytes,
+            free: 1,
+            wanted: 2,
+        };
+        let gone = Path::new("/nonexistent/raft");
+        assert_eq!(look_for_room(gone, Some(short.clone())), Some(short));
+        assert_eq!(look_for_room(gone, None), None);
+    }
+}

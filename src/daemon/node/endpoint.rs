@@ -1,0 +1,265 @@
+//! Routes and authorizes the incoming connections on a node's QUIC endpoint, and handles control
+//! requests.
+
+use std::sync::Arc;
+
+use anyhow::Context as _;
+use bytes::Bytes;
+use swarmr_access::nodes::{self, Rank, Request};
+use swarmr_docker_api::EngineProxy;
+use swarmr_manager::Manager;
+use swarmr_manager::returning::is_impostor;
+use swarmr_net::identity::{PeerIdentity, Role as CertificateRole};
+use swarmr_net::quic::{Access, Connection, Peer, Router, be_measured, serve_calls};
+use swarmr_protocol::control::{Answer, Ask};
+use swarmr_protocol::{
+    ADMIT, ARCHIVE, CONTROL, ENGINE, GOSSIP, IMAGE, JOIN, PATH, RAFT, RETURN, SESSION, VOLUME,
+};
+use swarmr_spec::{NodeId, Role};
+use swarmr_state::encoding::codec;
+
+use super::Node;
+use super::admission::Admission;
+use crate::peers::engines;
+
+/// Maximum concurrent calls per connection, and maximum request size. Managers get more, because
+/// they forward many clients' proposals.
+const OF_MANAGER: (usize, usize) = (256, 8 << 20);
+const OF_WORKER: (usize, usize) = (16, 64 << 10);
+
+impl Node {
+    /// Starts serving all protocols, each restricted to the peers that may use it.
+    pub(super) fn open_door(self: &Arc<Self>, proxy: EngineProxy) -> anyhow::Result<()> {
+        let admission = Admission::new(
+            self.agent.clone(),
+            self.manager.subscribe(),
+            self.states.subscribe(),
+        );
+        let router = Router::new()
+            .route(
+                JOIN,
+                access(JOIN),
+                self.handler(|manager, connection| async move {
+                    manager.serve_join(connection).await;
+                }),
+            )
+            .route(
+                ADMIT,
+                access(ADMIT),
+                self.handler(|manager, connection| async move {
+                    manager.serve_admit(connection).await;
+                }),
+            )
+            .route(
+                RETURN,
+                access(RETURN),
+                self.handler(|manager, connection| async move {
+                    manager.serve_return(connection).await;
+                }),
+            )
+            .route(
+                SESSION,
+                access(SESSION),
+                self.handler(|manager, connection| async move {
+                    manager.serve_session(connection).await;
+                }),
+            )
+            .route(
+                RAFT,
+                access(RAFT),
+                self.handler(|manager, connection| async move {
+                    manager.serve_raft(connection).await;
+                }),
+            )
+            .route(
+                CONTROL,
+                access(CONTROL),
+                self.control_handler(admission.clone()),
+            )
+            .route(ENGINE, access(ENGINE), move |connection| {
+                engines::serve(connection, proxy.clone())
+            })
+            .route(PATH, access(PATH), be_measured)
+            .route(IMAGE, access(IMAGE), {
+                let agent = self.agent.clone();
+                move |connection| {
+                    let agent = agent.clone();
+                    async move { agent.serve_images(connection).await }
+                }
+            })
+            .route(VOLUME, access(VOLUME), {
+                let volumes = self.agent.volume_service().clone();
+                move |connection| volumes.clone().serve_transfers(connection)
+            })
+            .route(ARCHIVE, access(ARCHIVE), {
+                let volumes = self.agent.volume_service().clone();
+                move |connection: Connection| {
+                    let volumes = volumes.clone();
+                    async move {
+                        connection.set_window(engines::WINDOW_BYTES);
+                        while let Ok(stream) = connection.accept_duplex().await {
+                            tokio::spawn(volumes.clone().serve_archive(Box::new(stream)));
+                        }
+                    }
+                }
+            })
+            .route(GOSSIP, access(GOSSIP), {
+                let membership = self.membership.clone();
+                move |connection| membership.serve(connection)
+            });
+        admission.guard(&self.door);
+        self.tracker
+            .spawn(admission.follow(self.door.clone(), self.stopping.clone()));
+        self.door
+            .serve(router)
+            .context("the QUIC port cannot be opened")
+    }
+
+    /// Wraps the handler of a protocol that only managers serve. Any other node closes the
+    /// connection.
+    fn handler<F>(
+        self: &Arc<Self>,
+        serve: impl Fn(Arc<Manager>, Connection) -> F + Send + Sync + Clone + 'static,
+    ) -> impl Fn(Connection) -> futures::future::BoxFuture<'static, ()> + Send + Sync + 'static
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let manager = self.manager.subscribe();
+        move |connection| {
+            let (manager, serve) = (manager.borrow().clone(), serve.clone());
+            Box::pin(async move {
+                match manager {
+                    Some(manager) => serve(manager, connection).await,
+                    None => connection.close("this node is not a manager"),
+                }
+            })
+        }
+    }
+
+    fn control_handler(
+        self: &Arc<Self>,
+        admission: Admission,
+    ) -> impl Fn(Connection) -> futures::future::BoxFuture<'static, ()> + Send + Sync + 'static
+    {
+        let node = Arc::downgrade(self);
+        move |connection| {
+            let (node, admission) = (node.clone(), admission.clone());
+            let peer = connection.peer().identity.as_ref();
+            let (at_once, bytes_max) = match peer.map(|peer| peer.role) {
+                Some(CertificateRole::Manager) => OF_MANAGER,
+                _ => OF_WORKER,
+            };
+            Box::pin(async move {
+                serve_calls(connection, at_once, bytes_max, move |peer, request| {
+                    let (node, admission) = (node.upgrade(), admission.clone());
+                    async move {
+                        let answer = match (node, &peer.identity) {
+                            (Some(node), Some(_)) if node.knows_as_another(&peer, &request) => {
+                                Answer::Refused("this is not the key of that node".to_owned())
+                            }
+                            (Some(node), Some(peer)) => {
+                                node.answer(peer, admission.rank(peer), &request).await
+                            }
+                            _ => Answer::Refused("this node is stopping".to_owned()),
+                        };
+                        Bytes::from(codec::encode(&answer).unwrap_or_default())
+                    }
+                })
+                .await;
+            })
+        }
+    }
+
+    /// Returns whether the peer claims to be a node with a different known key, which suggests a
+    /// stolen root key. Managers restored from a backup have a different key too, so the few
+    /// requests that they send to the replaced group are exempt.
+    fn knows_as_another(&self, peer: &Peer, request: &[u8]) -> bool {
+        let state = self.states.borrow().clone();
+        let asks_for = || codec::decode::<Ask>(request).ok();
+        is_impostor(&state, peer)
+            && !matches!(
+                asks_for(),
+                Some(Ask::Ping | Ask::Start | Ask::FindMe { .. } | Ask::Superseded { .. })
+            )
+    }
+
+    async fn answer(self: &Arc<Self>, peer: &PeerIdentity, rank: Rank, request: &[u8]) -> Answer {
+        let Ok(from) = peer.node_id.parse::<NodeId>() else {
+            return Answer::Refused(format!("{:?} is no node id", peer.node_id));
+        };
+        let question = match codec::decode::<Ask>(request) {
+            Ok(question) => question,
+            Err(error) => return Answer::Refused(format!("the call cannot be read: {error}")),
+        };
+        if let Err(why) = Request::from(&question).permit(from, rank) {
+            return Answer::Refused(why.to_string());
+        }
+        match (self.manager(), question) {
+            (_, Ask::Ping) => Answer::Done,
+            (_, Ask::Start) => Answer::Start(self.agent.describe().start),
+            (_, Ask::FindMe { start }) => Answer::Found(self.find(from, start).await),
+            (_, Ask::HasTwin { twin }) => {
+                tracing::error!(
+                    twin,
+                    "another machine runs with a copy of this node's disk: run swarmr leave there, then swarmr join"
+                );
+                Answer::Done
+            }
+            (_, Ask::Examine { mend }) => {
+                Answer::Examined(Box::new(self.agent.examine(mend).await))
+            }
+            (_, Ask::Images) => match self.agent.images().await {
+                Ok(images) => Answer::Images(images),
+                Err(error) => Answer::Refused(error.to_string()),
+            },
+            (_, Ask::RemoveImage { image }) => {
+                let removed = self.agent.remove_image(&image).await;
+                done(removed.map_err(|error| error.to_string()))
+            }
+            (_, Ask::Volumes) => match self.agent.volumes().await {
+                Ok(volumes) => Answer::Volumes(volumes),
+                Err(error) => Answer::Refused(error.to_string()),
+            },
+            (_, Ask::RemoveVolume { name }) => {
+                let removed = self.agent.remove_volume(&name).await;
+                done(removed.map_err(|error| error.to_string()))
+            }
+            (_, Ask::Missing { paths }) => Answer::Missing(self.agent.missing_paths(paths).await),
+            (_, Ask::PrepareLevel { level }) => done(self.prepare_level(level).await),
+            // The running manager is about to stop and delete its log, so it must not be added
+            // again.
+            (Some(_), Ask::PrepareMember { .. }) if self.role() == Role::Worker => {
+                Answer::Refused("this node is just ceasing to be a manager".to_owned())
+            }
+            (manager, Ask::Superseded { term, managers }) => done(
+                self.supersede(manager.as_deref(), from, term, managers)
+                    .await,
+            ),
+            (Some(manager), question) => manager.answer(from, question).await,
+            (None, Ask::PrepareMember { raft_id, level }) if self.role() == Role::Manager => {
+                if let Err(why) = self.prepare_level(level).await {
+                    return Answer::Refused(why);
+                }
+                let started = self.start_manager(raft_id).await;
+                done(started.map(drop).map_err(|error| format!("{error:#}")))
+            }
+            (None, _) => Answer::Refused("this node is not a manager".to_owned()),
+        }
+    }
+}
+
+/// Returns the certificate role that is required to open a protocol.
+fn access(protocol: &str) -> Access {
+    match nodes::least(protocol) {
+        Rank::Stranger => Access::Anonymous,
+        Rank::Member => Access::Node,
+        Rank::Voter | Rank::Manager => Access::Manager,
+    }
+}
+
+fn done(result: Result<(), String>) -> Answer {
+    match result {
+        Ok(()) => Answer::Done,
+        Err(why) => Answer::Refused(why),
+    }
+}

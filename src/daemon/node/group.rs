@@ -1,0 +1,45 @@
+//! Checks whether this node has left the Raft group. It queries the remaining managers, because a
+//! removed member may never learn of its removal. Callers wait for the result, because a voter that
+//! stops while it still counts can cost the others their quorum.
+
+use std::time::Duration;
+
+use swarmr_manager::peers::ask;
+use swarmr_protocol::control::{Answer, Ask};
+
+use super::Node;
+
+/// Interval between queries.
+pub(crate) const ASK_EVERY: Duration = Duration::from_millis(100);
+const ANSWER_DEADLINE: Duration = Duration::from_secs(1);
+
+/// Returns whether the leader confirms that this node has left the group, or the node is not a
+/// manager.
+pub(crate) async fn is_out(node: &Node) -> bool {
+    match node.manager() {
+        Some(manager) => is_member(node, manager.raft_id()).await == Some(false),
+        None => true,
+    }
+}
+
+/// Queries the other managers for whether `raft_id` is in the group. Returns `None` if none of them
+/// leads with a quorum.
+pub(crate) async fn is_member(node: &Node, raft_id: u64) -> Option<bool> {
+    let question = Ask::IsMember { raft_id };
+    for other in node.known_managers() {
+        if other.node == node.id {
+            continue;
+        }
+        let answer = ask(
+            &node.pool,
+            other.node,
+            &other.addr,
+            &question,
+            ANSWER_DEADLINE,
+        );
+        if let Ok(Answer::Member(member)) = answer.await {
+            return Some(member);
+        }
+    }
+    None
+}

@@ -1,0 +1,129 @@
+//! Keeps a newly started manager from sending Raft requests until another manager has verified its
+//! identity.
+//!
+//! Another host may run with a copy of its disk. Both would then have the same Raft ID, and each
+//! could collect votes in the same term as one candidate. The manager therefore has the others
+//! check who responds at its recorded address. Only one host can respond there, so an incoming Raft
+//! connection also counts as verification. Nothing can be committed without a majority anyway, so
+//! the wait costs only the extra request.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use swarmr_manager::Manager;
+use swarmr_manager::peers::{ask, start_of};
+use swarmr_protocol::control::{Answer, Ask, Found};
+use swarmr_spec::NodeId;
+use swarmr_state::Level;
+use tokio::sync::watch;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use super::Node;
+
+const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
+/// Deadline for the probed node to respond.
+const FOUND_WITHIN: Duration = Duration::from_millis(700);
+/// Initial retry delay, doubled after each attempt.
+const RETRY: Duration = Duration::from_millis(20);
+const RETRY_MAX: Duration = Duration::from_millis(500);
+/// A warning is logged if verification takes longer than this.
+const TOLD_AFTER: Duration = Duration::from_secs(10);
+
+/// Runs until this node's identity is settled or the node stops.
+pub(crate) async fn follow(
+    node: Weak<Node>,
+    mut manager: watch::Receiver<Option<Arc<Manager>>>,
+    stopping: CancellationToken,
+) {
+    // Workers do not vote.
+    tokio::select! {
+        () = stopping.cancelled() => return,
+        started = manager.wait_for(Option::is_some) => if started.is_err() { return },
+    }
+    let (began, mut is_told, mut pause) = (Instant::now(), false, RETRY);
+    while let Some(node) = node.upgrade() {
+        if *node.introduced.borrow() {
+            return;
+        }
+        let found = tokio::select! {
+            () = stopping.cancelled() => return,
+            found = node.is_found() => found,
+        };
+        match found {
+            Some(Found::You) => {
+                node.introduced.send_replace(true);
+                return;
+            }
+            Some(Found::Another { addr }) => {
+                node.original.send_replace(Some(addr));
+                return;
+            }
+            Some(Found::Nobody) if !is_told && began.elapsed() >= TOLD_AFTER => {
+                is_told = true;
+                tracing::warn!(
+                    addr = %node.settings().advertise,
+                    "no other manager finds this one where it is known to be, so it takes no part in their group. If its \
+                     address has changed and too few others are left to write that down, give it the former one, or run \
+                     swarmr recover on one of them"
+                );
+            }
+            Some(Found::Nobody) | None => {}
+        }
+        drop(node);
+        tokio::select! {
+            () = stopping.cancelled() => return,
+            () = tokio::time::sleep(pause) => {}
+        }
+        pause = (pause * 2).min(RETRY_MAX);
+    }
+}
+
+impl Node {
+    /// Returns the first conclusive result from another manager, or `None` if none responds.
+    async fn is_found(&self) -> Option<Found> {
+        let mut others = self.known_managers();
+        others.retain(|manager| manager.node != self.id);
+        // Managers of older releases do not support the check.
+        if others.is_empty() || self.disk.level() < Level::SECOND {
+            return Some(Found::You);
+        }
+        let question = Ask::FindMe {
+            start: self.agent.describe().start,
+        };
+        let asked = others
+            .iter()
+            .map(|it| ask(&self.pool, it.node, &it.addr, &question, ANSWERS_WITHIN));
+        let (mut answers, mut said): (FuturesUnordered<_>, _) = (asked.collect(), None);
+        while let Some(answer) = answers.next().await {
+            match answer {
+                Ok(Answer::Found(Found::Nobody)) => said = Some(Found::Nobody),
+                Ok(Answer::Found(found)) => return Some(found),
+                Ok(other) => tracing::debug!(?other, "not introduced"),
+                Err(error) => tracing::debug!(%error, "not introduced"),
+            }
+        }
+        said
+    }
+
+    /// Probes `node` at its recorded address, and compares the start ID found there with the
+    /// requester's `start`.
+    pub(crate) async fn find(&self, node: NodeId, start: u64) -> Found {
+        let state = self.manager().map(|manager| manager.state());
+        let known = state.and_then(|state| Some(state.node(node)?.addr.clone()));
+        let told = || {
+            let mut managers = self.known_managers().into_iter();
+            managers.find(|it| it.node == node).map(|it| it.addr)
+        };
+        let Some(addr) = known.or_else(told) else {
+            return Found::Nobody;
+        };
+        match start_of(&self.door, node, &addr, FOUND_WITHIN).await {
+            Some(found) if found == start => Found::You,
+            Some(_) => Found::Another { addr },
+            None => Found::Nobody,
+        }
+    }
+}

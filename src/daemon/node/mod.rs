@@ -1,0 +1,317 @@
+//! The components that run while this host is in a cluster: the QUIC endpoint, the agent, its
+//! session, and the manager if this node is one.
+
+mod admission;
+pub(crate) mod certificate;
+mod condition;
+mod endpoint;
+pub(crate) mod group;
+mod introduction;
+mod manager;
+pub(crate) mod readdress;
+mod role;
+mod superseded;
+
+use crate::peers::loads::AgentUsage;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use anyhow::Context as _;
+use swarmr_agent::Agent;
+use swarmr_agent::session::{self, SessionConfig};
+use swarmr_docker_api::EngineProxy;
+use swarmr_io::clock::Clock;
+use swarmr_manager::Manager;
+use swarmr_manager::authority::role_of;
+use swarmr_net::identity::NodeIdentity;
+use swarmr_net::membership::{Membership, View};
+use swarmr_net::quic::{Door, Pool, PoolOptions};
+use swarmr_spec::{ClusterId, NodeId, Role};
+use swarmr_state::State;
+use swarmr_state::assignment::ManagerAddr;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use crate::STOP_DEADLINE;
+use crate::host::engine::Engine;
+use crate::peers::attachments::ManagerClient;
+use crate::peers::{gossip, paths};
+use crate::storage::disk::{Settings, StateDirectory};
+use crate::storage::{audit_log, keyring};
+
+/// How long an exiting daemon waits for its last packets to be sent. A peer that misses them is
+/// reset by the next daemon.
+const FAREWELL: Duration = Duration::from_millis(200);
+
+/// The inputs for starting a node.
+pub(crate) struct NodeParts<'a> {
+    pub(crate) door: Door,
+    pub(crate) identity: Arc<NodeIdentity>,
+    pub(crate) settings: Settings,
+    pub(crate) disk: &'a StateDirectory,
+    pub(crate) engine: &'a Engine,
+    pub(crate) clock: Arc<dyn Clock>,
+    /// Where the manager's states are published.
+    pub(crate) states: watch::Sender<Arc<State>>,
+    /// Receives the original node's address if this host turns out to be a clone.
+    pub(crate) original: watch::Sender<Option<String>>,
+}
+
+/// A running node.
+pub(crate) struct Node {
+    pub(crate) id: NodeId,
+    pub(crate) cluster: ClusterId,
+    pub(crate) door: Door,
+    pub(crate) pool: Pool,
+    pub(crate) disk: StateDirectory,
+    clock: Arc<dyn Clock>,
+    pub(crate) agent: Arc<Agent>,
+    membership: Arc<Membership>,
+    settings: Mutex<Settings>,
+    manager: watch::Sender<Option<Arc<Manager>>>,
+    /// The managers' addresses, as learned from the session.
+    managers: watch::Sender<Vec<ManagerAddr>>,
+    states: watch::Sender<Arc<State>>,
+    /// Whether this node's manager may participate in the Raft group; see `introduction`.
+    pub(crate) introduced: watch::Sender<bool>,
+    pub(crate) original: watch::Sender<Option<String>>,
+    pub(crate) tracker: TaskTracker,
+    pub(crate) stopping: CancellationToken,
+    /// Serializes starting and stopping the manager.
+    changing: tokio::sync::Mutex<()>,
+}
+
+impl std::fmt::Debug for Node {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Node")
+            .field("id", &self.id)
+            .field("cluster", &self.cluster)
+            .finish_non_exhaustive()
+    }
+}
+
+impl Node {
+    /// Starts all components. The QUIC endpoint is already bound, and starts serving here.
+    pub(crate) async fn start(parts: NodeParts<'_>) -> anyhow::Result<Arc<Self>> {
+        let NodeParts {
+            door,
+            identity,
+            settings,
+            disk,
+            engine,
+            clock,
+            states,
+            original,
+        } = parts;
+        let id: NodeId = identity
+            .node_id()
+            .parse()
+            .context("the certificate names no node")?;
+        let cluster: ClusterId = identity
+            .cluster_id()
+            .parse()
+            .context("the certificate names no cluster")?;
+        let pool = Pool::new(&door, PoolOptions::default());
+        let agent = engine.start_agent(id, cluster, disk, &pool, settings.data_path_addr);
+        let agent = Arc::new(agent?);
+        let (tracker, stopping) = (TaskTracker::new(), CancellationToken::new());
+        let membership = gossip::start(&agent, &pool, &tracker, &stopping);
+        let node = Arc::new(Self {
+            id,
+            cluster,
+            door: door.clone(),
+            pool: pool.clone(),
+            disk: disk.clone(),
+            clock: clock.clone(),
+            agent: agent.clone(),
+            membership,
+            settings: Mutex::new(settings.clone()),
+            manager: watch::Sender::new(None),
+            managers: watch::Sender::new(settings.managers.clone()),
+            states,
+            introduced: watch::Sender::new(false),
+            original: original.clone(),
+            tracker,
+            stopping,
+            changing: tokio::sync::Mutex::new(()),
+        });
+        certificate::tell(&node, "");
+        if let Some(raft_id) = settings.raft_id
+            && let Err(error) = node.start_manager(raft_id).await
+        {
+            // Stop what has started, or it would hold the port during the next attempt.
+            node.stop(STOP_DEADLINE).await;
+            return Err(error);
+        }
+        let proxy = EngineProxy::new(
+            engine.address(),
+            cluster,
+            node.tracker.clone(),
+            node.stopping.clone(),
+        );
+        let proxy = proxy.with_loads(Arc::new(AgentUsage(agent.clone())));
+        node.open_door(proxy)?;
+        node.tracker.spawn(paths::follow(
+            agent.clone(),
+            pool.clone(),
+            node.stopping.clone(),
+        ));
+        node.tracker.spawn(keyring::keep_following(
+            disk.clone(),
+            node.states.subscribe(),
+            node.stopping.clone(),
+        ));
+        node.tracker.spawn(audit_log::keep_writing(
+            disk.audit(),
+            node.states.subscribe(),
+            node.stopping.clone(),
+        ));
+        let (advertised, addr) = watch::channel(settings.advertise);
+        node.tracker.spawn(readdress::follow(
+            Arc::downgrade(&node),
+            engine.clone(),
+            advertised,
+            node.stopping.clone(),
+        ));
+        let (standalone, stopping) = (agent.standalone().clone(), node.stopping.clone());
+        let managers = node.manager_client();
+        node.tracker
+            .spawn(async move { standalone.run(&managers, stopping).await });
+        let assigned = watch::Sender::new(None);
+        let config = SessionConfig {
+            agent,
+            pool,
+            addr,
+            managers: node.managers.clone(),
+            assigned: assigned.clone(),
+            clock,
+            original,
+        };
+        node.tracker
+            .spawn(session::run(config, node.stopping.clone()));
+        node.tracker.spawn(introduction::follow(
+            Arc::downgrade(&node),
+            node.manager.subscribe(),
+            node.stopping.clone(),
+        ));
+        node.tracker.spawn(condition::watch(
+            Arc::downgrade(&node),
+            node.stopping.clone(),
+        ));
+        node.tracker.spawn(role::follow(
+            Arc::downgrade(&node),
+            node.managers.subscribe(),
+            assigned.subscribe(),
+            node.stopping.clone(),
+        ));
+        Ok(node)
+    }
+
+    pub(crate) fn settings(&self) -> Settings {
+        self.settings
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
+    }
+
+    /// Changes the persistent settings, on disk first.
+    pub(crate) fn remember(&self, change: impl FnOnce(&mut Settings)) -> anyhow::Result<()> {
+        let mut settings = self.settings.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut changed = settings.clone();
+        change(&mut changed);
+        if changed != *settings {
+            self.disk.save_settings(&changed)?;
+            *settings = changed;
+        }
+        Ok(())
+    }
+
+    /// Returns the last known addresses of the managers.
+    pub(crate) fn known_managers(&self) -> Vec<ManagerAddr> {
+        self.managers.borrow().clone()
+    }
+
+    pub(crate) fn manager_client(&self) -> ManagerClient {
+        ManagerClient {
+            node: self.id,
+            pool: self.pool.clone(),
+            local: self.manager.subscribe(),
+            managers: self.managers.subscribe(),
+        }
+    }
+
+    /// Returns this node's gossip view.
+    pub(crate) fn view(&self) -> Arc<View> {
+        self.membership.view().borrow().clone()
+    }
+
+    pub(crate) fn identity(&self) -> Option<Arc<NodeIdentity>> {
+        self.door.credentials().identity()
+    }
+
+    /// Returns the role in the current certificate.
+    pub(crate) fn role(&self) -> Role {
+        self.identity()
+            .map_or(Role::Worker, |identity| role_of(identity.role()))
+    }
+
+    pub(crate) fn manager(&self) -> Option<Arc<Manager>> {
+        self.manager.borrow().clone()
+    }
+
+    pub(crate) fn watch_manager(&self) -> watch::Receiver<Option<Arc<Manager>>> {
+        self.manager.subscribe()
+    }
+
+    /// Sets and saves the managers' addresses, for example after admission.
+    pub(crate) fn meet(&self, managers: Vec<ManagerAddr>) -> anyhow::Result<()> {
+        self.managers.send_replace(managers.clone());
+        let mut settings = self.settings.lock().unwrap_or_else(PoisonError::into_inner);
+        settings.managers = managers;
+        self.disk.save_settings(&settings)
+    }
+
+    /// Stops all components and releases the port. Containers keep running.
+    pub(crate) async fn stop(&self, deadline: Duration) {
+        self.end(deadline, deadline).await;
+    }
+
+    /// Like `stop`, for a process that exits and may restart. It barely waits for connections to
+    /// close, because a node that is unresponsive for five seconds loses its tasks.
+    pub(crate) async fn stop_to_exit(&self, deadline: Duration) {
+        self.end(deadline, FAREWELL).await;
+    }
+
+    async fn end(&self, deadline: Duration, door_deadline: Duration) {
+        {
+            // Wait for a manager that is starting, so that it is stopped too.
+            let _one_at_a_time = tokio::time::timeout(deadline, self.changing.lock()).await;
+            // The leadership transfer can take a while, so the session and gossip keep running
+            // meanwhile.
+            if let Some(manager) = self.manager.send_replace(None) {
+                manager.stop().await;
+            }
+            self.stopping.cancel();
+        }
+        if tokio::time::timeout(deadline, self.agent.close())
+            .await
+            .is_err()
+        {
+            tracing::warn!("tasks of the agent did not end in time");
+        }
+        self.door.close(door_deadline).await;
+        self.tracker.close();
+        if tokio::time::timeout(deadline, self.tracker.wait())
+            .await
+            .is_err()
+        {
+            tracing::warn!("tasks of the node did not end in time");
+        }
+    }
+}
+
+/// Returns 128 random bits.
+pub(crate) fn fresh_id() -> u128 {
+    rand::random()
+}

@@ -1,0 +1,140 @@
+//! Reconciles this node with its assigned role. It renews the certificate, starts or stops the
+//! manager, and saves the managers' addresses.
+
+use std::sync::{Arc, Weak};
+use std::time::{Duration, SystemTime};
+
+use swarmr_spec::Role;
+use swarmr_state::Level;
+use swarmr_state::assignment::{Assignment, ManagerAddr};
+use tokio::sync::watch;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use super::{Node, certificate, group};
+
+/// Maximum interval between checks of the certificate's age, because the clock may be changed.
+const EVERY: Duration = Duration::from_secs(60);
+/// Initial retry delay, doubled after each failure.
+const RETRY: Duration = Duration::from_secs(1);
+const RETRY_MAX: Duration = Duration::from_secs(30);
+/// Number of consecutive failures before they are reported to the managers. An election is over by
+/// then.
+const TELL_AFTER: u32 = 4;
+/// How long a demoted manager waits to leave the Raft group before it reports an error.
+const LEAVE_GROUP: Duration = Duration::from_secs(10);
+
+/// Reconciles on every new assignment and on a timer, until the node stops.
+pub(crate) async fn follow(
+    node: Weak<Node>,
+    mut managers: watch::Receiver<Vec<ManagerAddr>>,
+    mut assigned: watch::Receiver<Option<Arc<Assignment>>>,
+    stopping: CancellationToken,
+) {
+    let mut failures = 0;
+    loop {
+        let wait = match node.upgrade() {
+            None => return,
+            Some(node) => {
+                let known = managers.borrow_and_update().clone();
+                let wanted = assigned.borrow_and_update().clone();
+                let settled = tokio::select! {
+                    () = stopping.cancelled() => return,
+                    settled = settle(&node, &known, wanted.as_deref(), &assigned) => settled,
+                };
+                match settled {
+                    Ok(wait) => {
+                        failures = 0;
+                        wait
+                    }
+                    Err(error) => {
+                        tracing::warn!(
+                            error,
+                            "this node is not yet what the cluster wants it to be"
+                        );
+                        failures += 1;
+                        if failures >= TELL_AFTER && certificate_is_due(&node, wanted.as_deref()) {
+                            certificate::tell(&node, &error);
+                        }
+                        (RETRY * 2_u32.saturating_pow(failures - 1)).min(RETRY_MAX)
+                    }
+                }
+            }
+        };
+        tokio::select! {
+            () = stopping.cancelled() => return,
+            changed = managers.changed() => if changed.is_err() { return },
+            changed = assigned.changed() => if changed.is_err() { return },
+            () = tokio::time::sleep(wait) => {}
+        }
+    }
+}
+
+/// Runs one reconciliation pass. Returns how long to wait unless something changes.
+async fn settle(
+    node: &Arc<Node>,
+    managers: &[ManagerAddr],
+    wanted: Option<&Assignment>,
+    assigned: &watch::Receiver<Option<Arc<Assignment>>>,
+) -> Result<Duration, String> {
+    if !managers.is_empty() {
+        node.remember(|settings| settings.managers = managers.to_vec())
+            .map_err(|error| format!("{error:#}"))?;
+    }
+    let level = wanted.map_or(Level::FIRST, |wanted| wanted.level);
+    // Managers of a later release may be at a level that this node does not support.
+    let level = level.min(Level::NEWEST);
+    if level > node.disk.level() {
+        node.prepare_level(level).await?;
+    }
+    let Some(identity) = node.identity() else {
+        return Ok(EVERY);
+    };
+    let role_differs = wanted.is_some_and(|wanted| wanted.role != node.role());
+    if role_differs || certificate_is_due(node, wanted) {
+        certificate::renew(node, &identity, managers).await?;
+    }
+    if node.role() == Role::Worker && node.manager().is_some() {
+        step_down(node, assigned).await?;
+    }
+    let next = node.identity().map(|identity| identity.renew_at());
+    let left = next.and_then(|next| next.duration_since(SystemTime::now()).ok());
+    Ok(left.unwrap_or_default().clamp(RETRY, EVERY))
+}
+
+fn certificate_is_due(node: &Node, wanted: Option<&Assignment>) -> bool {
+    let since = wanted.map_or(0, |wanted| wanted.trust.since);
+    // A manager's first certificate lacks the index since which it has that role, so nodes that
+    // have not learned of it yet would refuse it. Managers of older releases issue only such
+    // certificates.
+    let are_told = wanted.is_some_and(|wanted| wanted.level >= Level::SECOND);
+    let identity = node.identity();
+    identity.is_some_and(|identity| {
+        let tells = identity.as_of().is_some() || node.role() == Role::Worker;
+        certificate::is_due(node, &identity, since) || are_told && !tells
+    })
+}
+
+/// Stops this node's manager once it has left the Raft group.
+async fn step_down(
+    node: &Node,
+    assigned: &watch::Receiver<Option<Arc<Assignment>>>,
+) -> Result<(), String> {
+    let give_up = Instant::now() + LEAVE_GROUP;
+    while !group::is_out(node).await {
+        let wanted = assigned.borrow().as_ref().map(|assignment| assignment.role);
+        if wanted == Some(Role::Manager) {
+            // Promoted again before it left the group. It keeps running and gets a new certificate.
+            return Ok(());
+        }
+        if Instant::now() >= give_up {
+            return Err("it is still in the Raft group".to_owned());
+        }
+        tokio::time::sleep(group::ASK_EVERY).await;
+    }
+    node.stop_manager()
+        .await
+        .map_err(|error| format!("{error:#}"))?;
+    tracing::info!("this node is a worker now");
+    Ok(())
+}

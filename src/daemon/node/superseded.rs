@@ -1,0 +1,66 @@
+//! Handles a returning manager whose Raft group was replaced by a recovery.
+
+use std::sync::Arc;
+
+use swarmr_manager::Manager;
+use swarmr_spec::NodeId;
+use swarmr_state::assignment::ManagerAddr;
+
+use super::Node;
+
+impl Node {
+    /// Leaves the replaced group at the request of `from`, a manager of the new group in `term`.
+    /// The new group decides this node's role.
+    pub(crate) async fn supersede(
+        self: &Arc<Self>,
+        manager: Option<&Manager>,
+        from: NodeId,
+        term: u64,
+        managers: Vec<ManagerAddr>,
+    ) -> Result<(), String> {
+        if let Some(manager) = manager {
+            let ours = manager.store().status().term;
+            if !is_later_era(term, ours) {
+                return Err(format!(
+                    "this manager is in term {ours}: term {term} is of no later group"
+                ));
+            }
+            tracing::warn!(
+                %from, term,
+                "the managers had lost their quorum, and {from} went on alone: this node starts anew as one of its nodes"
+            );
+            // Run to completion even if the caller is cancelled. A partial retirement would revive
+            // the old group at the next start.
+            let node = self.clone();
+            let retiring = self
+                .tracker
+                .spawn(async move { node.retire_manager().await });
+            let retired = retiring.await.map_err(|error| error.to_string())?;
+            retired.map_err(|error| format!("{error:#}"))?;
+        } else if self.settings().raft_id.is_some() {
+            return Err("its manager is just being stopped or started: tell it again".to_owned());
+        }
+        self.meet(managers).map_err(|error| format!("{error:#}"))
+    }
+}
+
+/// Returns whether `term` is in a later recovery epoch. Elections alone never change the epoch.
+const fn is_later_era(term: u64, than: u64) -> bool {
+    term / swarmr_raft::ERA > than / swarmr_raft::ERA
+}
+
+#[cfg(test)]
+mod tests {
+    use swarmr_raft::ERA;
+
+    use super::*;
+
+    #[test]
+    fn a_later_term_is_no_later_era() {
+        assert!(!is_later_era(9_000, 3));
+        assert!(!is_later_era(ERA + 5, ERA));
+        assert!(!is_later_era(3, ERA));
+        assert!(is_later_era(ERA, 9_000));
+        assert!(is_later_era(2 * ERA, ERA + 9_000));
+    }
+}

@@ -1,0 +1,107 @@
+//! Sends a node's requests about standalone containers to a manager.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use swarmr_agent::network::standalone::{AttachmentRegistry, Tracker};
+use swarmr_control::daemon::StandaloneControl;
+use swarmr_manager::Manager;
+use swarmr_manager::peers::{ask, connect};
+use swarmr_net::quic::Pool;
+use swarmr_protocol::attachment::{AttachError, OverlayAddress, ReservedAttachment};
+use swarmr_protocol::control::{Answer, Ask};
+use swarmr_spec::NodeId;
+use swarmr_state::assignment::ManagerAddr;
+use swarmr_state::objects::standalone::{AttachRequest, AttachmentChanges};
+use swarmr_state::{Rejected, Reply};
+use tokio::sync::watch;
+
+/// A manager that cannot be reached in this time is skipped.
+const CONNECT_WITHIN: Duration = Duration::from_secs(1);
+/// Covers an election.
+const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+
+/// Reaches the local manager, or else any manager that answers.
+#[derive(Debug, Clone)]
+pub(crate) struct ManagerClient {
+    pub(crate) node: NodeId,
+    pub(crate) pool: Pool,
+    pub(crate) local: watch::Receiver<Option<Arc<Manager>>>,
+    pub(crate) managers: watch::Receiver<Vec<ManagerAddr>>,
+}
+
+impl ManagerClient {
+    /// Both requests are idempotent, so one whose outcome is unknown goes to the next manager.
+    async fn send(&self, request: Ask) -> Result<(), AttachError> {
+        let local = self.local.borrow().clone();
+        if let Some(manager) = local {
+            return outcome(Box::pin(manager.answer(self.node, request)).await);
+        }
+        let managers = self.managers.borrow().clone();
+        let mut result = Err(unavailable("no manager is known"));
+        for ManagerAddr { node, addr } in managers {
+            let answer = async {
+                connect(&self.pool, node, &addr, CONNECT_WITHIN).await?;
+                ask(&self.pool, node, &addr, &request, ANSWER_WITHIN).await
+            };
+            result = Box::pin(answer)
+                .await
+                .map_err(unavailable)
+                .and_then(outcome);
+            if !matches!(result, Err(AttachError::Unavailable(_))) {
+                break;
+            }
+        }
+        result
+    }
+}
+
+#[async_trait]
+impl AttachmentRegistry for ManagerClient {
+    async fn reserve(&self, request: AttachRequest) -> Result<(), AttachError> {
+        self.send(Ask::ReserveAttachment(request)).await
+    }
+
+    async fn change(&self, changes: AttachmentChanges) -> Result<(), AttachError> {
+        self.send(Ask::ChangeAttachments(changes)).await
+    }
+}
+
+/// The node's standalone containers as the API sees them.
+pub(crate) struct Attachments {
+    pub(crate) tracker: Arc<Tracker>,
+    pub(crate) managers: ManagerClient,
+}
+
+#[async_trait]
+impl StandaloneControl for Attachments {
+    async fn reserve(&self, request: AttachRequest) -> Result<ReservedAttachment, AttachError> {
+        self.tracker.reserve(&self.managers, request).await
+    }
+
+    fn name_servers(&self, overlay: &OverlayAddress, requested: &[String]) -> Vec<String> {
+        self.tracker.name_servers(overlay, requested)
+    }
+
+    async fn refresh(&self) {
+        self.tracker.refresh().await;
+    }
+}
+
+fn outcome(answer: Answer) -> Result<(), AttachError> {
+    match answer {
+        Answer::Proposed { reply, .. } => match reply {
+            Reply::Rejected(Rejected::NotFound { .. }) => Err(AttachError::NoSuchNetwork),
+            Reply::Rejected(rejected) => Err(AttachError::Rejected(rejected)),
+            _ => Ok(()),
+        },
+        Answer::Refused(why) | Answer::Unknown(why) => Err(unavailable(why)),
+        other => Err(unavailable(format!("unexpected response {other:?}"))),
+    }
+}
+
+fn unavailable(why: impl ToString) -> AttachError {
+    let why = why.to_string();
+    AttachError::Unavailable(format!("attaching a container needs the managers: {why}"))
+}

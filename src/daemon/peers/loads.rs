@@ -1,0 +1,44 @@
+//! Provides resource usage to managers: this node's from its agent, and other nodes' over QUIC.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use swarmr_agent::Agent;
+use swarmr_docker_api::{Measured, load_of};
+use swarmr_manager::loads::LoadSource;
+use swarmr_net::quic::Pool;
+use swarmr_protocol::load::{HistoryWant, LoadHistory, NodeLoad};
+use swarmr_spec::NodeId;
+
+use super::engines;
+
+/// Answers other nodes' queries for this node's resource usage.
+#[derive(Debug)]
+pub(crate) struct AgentUsage(pub(crate) Arc<Agent>);
+
+impl Measured for AgentUsage {
+    fn load(&self) -> NodeLoad {
+        self.0.load()
+    }
+
+    fn load_history(&self, want: HistoryWant) -> LoadHistory {
+        self.0.load_history(want)
+    }
+}
+
+/// Fetches the resource usage of any node.
+#[derive(Debug)]
+pub(crate) struct Meters {
+    pub(crate) agent: Arc<Agent>,
+    pub(crate) pool: Pool,
+}
+
+#[async_trait]
+impl LoadSource for Meters {
+    async fn load(&self, node: NodeId, addr: &str) -> Result<NodeLoad, String> {
+        if node == self.agent.node() {
+            return Ok(self.agent.load());
+        }
+        load_of(engines::open(&self.pool, node, addr).await?).await
+    }
+}

@@ -1,0 +1,7 @@
+//! Connects this node's agent to other nodes.
+
+pub(crate) mod attachments;
+pub(crate) mod engines;
+pub(crate) mod gossip;
+pub(crate) mod loads;
+pub(crate) mod paths;

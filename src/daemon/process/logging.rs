@@ -1,0 +1,116 @@
+//! Logging to standard error, with per-module levels, in the journal's format when systemd reads
+//! it.
+
+use std::fmt;
+use std::io::IsTerminal as _;
+
+use anyhow::Context as _;
+use tracing::{Event, Level, Subscriber};
+use tracing_subscriber::EnvFilter;
+use tracing_subscriber::fmt::format::{Format, Writer};
+use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
+use tracing_subscriber::layer::SubscriberExt as _;
+use tracing_subscriber::registry::LookupSpan;
+use tracing_subscriber::util::SubscriberInitExt as _;
+
+use super::options::LogFormat;
+
+/// Starts logging for the whole process. `RUST_LOG` overrides `--log-level`.
+pub(crate) fn start(level: &str, format: LogFormat) -> anyhow::Result<()> {
+    let filter = match std::env::var("RUST_LOG") {
+        Ok(levels) if !levels.is_empty() => EnvFilter::try_new(levels).context("RUST_LOG")?,
+        _ => EnvFilter::try_new(levels(level))
+            .with_context(|| format!("--log-level {:?}: want a level, or MODULE=LEVEL,…", level))?,
+    };
+    let registry = tracing_subscriber::registry().with(filter);
+    let started = match format {
+        LogFormat::Json => registry
+            .with(
+                tracing_subscriber::fmt::layer()
+                    .json()
+                    .with_writer(std::io::stderr),
+            )
+            .try_init(),
+        LogFormat::Text if is_read_by_journal() => {
+            let layer = tracing_subscriber::fmt::layer()
+                .with_ansi(false)
+                .event_format(JournalLine)
+                .with_writer(std::io::stderr);
+            registry.with(layer).try_init()
+        }
+        LogFormat::Text => {
+            let colour = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
+            let layer = tracing_subscriber::fmt::layer()
+                .with_ansi(colour)
+                .with_writer(std::io::stderr);
+            registry.with(layer).try_init()
+        }
+    };
+    started.context("logging cannot be started")
+}
+
+/// Returns whether standard error is the journal. The device and inode are compared, because
+/// processes that write elsewhere also inherit the variable.
+fn is_read_by_journal() -> bool {
+    let Ok(stream) = std::env::var("JOURNAL_STREAM") else {
+        return false;
+    };
+    nix::sys::stat::fstat(std::io::stderr())
+        .is_ok_and(|file| stream == format!("{}:{}", file.st_dev, file.st_ino))
+}
+
+/// Formats a line with a priority prefix, as in sd-daemon(3). The fields are part of the text,
+/// because `journalctl` shows nothing else and they identify the node and the error.
+struct JournalLine;
+
+impl<S, N> FormatEvent<S, N> for JournalLine
+where
+    S: Subscriber + for<'a> LookupSpan<'a>,
+    N: for<'a> FormatFields<'a> + 'static,
+{
+    fn format_event(
+        &self,
+        context: &FmtContext<'_, S, N>,
+        mut writer: Writer<'_>,
+        event: &Event<'_>,
+    ) -> fmt::Result {
+        let priority = match *event.metadata().level() {
+            Level::ERROR => 3,
+            Level::WARN => 4,
+            Level::INFO => 6,
+            Level::DEBUG | Level::TRACE => 7,
+        };
+        write!(writer, "<{priority}>")?;
+        let text = Format::default().without_time().with_level(false);
+        text.format_event(context, writer, event)
+    }
+}
+
+/// Applies a plain level to swarmr and quiets its libraries. openraft logs every step at `info` and
+/// every failed heartbeat at `warn`, and the DNS server logs every query.
+fn levels(text: &str) -> String {
+    match text {
+        "info" => "info,openraft=error,hickory_server=warn".to_owned(),
+        "debug" => "debug,openraft=info,hickory_server=warn".to_owned(),
+        _ => text.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_for_the_journal_has_its_priority_and_its_fields() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let lines = tracing_subscriber::fmt()
+            .with_ansi(false)
+            .event_format(JournalLine)
+            .with_writer(file.reopen().unwrap());
+        tracing::subscriber::with_default(lines.finish(), || {
+            tracing::warn!(target: "agent", error = "no room", "not saved");
+        });
+        let written = std::fs::read_to_string(file.path()).unwrap();
+        assert_eq!(written, "<4>agent: not saved error=\"no room\"\n");
+    }
+}

@@ -1,0 +1,61 @@
+//! The socket that clients use, and the signals that end the daemon.
+
+use std::fs;
+use std::os::unix::fs::{FileTypeExt as _, PermissionsExt as _};
+use std::path::Path;
+
+use anyhow::{Context as _, bail};
+use tokio::net::UnixListener;
+use tokio::signal::unix::{SignalKind, signal};
+
+/// Binds the socket, replacing one that a daemon which is gone has left behind. Members of `group`
+/// may use it, where there is such a group.
+pub(crate) fn listen(path: &Path, group: &str) -> anyhow::Result<UnixListener> {
+    let what = || format!("cannot listen on {}", path.display());
+    if let Some(directory) = path.parent() {
+        fs::create_dir_all(directory).with_context(what)?;
+    }
+    match fs::symlink_metadata(path) {
+        // An engine creates one when it starts a container with "-v" before the daemon runs, as after a reboot.
+        Ok(found) if found.is_dir() && fs::remove_dir(path).is_ok() => {
+            tracing::warn!(
+                socket = %path.display(),
+                "removed an empty directory in place of the socket: restart the containers that mount it"
+            );
+        }
+        Ok(found) if !found.file_type().is_socket() => {
+            bail!(
+                "{}: something that is no socket is there: move it away, or give --socket another path",
+                what()
+            )
+        }
+        Ok(_) => {
+            if std::os::unix::net::UnixStream::connect(path).is_ok() {
+                bail!(
+                    "{}: another daemon answers there: stop it, or give --socket another path",
+                    what()
+                );
+            }
+            fs::remove_file(path).with_context(what)?;
+        }
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+        Err(error) => return Err(error).with_context(what),
+    }
+    let listener = UnixListener::bind(path).with_context(what)?;
+    fs::set_permissions(path, fs::Permissions::from_mode(0o660)).with_context(what)?;
+    if let Ok(Some(group)) = nix::unistd::Group::from_name(group) {
+        nix::unistd::chown(path, None, Some(group.gid)).with_context(what)?;
+    }
+    Ok(listener)
+}
+
+/// Returns at SIGTERM or SIGINT.
+pub(crate) async fn wait_for_signal() -> anyhow::Result<()> {
+    let mut terminate = signal(SignalKind::terminate()).context("cannot watch for SIGTERM")?;
+    let mut interrupt = signal(SignalKind::interrupt()).context("cannot watch for SIGINT")?;
+    tokio::select! {
+        _ = terminate.recv() => {}
+        _ = interrupt.recv() => {}
+    }
+    Ok(())
+}

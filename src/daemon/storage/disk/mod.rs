@@ -1,0 +1,396 @@
+//! The state directory: `node/ tls/ raft/ agent/`, a VERSION file, and a lock that is held while
+//! the daemon runs. The `keyring` encrypts the secrets in it.
+//!
+//! VERSION holds the level of the node's cluster. An older swarmr, which would misread what
+//! managers have written since, refuses to start on the directory.
+
+use std::fs::{self, File, OpenOptions};
+use std::io::Write as _;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use anyhow::Context as _;
+use serde::{Deserialize, Serialize};
+use swarmr_agent::Vault as _;
+use swarmr_net::identity::{NodeIdentity, PeerIdentity};
+use swarmr_state::Level;
+use swarmr_state::assignment::ManagerAddr;
+use swarmr_state::objects::host_network::HostAddress;
+
+use super::keyring::Keyring;
+
+const VERSION: &str = "VERSION";
+/// The directory that keeps the log of a replaced Raft group.
+const FORMER_RAFT: &str = "raft.before";
+const PARTS: [&str; 4] = ["node", "tls", "raft", "agent"];
+
+/// The settings that a node needs to rejoin after a restart.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Settings {
+    pub(crate) listen: SocketAddr,
+    /// The address that other nodes dial.
+    pub(crate) advertise: SocketAddr,
+    pub(crate) data_path_addr: Ipv4Addr,
+    /// This node's ID in the Raft group, once it has one.
+    pub(crate) raft_id: Option<u64>,
+    /// The last known addresses of the managers.
+    pub(crate) managers: Vec<ManagerAddr>,
+    /// Log index of the latest certificate change that this node's certificate reflects.
+    #[serde(default)]
+    pub(crate) certificates_since: u64,
+    /// If this host is a clone, the address of the original node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) twin_of: Option<String>,
+    /// The address that was first advertised, and its interface; `None` if no interface ever had it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) advertise_interface: Option<HostAddress>,
+    /// The same for `data_path_addr`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) data_path_interface: Option<HostAddress>,
+}
+
+/// The state directory, locked by this process.
+#[derive(Debug, Clone)]
+pub(crate) struct StateDirectory {
+    root: PathBuf,
+    keyring: Keyring,
+    level: Arc<Mutex<Level>>,
+    /// Set while a small file may still be encrypted with the previous key, or unencrypted.
+    is_behind: Arc<AtomicBool>,
+    _lock: Arc<nix::fcntl::Flock<File>>,
+}
+
+impl StateDirectory {
+    /// Opens or creates the directory. Fails if its format is unknown or another daemon is using
+    /// it.
+    pub(crate) fn open(root: &Path) -> anyhow::Result<Self> {
+        let what = || format!("state directory {}", root.display());
+        fs::DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(root)
+            .and_then(|()| fs::set_permissions(root, fs::Permissions::from_mode(0o700)))
+            .with_context(|| {
+                format!(
+                    "{} cannot be used: run swarmr as root, or give --state-dir a directory that can be written",
+                    what()
+                )
+            })?;
+        let lock = OpenOptions::new()
+            .create(true)
+            .truncate(false)
+            .write(true)
+            .open(root.join("lock"))
+            .with_context(what)?;
+        let lock = nix::fcntl::Flock::lock(lock, nix::fcntl::FlockArg::LockExclusiveNonblock).map_err(|(_, _)| {
+            anyhow::anyhow!(
+                "{} is in use by another swarmr daemon: stop that one, or give --state-dir another directory",
+                what()
+            )
+        })?;
+        let level = read_level(&root.join(VERSION))?;
+        let directory = Self {
+            root: root.to_owned(),
+            keyring: Keyring::load(root, level)?,
+            level: Arc::new(Mutex::new(level)),
+            is_behind: Arc::default(),
+            _lock: Arc::new(lock),
+        };
+        for part in PARTS {
+            fs::DirBuilder::new()
+                .recursive(true)
+                .mode(0o700)
+                .create(root.join(part))
+                .with_context(what)?;
+        }
+        Ok(directory)
+    }
+
+    /// Returns the directory's format level.
+    pub(crate) fn level(&self) -> Level {
+        *self.level.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Raises the directory's level, unless it is already as high. Existing files still have to be
+    /// re-encrypted.
+    pub(crate) fn raise_level(&self, level: Level) -> anyhow::Result<()> {
+        self.set_level(level.max(self.level()))
+    }
+
+    fn set_level(&self, level: Level) -> anyhow::Result<()> {
+        let mut held = self.level.lock().unwrap_or_else(PoisonError::into_inner);
+        if *held != level {
+            write_atomically(&self.root.join(VERSION), format!("{level}\n").as_bytes())?;
+            *held = level;
+        }
+        self.keyring.follow_level(level);
+        Ok(())
+    }
+
+    pub(crate) const fn keyring(&self) -> &Keyring {
+        &self.keyring
+    }
+
+    fn tls(&self) -> PathBuf {
+        self.root.join("tls")
+    }
+
+    /// Saves the certificate, and its private key encrypted by the keyring.
+    pub(crate) fn save_identity(&self, identity: &NodeIdentity) -> anyhow::Result<()> {
+        let key = self.keyring.seal_private_key(&identity.key().to_pem())?;
+        identity
+            .save(&self.tls(), &key)
+            .context("cannot keep the certificate")
+    }
+
+    /// Loads the saved identity. The keyring must be unlocked.
+    pub(crate) fn load_identity(&self) -> anyhow::Result<Option<NodeIdentity>> {
+        NodeIdentity::load(&self.tls(), |key| self.keyring.open_private_key(key))
+            .context("cannot read the certificate")
+    }
+
+    /// Re-encrypts the small files that do not use the newest key; the manager does the same for
+    /// its log. Must run before anything else reads them.
+    pub(crate) fn seal_anew(&self) -> anyhow::Result<()> {
+        self.is_behind.store(true, Ordering::Relaxed);
+        if self.keyring.renew()? {
+            // The old log's key is being discarded, and may have been stored unprotected.
+            remove(&self.root.join(FORMER_RAFT))?;
+            for name in swarmr_agent::SEALED {
+                self.seal_file_anew(name)?;
+            }
+            if let Some(identity) = self.load_identity()? {
+                self.save_identity(&identity)?;
+            }
+        }
+        self.is_behind.store(false, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Re-encrypts one of the agent's files.
+    fn seal_file_anew(&self, name: &str) -> anyhow::Result<()> {
+        let path = self.root.join("agent").join(name);
+        let what = || format!("cannot seal {}", path.display());
+        if !path.exists() {
+            return Ok(());
+        }
+        let bytes = fs::read(&path).with_context(what)?;
+        match self.keyring.open(name, bytes) {
+            Ok(bytes) => {
+                let sealed = self.keyring.seal(name, &bytes).with_context(what)?;
+                write_atomically(&path, &sealed)
+            }
+            // The agent treats an unreadable file as absent.
+            Err(error) => {
+                tracing::warn!(path = %path.display(), %error, "cannot be read, left as it is");
+                Ok(())
+            }
+        }
+    }
+
+    /// Discards the previous key. Call this once the log uses the newest key, or if there is no
+    /// log. If a small file could not be re-encrypted, the key is kept and the next start retries.
+    pub(crate) fn settle(&self) -> anyhow::Result<()> {
+        match self.is_behind.load(Ordering::Relaxed) {
+            true => Ok(()),
+            false => self.keyring.settle(),
+        }
+    }
+
+    /// Returns this node's identity, even while its keys are locked.
+    pub(crate) fn subject(&self) -> anyhow::Result<Option<PeerIdentity>> {
+        NodeIdentity::saved_subject(&self.tls()).context("cannot read the certificate")
+    }
+
+    pub(crate) fn raft(&self) -> PathBuf {
+        self.root.join("raft")
+    }
+
+    /// Returns the directory in which a new group's log is written before it replaces the current
+    /// one.
+    pub(crate) fn next_raft(&self) -> PathBuf {
+        self.root.join("raft.next")
+    }
+
+    pub(crate) fn root(&self) -> &Path {
+        &self.root
+    }
+
+    /// Returns the directory of a manager's audit log. It is unencrypted, because it holds no
+    /// secrets and other tools may collect it.
+    pub(crate) fn audit(&self) -> PathBuf {
+        self.root.join("audit")
+    }
+
+    /// Returns the directory in which the tasks' secrets and configs are mounted from memory.
+    pub(crate) fn memory(&self) -> PathBuf {
+        self.root.join("memory")
+    }
+
+    /// Returns the fake engine's state directory. It is not one of `PARTS`, because an engine
+    /// outlives them.
+    pub(crate) fn fake_engine(&self) -> PathBuf {
+        self.root.join("fake-engine")
+    }
+
+    fn settings_path(&self) -> PathBuf {
+        self.root.join("node").join("settings.json")
+    }
+
+    /// Loads the saved settings. Returns `None` if this host is not in a cluster.
+    pub(crate) fn load_settings(&self) -> anyhow::Result<Option<Settings>> {
+        let path = self.settings_path();
+        match fs::read(&path) {
+            Ok(bytes) => serde_json::from_slice(&bytes).map(Some).with_context(|| {
+                format!(
+                    "{} is not what this version of swarmr writes",
+                    path.display()
+                )
+            }),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(error).with_context(|| format!("cannot read {}", path.display())),
+        }
+    }
+
+    pub(crate) fn save_settings(&self, settings: &Settings) -> anyhow::Result<()> {
+        write_atomically(&self.settings_path(), &serde_json::to_vec_pretty(settings)?)
+    }
+
+    /// Deletes the log of a Raft group that this node has left.
+    pub(crate) fn clear_raft(&self) -> anyhow::Result<()> {
+        self.clear("raft")
+    }
+
+    /// Moves a newly written log into place if it belongs to `raft_id`. Otherwise deletes it as the
+    /// remains of an interrupted attempt.
+    pub(crate) fn settle_raft(&self, raft_id: u64) -> anyhow::Result<()> {
+        let (next, path) = (self.next_raft(), self.raft());
+        if !next.exists() {
+            return Ok(());
+        }
+        if swarmr_raft::member_of(&next) != Some(raft_id) {
+            return remove(&next);
+        }
+        self.shelve_raft()?;
+        remove(&path)?;
+        fs::rename(&next, &path)
+            .with_context(|| format!("cannot put {} in place", path.display()))?;
+        sync(&self.root)
+    }
+
+    /// Moves the log of a replaced group aside, in case it has to be inspected.
+    pub(crate) fn shelve_raft(&self) -> anyhow::Result<()> {
+        let path = self.raft();
+        if swarmr_raft::member_of(&path).is_none() {
+            return Ok(());
+        }
+        let former = self.root.join(FORMER_RAFT);
+        remove(&former)?;
+        fs::rename(&path, former).with_context(|| format!("cannot lay {} aside", path.display()))
+    }
+
+    /// Moves the audit log aside too, because the new group may use the same record numbers.
+    pub(crate) fn shelve_audit(&self) -> anyhow::Result<()> {
+        let former = self.root.join(FORMER_RAFT).join("audit");
+        match fs::rename(self.audit(), former) {
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+                Err(error).context("cannot lay the audit trail aside")
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Deletes all cluster data. The settings go first, so that a crash in between leaves the node
+    /// outside any cluster, not inside one without its keys or its log.
+    pub(crate) fn clear_all(&self) -> anyhow::Result<()> {
+        let settings = self.settings_path();
+        match fs::remove_file(&settings) {
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+                return Err(error).with_context(|| format!("cannot remove {}", settings.display()));
+            }
+            Err(_) => {}
+            Ok(()) => sync(&self.root.join("node"))?,
+        }
+        for part in ["node", "raft", "agent", "tls"] {
+            self.clear(part)?;
+        }
+        remove(&self.next_raft())?;
+        remove(&self.root.join(FORMER_RAFT))?;
+        remove(&self.audit())?;
+        // Make the new directories durable, or a crash could lose the next cluster's files with
+        // them.
+        sync(&self.root)?;
+        self.keyring.forget();
+        self.is_behind.store(false, Ordering::Relaxed);
+        // The next cluster may run an older release.
+        self.set_level(Level::FIRST)
+    }
+
+    fn clear(&self, part: &str) -> anyhow::Result<()> {
+        let path = self.root.join(part);
+        remove(&path)?;
+        fs::DirBuilder::new()
+            .mode(0o700)
+            .create(&path)
+            .with_context(|| format!("cannot clear {}", path.display()))
+    }
+}
+
+/// Reads the directory's level. A new directory starts at the first level.
+fn read_level(path: &Path) -> anyhow::Result<Level> {
+    let text = match fs::read_to_string(path) {
+        Ok(text) => text,
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
+            write_atomically(path, format!("{}\n", Level::FIRST).as_bytes())?;
+            return Ok(Level::FIRST);
+        }
+        Err(error) => return Err(error).with_context(|| format!("cannot read {}", path.display())),
+    };
+    let known = Level::FIRST..=Level::NEWEST;
+    let level = text.trim().parse::<Level>().ok();
+    let level = level.filter(|level| known.contains(level));
+    level.with_context(|| {
+        format!(
+            "{} says level {:?}, and this swarmr understands {} to {}: run the version that was here before, or a later \
+             one; to begin anew, give --state-dir an empty directory",
+            path.display(),
+            text.trim(),
+            known.start(),
+            known.end()
+        )
+    })
+}
+
+/// Removes a directory if it exists.
+fn remove(path: &Path) -> anyhow::Result<()> {
+    match fs::remove_dir_all(path) {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+            Err(error).with_context(|| format!("cannot clear {}", path.display()))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Replaces a file atomically and durably.
+pub(crate) fn write_atomically(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
+    let what = || format!("cannot write {}", path.display());
+    let directory = path.parent().with_context(what)?;
+    let mut file = tempfile::NamedTempFile::new_in(directory).with_context(what)?;
+    file.write_all(bytes).with_context(what)?;
+    file.as_file().sync_all().with_context(what)?;
+    file.persist(path).with_context(what)?;
+    sync(directory)
+}
+
+/// Makes a directory's entries durable.
+fn sync(directory: &Path) -> anyhow::Result<()> {
+    File::open(directory)
+        .and_then(|directory| directory.sync_all())
+        .with_context(|| format!("cannot write {}", directory.display()))
+}
+
+#[cfg(test)]
+mod tests;

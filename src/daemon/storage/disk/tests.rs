@@ -1,0 +1,72 @@
+//! Tests the state directory's levels, keys and settings.
+
+use golden::{Form, Group};
+use swarmr_spec::NodeId;
+
+use super::*;
+
+#[test]
+fn a_directory_is_of_its_cluster_and_of_none_that_is_newer() {
+    let folder = tempfile::tempdir().unwrap();
+    let version = || fs::read_to_string(folder.path().join(VERSION)).unwrap();
+    let disk = StateDirectory::open(folder.path()).unwrap();
+    assert_eq!((disk.level(), version().as_str()), (Level::FIRST, "1\n"));
+    disk.raise_level(Level::SECOND).unwrap();
+    disk.raise_level(Level::FIRST).unwrap();
+    assert_eq!((disk.level(), version().as_str()), (Level::SECOND, "2\n"));
+    drop(disk);
+    let disk = StateDirectory::open(folder.path()).unwrap();
+    assert_eq!(disk.level(), Level::SECOND);
+    disk.clear_all().unwrap();
+    assert_eq!(version(), "1\n", "whoever left may join an older cluster");
+    drop(disk);
+    fs::write(folder.path().join(VERSION), "99\n").unwrap();
+    let refused = StateDirectory::open(folder.path()).unwrap_err().to_string();
+    assert!(
+        refused.contains("99") && refused.contains("later"),
+        "{refused}"
+    );
+}
+
+#[test]
+fn the_former_key_stays_until_every_file_is_sealed_anew() {
+    let folder = tempfile::tempdir().unwrap();
+    let disk = StateDirectory::open(folder.path()).unwrap();
+    fs::write(folder.path().join("raft/FORMAT"), "").unwrap();
+    disk.raise_level(Level::SECOND).unwrap();
+    let obstacle = folder.path().join("agent").join(swarmr_agent::SEALED[0]);
+    fs::create_dir(&obstacle).unwrap();
+    assert!(disk.seal_anew().is_err());
+    disk.settle().unwrap();
+    assert!(!disk.keyring().is_settled());
+    fs::remove_dir(obstacle).unwrap();
+    disk.seal_anew().unwrap();
+    disk.settle().unwrap();
+    assert!(disk.keyring().is_settled());
+}
+
+#[test]
+fn settings_are_written_as_their_releases_understand_them() {
+    let settings = Settings {
+        listen: "0.0.0.0:2377".parse().unwrap(),
+        advertise: "192.0.2.1:2377".parse().unwrap(),
+        data_path_addr: Ipv4Addr::new(192, 0, 2, 1),
+        raft_id: Some(1),
+        managers: vec![ManagerAddr {
+            node: NodeId::from_bits(1),
+            addr: "192.0.2.1:2377".to_owned(),
+        }],
+        certificates_since: 0,
+        twin_of: None,
+        advertise_interface: None,
+        data_path_interface: None,
+    };
+    let again = |bytes: &[u8]| {
+        let settings: Settings = serde_json::from_slice(bytes)?;
+        serde_json::to_vec_pretty(&settings)
+    };
+    let mut group = Group::open("settings", Form::Json);
+    let written = serde_json::to_vec_pretty(&settings).unwrap();
+    group.hold("settings", written, again);
+    group.finish();
+}

@@ -1,0 +1,45 @@
+//! Keeps a manager's keys in step with the cluster's lock setting.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use swarmr_state::State;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+use crate::storage::disk::StateDirectory;
+
+/// Delay before retrying a failed write.
+const RETRY: Duration = Duration::from_secs(1);
+
+/// Applies the lock setting in `state` to this manager's keys.
+pub(crate) fn follow(disk: &StateDirectory, state: &State) -> anyhow::Result<()> {
+    state.cluster().map_or(Ok(()), |cluster| {
+        let lock = cluster.unlock_key.as_ref();
+        disk.keyring().follow(lock, cluster.meta.version)
+    })
+}
+
+/// Applies every new state until the node stops.
+pub(crate) async fn keep_following(
+    disk: StateDirectory,
+    mut states: watch::Receiver<Arc<State>>,
+    stopping: CancellationToken,
+) {
+    loop {
+        let state = states.borrow_and_update().clone();
+        let followed = follow(&disk, &state);
+        if let Err(error) = &followed {
+            let error = format!("{error:#}");
+            tracing::error!(
+                error,
+                "this manager's keys are not locked as they should be"
+            );
+        }
+        tokio::select! {
+            () = stopping.cancelled() => return,
+            changed = states.changed() => if changed.is_err() { return },
+            () = tokio::time::sleep(RETRY), if followed.is_err() => {}
+        }
+    }
+}

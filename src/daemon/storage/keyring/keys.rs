@@ -1,0 +1,135 @@
+//! The format of `node/keys`: a node's keys, in plain text or encrypted with the unlock key.
+
+use std::path::Path;
+use std::{fs, io};
+
+use anyhow::{Context as _, anyhow};
+use serde::{Deserialize, Serialize};
+use swarmr_raft::Seal;
+use swarmr_spec::UnlockKey;
+use swarmr_state::encoding::codec;
+
+use crate::storage::disk::write_atomically;
+
+/// The file's associated data, so that no other ciphertext can be substituted for it.
+const PLACE: &[u8] = b"node/keys";
+
+/// The file's content.
+#[derive(Serialize, Deserialize)]
+pub(super) enum Stored {
+    /// Readable by anyone with access to the disk.
+    Open(Keys),
+    /// The encoded keys, encrypted with the unlock key.
+    Locked(Vec<u8>),
+}
+
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct Keys {
+    pub(super) data: [u8; 32],
+    /// The encryption of older files, until all of them are rewritten.
+    pub(super) before: Before,
+    /// Whether the key was ever stored without a lock. Deleted data may be recoverable from the
+    /// disk.
+    pub(super) lay_open: bool,
+    /// The unlock key that encrypts the file.
+    #[serde(skip)]
+    pub(super) lock: Option<UnlockKey>,
+    /// The cluster version that `lock` came from. A restarting manager replays older versions,
+    /// which must be ignored.
+    pub(super) lock_version: u64,
+    /// Whether the cluster's lock applies to this node. Workers have no lock.
+    #[serde(skip)]
+    pub(super) of_manager: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Before {
+    Nothing,
+    Plain,
+    Key([u8; 32]),
+}
+
+impl Stored {
+    /// Reads the file. Returns `None` if it does not exist.
+    pub(super) fn read(path: &Path) -> anyhow::Result<Option<Self>> {
+        match fs::read(path) {
+            Ok(bytes) => codec::decode(&bytes).map(Some).map_err(|error| {
+                anyhow!(
+                    "{} cannot be read: {error}. It holds the key to everything else in the state directory: put back \
+                     what was there, or begin anew with an empty directory",
+                    path.display()
+                )
+            }),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(error).with_context(|| format!("cannot read {}", path.display())),
+        }
+    }
+}
+
+impl Keys {
+    /// Generates a key. `before` is the encryption of the existing files.
+    pub(super) fn fresh(before: Before) -> Self {
+        Self {
+            data: rand::random(),
+            before,
+            lay_open: false,
+            lock: None,
+            lock_version: 0,
+            of_manager: false,
+        }
+    }
+
+    /// Decrypts a locked file. Returns `None` if it was encrypted with another unlock key.
+    pub(super) fn unlock(sealed: &[u8], key: &UnlockKey) -> Option<Self> {
+        let opened = Seal::new(key.expose()).open(PLACE, sealed).ok()?;
+        // Content from a newer version that cannot be decoded is treated like a wrong key.
+        let mut keys: Self = codec::decode(&opened).ok()?;
+        keys.lock = Some(key.clone());
+        Some(keys)
+    }
+
+    /// Replaces the file atomically and durably.
+    pub(super) fn write(&mut self, path: &Path) -> anyhow::Result<()> {
+        self.lay_open |= self.lock.is_none();
+        let stored = match &self.lock {
+            None => Stored::Open(self.clone()),
+            Some(lock) => {
+                let mut bytes = codec::encode(&*self)?;
+                Seal::new(lock.expose()).seal(PLACE, 0, &mut bytes);
+                Stored::Locked(bytes)
+            }
+        };
+        write_atomically(path, &codec::encode(&stored)?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_are_written_as_their_releases_understand_them() {
+        let keys = |before, lay_open| Keys {
+            data: [1; 32],
+            before,
+            lay_open,
+            lock: None,
+            lock_version: 7,
+            of_manager: false,
+        };
+        let again = |bytes: &[u8]| -> anyhow::Result<Vec<u8>> {
+            let stored: Stored = codec::decode(bytes)?;
+            Ok(codec::encode(&stored)?)
+        };
+        let mut group = golden::Group::open("keys", golden::Form::Named);
+        for (name, stored) in [
+            ("open", Stored::Open(keys(Before::Nothing, true))),
+            ("from-plain", Stored::Open(keys(Before::Plain, false))),
+            ("from-key", Stored::Open(keys(Before::Key([2; 32]), false))),
+            ("locked", Stored::Locked(vec![3; 40])),
+        ] {
+            group.hold(name, codec::encode(&stored).unwrap(), again);
+        }
+        group.finish();
+    }
+}

@@ -1,0 +1,308 @@
+//! The encryption keys for the state directory, stored in one file.
+//!
+//! One data key encrypts the log, the snapshots, the certificate's private key and the agent's
+//! files. It is stored in `node/keys`, and only that file is encrypted with the cluster's unlock
+//! key, if there is one. Locking, rotating the unlock key and disabling the lock therefore each
+//! replace one small file atomically.
+
+mod following;
+pub(crate) mod fuzzing;
+mod keys;
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use anyhow::bail;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use swarmr_agent::Vault;
+use swarmr_raft::{Former, Seal, Sealing};
+use swarmr_spec::UnlockKey;
+use swarmr_state::Level;
+
+use self::keys::{Before, Keys, Stored};
+
+pub(crate) use self::following::{follow, keep_following};
+
+/// The associated data for the private key, so that no other ciphertext can be substituted for it.
+const PRIVATE_KEY: &str = "tls/node.pem";
+
+/// The prefix of a file that is encrypted as a whole. No other file here starts with it.
+const MAGIC: &[u8] = b"SEALED 1\n";
+
+const BEGIN: &str = "-----BEGIN SEALED PRIVATE KEY-----\n";
+const END: &str = "\n-----END SEALED PRIVATE KEY-----\n";
+
+/// Advice for an operator whose state directory is incomplete.
+const WAYS_OUT: &str =
+    "put back the whole state directory as it was at one time, or begin anew with an empty one";
+
+/// The unlock key does not decrypt this node's keys.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct WrongKey;
+
+/// This node's keys. Clones share them.
+#[derive(Debug, Clone)]
+pub(crate) struct Keyring {
+    path: PathBuf,
+    /// Marker files of a log and a certificate. If either exists without keys, the directory has
+    /// unencrypted files.
+    signs: [PathBuf; 2],
+    held: Arc<Mutex<Held>>,
+}
+
+enum Held {
+    /// Nothing is encrypted, because the node may still be downgraded to a release without
+    /// encryption.
+    Unwanted,
+    /// No keys have been needed yet.
+    Nothing,
+    /// The encrypted keys, as stored in the file.
+    Locked(Vec<u8>),
+    Open(Box<Keys>),
+}
+
+impl std::fmt::Debug for Held {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Self::Unwanted => "Unwanted",
+            Self::Nothing => "Nothing",
+            Self::Locked(_) => "Locked",
+            Self::Open(_) => "Open",
+        })
+    }
+}
+
+impl Held {
+    /// Returns the state for a directory without keys.
+    fn none_at(level: Level) -> Self {
+        match level >= Level::SECOND {
+            true => Self::Nothing,
+            false => Self::Unwanted,
+        }
+    }
+}
+
+impl Keyring {
+    /// Loads the existing keys. New keys are created only when they are needed.
+    pub(crate) fn load(root: &Path, level: Level) -> anyhow::Result<Self> {
+        let path = root.join("node").join("keys");
+        let held = match Stored::read(&path)? {
+            Some(Stored::Open(keys)) => Held::Open(Box::new(keys)),
+            Some(Stored::Locked(sealed)) => Held::Locked(sealed),
+            None => Held::none_at(level),
+        };
+        Ok(Self {
+            path,
+            signs: [root.join("raft/FORMAT"), root.join(PRIVATE_KEY)],
+            held: Arc::new(Mutex::new(held)),
+        })
+    }
+
+    /// Returns whether the unlock key is needed before anything else can be read.
+    pub(crate) fn is_locked(&self) -> bool {
+        matches!(*self.held(), Held::Locked(_))
+    }
+
+    /// Returns whether everything is encrypted with the newest key.
+    pub(crate) fn is_settled(&self) -> bool {
+        matches!(&*self.held(), Held::Open(keys) if keys.before == Before::Nothing)
+    }
+
+    /// Enables or disables key creation according to the directory's level. Existing keys are
+    /// unaffected.
+    pub(crate) fn follow_level(&self, level: Level) {
+        let mut held = self.held();
+        if matches!(*held, Held::Unwanted | Held::Nothing) {
+            *held = Held::none_at(level);
+        }
+    }
+
+    /// Unlocks the keys for the lifetime of this process.
+    pub(crate) fn unlock(&self, key: &UnlockKey) -> Result<(), WrongKey> {
+        let mut held = self.held();
+        match &*held {
+            Held::Unwanted | Held::Nothing => Err(WrongKey),
+            Held::Open(keys) if keys.lock.as_ref() == Some(key) => Ok(()),
+            Held::Open(_) => Err(WrongKey),
+            Held::Locked(sealed) => {
+                let keys = Keys::unlock(sealed, key).ok_or(WrongKey)?;
+                *held = Held::Open(Box::new(keys));
+                Ok(())
+            }
+        }
+    }
+
+    /// Applies the lock setting of the given cluster version. The change is durable when this
+    /// returns.
+    pub(crate) fn follow(&self, lock: Option<&UnlockKey>, version: u64) -> anyhow::Result<()> {
+        let mut held = self.held();
+        let Held::Open(keys) = &mut *held else {
+            return Ok(());
+        };
+        if !keys.of_manager || version <= keys.lock_version {
+            return Ok(());
+        }
+        let mut changed = (**keys).clone();
+        changed.lock_version = version;
+        if changed.lock.as_ref() != lock {
+            changed.lock = lock.cloned();
+            changed.write(&self.path)?;
+            let locked = changed.lock.is_some();
+            tracing::info!(locked, "this manager's keys follow the cluster's lock");
+        }
+        **keys = changed;
+        Ok(())
+    }
+
+    /// Creates the first key, or replaces a key that was once stored unlocked if there is a lock
+    /// now. Returns whether some files may not use the newest key.
+    pub(crate) fn renew(&self) -> anyhow::Result<bool> {
+        self.change(|keys| {
+            if keys.lock.is_some() && keys.lay_open && keys.before == Before::Nothing {
+                keys.before = Before::Key(keys.data);
+                keys.data = rand::random();
+                keys.lay_open = false;
+            }
+        })?;
+        let has_older = self.with_keys(|keys| keys.before != Before::Nothing)?;
+        Ok(has_older == Some(true))
+    }
+
+    /// Returns the encryption settings for a manager's log, if any. From then on, the keys follow
+    /// the cluster's lock.
+    pub(crate) fn sealing(&self) -> anyhow::Result<Option<Sealing>> {
+        self.change(|keys| keys.of_manager = true)?;
+        self.with_keys(|keys| Sealing {
+            seal: Seal::new(&keys.data),
+            former: match &keys.before {
+                Before::Nothing => Former::Nothing,
+                Before::Plain => Former::Plain,
+                Before::Key(key) => Former::Seal(Seal::new(key)),
+            },
+        })
+    }
+
+    /// Records that everything is encrypted with the newest key.
+    pub(crate) fn settle(&self) -> anyhow::Result<()> {
+        self.change(|keys| keys.before = Before::Nothing)
+    }
+
+    /// Removes the lock when a manager becomes a worker. Workers start unattended and hold no
+    /// cluster state.
+    pub(crate) fn follow_no_more(&self) -> anyhow::Result<()> {
+        self.change(|keys| {
+            keys.of_manager = false;
+            keys.lock = None;
+            keys.lock_version = 0;
+        })
+    }
+
+    /// Drops the keys of a cluster that this node has left.
+    pub(crate) fn forget(&self) {
+        *self.held() = Held::Nothing;
+    }
+
+    /// Returns the stored form of a private key.
+    pub(crate) fn seal_private_key(&self, pem: &str) -> anyhow::Result<String> {
+        let sealed = self.seal(PRIVATE_KEY, pem.as_bytes())?;
+        Ok(match sealed.starts_with(MAGIC) {
+            true => format!("{BEGIN}{}{END}", STANDARD.encode(sealed)),
+            false => pem.to_owned(),
+        })
+    }
+
+    /// Decodes a stored private key, including one written before encryption was enabled.
+    pub(crate) fn open_private_key(&self, written: &str) -> Result<String, String> {
+        let sealed = written.strip_prefix(BEGIN);
+        let Some(sealed) = sealed.and_then(|rest| rest.strip_suffix(END)) else {
+            return Ok(written.to_owned());
+        };
+        let bytes = STANDARD.decode(sealed).map_err(|error| error.to_string())?;
+        let pem = self
+            .open(PRIVATE_KEY, bytes)
+            .map_err(|error| error.to_string())?;
+        String::from_utf8(pem).map_err(|error| error.to_string())
+    }
+
+    fn held(&self) -> MutexGuard<'_, Held> {
+        self.held.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Calls `read` on the keys. Returns `None` if encryption is disabled.
+    fn with_keys<T>(&self, read: impl FnOnce(&Keys) -> T) -> anyhow::Result<Option<T>> {
+        self.change(|_| {})?;
+        match &*self.held() {
+            Held::Open(keys) => Ok(Some(read(keys))),
+            Held::Unwanted => Ok(None),
+            Held::Nothing | Held::Locked(_) => bail!("this node's keys are locked"),
+        }
+    }
+
+    /// Changes the keys, on disk first. Creates them if necessary, unless encryption is disabled.
+    fn change(&self, change: impl FnOnce(&mut Keys)) -> anyhow::Result<()> {
+        let mut held = self.held();
+        let before = match &*held {
+            Held::Unwanted => return Ok(()),
+            Held::Open(keys) => Some((**keys).clone()),
+            Held::Nothing => None,
+            Held::Locked(_) => bail!("this node's keys are locked"),
+        };
+        let mut changed = before.clone().unwrap_or_else(|| {
+            Keys::fresh(match self.signs.iter().any(|path| path.exists()) {
+                true => Before::Plain,
+                false => Before::Nothing,
+            })
+        });
+        change(&mut changed);
+        if before.as_ref() != Some(&changed) {
+            changed.write(&self.path)?;
+            *held = Held::Open(Box::new(changed));
+        }
+        Ok(())
+    }
+}
+
+impl Vault for Keyring {
+    fn seal(&self, name: &str, bytes: &[u8]) -> io::Result<Vec<u8>> {
+        let seal = self.with_keys(|keys| Seal::new(&keys.data));
+        let Some(seal) = seal.map_err(io::Error::other)? else {
+            return Ok(bytes.to_vec());
+        };
+        let mut sealed = [MAGIC, bytes].concat();
+        seal.seal(name.as_bytes(), MAGIC.len(), &mut sealed);
+        Ok(sealed)
+    }
+
+    fn open(&self, name: &str, bytes: Vec<u8>) -> io::Result<Vec<u8>> {
+        let Some(sealed) = bytes.strip_prefix(MAGIC) else {
+            return Ok(bytes);
+        };
+        let path = self.path.display();
+        let held = self.held();
+        let keys = match &*held {
+            Held::Open(keys) => keys,
+            Held::Locked(_) => {
+                let why = format!("{path} holds its key, and is locked: swarmr unlock opens it");
+                return Err(io::Error::other(why));
+            }
+            Held::Unwanted | Held::Nothing => {
+                let why = format!("{path} holds its key, and is missing: {WAYS_OUT}");
+                return Err(io::Error::other(why));
+            }
+        };
+        let open = |key| Seal::new(key).open(name.as_bytes(), sealed);
+        let opened = match (open(&keys.data), &keys.before) {
+            (Err(_), Before::Key(key)) => open(key),
+            (opened, _) => opened,
+        };
+        opened.map_err(|error| {
+            let why = format!("{error}. {path} should hold its key: {WAYS_OUT}");
+            io::Error::new(io::ErrorKind::InvalidData, why)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,94 @@
+//! What a request must be before anything is proposed: pure functions from what a client sent to
+//! what is stored. Docker's spellings are brought to one form here, so that a spec that a client
+//! reads and sends back unchanged is no change; what is not built yet is refused by name.
+
+mod cluster;
+mod file;
+mod network;
+mod registry;
+mod service;
+mod webhook;
+
+use serde_json::Value;
+use swarmr_spec::NodeSpec;
+use swarmr_spec::validate::{self, Problem};
+
+use crate::http::error::ApiError;
+use crate::http::lenient::{decode, is_trivial, parse};
+
+pub(crate) use cluster::{cluster, init, join};
+pub(crate) use file::{config, config_update, file_warnings, secret, secret_update};
+pub(crate) use network::{local_network, network};
+pub(crate) use registry::{registry, registry_name};
+pub(crate) use service::{service, service_warnings, with_name};
+pub(crate) use webhook::webhook;
+
+/// A node's settings. Role and availability must be said: a client that forgets one would demote
+/// or activate the node.
+pub(crate) fn node(body: &[u8]) -> Result<NodeSpec, ApiError> {
+    let mut value = parse(body)?;
+    refuse_own_object(&value)?;
+    let mut problems = Vec::new();
+    for (field, words) in [
+        ("Role", ["worker", "manager"].as_slice()),
+        ("Availability", ["active", "pause", "drain"].as_slice()),
+    ] {
+        if let Some(Value::String(word)) = value.get_mut(field) {
+            word.make_ascii_lowercase();
+        }
+        let got = value.get(field).and_then(Value::as_str).unwrap_or_default();
+        if !words.contains(&got) {
+            problems.push(Problem {
+                field: field.to_owned(),
+                got: format!("{got:?}"),
+                allowed: format!("want {}", words.join(", ")),
+                fix: "send the whole node spec".to_owned(),
+            });
+        }
+    }
+    if !problems.is_empty() {
+        return Err(ApiError::invalid("node", problems));
+    }
+    let spec: NodeSpec = decode(value)?;
+    let problems = validate::validate_node(&spec);
+    if problems.is_empty() {
+        Ok(spec)
+    } else {
+        Err(ApiError::invalid("node", problems))
+    }
+}
+
+fn problem(field: &str, got: &str, allowed: &str) -> Problem {
+    Problem {
+        field: field.to_owned(),
+        got: got.to_owned(),
+        allowed: allowed.to_owned(),
+        fix: String::new(),
+    }
+}
+
+fn unknown_field(path: &str) -> String {
+    format!(
+        "{}: the field is unknown and has no effect",
+        path.escape_debug()
+    )
+}
+
+/// swarmr's own object at the top of a spec that has none: only services do.
+fn refuse_own_object(value: &Value) -> Result<(), ApiError> {
+    match value.get("Swarmr") {
+        Some(own) if !is_trivial(own) => {
+            let names: Vec<&str> = own
+                .as_object()
+                .into_iter()
+                .flat_map(serde_json::Map::keys)
+                .map(String::as_str)
+                .collect();
+            Err(ApiError::not_built(&format!(
+                "Swarmr settings {}",
+                names.join(", ")
+            )))
+        }
+        _ => Ok(()),
+    }
+}

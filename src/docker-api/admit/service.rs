@@ -1,0 +1,130 @@
+//! Services: brought to the one form in which they are stored, networks by id.
+
+use serde_json::Value;
+use swarmr_control::admission::service::normalise;
+use swarmr_spec::ServiceSpec;
+use swarmr_spec::validate::{Problem, allow_stored, validate, warnings};
+
+use super::{problem, unknown_field};
+use crate::http::error::ApiError;
+use crate::http::lenient::{decode, is_trivial, parse, shape};
+
+/// A service as it is stored, but for the ids of its networks.
+/// `stored` is the spec that it replaces.
+pub(crate) fn service(
+    mut value: Value,
+    stored: Option<&ServiceSpec>,
+) -> Result<ServiceSpec, ApiError> {
+    shape::SERVICE.conform(&mut value)?;
+    refuse_unbuilt_service(&value)?;
+    let mut problems = read_mode(&mut value);
+    let mut spec: ServiceSpec = decode(value)?;
+    normalise(&mut spec);
+    problems.extend(validate(&spec));
+    if let Some(stored) = stored {
+        allow_stored(&mut problems, stored);
+    }
+    if problems.is_empty() {
+        Ok(spec)
+    } else {
+        Err(ApiError::invalid("service", problems))
+    }
+}
+
+/// The probable mistakes in a body that [`service`] has accepted.
+pub(crate) fn service_warnings(body: &[u8]) -> Result<Vec<String>, ApiError> {
+    let mut sent = parse(body)?;
+    let mut unknown = shape::SERVICE.conform(&mut sent)?;
+    read_mode(&mut sent);
+    let mut spec: ServiceSpec = decode(sent.clone())?;
+    let template = &mut spec.task_template;
+    template.other.clear();
+    template
+        .container_spec
+        .other
+        .retain(|name, _| name == "Privileges");
+    let mut kept = serde_json::to_value(&spec).unwrap_or_default();
+    // Unknown settings of swarmr's own are refused.
+    kept["Swarmr"] = sent["Swarmr"].take();
+    unknown.extend(shape::dropped(&sent, &kept, ""));
+    normalise(&mut spec);
+    let mistakes = warnings(&spec).into_iter().map(|it| it.to_string());
+    Ok(mistakes
+        .chain(unknown.iter().map(|path| unknown_field(path)))
+        .collect())
+}
+
+/// The same body with a name, if it has none.
+pub(crate) fn with_name(body: &[u8], name: impl FnOnce() -> String) -> Result<Value, ApiError> {
+    let mut value = parse(body)?;
+    let named = value.get("Name").is_some_and(|name| name != "");
+    if let (false, Some(body)) = (named, value.as_object_mut()) {
+        body.insert("Name".to_owned(), Value::String(name()));
+    }
+    Ok(value)
+}
+
+/// Takes an empty mode for none, and says what is wrong with one that names several.
+fn read_mode(value: &mut Value) -> Vec<Problem> {
+    let Some(body) = value.as_object_mut() else {
+        return Vec::new();
+    };
+    let Some(mode) = body.get("Mode").and_then(Value::as_object) else {
+        return Vec::new();
+    };
+    let names: Vec<String> = mode.keys().cloned().collect();
+    if names.is_empty() || names.len() > 1 {
+        body.remove("Mode");
+    }
+    if names.len() > 1 {
+        return vec![problem(
+            "Mode",
+            &names.join(" and "),
+            "must specify only one service mode",
+        )];
+    }
+    Vec::new()
+}
+
+fn refuse_unbuilt_service(value: &Value) -> Result<(), ApiError> {
+    let said = |pointer: &str| {
+        value
+            .pointer(pointer)
+            .is_some_and(|value| !is_trivial(value))
+    };
+    for (pointer, name) in [
+        (
+            "/TaskTemplate/PluginSpec",
+            "plugins as services (PluginSpec)",
+        ),
+        (
+            "/TaskTemplate/NetworkAttachmentSpec",
+            "attachment tasks (NetworkAttachmentSpec)",
+        ),
+        (
+            "/TaskTemplate/ContainerSpec/Privileges/CredentialSpec",
+            "credential specs, which are for Windows (Privileges.CredentialSpec)",
+        ),
+    ] {
+        if said(pointer) {
+            return Err(ApiError::not_built(name));
+        }
+    }
+    let configs = value.pointer("/TaskTemplate/ContainerSpec/Configs");
+    let mut configs = configs.and_then(Value::as_array).into_iter().flatten();
+    if configs.any(|config| config.get("Runtime").is_some()) {
+        return Err(ApiError::not_built(
+            "configs for the runtime instead of a file (Configs.Runtime)",
+        ));
+    }
+    match value
+        .pointer("/TaskTemplate/Runtime")
+        .and_then(Value::as_str)
+    {
+        None | Some("" | "container") => Ok(()),
+        Some("plugin") => Err(ApiError::not_built("the runtime plugin")),
+        Some(other) => Err(ApiError::bad_request(format!(
+            "unsupported runtime {other:?}: TaskTemplate.Runtime must be container"
+        ))),
+    }
+}

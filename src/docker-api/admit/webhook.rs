@@ -1,0 +1,110 @@
+//! Admission of new webhooks.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::Value;
+use swarmr_api_types::webhook::WebhookCreate;
+use swarmr_io::http::Target;
+use swarmr_spec::remote::validate_client_name;
+use swarmr_spec::secret::SecretPayload;
+use swarmr_spec::validate::Problem;
+use swarmr_state::objects::webhook::WebhookWant;
+
+use super::problem;
+use crate::handlers::events::OURS;
+use crate::http::error::ApiError;
+use crate::http::lenient::{decode, parse};
+
+/// Prefix of signing secrets.
+const SECRET_PREFIX: &str = "whsec_";
+/// Event type that a webhook receives by default.
+const USUAL_EVENTS: &str = "alert";
+
+/// Parses and validates a new webhook, and returns its name and settings.
+pub(crate) fn webhook(body: &[u8]) -> Result<(String, WebhookWant), ApiError> {
+    let mut value = parse(body)?;
+    // Remove the secret and the URL before decoding, because decoding errors quote their input.
+    let mut take = |key: &str| value.as_object_mut().and_then(|it| it.remove(key));
+    let (secret, url) = (take("Secret"), take("URL"));
+    let asked: WebhookCreate = decode(value)?;
+    let mut problems: Vec<Problem> = validate_client_name(&asked.name).into_iter().collect();
+    let url = url.as_ref().and_then(Value::as_str).unwrap_or_default();
+    if let Err(error) = url.parse::<Target>() {
+        problems.push(problem("URL", "another text", &error.to_string()));
+    }
+    let secret = match secret.as_ref().map(Value::as_str) {
+        None | Some(Some("")) => None,
+        Some(text) => {
+            let key = text.and_then(key);
+            if key.is_none() {
+                let allowed = "want whsec_ and 24 to 64 bytes in base 64, or none";
+                problems.push(problem("Secret", "another text", allowed));
+            }
+            key
+        }
+    };
+    for kind in asked
+        .events
+        .iter()
+        .filter(|it| !OURS.contains(&it.as_str()))
+    {
+        let allowed = format!("want {}", OURS.join(", "));
+        problems.push(problem("Events", &format!("{kind:?}"), &allowed));
+    }
+    if !problems.is_empty() {
+        return Err(ApiError::invalid("webhook", problems));
+    }
+    let mut events = asked.events;
+    if events.is_empty() {
+        events.push(USUAL_EVENTS.to_owned());
+    }
+    events.sort();
+    events.dedup();
+    let url = url.to_owned();
+    Ok((
+        asked.name,
+        WebhookWant {
+            url,
+            events,
+            secret,
+        },
+    ))
+}
+
+fn key(text: &str) -> Option<SecretPayload> {
+    let key = STANDARD.decode(text.strip_prefix(SECRET_PREFIX)?).ok()?;
+    (24..=64)
+        .contains(&key.len())
+        .then(|| SecretPayload::new(key))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_webhook_has_a_name_an_address_and_perhaps_a_secret() {
+        let read = |body: &str| webhook(body.as_bytes());
+        let secret = format!("whsec_{}", STANDARD.encode([7; 24]));
+        let (name, want) = read(&format!(
+            r#"{{"Name":"ops","URL":"https://a.example/x","Secret":"{secret}","Events":["service","node","service"]}}"#
+        ))
+        .unwrap();
+        assert_eq!((&*name, &*want.url), ("ops", "https://a.example/x"));
+        assert_eq!(want.events, ["node", "service"]);
+        assert_eq!(want.secret.unwrap().expose()[..], [7; 24]);
+        let (_, want) = read(r#"{"Name":"ops","URL":"http://a.example"}"#).unwrap();
+        assert_eq!((want.events, want.secret), (vec!["alert".to_owned()], None));
+        for wrong in [
+            r#"{"Name":"ops"}"#,
+            r#"{"Name":"o p","URL":"http://a.example"}"#,
+            r#"{"Name":"ops","URL":"hunter2"}"#,
+            r#"{"Name":"ops","URL":"http://a.example","Events":["containers"]}"#,
+            r#"{"Name":"ops","URL":"http://a.example","Secret":"hunter2"}"#,
+            r#"{"Name":"ops","URL":"http://a.example","Secret":["hunter2"]}"#,
+        ] {
+            let refused = read(wrong).unwrap_err();
+            assert!(!refused.body.message.contains("hunter2"), "{refused:?}");
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! Warnings from resolving a tag, kept for the write of the service that follows.
+//!
+//! Docker's client ignores all but the digest and the platforms in the answer of `/distribution`, but
+//! prints the warnings of a create or an update.
+
+use std::collections::VecDeque;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use swarmr_spec::{Digest, image};
+
+/// The write follows at once, unless the client has given up.
+const LIFETIME: Duration = Duration::from_secs(30);
+const ENTRIES_MAX: usize = 256;
+
+#[derive(Debug, Default)]
+pub(crate) struct PendingWarnings(Mutex<VecDeque<Entry>>);
+
+#[derive(Debug)]
+struct Entry {
+    image: (String, Option<Digest>),
+    warnings: Vec<String>,
+    at: Instant,
+}
+
+impl PendingWarnings {
+    /// `reference` is the image that the client will write into the spec.
+    pub(crate) fn keep(&self, reference: &str, warnings: Vec<String>) {
+        let (image, mut entries) = (key(reference), self.lock());
+        if warnings.is_empty() {
+            entries.retain(|entry| entry.image != image);
+            return;
+        }
+        if entries.len() >= ENTRIES_MAX {
+            entries.pop_front();
+        }
+        entries.push_back(Entry {
+            image,
+            warnings,
+            at: Instant::now(),
+        });
+    }
+
+    /// The warnings of the latest resolution that led to this image. Each is returned once.
+    pub(crate) fn take(&self, reference: &str) -> Vec<String> {
+        let (image, mut entries) = (key(reference), self.lock());
+        entries.retain(|entry| entry.at.elapsed() < LIFETIME);
+        let position = entries.iter().rposition(|entry| entry.image == image);
+        let entry = position.and_then(|position| entries.remove(position));
+        entry.map(|entry| entry.warnings).unwrap_or_default()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, VecDeque<Entry>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Clients normalize names in different ways.
+fn key(reference: &str) -> (String, Option<Digest>) {
+    (image::familiar(reference), image::digest(reference))
+}

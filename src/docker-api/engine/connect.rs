@@ -1,0 +1,143 @@
+//! Port forwarding: upgrades a request to a connection to a port of a local container. The
+//! connection is opened from inside the container's network namespace.
+
+use std::time::Duration;
+
+use hyper::header::{self, HeaderMap, HeaderValue};
+use hyper::{Method, Request, Response, StatusCode};
+use hyper_util::rt::TokioIo;
+use swarmr_api_types::uri::encode;
+use swarmr_net::inside::Inside;
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, copy, split};
+use tokio::net::TcpStream;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+use super::{Engine, empty, wants_upgrade};
+use crate::Answer;
+use crate::http::error::{ApiError, engine_message};
+use crate::http::query::Query;
+use crate::http::upload::Upload;
+
+/// Limits concurrent forwarded connections on this node. More would leave no streams for a
+/// manager's other requests.
+static PLACES: Semaphore = Semaphore::const_new(128);
+/// Deadline for inspecting the container.
+const LOOK_DEADLINE: Duration = Duration::from_secs(10);
+/// Deadline for the container to accept the connection.
+const CONNECT_DEADLINE: Duration = Duration::from_secs(5);
+/// Idle timeout after the client has half-closed, because it may have disconnected entirely.
+const SILENCE: Duration = Duration::from_secs(60);
+const PIECE_BYTES: usize = 64 << 10;
+
+/// Connects to the port in the query and upgrades the request to that connection.
+pub(crate) async fn connect(
+    engine: &Engine,
+    container: &str,
+    mut request: Request<Upload>,
+) -> Answer {
+    let query = Query::parse(request.uri().query());
+    let port = query.get("port").unwrap_or_default();
+    let Some(port) = port.parse::<u16>().ok().filter(|port| *port > 0) else {
+        return Err(ApiError::bad_request(format!(
+            "invalid port: got {port:?}, want a number from 1 to 65535"
+        )));
+    };
+    if !wants_upgrade(request.headers()) {
+        return Err(ApiError::bad_request(
+            "this request becomes a connection: it needs the header Upgrade: tcp",
+        ));
+    }
+    let Ok(place) = PLACES.try_acquire() else {
+        return Err(ApiError::new(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "too many connections to containers of this node: close some first",
+        ));
+    };
+    let network = network_of(engine, container).await?;
+    let connected = network.connect(port, CONNECT_DEADLINE).await;
+    let stream = connected.map_err(|error| {
+        ApiError::new(
+            StatusCode::BAD_GATEWAY,
+            format!("port {port} of container {container} cannot be reached: {error}"),
+        )
+    })?;
+    let client = hyper::upgrade::on(&mut request);
+    engine.spawn(async move {
+        let carried = match client.await {
+            Ok(client) => carry(TokioIo::new(client), stream).await,
+            Err(error) => Err(std::io::Error::other(error)),
+        };
+        if let Err(error) = carried {
+            tracing::debug!(%error, "a connection to a container ended");
+        }
+        drop(place);
+    });
+    let mut response = Response::new(empty());
+    *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
+    let headers = response.headers_mut();
+    headers.insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));
+    headers.insert(header::UPGRADE, HeaderValue::from_static("tcp"));
+    Ok(response)
+}
+
+/// Opens the network namespace of a running container.
+async fn network_of(engine: &Engine, container: &str) -> Result<Inside, ApiError> {
+    let stopped = || {
+        ApiError::new(
+            StatusCode::CONFLICT,
+            format!("container {container} is not running"),
+        )
+    };
+    let pid = process_of(engine, container).await?.ok_or_else(stopped)?;
+    let network = Inside::of_process(pid).map_err(|_| stopped())?;
+    // If the container has exited in the meantime, its PID may have been reused.
+    match process_of(engine, container).await? == Some(pid) {
+        true => Ok(network),
+        false => Err(stopped()),
+    }
+}
+
+async fn process_of(engine: &Engine, container: &str) -> Result<Option<i64>, ApiError> {
+    let path = format!("/containers/{}/json", encode(container));
+    let asked = engine.ask(Method::GET, &path, HeaderMap::new(), LOOK_DEADLINE);
+    let (status, found) = asked.await?;
+    if !status.is_success() {
+        return Err(engine_message(status, &found));
+    }
+    Ok(found["State"]["Pid"].as_i64().filter(|pid| *pid > 0))
+}
+
+/// Copies in both directions until both sides have closed.
+async fn carry(client: impl AsyncRead + AsyncWrite, container: TcpStream) -> std::io::Result<()> {
+    let (mut from_client, mut to_client) = split(client);
+    let (mut from_container, mut to_container) = container.into_split();
+    let client_ended = CancellationToken::new();
+    let there = async {
+        copy(&mut from_client, &mut to_container).await?;
+        to_container.shutdown().await?;
+        client_ended.cancel();
+        Ok(())
+    };
+    let back = async {
+        let mut piece = vec![0; PIECE_BYTES];
+        loop {
+            let length = if client_ended.is_cancelled() {
+                let read = timeout(SILENCE, from_container.read(&mut piece)).await;
+                read.map_err(|_| std::io::Error::from(std::io::ErrorKind::TimedOut))??
+            } else {
+                tokio::select! {
+                    read = from_container.read(&mut piece) => read?,
+                    () = client_ended.cancelled() => continue,
+                }
+            };
+            if length == 0 {
+                return to_client.shutdown().await;
+            }
+            to_client.write_all(&piece[..length]).await?;
+            to_client.flush().await?;
+        }
+    };
+    tokio::try_join!(there, back).map(|((), ())| ())
+}

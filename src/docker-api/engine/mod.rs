@@ -1,0 +1,453 @@
+//! A Docker engine client that supports streams and upgrades. The local engine receives every
+//! request that swarmr does not handle itself. The engines of other nodes receive requests about
+//! the containers of tasks.
+
+pub(crate) mod connect;
+mod hop;
+pub(crate) mod proxy;
+mod translate;
+pub(crate) mod usage;
+pub(crate) mod versions;
+mod way;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use arc_swap::ArcSwapOption;
+use bytes::Bytes;
+use http_body_util::BodyExt;
+use hyper::body::Incoming;
+use hyper::header::{self, HeaderMap, HeaderValue};
+use hyper::upgrade::OnUpgrade;
+use hyper::{Method, Request, Response, StatusCode};
+use hyper_util::rt::TokioIo;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use swarmr_io::engine_address::EngineAddress;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use self::hop::{couple, end_to_end};
+pub(crate) use self::hop::{empty, wants_upgrade};
+use swarmr_control::daemon::Control;
+use swarmr_control::status::name;
+use swarmr_state::Node;
+
+use self::versions::{Endpoint, Gap};
+use self::way::{CONNECT_DEADLINE, Way};
+use crate::Body;
+use crate::http::error::ApiError;
+use crate::http::query::ApiVersion;
+use crate::http::reply;
+use crate::http::request::{self, Asked};
+use crate::http::upload::Upload;
+
+/// Maximum size of a buffered response. `/info` of a large engine is below one megabyte.
+const MAX_ANSWER_BYTES: usize = 64 << 20;
+
+/// The range of API versions that an engine supports.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct EngineVersions {
+    newest: ApiVersion,
+    oldest: ApiVersion,
+}
+
+/// The reason why the engine did not respond.
+#[derive(Debug, thiserror::Error)]
+pub enum EngineError {
+    #[error("there is no Docker engine behind this daemon: it runs with --engine fake")]
+    Fake,
+    /// `engine` is the engine's location: `at unix:///run/docker.sock`, `of node web1`.
+    #[error("cannot reach the Docker engine {engine}: {reason}")]
+    Unreachable { engine: String, reason: String },
+    #[error("the Docker engine {engine} did not answer within {} s", limit.as_secs())]
+    Slow { engine: String, limit: Duration },
+    #[error("the Docker engine {engine} broke off its answer: {reason}")]
+    Broken { engine: String, reason: String },
+}
+
+impl From<EngineError> for ApiError {
+    fn from(error: EngineError) -> Self {
+        Self::engine_unreachable(error.to_string())
+    }
+}
+
+/// A client's request that is being forwarded to an engine.
+struct Outgoing {
+    method: Method,
+    /// The client's API version.
+    version: ApiVersion,
+    /// The path without the version prefix.
+    path: String,
+    query: Option<String>,
+    headers: HeaderMap,
+    body: Body,
+    /// The client's connection, if it requested an upgrade.
+    upgrade: Option<OnUpgrade>,
+}
+
+/// A client of one engine.
+#[derive(Debug)]
+pub struct Engine {
+    way: Way,
+    /// Cached until a request fails, because the engine may then have been upgraded.
+    versions: ArcSwapOption<EngineVersions>,
+    tasks: TaskTracker,
+    shutdown: CancellationToken,
+}
+
+impl Engine {
+    pub fn new(address: EngineAddress, tasks: TaskTracker, shutdown: CancellationToken) -> Self {
+        Self::with_way(Way::Here(address), tasks, shutdown)
+    }
+
+    /// Returns a client of another node's engine.
+    pub fn of_node(&self, node: &Node, control: Arc<dyn Control>) -> Self {
+        let way = Way::There {
+            node: node.id,
+            hostname: name(node).to_owned(),
+            addr: node.addr.clone(),
+            control,
+        };
+        Self::with_way(way, self.tasks.clone(), self.shutdown.clone())
+    }
+
+    fn with_way(way: Way, tasks: TaskTracker, shutdown: CancellationToken) -> Self {
+        Self {
+            way,
+            versions: ArcSwapOption::empty(),
+            tasks,
+            shutdown,
+        }
+    }
+
+    /// Returns whether this is the fake engine, which only simulates containers.
+    pub(crate) fn is_fake(&self) -> bool {
+        matches!(self.way, Way::Here(EngineAddress::Fake))
+    }
+
+    /// Spawns a task that is cancelled when the server shuts down.
+    pub fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
+        let shutdown = self.shutdown.clone();
+        self.tasks.spawn(async move {
+            tokio::select! {
+                () = work => {}
+                () = shutdown.cancelled() => {}
+            }
+        });
+    }
+
+    /// Returns the token that is cancelled when the server shuts down, which closes streams.
+    pub fn shutdown(&self) -> CancellationToken {
+        self.shutdown.clone()
+    }
+
+    /// Forwards a request and returns the engine's response. `path` has no version prefix. There is
+    /// no deadline, because `wait`, `logs -f` and pulls last as long as the client stays connected.
+    pub(crate) async fn forward(
+        &self,
+        mut request: Request<Upload>,
+        version: ApiVersion,
+        path: &str,
+    ) -> Result<Response<Body>, EngineError> {
+        let upgrade = wants_upgrade(request.headers()).then(|| hyper::upgrade::on(&mut request));
+        let (parts, upload) = request.into_parts();
+        let difference = self.difference(version, &parts.method, path).await?;
+        let (body, json) = match &difference {
+            Some((_, endpoint)) if endpoint.has_json_body() => {
+                match request::read_within(request::DEADLINE, upload, request::MAX_BYTES).await {
+                    Ok(bytes) => (reply::whole(bytes.clone()), Some(bytes)),
+                    Err(error) => return Ok(error.into_response()),
+                }
+            }
+            _ => (upload.map_err(Into::into).boxed_unsync(), None),
+        };
+        let request = Outgoing {
+            method: parts.method,
+            version,
+            path: path.to_owned(),
+            query: parts.uri.query().map(str::to_owned),
+            headers: parts.headers,
+            body,
+            upgrade,
+        };
+        self.relay(difference, request, json).await
+    }
+
+    /// Forwards a request that is already buffered.
+    pub async fn pass(&self, asked: &Asked) -> Result<Response<Body>, EngineError> {
+        let (path, query) = match asked.target.split_once('?') {
+            Some((path, query)) => (path, Some(query.to_owned())),
+            None => (asked.target.as_str(), None),
+        };
+        let difference = self.difference(asked.version, &asked.method, path).await?;
+        let request = Outgoing {
+            method: asked.method.clone(),
+            version: asked.version,
+            path: path.to_owned(),
+            query,
+            headers: asked.headers.clone(),
+            body: reply::whole(asked.body.clone()),
+            upgrade: None,
+        };
+        self.relay(difference, request, Some(asked.body.clone()))
+            .await
+    }
+
+    /// Returns what must be translated, or `None` if the request means the same to the client and
+    /// the engine.
+    async fn difference(
+        &self,
+        version: ApiVersion,
+        method: &Method,
+        path: &str,
+    ) -> Result<Option<(Gap, Endpoint)>, EngineError> {
+        let spoken = self.spoken(version).await?;
+        let endpoint = Endpoint::of(method.as_str(), path).filter(|_| spoken != version);
+        Ok(endpoint.map(|endpoint| (Gap::new(version, spoken), endpoint)))
+    }
+
+    /// Sends a request, translated if necessary. One that cannot be translated gets an error
+    /// response, as if the engine had rejected it.
+    async fn relay(
+        &self,
+        difference: Option<(Gap, Endpoint)>,
+        request: Outgoing,
+        json: Option<Bytes>,
+    ) -> Result<Response<Body>, EngineError> {
+        let Some((gap, endpoint)) = difference else {
+            return self.exchange(request).await;
+        };
+        let response = self
+            .exchange_translated(gap, &endpoint, request, json)
+            .await;
+        Ok(response.unwrap_or_else(ApiError::into_response))
+    }
+
+    async fn exchange(&self, request: Outgoing) -> Result<Response<Body>, EngineError> {
+        let query = request.query.as_deref();
+        let uri = self
+            .versioned(request.version, &request.path, query)
+            .await?;
+        let client = request.upgrade;
+        let headers = end_to_end(request.headers, client.is_some());
+        let outgoing = self.request(request.method, &uri, headers, request.body)?;
+        let mut response = self.send(outgoing).await?;
+        if response.status() == StatusCode::BAD_REQUEST {
+            // The engine's supported versions may have changed.
+            self.versions.store(None);
+        }
+        let switched = response.status() == StatusCode::SWITCHING_PROTOCOLS;
+        if let (true, Some(client)) = (switched, client) {
+            let engine = hyper::upgrade::on(&mut response);
+            self.tasks
+                .spawn(couple(client, engine, self.shutdown.clone()));
+        }
+        let (parts, body) = response.into_parts();
+        let mut answer = Response::new(body.map_err(Into::into).boxed_unsync());
+        *answer.status_mut() = parts.status;
+        *answer.headers_mut() = end_to_end(parts.headers, switched);
+        Ok(answer)
+    }
+
+    /// Sends a streaming `GET`; `path` may have a query. The response must begin within `limit` and
+    /// may then last indefinitely.
+    pub async fn stream(
+        &self,
+        path: &str,
+        limit: Duration,
+    ) -> Result<Response<Incoming>, EngineError> {
+        let (path, query) = path.split_once('?').unwrap_or((path, ""));
+        let query = Some(query).filter(|query| !query.is_empty());
+        let answer = async {
+            let uri = self.versioned(ApiVersion::OURS, path, query).await?;
+            self.send(self.request(Method::GET, &uri, HeaderMap::new(), empty())?)
+                .await
+        };
+        timeout(limit, answer)
+            .await
+            .unwrap_or_else(|_| Err(self.slow(limit)))
+    }
+
+    /// Sends a request without a body and reads the whole response within `limit`.
+    pub async fn ask(
+        &self,
+        method: Method,
+        path: &str,
+        headers: HeaderMap,
+        limit: Duration,
+    ) -> Result<(StatusCode, Value), EngineError> {
+        self.ask_in(ApiVersion::OURS, method, path, headers, limit)
+            .await
+    }
+
+    /// Like `ask`, but requests the response format of the given API version.
+    pub(crate) async fn ask_in(
+        &self,
+        version: ApiVersion,
+        method: Method,
+        path: &str,
+        headers: HeaderMap,
+        limit: Duration,
+    ) -> Result<(StatusCode, Value), EngineError> {
+        let (path, query) = path.split_once('?').unwrap_or((path, ""));
+        let query = Some(query).filter(|query| !query.is_empty());
+        let answer = async {
+            let uri = self.versioned(version, path, query).await?;
+            let request = self.request(method, &uri, end_to_end(headers, false), empty())?;
+            self.read(boxed(self.send(request).await?)).await
+        };
+        timeout(limit, answer)
+            .await
+            .unwrap_or_else(|_| Err(self.slow(limit)))
+    }
+
+    /// Returns the newest API version that the local engine supports.
+    pub(crate) async fn newest_version(&self) -> Result<ApiVersion, EngineError> {
+        Ok(self.versions().await?.newest)
+    }
+
+    /// Reads a whole JSON response of this engine.
+    pub async fn read(&self, response: Response<Body>) -> Result<(StatusCode, Value), EngineError> {
+        let status = response.status();
+        let bytes = self.read_bytes(response).await?;
+        match bytes.is_empty() {
+            true => Ok((status, Value::Null)),
+            false => Ok((status, self.parse(&bytes)?)),
+        }
+    }
+
+    pub(crate) async fn read_bytes(
+        &self,
+        response: Response<Body>,
+    ) -> Result<Vec<u8>, EngineError> {
+        let (mut body, mut bytes) = (response.into_body(), Vec::new());
+        while let Some(frame) = body.frame().await {
+            let frame = frame.map_err(|error| self.broken(error))?;
+            bytes.extend_from_slice(frame.data_ref().map_or(&[][..], |data| data));
+            if bytes.len() > MAX_ANSWER_BYTES {
+                return Err(self.broken(format!("it exceeds {MAX_ANSWER_BYTES} bytes")));
+            }
+        }
+        Ok(bytes)
+    }
+
+    /// Parses the body of a response of this engine.
+    pub fn parse<T: DeserializeOwned>(&self, bytes: &[u8]) -> Result<T, EngineError> {
+        serde_json::from_slice(bytes).map_err(|error| self.broken(error))
+    }
+
+    /// Prefixes the path with the supported API version that is closest to the requested one.
+    async fn versioned(
+        &self,
+        asked: ApiVersion,
+        path: &str,
+        query: Option<&str>,
+    ) -> Result<String, EngineError> {
+        let version = self.spoken(asked).await?;
+        let query = query.map(|query| format!("?{query}")).unwrap_or_default();
+        Ok(format!("/v{version}{path}{query}"))
+    }
+
+    /// Returns the engine's version that is closest to the client's.
+    async fn spoken(&self, asked: ApiVersion) -> Result<ApiVersion, EngineError> {
+        // Another node translates for its own engine.
+        if matches!(self.way, Way::There { .. }) {
+            return Ok(asked);
+        }
+        let speaks = self.versions().await?;
+        let closest = asked.min(speaks.newest).max(speaks.oldest);
+        Ok(closest.max(ApiVersion::ENGINE_FLOOR))
+    }
+
+    async fn versions(&self) -> Result<EngineVersions, EngineError> {
+        if let Some(known) = self.versions.load_full() {
+            return Ok(*known);
+        }
+        let request = self.request(Method::GET, "/version", HeaderMap::new(), empty())?;
+        let answer = async { self.read(boxed(self.send(request).await?)).await };
+        let (_, value) = timeout(CONNECT_DEADLINE, answer)
+            .await
+            .unwrap_or_else(|_| Err(self.slow(CONNECT_DEADLINE)))?;
+        let read = |name: &str| value.get(name)?.as_str().and_then(ApiVersion::parse);
+        let newest = read("ApiVersion").ok_or_else(|| self.broken("it names no ApiVersion"))?;
+        let versions = EngineVersions {
+            newest,
+            oldest: read("MinAPIVersion").unwrap_or(ApiVersion::OLDEST),
+        };
+        self.versions.store(Some(Arc::new(versions)));
+        Ok(versions)
+    }
+
+    fn request(
+        &self,
+        method: Method,
+        uri: &str,
+        headers: HeaderMap,
+        body: Body,
+    ) -> Result<Request<Body>, EngineError> {
+        let mut request = Request::builder()
+            .method(method)
+            .uri(uri)
+            .body(body)
+            .map_err(|error| self.broken(error))?;
+        *request.headers_mut() = headers;
+        request
+            .headers_mut()
+            .insert(header::HOST, HeaderValue::from_static("docker"));
+        Ok(request)
+    }
+
+    async fn send(&self, request: Request<Body>) -> Result<Response<Incoming>, EngineError> {
+        let stream = self.way.connect().await.inspect_err(|_| {
+            self.versions.store(None);
+        })?;
+        let (mut sender, connection) =
+            hyper::client::conn::http1::handshake::<_, Body>(TokioIo::new(stream))
+                .await
+                .map_err(|error| self.unreachable(error))?;
+        let shutdown = self.shutdown.clone();
+        // The task exits with the response body, whose receiver the caller holds.
+        self.tasks.spawn(async move {
+            tokio::select! {
+                ended = connection.with_upgrades() => {
+                    if let Err(error) = ended {
+                        tracing::debug!(%error, "connection to the engine ended");
+                    }
+                }
+                () = shutdown.cancelled() => {}
+            }
+        });
+        sender.send_request(request).await.map_err(|error| {
+            self.versions.store(None);
+            self.broken(error)
+        })
+    }
+
+    fn unreachable(&self, reason: impl ToString) -> EngineError {
+        self.versions.store(None);
+        EngineError::Unreachable {
+            engine: self.way.to_string(),
+            reason: reason.to_string(),
+        }
+    }
+
+    pub(crate) fn slow(&self, limit: Duration) -> EngineError {
+        EngineError::Slow {
+            engine: self.way.to_string(),
+            limit,
+        }
+    }
+
+    fn broken(&self, reason: impl ToString) -> EngineError {
+        EngineError::Broken {
+            engine: self.way.to_string(),
+            reason: reason.to_string(),
+        }
+    }
+}
+
+fn boxed(response: Response<Incoming>) -> Response<Body> {
+    response.map(|body| body.map_err(Into::into).boxed_unsync())
+}

@@ -1,0 +1,188 @@
+//! The server of `swarmr/engine/1`: gives managers access to this node's engine, restricted to the
+//! containers of tasks.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use hyper::body::Incoming;
+use hyper::header::HeaderMap;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper::{Method, Request, Response, StatusCode};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use serde_json::Value;
+use swarmr_io::engine_address::EngineAddress;
+use swarmr_protocol::engine::Errand;
+use swarmr_spec::ClusterId;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use super::usage::{self, Measured};
+use super::{Engine, connect};
+use crate::http::error::{ApiError, engine_message};
+use crate::http::filters::Filters;
+use crate::http::query::{Query, split_version};
+use crate::http::reply;
+use crate::http::upload::Upload;
+use crate::{Answer, Body};
+
+/// Deadline for the request's headers. A manager opens a stream only when it has a request to send.
+const REQUEST_DEADLINE: Duration = Duration::from_secs(10);
+/// Deadline for inspecting a container to check its owner.
+const CHECK_DEADLINE: Duration = Duration::from_secs(10);
+/// Label that distinguishes this cluster's containers from all others, including other clusters'.
+const LABEL_CLUSTER: &str = "io.swarmr.cluster";
+const LABEL_TASK: &str = "com.docker.swarm.task.id";
+
+/// Proxies managers' requests to the local engine. Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct EngineProxy {
+    engine: Arc<Engine>,
+    cluster: ClusterId,
+    measured: Option<Arc<dyn Measured>>,
+}
+
+impl EngineProxy {
+    /// Creates a proxy. Its background tasks are tracked by `tasks` and cancelled by `shutdown`.
+    pub fn new(
+        address: EngineAddress,
+        cluster: ClusterId,
+        tasks: TaskTracker,
+        shutdown: CancellationToken,
+    ) -> Self {
+        Self {
+            engine: Arc::new(Engine::new(address, tasks, shutdown)),
+            cluster,
+            measured: None,
+        }
+    }
+
+    /// Makes the proxy also serve the resource usage of this node and its tasks.
+    #[must_use]
+    pub fn with_loads(self, measured: Arc<dyn Measured>) -> Self {
+        Self {
+            measured: Some(measured),
+            ..self
+        }
+    }
+
+    /// Serves one connection until it closes. The caller must have authorized the peer.
+    pub async fn serve(
+        &self,
+        connection: impl tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin + Send + 'static,
+    ) {
+        let proxy = self.clone();
+        let service = service_fn(move |request| {
+            let proxy = proxy.clone();
+            async move { Ok::<Response<Body>, Infallible>(proxy.answer(request).await) }
+        });
+        let served = http1::Builder::new()
+            .timer(TokioTimer::new())
+            .header_read_timeout(REQUEST_DEADLINE)
+            .serve_connection(TokioIo::new(connection), service)
+            .with_upgrades();
+        if let Err(error) = served.await {
+            tracing::debug!(%error, "a manager's connection to the engine ended");
+        }
+    }
+
+    async fn answer(&self, request: Request<Incoming>) -> Response<Body> {
+        let (request, unread) = Upload::lend(request);
+        let mut response = self.hand_on(request).await.unwrap_or_else(|error| {
+            tracing::debug!(why = %error.body.message, "a manager was refused");
+            error.into_response()
+        });
+        unread.settle(response.headers_mut()).await;
+        response
+    }
+
+    async fn hand_on(&self, mut request: Request<Upload>) -> Answer {
+        let uri = request.uri().clone();
+        let (version, path) = split_version(uri.path())?;
+        let errand = Errand::read(request.method().as_str(), path).ok_or_else(|| {
+            ApiError::new(
+                StatusCode::FORBIDDEN,
+                format!(
+                    "{} {path} is not for other nodes: they may only use the containers of tasks",
+                    request.method()
+                ),
+            )
+        })?;
+        // Use the full ID, so that the container that was checked is the one that is used.
+        let path = match errand {
+            Errand::Load => return reply::ok(&self.measured()?.load()),
+            Errand::LoadHistory => return usage::history(self.measured()?, uri.query()),
+            Errand::List | Errand::Events => {
+                let query = self.only_ours(errand, uri.query())?;
+                *request.uri_mut() = format!("{path}?{query}")
+                    .parse()
+                    .map_err(|error| ApiError::bad_request(format!("invalid query: {error}")))?;
+                path.to_owned()
+            }
+            Errand::Container { container, action } => {
+                let id = self.ours(container).await?;
+                if action == "connect" {
+                    return connect::connect(&self.engine, &id, request).await;
+                }
+                format!("/containers/{id}/{action}")
+            }
+            Errand::Exec { exec, .. } => {
+                let found = self.look(&format!("/exec/{exec}/json")).await?;
+                let container = found.get("ContainerID").and_then(Value::as_str);
+                self.ours(container.unwrap_or_default()).await?;
+                path.to_owned()
+            }
+        };
+        Ok(self.engine.forward(request, version, &path).await?)
+    }
+
+    fn measured(&self) -> Result<&dyn Measured, ApiError> {
+        let measured = self.measured.as_deref();
+        measured.ok_or_else(|| ApiError::not_built("this node measures nothing"))
+    }
+
+    /// Returns a container's ID if it belongs to a task of this cluster.
+    async fn ours(&self, container: &str) -> Result<String, ApiError> {
+        let found = self.look(&format!("/containers/{container}/json")).await?;
+        let labels = &found["Config"]["Labels"];
+        let is_ours = labels[LABEL_CLUSTER] == self.cluster.to_string().as_str()
+            && labels[LABEL_TASK].is_string();
+        match found["Id"].as_str() {
+            Some(id) if is_ours => Ok(id.to_owned()),
+            // Do not reveal other containers, or even that they exist.
+            _ => Err(no_such_container(container)),
+        }
+    }
+
+    async fn look(&self, path: &str) -> Result<Value, ApiError> {
+        let asked = self
+            .engine
+            .ask(Method::GET, path, HeaderMap::new(), CHECK_DEADLINE);
+        let (status, value) = asked.await?;
+        if status.is_success() {
+            return Ok(value);
+        }
+        Err(engine_message(status, &value))
+    }
+
+    /// Adds filters to a list or event query that restrict it to the containers of tasks.
+    fn only_ours(&self, errand: Errand<'_>, query: Option<&str>) -> Result<String, ApiError> {
+        let query = Query::parse(query);
+        let mut filters = Filters::read(query.get("filters"))?;
+        if errand == Errand::Events {
+            filters.take("type");
+            filters.add("type", "container");
+        }
+        filters.add("label", &format!("{LABEL_CLUSTER}={}", self.cluster));
+        filters.add("label", LABEL_TASK);
+        Ok(query.with("filters", &filters.to_json()))
+    }
+}
+
+fn no_such_container(container: &str) -> ApiError {
+    ApiError::new(
+        StatusCode::NOT_FOUND,
+        format!("No such container: {container}"),
+    )
+}

@@ -1,0 +1,119 @@
+//! Client and server for a manager's resource usage queries to a node: `GET /load` and `GET
+//! /load/history` of `swarmr/engine/1`.
+
+use std::fmt;
+
+use serde::de::DeserializeOwned;
+use swarmr_api_types::uri::encode;
+use swarmr_io::fetch::fetch;
+use swarmr_io::pipe::Pipe;
+use swarmr_protocol::load::{HistoryWant, LoadHistory, NodeLoad};
+
+use crate::Answer;
+use crate::http::error::ApiError;
+use crate::http::query::Query;
+use crate::http::reply;
+
+/// Query parameter that holds the history request as JSON.
+const WANT: &str = "want";
+/// Maximum response size. Each task of a node takes a few hundred bytes.
+const ANSWER_BYTES_MAX: usize = 64 << 20;
+
+/// The source of resource usage for this node and its tasks.
+pub trait Measured: Send + Sync + fmt::Debug {
+    /// Returns the current usage.
+    fn load(&self) -> NodeLoad;
+
+    /// Returns past usage.
+    fn load_history(&self, want: HistoryWant) -> LoadHistory;
+}
+
+/// Fetches another node's current usage over a stream to its QUIC endpoint.
+pub async fn load_of(door: Pipe) -> Result<NodeLoad, String> {
+    get(door, "/load").await
+}
+
+/// Fetches another node's usage history.
+pub async fn load_history_of(door: Pipe, want: HistoryWant) -> Result<LoadHistory, String> {
+    let want = serde_json::to_string(&want).map_err(|error| error.to_string())?;
+    get(door, &format!("/load/history?{WANT}={}", encode(&want))).await
+}
+
+/// Handles `GET /load/history`.
+pub(crate) fn history(measured: &dyn Measured, query: Option<&str>) -> Answer {
+    let query = Query::parse(query);
+    let want = serde_json::from_str(query.get(WANT).unwrap_or_default());
+    let want = want.map_err(|error| ApiError::bad_request(format!("invalid {WANT}: {error}")))?;
+    reply::ok(&measured.load_history(want))
+}
+
+async fn get<T: DeserializeOwned>(door: Pipe, target: &str) -> Result<T, String> {
+    let answer = fetch(door, target, ANSWER_BYTES_MAX).await?;
+    serde_json::from_slice(&answer).map_err(|error| format!("its answer is unclear: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use swarmr_io::engine_address::EngineAddress;
+    use swarmr_protocol::load::{Subject, TaskLoad, Usage};
+    use swarmr_spec::{ClusterId, TaskId, Timestamp};
+    use tokio_util::sync::CancellationToken;
+    use tokio_util::task::TaskTracker;
+
+    use super::super::proxy::EngineProxy;
+    use super::*;
+
+    #[derive(Debug)]
+    struct Example;
+
+    impl Measured for Example {
+        fn load(&self) -> NodeLoad {
+            let usage = Usage {
+                cores: Some(0.25),
+                ..Usage::default()
+            };
+            let task = TaskId::from_bits(5);
+            NodeLoad {
+                tasks: vec![TaskLoad { task, usage }],
+                ..NodeLoad::default()
+            }
+        }
+
+        fn load_history(&self, want: HistoryWant) -> LoadHistory {
+            LoadHistory {
+                since: want.since,
+                step_s: want.step_s,
+                ..LoadHistory::default()
+            }
+        }
+    }
+
+    /// Opens a stream to a node that measures usage, or to an older one that does not.
+    fn door(measures: bool) -> Pipe {
+        let (ours, theirs) = tokio::io::duplex(256);
+        let cluster = ClusterId::from_bits(1);
+        let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
+        let mut proxy = EngineProxy::new(EngineAddress::Fake, cluster, tasks, stop);
+        if measures {
+            proxy = proxy.with_loads(Arc::new(Example));
+        }
+        tokio::spawn(async move { proxy.serve(theirs).await });
+        Box::new(ours)
+    }
+
+    #[tokio::test]
+    async fn a_manager_hears_what_a_node_measures() {
+        assert_eq!(load_of(door(true)).await, Ok(Example.load()));
+        let want = HistoryWant {
+            of: Subject::Task(TaskId::from_bits(5)),
+            since: Timestamp(5_000_000_000),
+            step_s: 60,
+        };
+        let history = load_history_of(door(true), want).await;
+        assert_eq!(history, Ok(Example.load_history(want)));
+        let refused = load_of(door(false)).await.unwrap_err();
+        assert!(refused.contains("measures nothing"), "{refused}");
+    }
+}

@@ -1,0 +1,73 @@
+//! What clients send.
+
+use serde_json::Value;
+use swarmr_access::Denied;
+use swarmr_api_types::network::NetworkCreate;
+use swarmr_api_types::uri::segments;
+use swarmr_state::encoding::round_trip::again_in_json;
+
+use crate::admit;
+use crate::http::filters::Filters;
+use crate::http::lenient;
+use crate::http::query::{Query, split_version};
+
+pub use crate::handlers::logs::fuzzing::log;
+
+/// What operators send to an engine, and the folders that they may mount.
+type Judge = fn(&mut Value, &[String]) -> Result<(), Denied>;
+
+/// The path and query of a request.
+pub fn request_line(bytes: &[u8]) -> Option<()> {
+    let text = std::str::from_utf8(bytes).ok()?;
+    let (path, query) = text.split_once('?').unwrap_or((text, ""));
+    let (_, path) = split_version(path).ok()?;
+    let parts = segments(path);
+    assert!(parts.iter().all(|part| !part.is_empty()));
+    let query = Query::parse(Some(query)).with("filters", "{}");
+    assert_eq!(Query::parse(Some(&query)).get("filters"), Some("{}"));
+    Some(())
+}
+
+pub fn filters(bytes: &[u8]) -> Option<()> {
+    let text = std::str::from_utf8(bytes).ok()?;
+    let written = Filters::read(Some(text)).ok()?.to_json();
+    let read = Filters::read(Some(&written)).ok();
+    assert_eq!(read.map(|read| read.to_json()), Some(written));
+    Some(())
+}
+
+/// A body, taken for each thing that clients write and operators are judged by.
+pub fn body(bytes: &[u8]) -> Option<()> {
+    let value = lenient::parse(bytes).ok()?;
+    let judges: [Judge; 3] = [
+        swarmr_access::new_container,
+        |body, _| swarmr_access::exec(body),
+        |body, _| swarmr_access::new_volume(body),
+    ];
+    for judge in judges {
+        let mut judged = value.clone();
+        // What is left when it is allowed is allowed.
+        if judge(&mut judged, &[]).is_ok() {
+            assert_eq!(judge(&mut judged, &[]), Ok(()));
+        }
+    }
+    let service = admit::service(value.clone(), None).ok();
+    // What is admitted can be examined for mistakes.
+    assert!(service.is_none() || admit::service_warnings(bytes).is_ok());
+    let cluster = admit::cluster(value).ok();
+    let network = lenient::read::<NetworkCreate>(bytes).and_then(admit::network);
+    let (network, node) = (network.ok(), admit::node(bytes).ok());
+    let (config, secret) = (admit::config(bytes).ok(), admit::secret(bytes).ok());
+    service.iter().for_each(again_in_json);
+    cluster.iter().for_each(again_in_json);
+    network.iter().for_each(again_in_json);
+    node.iter().for_each(again_in_json);
+    config.iter().for_each(again_in_json);
+    let is_taken = service.is_some()
+        || cluster.is_some()
+        || network.is_some()
+        || node.is_some()
+        || config.is_some()
+        || secret.is_some();
+    is_taken.then_some(())
+}

@@ -1,0 +1,87 @@
+//! Endpoints that list the audit log, verify its integrity and look up the outcome of a write.
+
+use hyper::StatusCode;
+use swarmr_api_types::audit::{AuditCheck, AuditRecord, operation as outcome};
+use swarmr_spec::OperationId;
+use swarmr_state::Record;
+use swarmr_state::audit::file;
+use tokio::task::spawn_blocking;
+
+use crate::Answer;
+use crate::context::Api;
+use crate::http::error::ApiError;
+use crate::http::instant::instant;
+use crate::http::reply;
+use crate::http::request::Asked;
+
+/// Number of records returned by default.
+const USUAL_LIMIT: usize = 100;
+
+/// Returns the outcome of the write with this idempotency key or operation ID.
+pub(crate) async fn operation(api: &Api, key: &str) -> Answer {
+    let state = api.read().await?;
+    let id = OperationId::of_key(key);
+    reply::ok(&outcome(state.trail(), id, api.control.now()))
+}
+
+/// Lists the newest matching records, oldest first.
+pub(crate) async fn list(api: &Api, asked: &Asked) -> Answer {
+    let (query, now) = (&asked.query, api.control.now());
+    let time = |name: &str| match query.get(name).unwrap_or_default() {
+        "" => Ok(None),
+        text => instant(text, now).map(Some),
+    };
+    let (since, until) = (time("since")?, time("until")?);
+    let by = query.get("by").unwrap_or_default();
+    let limit = match query.get("limit").unwrap_or_default() {
+        "" => USUAL_LIMIT,
+        text => text.parse().map_err(|_| {
+            ApiError::bad_request(format!(
+                "invalid limit: got {text:?}, want a number, 0 for all"
+            ))
+        })?,
+    };
+    let limit = if limit == 0 { usize::MAX } else { limit };
+    let fits = |record: &Record| {
+        (by.is_empty() || record.by == by)
+            && since.is_none_or(|since| record.at >= since)
+            && until.is_none_or(|until| record.at < until)
+    };
+    let state = api.read().await?;
+    let kept = state.trail().entries().rev();
+    let kept = kept.map(|entry| &entry.record).filter(|it| fits(it));
+    let mut found: Vec<AuditRecord> = kept.take(limit).map(AuditRecord::from).collect();
+    found.reverse();
+    let forgotten = state.trail().forgotten();
+    let older = forgotten.is_some_and(|at| since.is_none_or(|since| since <= at));
+    if found.len() < limit && older {
+        // Older records are only on disk, and reading several years of them is slow.
+        let written = written(api).await?;
+        let reading = spawn_blocking(move || file::records(&written, state.trail()));
+        let mut all = reading.await.map_err(|error| failed(&error.to_string()))?;
+        all.retain(fits);
+        let skipped = all.len().saturating_sub(limit);
+        found = all.iter().skip(skipped).map(AuditRecord::from).collect();
+    }
+    reply::ok(&found)
+}
+
+pub(crate) async fn check(api: &Api) -> Answer {
+    let state = api.read().await?;
+    let written = written(api).await?;
+    let checking = spawn_blocking(move || file::examine(&written, state.trail()));
+    let found = checking.await.map_err(|error| failed(&error.to_string()))?;
+    reply::ok(&AuditCheck::from(found))
+}
+
+async fn written(api: &Api) -> Result<String, ApiError> {
+    let written = api.control.written_trail().await;
+    written.map_err(|why| failed(&why))
+}
+
+fn failed(why: &str) -> ApiError {
+    ApiError::new(
+        StatusCode::INTERNAL_SERVER_ERROR,
+        format!("the audit trail on this manager's disk cannot be read: {why}"),
+    )
+}

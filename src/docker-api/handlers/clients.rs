@@ -1,0 +1,117 @@
+//! Remote clients: issues and revokes their certificates.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use hyper::StatusCode;
+use swarmr_api_types::client::{ClientCreate, ClientCreated, render};
+use swarmr_api_types::host_of;
+use swarmr_net::identity::Ca;
+use swarmr_protocol::status::{Standing, Unavailable};
+use swarmr_spec::remote::validate_client_name;
+use swarmr_spec::{ClientId, Nanos, Timestamp};
+use swarmr_state::{Cluster, Op};
+
+use crate::Answer;
+use crate::context::Api;
+use crate::http::error::ApiError;
+use crate::http::filters::Filters;
+use crate::http::request::Asked;
+use crate::http::{lenient, reply};
+
+pub(crate) const FILTERS: [&str; 2] = ["name", "role"];
+/// Maximum lifetime of a client certificate, the same as that of the cluster's root.
+const LONGEST_LIFETIME: Nanos = Nanos::from_secs(20 * 365 * 24 * 3600);
+
+pub(crate) async fn list(api: &Api, asked: &Asked) -> Answer {
+    let filters = Filters::parse(asked.query.get("filters"), &FILTERS)?;
+    filters.check_words("role", &["viewer", "operator", "admin"])?;
+    let state = api.read().await?;
+    let clients = state.clients().filter(|client| {
+        filters.fits_part("name", &client.name)
+            && filters.fits("role", |role| client.role.to_string() == role)
+    });
+    let clients: Vec<_> = clients.map(|client| render(client)).collect();
+    reply::ok(&clients)
+}
+
+pub(crate) async fn create(api: &Api, asked: &Asked) -> Answer {
+    let create: ClientCreate = lenient::read(&asked.body)?;
+    if let Some(problem) = validate_client_name(&create.name) {
+        return Err(ApiError::invalid("client", vec![problem]));
+    }
+    if create.lifetime <= Nanos::ZERO || create.lifetime > LONGEST_LIFETIME {
+        return Err(ApiError::bad_request(format!(
+            "invalid Lifetime: got {}, want more than 0 and at most 20 years",
+            create.lifetime
+        )));
+    }
+    let state = api.read().await?;
+    let cluster = state.cluster().ok_or(Unavailable::NotInCluster)?;
+    let now = api.control.now();
+    let expires_at = now + create.lifetime;
+    let failed = |error: String| {
+        ApiError::new(
+            StatusCode::INTERNAL_SERVER_ERROR,
+            format!("no certificate could be made: {error}"),
+        )
+    };
+    let issued = Ca::from_pem(&cluster.authority.root_pem, &cluster.authority.key_pem)
+        .map_err(|error| failed(error.to_string()))?
+        .issue_client(
+            &create.name,
+            &cluster.id.to_string(),
+            system_time(now),
+            system_time(expires_at),
+        )
+        .map_err(|error| failed(error.to_string()))?;
+    let id = ClientId::of_certificate(&issued.fingerprint);
+    api.propose(Op::CreateClient {
+        id,
+        name: create.name,
+        role: create.role,
+        expires_at,
+    })
+    .await?;
+    let state = api.control.local_state();
+    let client = state.client(id).ok_or_else(|| {
+        ApiError::new(
+            StatusCode::CONFLICT,
+            "the client was removed at this moment",
+        )
+    })?;
+    let created = ClientCreated {
+        client: render(client),
+        address: address(api, cluster),
+        ca: cluster.authority.root_pem.clone(),
+        certificate: issued.certificate_pem,
+        key: issued.key_pem,
+    };
+    reply::json(StatusCode::CREATED, &created)
+}
+
+pub(crate) async fn remove(api: &Api, name: &str) -> Answer {
+    let id = api.read().await?.find_client(name)?.id;
+    api.propose(Op::RemoveClient { id }).await?;
+    reply::empty(StatusCode::NO_CONTENT)
+}
+
+/// Returns the address that a client should dial: the first configured name, or else this manager's
+/// address.
+pub(crate) fn address(api: &Api, cluster: &Cluster) -> Option<String> {
+    let remote = cluster.spec.remote_api()?;
+    let own = match api.control.standing() {
+        Standing::Member { addr, .. } => host_of(&addr).to_owned(),
+        Standing::Inactive | Standing::Pending | Standing::Locked | Standing::Twin { .. } => {
+            return None;
+        }
+    };
+    let host = remote.names.first().cloned().unwrap_or(own);
+    Some(match host.contains(':') {
+        true => format!("[{host}]:{}", remote.port),
+        false => format!("{host}:{}", remote.port),
+    })
+}
+
+fn system_time(at: Timestamp) -> SystemTime {
+    UNIX_EPOCH + Duration::from_nanos(at.0.unsigned_abs())
+}

@@ -1,0 +1,258 @@
+//! The containers of all nodes as one list.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use hyper::header::{HeaderMap, HeaderName, HeaderValue};
+use hyper::{Method, StatusCode};
+use serde_json::Value;
+use swarmr_api_types::uri::encode;
+use swarmr_control::status::name;
+use swarmr_spec::{NodeId, Timestamp};
+use swarmr_state::{Node, State};
+
+use super::{ENGINE_DEADLINE, elsewhere};
+use crate::Answer;
+use crate::context::Api;
+use crate::engine::Engine;
+use crate::handlers::networks::{Catalog, Translation};
+use crate::http::error::{ApiError, engine_message};
+use crate::http::filters::Filters;
+use crate::http::query::{ApiVersion, Query};
+use crate::http::reply;
+use crate::http::request::Asked;
+
+/// For another node to list its own: a list waits for nobody longer.
+const LIST_DEADLINE: Duration = Duration::from_secs(3);
+/// The same where the engine measures what containers have written.
+const SIZES_DEADLINE: Duration = Duration::from_secs(30);
+/// Nodes that are asked at once.
+const AT_ONCE: usize = 64;
+/// Nodes of which a list says nothing, where there are any.
+const MISSING: HeaderName = HeaderName::from_static("x-swarmr-missing-nodes");
+
+/// This node's containers as its engine lists them, then those of tasks on other nodes.
+pub(crate) async fn list(api: &Api, asked: &Asked) -> Answer {
+    let state = api.control.local_state();
+    let translation = Translation::new(&Catalog::cached(api));
+    let Some(here) = api
+        .here_if_cluster_wide()
+        .filter(|_| state.nodes().len() > 1)
+    else {
+        return list_local(api, asked, &translation).await;
+    };
+    let mut wanted = Wanted::read(api, here, &state, asked).await?;
+    translation.extend_filter(&mut wanted.filters);
+    let others = state.nodes().filter(|node| {
+        node.id != here && wanted.includes(node.id) && state.tasks_on(node.id).next().is_some()
+    });
+    let others: Vec<Arc<Node>> = others.cloned().collect();
+    let ours = async {
+        match wanted.includes(here) {
+            true => wanted.list(&api.engine, here, ENGINE_DEADLINE).await,
+            false => Ok((StatusCode::OK, Value::Array(Vec::new()))),
+        }
+    };
+    let theirs = futures::stream::iter(others)
+        .map(|node| wanted.list_of(api, node))
+        .buffered(AT_ONCE)
+        .collect::<Vec<_>>();
+    let (ours, theirs) = tokio::join!(ours, theirs);
+    let (status, ours) = ours?;
+    let Value::Array(mut all) = ours else {
+        // It refused the request: so would the others.
+        return reply::json(status, &ours);
+    };
+    let mut missing = Vec::new();
+    let mut found = Vec::new();
+    for listed in theirs {
+        match listed {
+            Ok(containers) => found.extend(containers),
+            Err(hostname) => missing.push(hostname),
+        }
+    }
+    found.sort_by_key(|container| std::cmp::Reverse(created(container)));
+    all.extend(found);
+    if let Some(limit) = wanted.limit {
+        all.sort_by_key(|container| std::cmp::Reverse(created(container)));
+        all.truncate(limit);
+    }
+    all.iter_mut().for_each(|it| translation.apply(it));
+    let mut answer = reply::ok(&all)?;
+    if let Ok(missing) = HeaderValue::from_str(&missing.join(","))
+        && !missing.is_empty()
+    {
+        answer.headers_mut().insert(MISSING, missing);
+    }
+    Ok(answer)
+}
+
+/// The list on a node that asks no other.
+async fn list_local(api: &Api, asked: &Asked, translation: &Translation) -> Answer {
+    let mut request = asked.clone();
+    // The engine explains what is wrong with filters that cannot be read.
+    if let Ok(mut filters) = Filters::read(asked.query.get("filters"))
+        && filters.has("network")
+    {
+        translation.extend_filter(&mut filters);
+        let query = asked.query.with("filters", &filters.to_json());
+        request.target = format!("/containers/json?{query}");
+    }
+    let response = api.engine.pass(&request).await?;
+    if !response.status().is_success() {
+        return Ok(response);
+    }
+    let (status, mut containers) = api.engine.read(response).await?;
+    for container in containers.as_array_mut().into_iter().flatten() {
+        translation.apply(container);
+    }
+    reply::json(status, &containers)
+}
+
+/// Seconds since 1970.
+fn created(container: &Value) -> i64 {
+    container["Created"].as_i64().unwrap_or_default()
+}
+
+/// What a list is to show.
+struct Wanted {
+    version: ApiVersion,
+    query: Query,
+    filters: Filters,
+    /// Only these nodes' containers, where some are named.
+    nodes: Vec<NodeId>,
+    bounds: Vec<Bound>,
+    /// The latest so many.
+    limit: Option<usize>,
+    deadline: Duration,
+}
+
+/// `before=` or `since=`: only containers that were made before or after another one.
+struct Bound {
+    key: &'static str,
+    container: String,
+    /// Whose engine knows that container, and can tell to the nanosecond.
+    node: NodeId,
+    /// When it was made, in seconds since 1970.
+    created: i64,
+}
+
+impl Bound {
+    async fn find(
+        api: &Api,
+        here: NodeId,
+        key: &'static str,
+        reference: &str,
+    ) -> Result<Self, ApiError> {
+        let path = format!("/containers/{}/json", encode(reference));
+        let there = elsewhere(api, &path).await?;
+        let ask = async |engine: &Engine, path: &str| {
+            let asked = engine.ask(Method::GET, path, HeaderMap::new(), LIST_DEADLINE);
+            asked.await.map_err(ApiError::from)
+        };
+        let (node, (status, found)) = match there {
+            Some(there) => {
+                let engine = api.engine.of_node(&there.node, api.control.clone());
+                (there.node.id, ask(&engine, &there.path).await?)
+            }
+            None => (here, ask(&api.engine, &path).await?),
+        };
+        if !status.is_success() {
+            return Err(engine_message(status, &found));
+        }
+        let created = found["Created"].as_str();
+        let created = created.and_then(|at| at.parse::<Timestamp>().ok());
+        let created = created.ok_or_else(|| {
+            ApiError::engine_unreachable(format!("nobody knows when {reference} was made"))
+        })?;
+        Ok(Self {
+            key,
+            container: found["Id"].as_str().unwrap_or(reference).to_owned(),
+            node,
+            created: created.0.div_euclid(1_000_000_000),
+        })
+    }
+
+    /// Whether a container of another node is in it. Lists tell seconds only, so one of the same second is.
+    fn includes(&self, container: &Value) -> bool {
+        match self.key {
+            "before" => created(container) <= self.created,
+            _ => created(container) >= self.created,
+        }
+    }
+}
+
+impl Wanted {
+    async fn read(api: &Api, here: NodeId, state: &State, asked: &Asked) -> Result<Self, ApiError> {
+        let mut filters = Filters::read(asked.query.get("filters"))?;
+        let nodes = filters.take("node");
+        let nodes = nodes
+            .iter()
+            .map(|name| state.find_node(name).map(|node| node.id))
+            .collect::<Result<_, _>>()?;
+        let mut bounds = Vec::new();
+        for key in ["before", "since"] {
+            for reference in filters.take(key) {
+                bounds.push(Bound::find(api, here, key, &reference).await?);
+            }
+        }
+        let limit = asked.query.get("limit").and_then(|text| text.parse().ok());
+        Ok(Self {
+            version: asked.version,
+            query: asked.query.clone(),
+            filters,
+            nodes,
+            bounds,
+            limit: limit.filter(|limit| *limit > 0),
+            deadline: match asked.query.loose_flag("size") {
+                true => SIZES_DEADLINE,
+                false => LIST_DEADLINE,
+            },
+        })
+    }
+
+    fn includes(&self, node: NodeId) -> bool {
+        self.nodes.is_empty() || self.nodes.contains(&node)
+    }
+
+    /// What the engine of a node answers, less what it cannot leave out itself.
+    async fn list(
+        &self,
+        engine: &Engine,
+        node: NodeId,
+        deadline: Duration,
+    ) -> Result<(StatusCode, Value), ApiError> {
+        let mut filters = self.filters.clone();
+        let (its_own, others): (Vec<&Bound>, Vec<&Bound>) =
+            self.bounds.iter().partition(|bound| bound.node == node);
+        for bound in its_own {
+            filters.add(bound.key, &bound.container);
+        }
+        let query = self.query.with("filters", &filters.to_json());
+        let target = format!("/containers/json?{query}");
+        let headers = HeaderMap::new();
+        let asked = engine.ask_in(self.version, Method::GET, &target, headers, deadline);
+        let (status, mut answer) = asked.await?;
+        if let Value::Array(containers) = &mut answer {
+            containers.retain(|container| others.iter().all(|bound| bound.includes(container)));
+        }
+        Ok((status, answer))
+    }
+
+    /// The containers of another node's tasks, or the node's name when it does not tell.
+    async fn list_of(&self, api: &Api, node: Arc<Node>) -> Result<Vec<Value>, String> {
+        let hostname = name(&node).to_owned();
+        if !node.responds() {
+            return Err(hostname);
+        }
+        let engine = api.engine.of_node(&node, api.control.clone());
+        let why = match self.list(&engine, node.id, self.deadline).await {
+            Ok((_, Value::Array(containers))) => return Ok(containers),
+            Ok((status, answer)) => format!("{status}: {}", answer["message"]),
+            Err(error) => error.body.message,
+        };
+        tracing::warn!(node = %hostname, why, "its containers are missing from a list");
+        Err(hostname)
+    }
+}

@@ -1,0 +1,89 @@
+//! `/swarmr/v1/network/doctor`: every node compares its networks with the desired state.
+
+use futures::StreamExt;
+use swarmr_api_types::doctor::NodeReport;
+use swarmr_control::status::conditions::with_host_names;
+use swarmr_control::status::name;
+use swarmr_protocol::status::Standing;
+use swarmr_spec::{NodeId, Role};
+use swarmr_state::Node;
+use swarmr_state::objects::node::NodeState;
+
+use crate::Answer;
+use crate::context::Api;
+use crate::http::reply;
+use crate::http::request::Asked;
+
+/// Number of nodes that are queried concurrently.
+const AT_ONCE: usize = 32;
+
+/// A node to examine.
+struct Patient {
+    node: NodeId,
+    hostname: String,
+    addr: String,
+    is_down: bool,
+}
+
+/// Examines every node when called on a manager, and only the local node on a worker.
+pub(crate) async fn examine(api: &Api, asked: &Asked) -> Answer {
+    let mend = asked.query.strict_flag("mend")?;
+    let patients = match api.control.standing() {
+        Standing::Member {
+            node,
+            role: Role::Worker,
+            addr,
+            ..
+        } => vec![Patient {
+            node,
+            hostname: String::new(),
+            addr,
+            is_down: false,
+        }],
+        _ => api
+            .read()
+            .await?
+            .nodes()
+            .map(|node| patient(node))
+            .collect(),
+    };
+    let reports = futures::stream::iter(patients)
+        .map(|patient| report(api, patient, mend))
+        .buffered(AT_ONCE)
+        .collect::<Vec<_>>();
+    reply::ok(&reports.await)
+}
+
+fn patient(node: &Node) -> Patient {
+    Patient {
+        node: node.id,
+        hostname: name(node).to_owned(),
+        addr: node.addr.clone(),
+        is_down: node.status.state == NodeState::Down,
+    }
+}
+
+async fn report(api: &Api, patient: Patient, mend: bool) -> NodeReport {
+    let examined = match patient.is_down {
+        true => Err("the node is down".to_owned()),
+        false => api.control.examine(patient.node, &patient.addr, mend).await,
+    };
+    let (mut examination, error) = match examined {
+        Ok(examination) => (examination, String::new()),
+        Err(error) => (Default::default(), error),
+    };
+    let state = api.control.local_state();
+    for drift in examination
+        .found
+        .iter_mut()
+        .chain(&mut examination.remaining)
+    {
+        drift.what = with_host_names(&drift.what, &state);
+    }
+    NodeReport {
+        node: patient.node.to_string(),
+        hostname: patient.hostname,
+        examination,
+        error,
+    }
+}

@@ -1,0 +1,246 @@
+//! What the engines of all nodes tell: this node's of everything, the others of the containers of tasks. An
+//! engine that breaks off is asked again from where it was.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use futures::stream::{self, BoxStream, SelectAll, Stream, StreamExt as _};
+use http_body_util::BodyExt as _;
+use hyper::body::Incoming;
+use serde::Deserialize;
+use swarmr_api_types::uri::encode;
+use swarmr_control::daemon::Control;
+use swarmr_spec::{Nanos, NodeId, Timestamp};
+use tokio::time::{Interval, interval, sleep};
+
+use super::order::Told;
+use super::pick::Pick;
+use crate::context::Api;
+use crate::engine::Engine;
+use crate::http::instant::seconds;
+
+/// For an engine to begin its stream.
+const ENGINE_DEADLINE: Duration = Duration::from_secs(5);
+/// Before an engine that broke off is asked again, and between looks for nodes that have joined.
+const PAUSE: Duration = Duration::from_secs(1);
+/// Longest line that is waited for.
+const MAX_LINE_BYTES: usize = 1 << 20;
+
+/// The engines that are listened to.
+pub(super) struct Engines {
+    engine: Arc<Engine>,
+    control: Arc<dyn Control>,
+    /// `None` if no other node is listened to.
+    here: Option<NodeId>,
+    /// For the other nodes, if anything of them is wanted.
+    filters: Option<String>,
+    extent: Extent,
+    known: BTreeSet<NodeId>,
+    sources: SelectAll<BoxStream<'static, Told>>,
+    looks: Interval,
+}
+
+/// From when until when.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Extent {
+    pub(super) since: Option<Timestamp>,
+    pub(super) until: Option<Timestamp>,
+}
+
+impl Engines {
+    pub(super) fn new(api: &Api, pick: &Pick, extent: Extent) -> Self {
+        let mut engines = Self {
+            engine: api.engine.clone(),
+            control: api.control.clone(),
+            here: api.here_if_cluster_wide(),
+            filters: pick.of_containers(),
+            extent,
+            known: BTreeSet::new(),
+            sources: SelectAll::new(),
+            looks: interval(PAUSE),
+        };
+        if let Some(filters) = pick.of_engine() {
+            engines.listen(None, filters);
+        }
+        engines.look();
+        // What nodes that come later have told before is wanted too.
+        let now = engines.control.now();
+        engines.extent.since = engines.extent.since.or(Some(now));
+        engines
+    }
+
+    /// Engines that were asked and have not answered yet.
+    pub(super) fn len(&self) -> usize {
+        self.sources.len()
+    }
+
+    pub(super) fn told(self) -> impl Stream<Item = Told> + Send {
+        stream::unfold(self, |mut engines| async move {
+            let told = engines.next().await?;
+            Some((told, engines))
+        })
+    }
+
+    async fn next(&mut self) -> Option<Told> {
+        loop {
+            let until = self.extent.until;
+            let goes_on = until.is_none_or(|until| self.control.now() < until);
+            tokio::select! {
+                told = self.sources.next(), if !self.sources.is_empty() => if told.is_some() {
+                    return told;
+                },
+                _ = self.looks.tick(), if goes_on => self.look(),
+                else => return None,
+            }
+        }
+    }
+
+    /// Begins to listen to nodes that are new.
+    fn look(&mut self) {
+        let Some(filters) = self.filters.clone() else {
+            return;
+        };
+        let state = self.control.local_state();
+        // Only a manager knows others, and may ask them.
+        let others = state.nodes().map(|node| node.id);
+        let others = others.filter(|node| self.here.is_some_and(|here| here != *node));
+        let new: Vec<NodeId> = others.filter(|node| !self.known.contains(node)).collect();
+        for node in new {
+            self.known.insert(node);
+            self.listen(Some(node), filters.clone());
+        }
+    }
+
+    fn listen(&mut self, node: Option<NodeId>, filters: String) {
+        let source = Source {
+            engine: self.engine.clone(),
+            control: self.control.clone(),
+            node,
+            filters,
+            extent: self.extent,
+            lines: None,
+            has_begun: false,
+        };
+        let told = stream::unfold(source, |mut source| async move {
+            let told = source.next().await?;
+            Some((told, source))
+        });
+        self.sources.push(told.boxed());
+    }
+}
+
+/// One engine's events.
+struct Source {
+    engine: Arc<Engine>,
+    control: Arc<dyn Control>,
+    /// `None` is this node.
+    node: Option<NodeId>,
+    filters: String,
+    extent: Extent,
+    lines: Option<BoxStream<'static, Bytes>>,
+    has_begun: bool,
+}
+
+/// What an event is ordered by.
+#[derive(Deserialize)]
+struct At {
+    #[serde(rename = "timeNano")]
+    nanos: i64,
+}
+
+impl Source {
+    async fn next(&mut self) -> Option<Told> {
+        loop {
+            if let Some(lines) = &mut self.lines {
+                if let Some(line) = lines.next().await {
+                    let at = serde_json::from_slice(&line).map_or(0, |at: At| at.nanos);
+                    self.extent.since = Some(Timestamp(at) + Nanos(1));
+                    return Some(Told::Event { at, line });
+                }
+                self.lines = None;
+                if self.has_ended() {
+                    return None;
+                }
+                sleep(PAUSE).await;
+            }
+            let opened = self.open().await;
+            if !std::mem::replace(&mut self.has_begun, true) {
+                self.lines = opened.ok().flatten();
+                return Some(Told::Begun);
+            }
+            match opened {
+                Ok(Some(lines)) => self.lines = Some(lines),
+                Ok(None) => return None,
+                Err(()) if self.has_ended() => return None,
+                Err(()) => sleep(PAUSE).await,
+            }
+        }
+    }
+
+    fn has_ended(&self) -> bool {
+        let state = self.control.local_state();
+        let is_gone = self.node.is_some_and(|node| state.node(node).is_none());
+        let until = self.extent.until;
+        is_gone || until.is_some_and(|until| self.control.now() >= until)
+    }
+
+    /// Its lines; `None` if it will never tell any, an error if it may later.
+    async fn open(&mut self) -> Result<Option<BoxStream<'static, Bytes>>, ()> {
+        let engine = match self.node {
+            None if self.engine.is_fake() => return Ok(None),
+            None => self.engine.clone(),
+            Some(node) => {
+                let state = self.control.local_state();
+                let node = state.node(node).filter(|node| node.responds()).ok_or(())?;
+                Arc::new(self.engine.of_node(node, self.control.clone()))
+            }
+        };
+        let mut path = format!("/events?filters={}", encode(&self.filters));
+        for (name, at) in [("since", self.extent.since), ("until", self.extent.until)] {
+            if let Some(at) = at {
+                path.push_str(&format!("&{name}={}", seconds(at)));
+            }
+        }
+        match engine.stream(&path, ENGINE_DEADLINE).await {
+            Ok(answer) if answer.status().is_success() => Ok(Some(lines(answer.into_body()))),
+            Ok(answer) => {
+                tracing::warn!(status = %answer.status(), node = ?self.node, "an engine tells no events");
+                Ok(None)
+            }
+            Err(error) => {
+                tracing::debug!(%error, "an engine tells no events for now");
+                Err(())
+            }
+        }
+    }
+}
+
+/// A body cut into whole lines.
+fn lines(body: Incoming) -> BoxStream<'static, Bytes> {
+    let read = (body, BytesMut::new());
+    let lines = stream::unfold(read, |(mut body, mut pending)| async move {
+        loop {
+            if let Some(end) = pending.iter().position(|byte| *byte == b'\n') {
+                let line = pending.split_to(end + 1).freeze();
+                return Some((line, (body, pending)));
+            }
+            if pending.len() > MAX_LINE_BYTES {
+                return None;
+            }
+            match body.frame().await?.ok()?.into_data() {
+                Ok(data) => pending.extend_from_slice(&data),
+                Err(_trailers) => return None,
+            }
+        }
+    });
+    let lines = lines.filter(|line| std::future::ready(!is_of_dockers_swarm(line)));
+    lines.boxed()
+}
+
+/// What an engine in Docker's own swarm mode tells of that: its services are not the cluster's.
+fn is_of_dockers_swarm(line: &[u8]) -> bool {
+    const SCOPE: &[u8] = br#""scope":"swarm""#;
+    line.windows(SCOPE.len()).any(|part| part == SCOPE)
+}

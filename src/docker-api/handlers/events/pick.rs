@@ -1,0 +1,164 @@
+//! Event filters. Performs no I/O.
+
+use swarmr_api_types::Event;
+use swarmr_control::events::changes::{ALERT, TASK};
+
+use crate::http::error::ApiError;
+use crate::http::filters::{Filters, has_label};
+use crate::http::query::Query;
+
+/// Object types. Each is also a filter key that matches IDs and names.
+const KINDS: [&str; 12] = [
+    ALERT,
+    "config",
+    "container",
+    "daemon",
+    "image",
+    "network",
+    "node",
+    "plugin",
+    "secret",
+    "service",
+    TASK,
+    "volume",
+];
+
+/// Types that Docker lacks. Its clients may not understand them, so they must be requested
+/// explicitly.
+const UNKNOWN_TO_DOCKER: [&str; 2] = [ALERT, TASK];
+const OTHERS: [&str; 4] = ["event", "label", "scope", "type"];
+
+/// Returns the supported filter keys.
+pub(crate) fn filter_keys() -> Vec<&'static str> {
+    [&KINDS[..], &OTHERS[..]].concat()
+}
+
+/// A client's selection of events.
+#[derive(Debug, Clone)]
+pub(super) struct Pick {
+    filters: Filters,
+    /// For each type in `UNKNOWN_TO_DOCKER`, whether the client requested it.
+    unknown_to_docker: [bool; 2],
+}
+
+impl Pick {
+    pub(super) fn read(query: &Query) -> Result<Self, ApiError> {
+        let allowed = filter_keys();
+        let filters = Filters::parse(query.get("filters"), &allowed)?;
+        let is_wanted = |kind: &str| {
+            let mut types = filters.values("type").iter();
+            filters.has(kind) || types.any(|it| it == kind) || query.loose_flag("tasks")
+        };
+        Ok(Self {
+            unknown_to_docker: UNKNOWN_TO_DOCKER.map(is_wanted),
+            filters,
+        })
+    }
+
+    /// Returns whether cluster events are selected.
+    pub(super) fn has_ours(&self) -> bool {
+        self.filters.fits("scope", |scope| scope == "swarm")
+    }
+
+    /// Returns the filters for the local engine, if its events are selected.
+    pub(super) fn of_engine(&self) -> Option<String> {
+        let fits = self.filters.fits("scope", |scope| scope == "local");
+        let is_of_engine = !UNKNOWN_TO_DOCKER.iter().any(|kind| self.filters.has(kind));
+        (fits && is_of_engine).then(|| self.filters.to_json())
+    }
+
+    /// Returns the filters for other nodes' engines, which contribute only container events.
+    pub(super) fn of_containers(&self) -> Option<String> {
+        let fits = self.filters.fits("type", |kind| kind == "container");
+        let mut filters = self.filters.clone();
+        filters.take("type");
+        filters.add("type", "container");
+        self.of_engine().filter(|_| fits).map(|_| filters.to_json())
+    }
+
+    /// Returns whether a cluster event matches the filters.
+    pub(super) fn fits(&self, event: &Event) -> bool {
+        let filters = &self.filters;
+        let attributes = &event.actor.attributes;
+        let is_called = |kind: &str, start: &str| {
+            let says = |key: &str| attributes.get(key).is_some_and(|it| it.starts_with(start));
+            match (event.kind.as_str(), kind) {
+                (TASK, "service") => {
+                    says("com.docker.swarm.service.id") || says("com.docker.swarm.service.name")
+                }
+                (TASK, "node") => says("com.docker.swarm.node.id") || says("node"),
+                (of, kind) => of == kind && (event.actor.id.starts_with(start) || says("name")),
+            }
+        };
+        let asked_for = UNKNOWN_TO_DOCKER.iter().zip(self.unknown_to_docker);
+        let mut asked_for = asked_for.filter(|(kind, _)| **kind == event.kind);
+        asked_for.all(|(_, is_wanted)| is_wanted)
+            && filters.fits("event", |action| event.action == action)
+            && filters.fits("type", |kind| event.kind == kind)
+            && filters
+                .values("label")
+                .iter()
+                .all(|label| has_label(attributes, label))
+            && KINDS
+                .into_iter()
+                .all(|kind| filters.fits(kind, |start| is_called(kind, start)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use swarmr_api_types::uri::encode;
+
+    use super::*;
+
+    fn pick(filters: &str, more: &str) -> Pick {
+        let query = format!("filters={}{more}", encode(filters));
+        Pick::read(&Query::parse(Some(&query))).unwrap()
+    }
+
+    fn event(kind: &str) -> Event {
+        let mut event = Event {
+            kind: kind.to_owned(),
+            action: "create".to_owned(),
+            ..Event::default()
+        };
+        for (key, value) in [
+            ("name", "web"),
+            ("com.docker.swarm.service.name", "web"),
+            ("node", "h2"),
+        ] {
+            let attributes = &mut event.actor.attributes;
+            attributes.insert(key.to_owned(), value.to_owned());
+        }
+        event
+    }
+
+    #[test]
+    fn tasks_are_told_to_who_asks_for_them() {
+        let task = event("task");
+        assert!(!pick("{}", "").fits(&task));
+        assert!(pick("{}", "&tasks=1").fits(&task));
+        assert!(pick(r#"{"type":["task"]}"#, "").fits(&task));
+        assert!(pick(r#"{"task":["we"]}"#, "").fits(&task));
+        assert!(pick(r#"{"service":["web"],"node":["h2"]}"#, "&tasks=1").fits(&task));
+        assert!(!pick(r#"{"service":["db"]}"#, "&tasks=1").fits(&task));
+        assert!(!pick(r#"{"task":["web"]}"#, "").fits(&event("service")));
+    }
+
+    #[test]
+    fn other_nodes_are_asked_only_for_containers() {
+        let asked = |filters: &str| pick(filters, "").of_containers();
+        assert_eq!(
+            asked("{}").as_deref(),
+            Some(r#"{"type":{"container":true}}"#)
+        );
+        assert!(asked(r#"{"type":["network","container"]}"#).is_some());
+        for filters in [
+            r#"{"type":["service"]}"#,
+            r#"{"scope":["swarm"]}"#,
+            r#"{"task":["web"]}"#,
+        ] {
+            assert_eq!(asked(filters), None, "{filters}");
+        }
+    }
+}

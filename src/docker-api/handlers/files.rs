@@ -1,0 +1,195 @@
+//! Secrets and configs: the same requests for both.
+
+use hyper::StatusCode;
+use serde::Serialize;
+use swarmr_api_types as wire;
+use swarmr_api_types::{Created, Renewed};
+use swarmr_spec::{ConfigId, ConfigSpec, SecretId, SecretSpec};
+use swarmr_state::{File, FileSpec, FindError, Op, State};
+
+use crate::context::Api;
+use crate::http::error::ApiError;
+use crate::http::filters::Filters;
+use crate::http::reply;
+use crate::http::request::Asked;
+use crate::{Answer, admit};
+
+pub(crate) const FILTERS: [&str; 4] = ["id", "label", "name", "names"];
+
+/// What the two differ in here.
+pub(crate) trait Kept: FileSpec + Sized {
+    type Shown: Serialize;
+    fn id(bits: u128) -> Self::Id;
+    fn newest(state: &State) -> Vec<&File<Self>>;
+    fn find<'a>(state: &'a State, name: &str) -> Result<&'a File<Self>, FindError>;
+    fn shown(file: &File<Self>) -> Self::Shown;
+
+    fn admitted(body: &[u8]) -> Result<Self, ApiError>;
+    /// The new labels; what is left out is as it was.
+    fn admitted_update(body: &[u8], former: &Self) -> Result<Self, ApiError>;
+
+    fn create(id: Self::Id, spec: Box<Self>) -> Op;
+    fn update(id: Self::Id, version: u64, spec: Box<Self>) -> Op;
+    fn renew(former: Self::Id, version: u64, id: Self::Id, spec: Box<Self>) -> Op;
+    fn remove(id: Self::Id) -> Op;
+}
+
+pub(crate) async fn list<S: Kept>(api: &Api, asked: &Asked) -> Answer {
+    let filters = Filters::parse(asked.query.get("filters"), &FILTERS)?;
+    let state = api.read().await?;
+    let files = S::newest(&state).into_iter();
+    let shown: Vec<S::Shown> = files
+        .filter(|file| fits(file, &filters))
+        .map(S::shown)
+        .collect();
+    reply::ok(&shown)
+}
+
+pub(crate) async fn create<S: Kept>(api: &Api, asked: &Asked) -> Answer {
+    let spec = S::admitted(&asked.body)?;
+    let warnings = admit::file_warnings(&asked.body)?;
+    let id = S::id(api.control.fresh_id());
+    api.propose(S::create(id, Box::new(spec))).await?;
+    let created = Created {
+        id: id.to_string(),
+        warnings,
+    };
+    reply::json(StatusCode::CREATED, &created)
+}
+
+pub(crate) async fn inspect<S: Kept>(api: &Api, name: &str) -> Answer {
+    let state = api.read().await?;
+    reply::ok(&S::shown(S::find(&state, name)?))
+}
+
+pub(crate) async fn update<S: Kept>(api: &Api, asked: &Asked, name: &str) -> Answer {
+    let version = asked.query.version(S::KIND.word())?;
+    let state = api.read().await?;
+    let file = S::find(&state, name)?;
+    let spec = S::admitted_update(&asked.body, &file.spec)?;
+    api.propose(S::update(file.id, version, Box::new(spec)))
+        .await?;
+    reply::empty(StatusCode::OK)
+}
+
+/// Another payload under the same name. Not Docker's. Answers before the services have moved.
+pub(crate) async fn renew<S: Kept>(api: &Api, asked: &Asked, name: &str) -> Answer {
+    let version = asked.query.version(S::KIND.word())?;
+    let former = S::find(&*api.read().await?, name)?.id;
+    let spec = S::admitted(&asked.body)?;
+    // Running services get it at once, so a mistake is refused.
+    if let Some(mistake) = admit::file_warnings(&asked.body)?.first() {
+        return Err(ApiError::bad_request(format!(
+            "invalid {}: {mistake}",
+            S::KIND.word()
+        )));
+    }
+    let id = S::id(api.control.fresh_id());
+    api.propose(S::renew(former, version, id, Box::new(spec)))
+        .await?;
+    renewed::<S>(&api.control.local_state(), &id.to_string())
+}
+
+/// The new version, and the services that have it.
+pub(crate) fn renewed<S: Kept>(state: &State, id: &str) -> Answer {
+    let ids = [S::find(state, id)?.id.into()].into();
+    let moved = state
+        .services()
+        .filter(|service| service.spec.task_template.container_spec.refers_to(&ids));
+    let renewed = Renewed {
+        id: id.to_owned(),
+        services: moved.map(|service| service.name().to_owned()).collect(),
+    };
+    reply::json(StatusCode::CREATED, &renewed)
+}
+
+pub(crate) async fn remove<S: Kept>(api: &Api, name: &str) -> Answer {
+    let id = S::find(&*api.read().await?, name)?.id;
+    api.propose(S::remove(id)).await?;
+    reply::empty(StatusCode::NO_CONTENT)
+}
+
+fn fits<S: Kept>(file: &File<S>, filters: &Filters) -> bool {
+    filters.fits_start("id", &file.id.to_string())
+        && filters.fits_start("name", file.spec.name())
+        && filters.fits("names", |name| file.spec.name() == name)
+        && filters.fits_swarm_labels("label", file.spec.labels())
+}
+
+impl Kept for ConfigSpec {
+    type Shown = wire::Config;
+    fn id(bits: u128) -> ConfigId {
+        ConfigId::from_bits(bits)
+    }
+    fn newest(state: &State) -> Vec<&File<Self>> {
+        state.configs().map(AsRef::as_ref).collect()
+    }
+    fn find<'a>(state: &'a State, name: &str) -> Result<&'a File<Self>, FindError> {
+        state.find_config(name).map(AsRef::as_ref)
+    }
+    fn shown(file: &File<Self>) -> wire::Config {
+        wire::file::config(file)
+    }
+    fn admitted(body: &[u8]) -> Result<Self, ApiError> {
+        admit::config(body)
+    }
+    fn admitted_update(body: &[u8], former: &Self) -> Result<Self, ApiError> {
+        admit::config_update(body, former)
+    }
+    fn create(id: ConfigId, spec: Box<Self>) -> Op {
+        Op::CreateConfig { id, spec }
+    }
+    fn update(id: ConfigId, version: u64, spec: Box<Self>) -> Op {
+        Op::UpdateConfig { id, version, spec }
+    }
+    fn renew(former: ConfigId, version: u64, id: ConfigId, spec: Box<Self>) -> Op {
+        Op::RenewConfig {
+            former,
+            version,
+            id,
+            spec,
+        }
+    }
+    fn remove(id: ConfigId) -> Op {
+        Op::RemoveConfig { id }
+    }
+}
+
+impl Kept for SecretSpec {
+    type Shown = wire::Secret;
+    fn id(bits: u128) -> SecretId {
+        SecretId::from_bits(bits)
+    }
+    fn newest(state: &State) -> Vec<&File<Self>> {
+        state.secrets().map(AsRef::as_ref).collect()
+    }
+    fn find<'a>(state: &'a State, name: &str) -> Result<&'a File<Self>, FindError> {
+        state.find_secret(name).map(AsRef::as_ref)
+    }
+    fn shown(file: &File<Self>) -> wire::Secret {
+        wire::file::secret(file)
+    }
+    fn admitted(body: &[u8]) -> Result<Self, ApiError> {
+        admit::secret(body)
+    }
+    fn admitted_update(body: &[u8], former: &Self) -> Result<Self, ApiError> {
+        admit::secret_update(body, former)
+    }
+    fn create(id: SecretId, spec: Box<Self>) -> Op {
+        Op::CreateSecret { id, spec }
+    }
+    fn update(id: SecretId, version: u64, spec: Box<Self>) -> Op {
+        Op::UpdateSecret { id, version, spec }
+    }
+    fn renew(former: SecretId, version: u64, id: SecretId, spec: Box<Self>) -> Op {
+        Op::RenewSecret {
+            former,
+            version,
+            id,
+            spec,
+        }
+    }
+    fn remove(id: SecretId) -> Op {
+        Op::RemoveSecret { id }
+    }
+}

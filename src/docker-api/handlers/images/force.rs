@@ -1,0 +1,118 @@
+//! Forced updates of services that are pinned to a node's image: they pick up a rebuild.
+//!
+//! Docker's client resolves a tag only for `--image`, so the daemon does it for every client.
+
+use swarmr_api_types::image::ResolvedImage;
+use swarmr_protocol::image::{ImageHolder, ImageOrigin};
+use swarmr_spec::{Digest, ServiceSpec, image};
+use swarmr_state::command::ServiceChange;
+
+use super::registry::Repository;
+use super::resolve::resolve;
+use crate::context::Api;
+use crate::http::error::ApiError;
+use crate::http::request::Asked;
+
+/// What the digest of a service's image is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum PinKind {
+    RegistryDigest,
+    /// The id of an image that a user built or loaded.
+    Build,
+    /// The id of a registry's image, taken from a node while the registry did not answer.
+    Fallback,
+    /// A registry digest if the registry has it.
+    Unknown,
+}
+
+/// Resolves the tag again if the change is a forced update of a service that is pinned by an image
+/// id. Returns warnings.
+pub(crate) async fn resolve_forced_update(
+    api: &Api,
+    asked: &Asked,
+    old: &ServiceSpec,
+    change: &mut ServiceChange,
+) -> Result<Vec<String>, ApiError> {
+    let keeps_image = asked.query.strict_flag("keepImage")?;
+    let ServiceChange::Spec(spec) = change else {
+        return Ok(Vec::new());
+    };
+    let pinned = old.task_template.container_spec.image.as_str();
+    let applies = !keeps_image
+        && spec.task_template.force_update > old.task_template.force_update
+        && spec.task_template.container_spec.image == pinned
+        && image::has_tag(pinned);
+    let (Some(digest), Some((name, _))) = (image::digest(pinned), pinned.split_once('@')) else {
+        return Ok(Vec::new());
+    };
+    if !applies {
+        return Ok(Vec::new());
+    }
+    let repository = Repository::new(api, &asked.headers, name);
+    let tag = image::familiar(name);
+    let (of_digest, of_tag) = tokio::join!(
+        api.control.image_holders(pinned),
+        api.control.image_holders(&tag)
+    );
+    let kind = pin_kind(digest, &repository.name, &of_digest);
+    let is_pulled = |holder: &ImageHolder| holder.origin(&repository.name) == ImageOrigin::Registry;
+    let is_rebuilt = |holder: &ImageHolder| !holder.is_known_as(digest) && !is_pulled(holder);
+    let is_settled = match kind {
+        PinKind::RegistryDigest => true,
+        PinKind::Fallback => false,
+        PinKind::Build => {
+            !of_tag.is_empty() && of_tag.iter().all(|holder| holder.is_known_as(digest))
+        }
+        PinKind::Unknown => !of_tag.iter().any(is_rebuilt) || repository.has_manifest(digest).await,
+    };
+    if is_settled {
+        return Ok(Vec::new());
+    }
+    let kept = |why: &str| Ok(vec![format!("keeping image {pinned}: {why}")]);
+    let resolution = match resolve(api, &repository, name, &of_tag).await {
+        Ok(resolution) => resolution,
+        Err(error) => return kept(&format!("cannot resolve {name}: {}", error.body.message)),
+    };
+    let resolved: ResolvedImage = match serde_json::from_value(resolution.description) {
+        Ok(resolved) => resolved,
+        Err(error) => return kept(&format!("the registry's answer is unreadable: {error}")),
+    };
+    // A build gives way to the registry's image only after a user has pushed or pulled that.
+    let resolved_digest: Option<Digest> = resolved.descriptor.digest.parse().ok();
+    let is_adopted = of_tag.iter().any(|holder| {
+        is_pulled(holder) || resolved_digest.is_some_and(|digest| holder.is_known_as(digest))
+    });
+    if resolution.is_from_registry && kind != PinKind::Fallback && !is_adopted {
+        return kept(&format!(
+            "no manager has a build named {name}, and the image of that name in registry {} may be \
+             unrelated: choose one with --image",
+            repository.host
+        ));
+    }
+    resolved.pin(spec);
+    Ok(resolution.warnings)
+}
+
+fn pin_kind(digest: Digest, repository: &str, holders: &[ImageHolder]) -> PinKind {
+    let has_trusted = holders.iter().any(|holder| holder.is_trusted);
+    let kinds: Vec<PinKind> = holders
+        .iter()
+        .filter(|holder| holder.is_trusted || !has_trusted)
+        .map(|holder| {
+            // No registry serves the digest of a config as a manifest.
+            let is_classic = holder.details.as_ref().is_some_and(|it| !it.is_manifest);
+            let is_config = is_classic && holder.image == digest;
+            match holder.origin(repository) {
+                ImageOrigin::Local => PinKind::Build,
+                ImageOrigin::Registry if is_config => PinKind::Fallback,
+                ImageOrigin::Registry => PinKind::RegistryDigest,
+                _ if is_config => PinKind::Build,
+                ImageOrigin::Unverified(_) | ImageOrigin::Untracked => PinKind::Unknown,
+            }
+        })
+        .collect();
+    [PinKind::Fallback, PinKind::RegistryDigest, PinKind::Build]
+        .into_iter()
+        .find(|kind| kinds.contains(kind))
+        .unwrap_or(PinKind::Unknown)
+}

@@ -1,0 +1,168 @@
+//! Queries to an image's registry, through the local engine, with the best login available.
+
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE;
+use hyper::header::{HeaderMap, HeaderValue};
+use hyper::{Method, StatusCode};
+use serde_json::Value;
+use swarmr_api_types::uri::encode;
+use swarmr_io::credential;
+use swarmr_spec::remote::ClientRole;
+use swarmr_spec::secret::SecretPayload;
+use swarmr_spec::{Digest, image};
+use swarmr_state::objects::registry::Credential;
+use tokio::time::timeout;
+
+use super::REGISTRY_AUTH;
+use crate::context::Api;
+use crate::handlers::services;
+use crate::http::error::ApiError;
+
+/// For a query whose answer decides which image runs, including all logins that are tried.
+pub(crate) const DEADLINE: Duration = Duration::from_secs(45);
+
+/// How engines report a missing or rejected login. They do so under several status codes.
+const DENIALS: [&str; 4] = ["unauthorized", "denied", "authentication", "no basic auth"];
+
+/// The repository of one image name.
+pub(crate) struct Repository<'a> {
+    api: &'a Api,
+    pub(crate) name: String,
+    /// Its registry.
+    pub(crate) host: String,
+    /// In the order in which they are tried.
+    logins: Vec<LoginSource>,
+}
+
+#[derive(PartialEq)]
+enum LoginSource {
+    Anonymous,
+    /// Docker's `AuthConfig`, as JSON.
+    Stored(SecretPayload),
+    Helper(String),
+}
+
+impl<'a> Repository<'a> {
+    /// The logins are the client's, then those that the nodes would pull with: that of a service that
+    /// runs this repository, and the cluster's.
+    pub(crate) fn new(api: &'a Api, headers: &HeaderMap, reference: &str) -> Self {
+        let (name, host) = (image::repository(reference), image::registry(reference));
+        let sent = services::login(headers, reference).map(|login| login.auth);
+        let mut logins = Vec::from_iter(sent.map(LoginSource::Stored));
+        // Operators can have any image pulled with the stored logins anyway; viewers cannot.
+        if api.caller.role() >= ClientRole::Operator {
+            let state = api.control.local_state();
+            let stored = state
+                .services()
+                .filter_map(|service| Some((service, service.logins.get(host)?)))
+                .filter(|(service, _)| {
+                    image::repository(&service.spec.task_template.container_spec.image) == name
+                })
+                .min_by_key(|(service, _)| Reverse(service.meta.version));
+            logins.extend(stored.map(|(_, auth)| LoginSource::Stored(auth.clone())));
+            let cluster = state.registries().find(|registry| registry.name == host);
+            logins.extend(cluster.map(|registry| match &registry.credential {
+                Credential::Login { auth, .. } => LoginSource::Stored(auth.clone()),
+                Credential::Helper(helper) => LoginSource::Helper(helper.clone()),
+            }));
+            logins.dedup();
+        }
+        if logins.is_empty() {
+            logins.push(LoginSource::Anonymous);
+        }
+        Self {
+            api,
+            name,
+            host: host.to_owned(),
+            logins,
+        }
+    }
+
+    /// The registry's description of a reference: Docker's `DistributionInspect`.
+    pub(crate) async fn inspect(
+        &self,
+        reference: &str,
+        limit: Duration,
+    ) -> Result<Value, ApiError> {
+        let answer = timeout(limit, self.try_logins(reference)).await;
+        answer.unwrap_or_else(|_| {
+            Err(ApiError::new(
+                StatusCode::SERVICE_UNAVAILABLE,
+                format!(
+                    "registry {} did not answer within {} s",
+                    self.host,
+                    limit.as_secs()
+                ),
+            ))
+        })
+    }
+
+    /// Whether the registry confirms that the repository has this manifest.
+    pub(crate) async fn has_manifest(&self, digest: Digest) -> bool {
+        let reference = format!("{}@{digest}", self.name);
+        self.inspect(&reference, DEADLINE).await.is_ok()
+    }
+
+    async fn try_logins(&self, reference: &str) -> Result<Value, ApiError> {
+        let segments: Vec<String> = reference.split('/').map(path_segment).collect();
+        let path = format!("/distribution/{}/json", segments.join("/"));
+        let mut result = Err(ApiError::page_not_found());
+        for login in &self.logins {
+            result = self.query(&path, login).await;
+            if !result.as_ref().is_err_and(is_denial) {
+                break;
+            }
+        }
+        result
+    }
+
+    async fn query(&self, path: &str, login: &LoginSource) -> Result<Value, ApiError> {
+        let auth = match login {
+            LoginSource::Anonymous => None,
+            LoginSource::Stored(auth) => Some(URL_SAFE.encode(auth.expose())),
+            LoginSource::Helper(helper) => self.run_helper(helper).await?,
+        };
+        let mut headers = HeaderMap::new();
+        if let Some(mut value) = auth.and_then(|auth| HeaderValue::try_from(auth).ok()) {
+            value.set_sensitive(true);
+            headers.insert(REGISTRY_AUTH, value);
+        }
+        // The caller's deadline ends first, and names the registry.
+        let query = self
+            .api
+            .engine
+            .ask(Method::GET, path, headers, 2 * DEADLINE);
+        match query.await? {
+            (status, value) if status.is_success() => Ok(value),
+            (status, value) => Err(crate::http::error::engine_message(status, &value)),
+        }
+    }
+
+    async fn run_helper(&self, helper: &str) -> Result<Option<String>, ApiError> {
+        let login = credential::ask_helper(helper, credential::server(&self.host)).await;
+        let login = login.and_then(|login| Ok(login.map(|it| it.to_json()).transpose()?));
+        let login = login.map_err(|error| {
+            ApiError::new(
+                StatusCode::SERVICE_UNAVAILABLE,
+                format!("docker-credential-{helper} failed on this manager: {error}"),
+            )
+        })?;
+        Ok(login.map(|json| URL_SAFE.encode(json)))
+    }
+}
+
+/// Whether the registry wants another login.
+pub(crate) fn is_denial(error: &ApiError) -> bool {
+    let message = error.body.message.to_lowercase();
+    matches!(
+        error.status,
+        StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN
+    ) || DENIALS.iter().any(|denial| message.contains(denial))
+}
+
+fn path_segment(text: &str) -> String {
+    encode(text).replace("%3A", ":").replace("%40", "@")
+}

@@ -1,0 +1,301 @@
+//! Resolution of a tag to the digest that all tasks of a service then run.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use hyper::StatusCode;
+use serde_json::{Value, json};
+use swarmr_protocol::image::{ImageHolder, ImageOrigin, select_holder, without_superseded};
+use swarmr_spec::{Digest, NodeId, image};
+
+use super::registry::{self, Repository, is_denial};
+use crate::Answer;
+use crate::context::Api;
+use crate::http::error::ApiError;
+use crate::http::reply;
+use crate::http::request::Asked;
+
+/// For the registry's answer where it can only add a warning, so that a cluster without internet
+/// access does not wait for Docker Hub.
+const COURTESY_DEADLINE: Duration = Duration::from_secs(2);
+const CONFIG_TYPE: &str = "application/vnd.docker.container.image.v1+json";
+
+/// The image that a tag means.
+pub(crate) struct Resolution {
+    /// Docker's `DistributionInspect`.
+    pub(crate) description: Value,
+    /// The image is the registry's, whether the registry supplied the digest or a node did.
+    pub(crate) is_from_registry: bool,
+    pub(crate) warnings: Vec<String>,
+}
+
+/// `GET /distribution/{name}/json`, which clients call before they write a service.
+pub(crate) async fn distribution(api: &Api, asked: &Asked, name: &str) -> Answer {
+    let wants_warnings = asked.query.strict_flag("warnings")?;
+    // The name becomes part of a path at the engine.
+    image::check_reference(name)
+        .map_err(|error| ApiError::bad_request(format!("invalid reference format: {error}")))?;
+    let repository = Repository::new(api, &asked.headers, name);
+    if name.contains('@') || !api.control.standing().is_manager() {
+        return reply::ok(&repository.inspect(name, registry::DEADLINE).await?);
+    }
+    let holders = api.control.image_holders(&image::familiar(name)).await;
+    let resolution = resolve(api, &repository, name, &holders).await;
+    // Docker's client shows only the warnings of the write that follows.
+    let Resolution {
+        mut description,
+        warnings,
+        ..
+    } = resolution.inspect_err(|error| {
+        if !wants_warnings {
+            let warning = format!("cannot resolve image {name}: {}", error.body.message);
+            api.image_warnings.keep(name, vec![warning]);
+        }
+    })?;
+    if !wants_warnings {
+        let digest = digest_in(&description).unwrap_or_default();
+        api.image_warnings
+            .keep(&image::pinned(name, digest), warnings);
+    } else if let Some(fields) = description.as_object_mut() {
+        fields.insert("Warnings".to_owned(), warnings.into());
+    }
+    reply::ok(&description)
+}
+
+/// Resolves a tag: to a manager's own build, else to the registry's image, else to a node's.
+pub(crate) async fn resolve(
+    api: &Api,
+    repository: &Repository<'_>,
+    name: &str,
+    holders: &[ImageHolder],
+) -> Result<Resolution, ApiError> {
+    let resolver = Resolver {
+        api,
+        repository,
+        name: image::familiar(name),
+        here: api.here(),
+        holders,
+    };
+    let builds = resolver.builds();
+    let is_certain = |holder: &&ImageHolder| resolver.origin(holder) == ImageOrigin::Local;
+    let limit = match builds.iter().any(is_certain) {
+        true => COURTESY_DEADLINE,
+        false => registry::DEADLINE,
+    };
+    match repository.inspect(name, limit).await {
+        Ok(description) => resolver.with_registry(description, builds).await,
+        Err(error) => resolver.without_registry(error, &builds).await,
+    }
+}
+
+pub(crate) fn digest_in(description: &Value) -> Option<&str> {
+    description.get("Descriptor")?.get("digest")?.as_str()
+}
+
+struct Resolver<'a> {
+    api: &'a Api,
+    repository: &'a Repository<'a>,
+    name: String,
+    here: Option<NodeId>,
+    holders: &'a [ImageHolder],
+}
+
+impl<'a> Resolver<'a> {
+    fn origin(&self, holder: &ImageHolder) -> ImageOrigin {
+        holder.origin(&self.repository.name)
+    }
+
+    /// The trusted holders whose image is not known to come from the registry.
+    fn builds(&self) -> Vec<&'a ImageHolder> {
+        let is_pulled = |build: &ImageHolder| {
+            self.holders.iter().any(|other| {
+                other.is_trusted
+                    && self.origin(other) == ImageOrigin::Registry
+                    && other.has_same_image(build)
+            })
+        };
+        let mut builds = without_superseded(self.holders);
+        builds.retain(|holder| {
+            holder.is_trusted && self.origin(holder) != ImageOrigin::Untracked && !is_pulled(holder)
+        });
+        builds
+    }
+
+    async fn with_registry(
+        &self,
+        description: Value,
+        mut builds: Vec<&'a ImageHolder>,
+    ) -> Result<Resolution, ApiError> {
+        let (name, host) = (&self.name, &self.repository.host);
+        let current: Option<Digest> = digest_in(&description).and_then(|it| it.parse().ok());
+        let is_current = |holder: &ImageHolder| current.is_some_and(|it| holder.is_known_as(it));
+        builds.retain(|holder| !is_current(holder));
+        for digest in self.unverified(&builds) {
+            if self.repository.has_manifest(digest).await {
+                builds.retain(|holder| self.origin(holder) != ImageOrigin::Unverified(digest));
+            }
+        }
+        let selected = select_holder(&builds, self.here)
+            .map_err(|error| ApiError::new(StatusCode::CONFLICT, error.to_string()))?;
+        if let Some(build) = selected {
+            let (id, node) = (build.image, &build.hostname);
+            let mut resolution = self.held_by(build);
+            resolution.warnings.push(format!(
+                "using {name}@{id}, which was built or loaded on node {node}, and not the image of \
+                 that name in registry {host}: to use the registry's, run \"docker pull {name}\" on {node}"
+            ));
+            return Ok(resolution);
+        }
+        let mut ignored = without_superseded(self.holders);
+        ignored.retain(|holder| !holder.is_trusted && !is_current(holder));
+        // One example is enough, and each may cost a query.
+        let example = ignored.iter().find_map(|holder| match self.origin(holder) {
+            ImageOrigin::Local => Some((*holder, None)),
+            ImageOrigin::Unverified(digest) => Some((*holder, Some(digest))),
+            ImageOrigin::Registry | ImageOrigin::Untracked => None,
+        });
+        let mut warnings = Vec::new();
+        if let Some((holder, manifest)) = example {
+            let is_pulled = match manifest {
+                Some(digest) => self.repository.has_manifest(digest).await,
+                None => false,
+            };
+            if !is_pulled {
+                warnings.push(format!(
+                    "using {name} of registry {host}, and not the build of that name on node {}, because \
+                     only a manager's build overrides a registry: to use it, load it on a manager or \
+                     specify {name}@{}",
+                    holder.hostname, holder.image
+                ));
+            }
+        }
+        Ok(Resolution {
+            description,
+            is_from_registry: true,
+            warnings,
+        })
+    }
+
+    /// The distinct manifests that only the registry can classify.
+    fn unverified(&self, holders: &[&ImageHolder]) -> BTreeSet<Digest> {
+        let origins = holders.iter().map(|holder| self.origin(holder));
+        let digests = origins.filter_map(|origin| match origin {
+            ImageOrigin::Unverified(digest) => Some(digest),
+            _ => None,
+        });
+        digests.collect()
+    }
+
+    async fn without_registry(
+        &self,
+        mut error: ApiError,
+        builds: &[&'a ImageHolder],
+    ) -> Result<Resolution, ApiError> {
+        let (name, host) = (&self.name, &self.repository.host);
+        let candidates = match builds {
+            [] => without_superseded(self.holders),
+            builds => builds.to_vec(),
+        };
+        let selected = select_holder(&candidates, self.here);
+        let tagged = selected.clone().ok().flatten();
+        // A pull by digest moves no tag, so a node's tag may be older than what services run.
+        let is_build = tagged.is_some_and(|holder| self.origin(holder) == ImageOrigin::Local);
+        let deployed = match is_build {
+            true => None,
+            false => self.deployed().await.filter(|(_, deployed)| {
+                // Zero stands for a time that the engine does not report.
+                let created = deployed.created_at();
+                created.0 == 0 || tagged.is_none_or(|tagged| created >= tagged.created_at())
+            }),
+        };
+        let (mut resolution, used) = match (deployed, tagged) {
+            (Some((resolution, _)), _) => (resolution, "which is deployed already".to_owned()),
+            (None, Some(holder)) => (
+                self.held_by(holder),
+                format!("from node {}", holder.hostname),
+            ),
+            (None, None) => {
+                if let Err(ambiguous) = selected {
+                    error.body.message = format!("{}; {ambiguous}", error.body.message);
+                }
+                return Err(error);
+            }
+        };
+        // Docker Hub denies access to repositories that do not exist.
+        let is_unpublished = !resolution.is_from_registry
+            && (error.status == StatusCode::NOT_FOUND
+                || (is_build && host == "docker.io" && is_denial(&error)));
+        if !is_unpublished {
+            let digest = digest_in(&resolution.description).unwrap_or_default();
+            let warning = format!(
+                "cannot resolve {name} in registry {host}, using {name}@{digest} {used}: {}",
+                error.body.message.trim()
+            );
+            resolution.warnings.insert(0, warning);
+        }
+        Ok(resolution)
+    }
+
+    /// The registry digest that a service was last pinned to under this name, if a node has it.
+    async fn deployed(&self) -> Option<(Resolution, ImageHolder)> {
+        let state = self.api.control.local_state();
+        let (service, digest) = state
+            .services()
+            .filter_map(|service| {
+                let pinned = &service.spec.task_template.container_spec.image;
+                let is_same = image::has_tag(pinned) && image::familiar(pinned) == self.name;
+                Some((service, image::digest(pinned).filter(|_| is_same)?))
+            })
+            .min_by_key(|(service, _)| Reverse(service.meta.version))?;
+        let template = &service.spec.task_template;
+        let holders = self
+            .api
+            .control
+            .image_holders(&template.container_spec.image);
+        let mut holders = holders.await.into_iter();
+        let holder = holders.find(|holder| self.origin(holder) == ImageOrigin::Registry)?;
+        let platforms = template.placement().platforms.into_iter();
+        let platforms = platforms.map(|it| json!({"architecture": it.architecture, "os": it.os}));
+        let resolution = Resolution {
+            description: describe(digest, &holder, platforms.collect()),
+            is_from_registry: true,
+            warnings: Vec::new(),
+        };
+        Some((resolution, holder))
+    }
+
+    /// Pins the image of a node by its id.
+    fn held_by(&self, selected: &ImageHolder) -> Resolution {
+        // A build that the user may have meant: a newer one, or the one on this node.
+        let rival = self.holders.iter().find(|other| {
+            let is_newer =
+                other.copied_from().is_none() && other.created_at() > selected.created_at();
+            (is_newer || Some(other.node) == self.here) && !other.has_same_image(selected)
+        });
+        let warning = rival.map(|rival| {
+            format!(
+                "node {} has a different {name} ({}); using {name}@{} from node {}",
+                rival.hostname,
+                rival.image,
+                selected.image,
+                selected.hostname,
+                name = self.name
+            )
+        });
+        Resolution {
+            description: describe(selected.image, selected, json!(selected.platforms())),
+            is_from_registry: self.origin(selected) == ImageOrigin::Registry,
+            warnings: Vec::from_iter(warning),
+        }
+    }
+}
+
+fn describe(digest: Digest, holder: &ImageHolder, platforms: Value) -> Value {
+    let size = holder.details.as_ref().map_or(0, |details| details.bytes);
+    let mut description = json!({
+        "Descriptor": {"mediaType": CONFIG_TYPE, "digest": digest, "size": size},
+    });
+    description["Platforms"] = platforms;
+    description
+}

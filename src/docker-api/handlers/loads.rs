@@ -1,0 +1,275 @@
+//! `/swarmr/v1/load`: the current resource usage of nodes, services and tasks, and the history of
+//! any one of them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use futures::StreamExt as _;
+use swarmr_api_types::image::NodeError;
+use swarmr_api_types::load::{LoadReport, NodeUsage, ServiceUsage, TaskUsage};
+use swarmr_control::status::name;
+use swarmr_protocol::load::{
+    DETAILED_S, HistoryWant, LoadHistory, Loads, REMEMBERED_S, STEPS_MAX, Subject, Usage, WINDOW_S,
+};
+use swarmr_spec::{NodeId, ServiceId, TaskId, Timestamp, parse};
+use swarmr_state::{Node, State, Task};
+
+use crate::Answer;
+use crate::context::Api;
+use crate::http::error::ApiError;
+use crate::http::instant::instant;
+use crate::http::query::Query;
+use crate::http::reply;
+use crate::http::request::Asked;
+
+/// Number of nodes whose history is queried concurrently.
+const AT_ONCE: usize = 32;
+const NS_PER_S: i64 = 1_000_000_000;
+const MINUTE_S: u64 = 60;
+/// Default number of steps in a history.
+const STEPS: u64 = 120;
+
+/// The subject of a query.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Scope {
+    All,
+    Node(NodeId),
+    Service(ServiceId),
+    Task(TaskId),
+}
+
+pub(crate) async fn show(api: &Api, asked: &Asked) -> Answer {
+    let state = api.read().await?;
+    let scope = Scope::read(&state, &asked.query)?;
+    let span = Span::read(&asked.query, api.control.now())?;
+    let mut loads = api.control.loads(&scope.nodes(&state)).await?;
+    let history = match span {
+        Some(span) => Some(history(api, &state, scope, span, &mut loads.missing).await?),
+        None => None,
+    };
+    reply::ok(&LoadReport {
+        history,
+        ..report(&state, &loads, scope)
+    })
+}
+
+/// Sums the history from all nodes in scope. Nodes whose query fails are added to `missing`.
+async fn history(
+    api: &Api,
+    state: &State,
+    scope: Scope,
+    span: Span,
+    missing: &mut BTreeMap<NodeId, String>,
+) -> Result<LoadHistory, ApiError> {
+    let of = match scope {
+        Scope::All => {
+            return Err(ApiError::bad_request(
+                "since asks for a history, which is that of one node, service or task: say which",
+            ));
+        }
+        Scope::Node(_) => Subject::Node,
+        Scope::Service(service) => Subject::Service(service),
+        Scope::Task(task) => Subject::Task(task),
+    };
+    let Span { since, step_s } = span;
+    let want = HistoryWant { of, since, step_s };
+    let nodes = scope.nodes(state).into_iter();
+    let nodes = nodes.filter_map(|id| state.node(id).cloned());
+    let nodes: Vec<Arc<Node>> = nodes.filter(|node| node.responds()).collect();
+    let asked = futures::stream::iter(nodes).map(|node| async move {
+        let told = api.control.load_history(node.id, &node.addr, want).await;
+        (node.id, told)
+    });
+    let told: Vec<_> = asked.buffer_unordered(AT_ONCE).collect().await;
+    let mut history = LoadHistory {
+        since,
+        step_s,
+        steps: Vec::new(),
+    };
+    for (node, told) in told {
+        match told {
+            Ok(told) => history.add(&told),
+            Err(why) => {
+                missing.entry(node).or_insert(why);
+            }
+        }
+    }
+    Ok(history)
+}
+
+impl Scope {
+    fn read(state: &State, query: &Query) -> Result<Self, ApiError> {
+        let (node, service) = (query.get("node"), query.get("service"));
+        match (node, service, query.get("task")) {
+            (None, None, None) => Ok(Self::All),
+            (Some(node), None, None) => Ok(Self::Node(state.find_node(node)?.id)),
+            (None, Some(service), None) => Ok(Self::Service(state.find_service(service)?.id)),
+            (None, None, Some(task)) => Ok(Self::Task(state.find_task(task)?.id)),
+            _ => Err(ApiError::bad_request(
+                "want one of node, service and task, got more of them",
+            )),
+        }
+    }
+
+    fn includes(self, task: &Task) -> bool {
+        match self {
+            Self::All => true,
+            Self::Node(node) => task.node == Some(node),
+            Self::Service(service) => task.service == service,
+            Self::Task(id) => task.id == id,
+        }
+    }
+
+    /// Returns the nodes that have data for this scope.
+    fn nodes(self, state: &State) -> Vec<NodeId> {
+        let nodes: BTreeSet<NodeId> = match self {
+            Self::All => state.nodes().map(|node| node.id).collect(),
+            Self::Node(node) => [node].into(),
+            Self::Service(id) => state.tasks_of(id).filter_map(|task| task.node).collect(),
+            Self::Task(id) => state
+                .task(id)
+                .and_then(|task| task.node)
+                .into_iter()
+                .collect(),
+        };
+        nodes.into_iter().collect()
+    }
+}
+
+/// The time range of a history, with a step that matches the resolution that nodes keep.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Span {
+    since: Timestamp,
+    step_s: u32,
+}
+
+impl Span {
+    fn read(query: &Query, now: Timestamp) -> Result<Option<Self>, ApiError> {
+        let step = query.get("step").map(parse::duration).transpose();
+        let step = step.map_err(|error| ApiError::bad_request(format!("invalid step: {error}")))?;
+        let since = query.get("since").map(|since| instant(since, now));
+        let Some(since) = since.transpose()? else {
+            return Ok(None);
+        };
+        Ok(Some(Self::new(
+            since,
+            now,
+            step.map(|it| it.to_std().as_secs()),
+        )))
+    }
+
+    fn new(since: Timestamp, now: Timestamp, step_s: Option<u64>) -> Self {
+        let length_s = (now - since).to_std().as_secs().min(REMEMBERED_S);
+        let unit_s = match length_s > DETAILED_S {
+            true => MINUTE_S,
+            false => WINDOW_S,
+        };
+        let wanted_s = step_s.unwrap_or(length_s / STEPS);
+        let step_s = wanted_s
+            .max(length_s.div_ceil(STEPS_MAX))
+            .clamp(1, REMEMBERED_S);
+        let step_s = step_s.next_multiple_of(unit_s);
+        let now_s = now.0.div_euclid(NS_PER_S);
+        // Align the start to the step, so that nodes queried at different times use the same steps.
+        let since_s = now_s.saturating_sub_unsigned(length_s);
+        let since_s = since_s - since_s.rem_euclid(i64::try_from(step_s).unwrap_or(1));
+        Self {
+            since: Timestamp(since_s.saturating_mul(NS_PER_S)),
+            step_s: u32::try_from(step_s).unwrap_or(u32::MAX),
+        }
+    }
+}
+
+/// Builds the report from the nodes' replies, with the names from the cluster's state.
+fn report(state: &State, loads: &Loads, scope: Scope) -> LoadReport {
+    let hostname = |id: NodeId| {
+        let node = state.node(id);
+        node.map_or_else(|| id.to_string(), |node| name(node).to_owned())
+    };
+    let mut tasks = Vec::new();
+    let mut services: BTreeMap<ServiceId, ServiceUsage> = BTreeMap::new();
+    for (node, load) in &loads.nodes {
+        let node = hostname(*node);
+        for load in &load.tasks {
+            let Some(task) = state.task(load.task).filter(|task| scope.includes(task)) else {
+                continue;
+            };
+            let told = task_usage(state, task, &node, &load.usage);
+            let service = services.entry(task.service);
+            let service = service.or_insert_with(|| ServiceUsage {
+                id: task.service,
+                name: told.service.clone(),
+                tasks: 0,
+                usage: Usage::default(),
+            });
+            service.tasks += 1;
+            service.usage.add(&load.usage);
+            tasks.push(told);
+        }
+    }
+    let shows_nodes = matches!(scope, Scope::All | Scope::Node(_));
+    let nodes = loads.nodes.iter().filter(|_| shows_nodes);
+    let missing = loads.missing.iter();
+    LoadReport {
+        nodes: nodes
+            .map(|(id, load)| NodeUsage {
+                id: *id,
+                hostname: hostname(*id),
+                load: load.without_tasks(),
+            })
+            .collect(),
+        services: services.into_values().collect(),
+        tasks,
+        errors: missing
+            .map(|(id, why)| NodeError {
+                hostname: hostname(*id),
+                error: why.clone(),
+            })
+            .collect(),
+        history: None,
+    }
+}
+
+fn task_usage(state: &State, task: &Task, node: &str, usage: &Usage) -> TaskUsage {
+    let service = state.service(task.service);
+    let spec = service.and_then(|service| service.spec_at(task.spec_version));
+    let resources = spec.and_then(|spec| spec.task_template.resources.as_ref());
+    let limits = resources.and_then(|resources| resources.limits.as_ref());
+    let limit = |limit: i64| u64::try_from(limit).ok().filter(|limit| *limit > 0);
+    let service = service.map_or_else(|| task.service.to_string(), |it| it.name().to_owned());
+    TaskUsage {
+        id: task.id,
+        name: format!("{service}.{}", task.slot),
+        service,
+        node: node.to_owned(),
+        cores_limit: limits
+            .and_then(|limits| limit(limits.nano_cpus))
+            .map(|nano_cpus| nano_cpus as f64 / 1e9),
+        memory_limit_bytes: limits.and_then(|limits| limit(limits.memory_bytes)),
+        usage: usage.clone(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn steps_are_what_nodes_can_tell_apart() {
+        let now = Timestamp(1_000_003 * NS_PER_S);
+        let span = |ago_s: i64, step_s| {
+            let since = Timestamp(now.0 - ago_s * NS_PER_S);
+            let span = Span::new(since, now, step_s);
+            let ago_s = (now - span.since).0 / NS_PER_S;
+            (ago_s, span.step_s)
+        };
+        // Each pair is the start in seconds before now, aligned to the step, and the step.
+        assert_eq!(span(600, None), (603, 5));
+        assert_eq!(span(3600, None), (3613, 30));
+        assert_eq!(span(3600, Some(7)), (3603, 10));
+        assert_eq!(span(2 * 3600, Some(1)), (7243, 60));
+        assert_eq!(span(24 * 3600, None), (87_043, 720));
+        assert_eq!(span(100 * 24 * 3600, None).1, 720);
+        assert_eq!(span(-60, None), (3, 5));
+    }
+}

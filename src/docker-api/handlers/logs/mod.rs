@@ -1,0 +1,181 @@
+//! Logs of services and tasks on any node. They are read from the engines and merged in time order,
+//! with details that identify each line's task.
+
+mod entry;
+mod follow;
+pub(crate) mod fuzzing;
+mod lines;
+mod merge;
+mod source;
+
+use bytes::Bytes;
+use futures::stream::{self, Stream, StreamExt};
+use http_body_util::{BodyExt, StreamBody};
+use hyper::body::Frame;
+use hyper::header::{CONTENT_TYPE, HeaderValue};
+use hyper::{Response, StatusCode};
+
+use self::entry::Style;
+pub use self::follow::Subject;
+pub use self::lines::{LogLine, LogWant};
+pub(crate) use self::lines::{all_lines, follow_lines, last_lines};
+use self::merge::Log;
+use self::source::{Extent, Missing, Reader, Source};
+use crate::context::Api;
+use crate::http::error::ApiError;
+use crate::http::query::{ApiVersion, Query};
+use crate::http::request::Asked;
+use crate::{Answer, Body};
+
+/// Number of logs that are opened concurrently.
+const AT_ONCE: usize = 64;
+/// The first API version in which the content type distinguishes multiplexed from raw streams.
+const MULTIPLEXED_SINCE: ApiVersion = ApiVersion::new(1, 42);
+
+pub(crate) async fn of_service(api: &Api, asked: &Asked, name: &str) -> Answer {
+    check_streams(&asked.query)?;
+    let state = api.read().await?;
+    let service = state.find_service(name)?;
+    let tasks = state.tasks_of(service.id);
+    let sources = tasks
+        .filter(|task| task.status.container.is_some())
+        .map(|task| Source::new(&state, task))
+        .collect();
+    let request = LogRequest::read(api, asked, sources);
+    if request.extent.follow {
+        return Ok(request.follow(api, Subject::Service(service.id)));
+    }
+    let (logs, missing) = request.open().await;
+    let missing = missing.into_iter().filter_map(|(name, why)| match why {
+        // It is normal that some of a service's containers have been removed, with their logs.
+        Missing::Gone => None,
+        Missing::Unreadable(why) => Some(format!("{name}: {why}")),
+    });
+    let merged = merge::merge(logs, request.style, missing.collect()).await;
+    Ok(request.answer(api, merged))
+}
+
+pub(crate) async fn of_task(api: &Api, asked: &Asked, name: &str) -> Answer {
+    check_streams(&asked.query)?;
+    let state = api.read().await?;
+    let task = state.find_task(name)?;
+    if task.status.container.is_none() {
+        return Err(ApiError::new(
+            StatusCode::NOT_FOUND,
+            format!("task {} has no container yet, so it has no log", task.id),
+        ));
+    }
+    let request = LogRequest::read(api, asked, vec![Source::new(&state, task)]);
+    if request.extent.follow {
+        return Ok(request.follow(api, Subject::Task(task.id)));
+    }
+    let (logs, missing) = request.open().await;
+    match missing.into_iter().next() {
+        Some((name, Missing::Gone)) => Err(ApiError::new(
+            StatusCode::NOT_FOUND,
+            format!("the container of task {name} was removed, and its log with it"),
+        )),
+        Some((name, Missing::Unreadable(why))) => Err(ApiError::engine_unreachable(format!(
+            "the log of task {name} cannot be read: {why}"
+        ))),
+        None => {
+            let merged = merge::merge(logs, request.style, Vec::new()).await;
+            Ok(request.answer(api, merged))
+        }
+    }
+}
+
+fn check_streams(query: &Query) -> Result<(), ApiError> {
+    if query.loose_flag("stdout") || query.loose_flag("stderr") {
+        Ok(())
+    } else {
+        Err(ApiError::bad_request(
+            "Bad parameters: you must choose at least one stream: stdout=1, stderr=1 or both",
+        ))
+    }
+}
+
+/// A client's selection of logs and output format.
+struct LogRequest {
+    sources: Vec<Source>,
+    reader: Reader,
+    extent: Extent,
+    style: Style,
+    version: ApiVersion,
+}
+
+impl LogRequest {
+    fn read(api: &Api, asked: &Asked, sources: Vec<Source>) -> Self {
+        let query = &asked.query;
+        let text = |name: &str| query.get(name).map(str::to_owned);
+        let is_raw = sources.iter().any(|source| source.is_raw);
+        Self {
+            reader: Reader::new(api, query),
+            extent: Extent {
+                since: text("since"),
+                until: text("until"),
+                tail: text("tail"),
+                follow: query.loose_flag("follow"),
+            },
+            style: Style {
+                timestamps: query.loose_flag("timestamps"),
+                // A TTY's output has no line framing to attach details to.
+                details: query.loose_flag("details") && !is_raw,
+                is_raw,
+            },
+            version: asked.version,
+            sources,
+        }
+    }
+
+    /// Opens all logs. Also returns those that cannot be read, with the reason.
+    async fn open(&self) -> (Vec<Log>, Vec<(String, Missing)>) {
+        let opened = stream::iter(self.sources.clone())
+            .map(|source| self.open_one(source))
+            .buffered(AT_ONCE)
+            .collect::<Vec<_>>();
+        let (mut logs, mut missing) = (Vec::new(), Vec::new());
+        for opened in opened.await {
+            match opened {
+                Ok(log) => logs.push(log),
+                Err(why) => missing.push(why),
+            }
+        }
+        (logs, missing)
+    }
+
+    async fn open_one(&self, source: Source) -> Result<Log, (String, Missing)> {
+        match self.reader.open(&source, &self.extent).await {
+            Ok(entries) => Ok(Log::new(source.name, source.details, entries)),
+            Err(why) => Err((source.name, why)),
+        }
+    }
+
+    fn follow(&self, api: &Api, subject: Subject) -> Response<Body> {
+        let (reader, extent, style) = (self.reader.clone(), self.extent.clone(), self.style);
+        let written = follow::follow(subject, usize::MAX, reader, extent);
+        let pieces = written.map(move |it| style.write(&it.entry, &it.source.details));
+        self.answer(api, pieces)
+    }
+
+    /// Builds a response that streams `pieces` until they end or the server shuts down.
+    fn answer(
+        &self,
+        api: &Api,
+        pieces: impl Stream<Item = Bytes> + Send + 'static,
+    ) -> Response<Body> {
+        let shutdown = api.engine.shutdown().cancelled_owned();
+        let pieces = pieces.take_until(Box::pin(shutdown));
+        let body: Body = StreamBody::new(pieces.map(|piece| Ok(Frame::data(piece)))).boxed_unsync();
+        let mut response = Response::new(body);
+        let kind = if self.style.is_raw || self.version < MULTIPLEXED_SINCE {
+            "application/vnd.docker.raw-stream"
+        } else {
+            "application/vnd.docker.multiplexed-stream"
+        };
+        response
+            .headers_mut()
+            .insert(CONTENT_TYPE, HeaderValue::from_static(kind));
+        response
+    }
+}

@@ -1,0 +1,211 @@
+//! The log of one task, wherever its container is.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::TryStreamExt as _;
+use futures::stream::{self, Stream};
+use http_body_util::{BodyExt as _, Limited};
+use hyper::StatusCode;
+use hyper::body::Incoming;
+use swarmr_api_types as wire;
+use swarmr_api_types::uri::encode;
+use swarmr_control::daemon::Control;
+use swarmr_control::status::name;
+use swarmr_spec::NodeId;
+use swarmr_state::{State, Task};
+
+use super::entry::{Cutter, Entry, Origin};
+use crate::context::Api;
+use crate::engine::Engine;
+use crate::http::query::Query;
+
+/// For an engine to begin a stream.
+const BEGIN_DEADLINE: Duration = Duration::from_secs(5);
+const MAX_REFUSAL_BYTES: usize = 64 << 10;
+const ATTRIBUTE_OPTIONS: [&str; 5] = ["labels", "labels-regex", "env", "env-regex", "tag"];
+
+/// Entries in the order in which they were written; an error is the last.
+pub(super) type Entries = Pin<Box<dyn Stream<Item = Result<Entry, String>> + Send>>;
+
+/// Why a task's log cannot be read.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Missing {
+    /// Its container was removed, or there never was one.
+    Gone,
+    Unreadable(String),
+}
+
+/// What part of a log is wanted, in the words of the API.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Extent {
+    pub(super) since: Option<String>,
+    pub(super) until: Option<String>,
+    pub(super) tail: Option<String>,
+    pub(super) follow: bool,
+}
+
+/// A task, and what tells its entries from those of others.
+#[derive(Debug, Clone)]
+pub(super) struct Source {
+    pub(super) task: Arc<Task>,
+    /// `web.1.ID`
+    pub(super) name: String,
+    /// `com.docker.swarm.node.id=…,…`
+    pub(super) details: String,
+    /// It writes to a terminal.
+    pub(super) is_raw: bool,
+    /// Its log options make the engine store attributes with each entry.
+    has_attributes: bool,
+}
+
+/// An entry, and whose it is.
+#[derive(Debug, Clone)]
+pub(super) struct Written {
+    pub(super) source: Arc<Source>,
+    pub(super) entry: Entry,
+}
+
+impl Source {
+    pub(super) fn new(state: &State, task: &Arc<Task>) -> Self {
+        let service = state.service(task.service);
+        let spec = service.and_then(|service| service.spec_at(task.spec_version));
+        let node = task.node.map(|node| node.to_string()).unwrap_or_default();
+        let driver = spec.and_then(|spec| spec.task_template.log_driver.as_ref());
+        let has_option = |name: &&str| driver.is_some_and(|it| it.options.contains_key(*name));
+        Self {
+            name: wire::task::name(task, state),
+            details: format!(
+                "com.docker.swarm.node.id={node},com.docker.swarm.service.id={},com.docker.swarm.task.id={}",
+                task.service, task.id
+            ),
+            is_raw: spec.is_some_and(|spec| spec.task_template.container_spec.tty),
+            has_attributes: ATTRIBUTE_OPTIONS.iter().any(has_option),
+            task: task.clone(),
+        }
+    }
+}
+
+/// Reads the logs of tasks on all nodes.
+#[derive(Debug, Clone)]
+pub(super) struct Reader {
+    engine: Arc<Engine>,
+    pub(super) control: Arc<dyn Control>,
+    here: Option<NodeId>,
+    /// The query's part that says which streams are wanted.
+    streams: String,
+}
+
+impl Reader {
+    pub(super) fn new(api: &Api, query: &Query) -> Self {
+        let flag = |name: &str| format!("{name}={}", u8::from(query.loose_flag(name)));
+        Self {
+            engine: api.engine.clone(),
+            control: api.control.clone(),
+            here: api.here(),
+            streams: format!("{}&{}", flag("stdout"), flag("stderr")),
+        }
+    }
+
+    /// Begins to read a task's log.
+    pub(super) async fn open(&self, source: &Source, extent: &Extent) -> Result<Entries, Missing> {
+        let container = source.task.status.container.as_ref();
+        let container = container.ok_or(Missing::Gone)?.id.to_string();
+        let engine = self.engine_of(source)?;
+        let mut path = format!(
+            "/containers/{}/logs?{}&timestamps=1&follow={}",
+            encode(&container),
+            self.streams,
+            u8::from(extent.follow)
+        );
+        for (name, value) in [
+            ("since", &extent.since),
+            ("until", &extent.until),
+            ("tail", &extent.tail),
+        ] {
+            if let Some(value) = value {
+                path.push_str(&format!("&{name}={}", encode(value)));
+            }
+        }
+        if source.has_attributes {
+            path.push_str("&details=1");
+        }
+        let answer = engine.stream(&path, BEGIN_DEADLINE).await;
+        let answer = answer.map_err(|error| Missing::Unreadable(error.to_string()))?;
+        match answer.status() {
+            StatusCode::NOT_FOUND => Err(Missing::Gone),
+            status if status.is_success() => Ok(entries(answer.into_body(), source)),
+            _ => Err(Missing::Unreadable(refusal(answer.into_body()).await)),
+        }
+    }
+
+    fn engine_of(&self, source: &Source) -> Result<Arc<Engine>, Missing> {
+        if source.task.node == self.here {
+            return Ok(self.engine.clone());
+        }
+        let state = self.control.local_state();
+        let node = source.task.node.and_then(|node| state.node(node));
+        let node = node.ok_or_else(|| Missing::Unreadable("its node was removed".to_owned()))?;
+        if !node.responds() {
+            return Err(Missing::Unreadable(format!("node {} is down", name(node))));
+        }
+        Ok(Arc::new(self.engine.of_node(node, self.control.clone())))
+    }
+}
+
+/// Why an engine would not.
+async fn refusal(body: Incoming) -> String {
+    let read = tokio::time::timeout(
+        BEGIN_DEADLINE,
+        Limited::new(body, MAX_REFUSAL_BYTES).collect(),
+    );
+    let bytes = match read.await {
+        Ok(Ok(read)) => read.to_bytes(),
+        _ => return "its engine refused".to_owned(),
+    };
+    let value: serde_json::Value = serde_json::from_slice(&bytes).unwrap_or_default();
+    let message = value["message"].as_str();
+    message.unwrap_or("its engine refused").to_owned()
+}
+
+fn entries(body: Incoming, source: &Source) -> Entries {
+    let entries = cut(body, source.is_raw);
+    match source.has_attributes {
+        true => Box::pin(entries.map_ok(Entry::split_attributes)),
+        false => entries,
+    }
+}
+
+fn cut(body: Incoming, is_raw: bool) -> Entries {
+    let read = (Some(body), Cutter::new(is_raw));
+    Box::pin(stream::unfold(read, |(mut body, mut cutter)| async move {
+        loop {
+            if let Some(entry) = cutter.take() {
+                return Some(match entry.origin {
+                    Origin::Daemon => (Err(in_words(&entry)), (None, Cutter::new(true))),
+                    _ => (Ok(entry), (body, cutter)),
+                });
+            }
+            match body.as_mut()?.frame().await {
+                Some(Ok(frame)) => {
+                    if let Ok(data) = frame.into_data() {
+                        cutter.add(&data);
+                    }
+                }
+                Some(Err(error)) => {
+                    let broken = Err(format!("the log broke off: {error}"));
+                    return Some((broken, (None, Cutter::new(true))));
+                }
+                None => {
+                    let rest = cutter.rest()?;
+                    return Some((Ok(rest), (None, cutter)));
+                }
+            }
+        }
+    }))
+}
+
+fn in_words(entry: &Entry) -> String {
+    String::from_utf8_lossy(&entry.text).trim().to_owned()
+}

@@ -1,0 +1,121 @@
+//! A plain HTTP listener that serves only `/metrics`, at a configured address.
+
+use std::convert::Infallible;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper::{Method, Request, Response, StatusCode};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{Mutex, Semaphore};
+use tokio::time::{Instant, sleep};
+use tokio_util::task::TaskTracker;
+
+use crate::Body;
+use crate::context::Api;
+use crate::http::query::Query;
+use crate::http::reply;
+use crate::http::request::ACCEPT_PAUSE;
+
+/// Maximum concurrent connections; further ones are closed. Typically a few clients scrape every
+/// few seconds.
+const MAX_CLIENTS: usize = 16;
+/// Idle timeout. Prometheus keeps its connection open between scrapes.
+const IDLE: Duration = Duration::from_secs(300);
+/// Delay before binding again if the port is in use.
+const RETRY: Duration = Duration::from_secs(5);
+/// How long a response is cached, so that unauthenticated clients cannot keep a manager busy.
+const GOOD_FOR: Duration = Duration::from_secs(1);
+
+/// The cached responses, without and with per-task metrics.
+type Said = [Mutex<Option<(Instant, Bytes)>>; 2];
+
+/// Serves metrics until the server shuts down, if an address is configured.
+pub(crate) async fn follow(api: Arc<Api>, tasks: TaskTracker) {
+    let Some(address) = api.control.metrics_address() else {
+        return;
+    };
+    let listening = async {
+        loop {
+            match TcpListener::bind(address).await {
+                Ok(listener) => {
+                    tracing::info!(%address, "answers /metrics");
+                    return accept(&api, &tasks, listener).await;
+                }
+                Err(error) => {
+                    tracing::warn!(%address, %error, "/metrics cannot be answered there");
+                    sleep(RETRY).await;
+                }
+            }
+        }
+    };
+    tokio::select! {
+        () = api.shutdown.cancelled() => {}
+        () = listening => {}
+    }
+}
+
+async fn accept(api: &Arc<Api>, tasks: &TaskTracker, listener: TcpListener) {
+    let places = Arc::new(Semaphore::new(MAX_CLIENTS));
+    let said = Arc::<Said>::default();
+    loop {
+        let accepted: io::Result<(TcpStream, SocketAddr)> = listener.accept().await;
+        let Ok((stream, _)) = accepted else {
+            sleep(ACCEPT_PAUSE).await;
+            continue;
+        };
+        let Ok(place) = places.clone().try_acquire_owned() else {
+            continue;
+        };
+        let (api, said) = (api.clone(), said.clone());
+        tasks.spawn(async move {
+            serve(&api, &said, stream).await;
+            drop(place);
+        });
+    }
+}
+
+async fn serve(api: &Api, said: &Said, stream: TcpStream) {
+    let service = service_fn(|request| answer(api, said, request));
+    let connection = http1::Builder::new()
+        .timer(TokioTimer::new())
+        .header_read_timeout(IDLE)
+        .serve_connection(TokioIo::new(stream), service);
+    tokio::select! {
+        () = api.shutdown.cancelled() => {}
+        // Errors are ignored, because the client scrapes again.
+        _ = connection => {}
+    }
+}
+
+async fn answer(
+    api: &Api,
+    said: &Said,
+    request: Request<Incoming>,
+) -> Result<Response<Body>, Infallible> {
+    if request.method() != Method::GET || request.uri().path() != "/metrics" {
+        let mut response = Response::new(reply::whole("only GET /metrics is answered here\n"));
+        *response.status_mut() = StatusCode::NOT_FOUND;
+        return Ok(response);
+    }
+    let by_task = Query::parse(request.uri().query()).loose_flag("tasks");
+    let [of_services, of_tasks] = said;
+    let last = if by_task { of_tasks } else { of_services };
+    // Concurrent requests wait here and share the result.
+    let mut last = last.lock().await;
+    let (at, text) = match last.take().filter(|(at, _)| at.elapsed() < GOOD_FOR) {
+        Some(said) => said,
+        None => {
+            let text = super::text(api, by_task).await.into();
+            (Instant::now(), text)
+        }
+    };
+    *last = Some((at, text.clone()));
+    Ok(super::response(text))
+}

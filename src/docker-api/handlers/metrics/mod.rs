@@ -1,0 +1,51 @@
+//! `/metrics`: this node's metrics and, on managers, the cluster's, in Prometheus' text format.
+//!
+//! Any client that may read the cluster can fetch them through the API. With `--metrics`, the
+//! daemon also serves only this path, unauthenticated, at a separate address, because Prometheus
+//! has no certificate of the cluster.
+
+mod listen;
+
+use bytes::Bytes;
+use hyper::Response;
+use hyper::header::{CONTENT_TYPE, HeaderValue};
+use swarmr_control::metrics::{cluster, node};
+
+pub(crate) use self::listen::follow;
+use swarmr_control::status::status_report;
+use swarmr_metrics::Page;
+
+use crate::context::Api;
+use crate::http::reply;
+use crate::http::request::Asked;
+use crate::{Answer, Body};
+
+pub(crate) async fn answer(api: &Api, asked: &Asked) -> Answer {
+    let by_task = asked.query.strict_flag("tasks")?;
+    Ok(response(text(api, by_task).await))
+}
+
+fn response(text: impl Into<Bytes>) -> Response<Body> {
+    let mut response = Response::new(reply::whole(text));
+    let kind = HeaderValue::from_static(Page::CONTENT_TYPE);
+    response.headers_mut().insert(CONTENT_TYPE, kind);
+    response
+}
+
+async fn text(api: &Api, by_task: bool) -> String {
+    let control = &api.control;
+    let figures = control.figures().await;
+    let mut page = Page::default();
+    node::tell(&figures, by_task, &mut page);
+    api.requests.tell(&mut page);
+    let state = control.local_state();
+    if let (Some(here), Some(_)) = (api.here(), state.cluster()) {
+        let (consensus, standing) = (control.consensus(), control.standing());
+        let report = status_report(&state, &consensus, &standing, control.now());
+        cluster::tell(&state, &report, &mut page);
+        if let Some(manager) = &figures.manager {
+            cluster::tell_manager(here, &consensus, manager, &mut page);
+        }
+    }
+    page.finish()
+}

@@ -1,0 +1,260 @@
+//! Attaching standalone containers to the cluster's networks.
+//!
+//! The engine knows such a network only under another name, and does not assign its addresses. So
+//! each request gets an address from the managers and is rewritten before the engine sees it.
+
+mod body;
+
+use std::time::Duration;
+
+use hyper::header::{self, HeaderMap, HeaderValue};
+use hyper::{Method, StatusCode};
+use serde_json::{Value, json};
+use swarmr_api_types::uri::encode;
+use swarmr_protocol::attachment::{AttachError, ReservedAttachment};
+use swarmr_spec::RequestId;
+use swarmr_spec::network::is_nodes_own;
+use swarmr_state::Level;
+use swarmr_state::objects::standalone::AttachRequest;
+
+use self::body::{CreateBody, fill_endpoint, requested_addresses};
+use super::Catalog;
+use super::engine::{ENGINE_DEADLINE, inspect, is_engine_network, pass_to_engine};
+use crate::Answer;
+use crate::context::Api;
+use crate::engine::versions::Gap;
+use crate::http::error::ApiError;
+use crate::http::json_path::{field, text};
+use crate::http::query::{ApiVersion, Query};
+use crate::http::request::Asked;
+use crate::http::{lenient, reply};
+
+/// From this version on, a container can be created on several networks, each with its own MAC
+/// address.
+const PER_NETWORK_SETTINGS: ApiVersion = ApiVersion::new(1, 44);
+/// For the engine to connect or remove a container that has not started.
+const CHANGE_DEADLINE: Duration = Duration::from_secs(60);
+const LABEL_TASK: &str = "com.docker.swarm.task.id";
+
+/// `POST /containers/create`.
+pub(crate) async fn create_container(api: &Api, mut asked: Asked) -> Answer {
+    // The engine explains what is wrong with a body that cannot be read.
+    let Ok(mut body) = lenient::as_sent(&asked.body).map(CreateBody::new) else {
+        return Ok(api.engine.pass(&asked).await?);
+    };
+    let engine_version = api.engine.newest_version().await?;
+    if let Some(network) = body.secondary_network_with_mac_address() {
+        let what = format!("MacAddress on the additional network {network}");
+        Gap::new(asked.version, engine_version).require(PER_NETWORK_SETTINGS.minor, &what)?;
+    }
+    let mut reserved = Vec::new();
+    for name in body.networks() {
+        if let Some(attachment) = reserve(api, &name, body.endpoint(&name)).await? {
+            body.attach(&name, &attachment);
+            reserved.push(attachment);
+        }
+    }
+    let deferred = match engine_version < PER_NETWORK_SETTINGS {
+        true => body.split_off_secondary_endpoints(),
+        false => Vec::new(),
+    };
+    if reserved.is_empty() && deferred.is_empty() {
+        return Ok(api.engine.pass(&asked).await?);
+    }
+    // The body now has endpoint settings that older clients do not know.
+    if asked.version < PER_NETWORK_SETTINGS {
+        body.copy_mac_address_to_container();
+    }
+    let overlays = reserved.iter().filter_map(|it| it.overlay.as_ref());
+    if let Some((overlay, control)) = overlays
+        .min_by_key(|it| it.internal)
+        .zip(api.control.standalone())
+    {
+        let requested = body.name_servers();
+        body.replace_name_servers(control.name_servers(overlay, &requested));
+    }
+    set_body(&mut asked, &body.into_value());
+    let (status, created) = api.engine.read(api.engine.pass(&asked).await?).await?;
+    if let Some(id) = created["Id"].as_str().filter(|_| status.is_success()) {
+        connect_deferred(api, id, deferred).await?;
+        if !reserved.is_empty() {
+            refresh(api).await;
+        }
+    }
+    reply::json(status, &created)
+}
+
+/// `POST /networks/{name}/connect` and `POST /networks/{name}/disconnect`.
+pub(crate) async fn connect(api: &Api, asked: &Asked, name: &str) -> Answer {
+    let path = asked.target.split('?').next().unwrap_or_default();
+    let is_disconnect = path.trim_end_matches('/').ends_with("/disconnect");
+    let Ok(body) = lenient::as_sent(&asked.body) else {
+        return pass_to_engine(api, asked, name).await;
+    };
+    let container = field(&body, "Container").and_then(Value::as_str);
+    let container = container.unwrap_or_default();
+    let response = match is_disconnect {
+        true => {
+            let catalog = Catalog::cached(api);
+            let network = match is_engine_network(api, name).await {
+                true => None,
+                false => catalog.find(name)?,
+            };
+            let Some(network) = network else {
+                return pass_to_engine(api, asked, name).await;
+            };
+            refuse_task(api, container).await?;
+            let request = post(asked.version, &network.engine_name(), "disconnect", &body);
+            let response = api.engine.pass(&request).await?;
+            refresh(api).await;
+            response
+        }
+        false => {
+            let mut endpoint = field(&body, "EndpointConfig").cloned().unwrap_or_default();
+            if !text(&endpoint, &["MacAddress"]).is_empty() {
+                let gap = Gap::new(asked.version, api.engine.newest_version().await?);
+                gap.require(PER_NETWORK_SETTINGS.minor, "EndpointConfig.MacAddress")?;
+            }
+            let Some(attachment) = reserve(api, name, Some(&endpoint)).await? else {
+                return pass_to_engine(api, asked, name).await;
+            };
+            refuse_task(api, container).await?;
+            fill_endpoint(&mut endpoint, &attachment, true);
+            let body = json!({"Container": container, "EndpointConfig": endpoint});
+            let request = post(asked.version, &attachment.engine_name, "connect", &body);
+            let response = api.engine.pass(&request).await?;
+            refresh(api).await;
+            response
+        }
+    };
+    Ok(response)
+}
+
+/// After a container was started, waits until its names resolve, if it may be on a cluster network.
+pub(crate) async fn register_started(api: &Api) {
+    let assignment = api.control.assignment();
+    if assignment.is_some_and(|it| it.attachments.is_some()) {
+        refresh(api).await;
+    }
+}
+
+async fn refresh(api: &Api) {
+    if let Some(control) = api.control.standalone() {
+        control.refresh().await;
+    }
+}
+
+/// Reserves an address on the cluster's network `name`; `None` if the name is not the cluster's.
+async fn reserve(
+    api: &Api,
+    name: &str,
+    endpoint: Option<&Value>,
+) -> Result<Option<ReservedAttachment>, ApiError> {
+    let is_mode = matches!(name, "" | "default") || name.starts_with("container:");
+    let Some(control) = api.control.standalone() else {
+        return Ok(None);
+    };
+    if is_mode || is_nodes_own(name) || is_engine_network(api, name).await {
+        return Ok(None);
+    }
+    let catalog = Catalog::cached(api);
+    // A node that has just started does not know the level yet; the managers check it too.
+    if catalog.level().is_some_and(|level| level < Level::THIRD) {
+        return match catalog.find(name)? {
+            None => Ok(None),
+            Some(_) => Err(ApiError::new(
+                StatusCode::CONFLICT,
+                format!(
+                    "cannot attach a container to network {name} before the cluster's upgrade is \
+                     complete; \"swarmr status\" shows what is left"
+                ),
+            )),
+        };
+    }
+    let (address, address6) = requested_addresses(endpoint, name)?;
+    let request = AttachRequest {
+        id: RequestId::from_bits(api.control.fresh_id()),
+        network: name.to_owned(),
+        address,
+        address6,
+    };
+    match control.reserve(request).await {
+        Ok(attachment) => Ok(Some(attachment)),
+        Err(AttachError::NoSuchNetwork) => Ok(None),
+        Err(AttachError::Rejected(rejected)) => Err(rejected.into()),
+        // A network that the engine knows, such as one of Docker's swarm, needs no managers.
+        Err(AttachError::Unavailable(_))
+            if catalog.find(name)?.is_none() && inspect(api, name).await.is_some() =>
+        {
+            Ok(None)
+        }
+        Err(AttachError::Unavailable(why)) => Err(ApiError::new(
+            StatusCode::SERVICE_UNAVAILABLE,
+            format!("cannot attach a container to network {name}: {why}"),
+        )),
+    }
+}
+
+/// A task's addresses are part of the cluster's state, so only its service can change them.
+async fn refuse_task(api: &Api, container: &str) -> Result<(), ApiError> {
+    let path = format!("/containers/{}/json", encode(container));
+    let request = api
+        .engine
+        .ask(Method::GET, &path, HeaderMap::new(), ENGINE_DEADLINE);
+    let (_, found) = request.await?;
+    match found["Config"]["Labels"].get(LABEL_TASK) {
+        None => Ok(()),
+        Some(_) => Err(ApiError::new(
+            StatusCode::FORBIDDEN,
+            format!(
+                "container {container} belongs to a task; change its networks with \"service \
+                 update --network-add\" or \"--network-rm\""
+            ),
+        )),
+    }
+}
+
+/// Connects a new container to the networks that an old engine could not create it on. If that
+/// fails, the container is removed, as if it had never been created.
+async fn connect_deferred(
+    api: &Api,
+    container: &str,
+    endpoints: Vec<(String, Value)>,
+) -> Result<(), ApiError> {
+    for (network, endpoint) in endpoints {
+        let body = json!({"Container": container, "EndpointConfig": endpoint});
+        let request = post(ApiVersion::OURS, &network, "connect", &body);
+        let response = tokio::time::timeout(CHANGE_DEADLINE, api.engine.pass(&request)).await;
+        let response = response.map_err(|_| api.engine.slow(CHANGE_DEADLINE))??;
+        let (status, message) = api.engine.read(response).await?;
+        if !status.is_success() {
+            let path = format!("/containers/{container}?v=true");
+            let removal = api
+                .engine
+                .ask(Method::DELETE, &path, HeaderMap::new(), CHANGE_DEADLINE);
+            removal.await?;
+            return Err(crate::http::error::engine_message(status, &message));
+        }
+    }
+    Ok(())
+}
+
+fn post(version: ApiVersion, network: &str, action: &str, body: &Value) -> Asked {
+    let mut request = Asked {
+        version,
+        method: Method::POST,
+        target: format!("/networks/{}/{action}", encode(network)),
+        query: Query::parse(None),
+        headers: HeaderMap::new(),
+        body: bytes::Bytes::new(),
+    };
+    let json = HeaderValue::from_static("application/json");
+    request.headers.insert(header::CONTENT_TYPE, json);
+    set_body(&mut request, body);
+    request
+}
+
+fn set_body(request: &mut Asked, body: &Value) {
+    request.body = body.to_string().into();
+    request.headers.remove(header::CONTENT_LENGTH);
+}

@@ -1,0 +1,132 @@
+//! The cluster's networks as one node knows them: all of them on a manager, and on a worker those
+//! that its containers use.
+
+use std::sync::Arc;
+
+use swarmr_api_types as wire;
+use swarmr_protocol::status::Unavailable;
+use swarmr_spec::{NetworkId, NodeId};
+use swarmr_state::assignment::Assignment;
+use swarmr_state::{AnyNetwork, FindError, Level, State};
+
+use crate::context::Api;
+use crate::http::error::ApiError;
+
+#[derive(Debug)]
+pub(crate) struct Catalog {
+    networks: Vec<Arc<AnyNetwork>>,
+    source: Source,
+}
+
+#[derive(Debug)]
+enum Source {
+    Manager(Arc<State>),
+    Worker(Arc<Assignment>),
+    None,
+}
+
+impl Catalog {
+    /// Includes every change that was acknowledged before the call. Without a quorum it uses the
+    /// last known state, so that clients can still work with the engine's networks.
+    pub(super) async fn read(api: &Api) -> Self {
+        match api.read().await {
+            Ok(state) => Self::of_state(state),
+            Err(Unavailable::NoQuorum(reason)) => {
+                tracing::warn!(%reason, "networks are listed from memory");
+                Self::of_state(api.control.local_state())
+            }
+            Err(Unavailable::NotManager) => Self::of_worker(api),
+            Err(Unavailable::NotInCluster | Unavailable::Locked) => Self::empty(),
+        }
+    }
+
+    /// What this node knows without asking another one.
+    pub(crate) fn cached(api: &Api) -> Self {
+        match api.control.standing().is_manager() {
+            true => Self::of_state(api.control.local_state()),
+            false => Self::of_worker(api),
+        }
+    }
+
+    const fn empty() -> Self {
+        Self {
+            networks: Vec::new(),
+            source: Source::None,
+        }
+    }
+
+    fn of_state(state: Arc<State>) -> Self {
+        Self {
+            networks: state.all_networks(),
+            source: Source::Manager(state),
+        }
+    }
+
+    fn of_worker(api: &Api) -> Self {
+        let Some(assignment) = api.control.assignment() else {
+            return Self::empty();
+        };
+        let overlays = assignment.networks.iter();
+        let overlays = overlays.map(|it| AnyNetwork::Overlay(Arc::new(it.to_network())));
+        let local = assignment.local_networks.iter().cloned();
+        let all = overlays.chain(local.map(AnyNetwork::Local));
+        Self {
+            networks: all.map(Arc::new).collect(),
+            source: Source::Worker(assignment),
+        }
+    }
+
+    pub(super) fn networks(&self) -> impl Iterator<Item = &AnyNetwork> {
+        self.networks.iter().map(|network| &**network)
+    }
+
+    /// `None` leaves the name to the engine.
+    pub(super) fn find(&self, name: &str) -> Result<Option<&AnyNetwork>, ApiError> {
+        match AnyNetwork::find(&self.networks, name) {
+            Ok(network) => Ok(Some(network)),
+            Err(FindError::NotFound { .. }) => Ok(None),
+            Err(error @ FindError::Ambiguous { .. }) => Err(error.into()),
+        }
+    }
+
+    /// `None` unless this node is a manager.
+    pub(super) fn state(&self) -> Option<&State> {
+        match &self.source {
+            Source::Manager(state) => Some(state),
+            Source::Worker(_) | Source::None => None,
+        }
+    }
+
+    /// The cluster's format level; `None` outside a cluster.
+    pub(super) fn level(&self) -> Option<Level> {
+        match &self.source {
+            Source::Manager(state) => Some(state.level()),
+            Source::Worker(assignment) => Some(assignment.level),
+            Source::None => None,
+        }
+    }
+
+    /// A worker knows only networks that are in use.
+    pub(super) fn is_used(&self, id: NetworkId) -> bool {
+        self.state()
+            .is_none_or(|state| state.network_user(id).is_some())
+    }
+
+    /// A network as `inspect` shows it on node `here`.
+    pub(super) fn describe(
+        &self,
+        network: &AnyNetwork,
+        here: Option<NodeId>,
+        verbose: bool,
+    ) -> wire::Network {
+        match (network, &self.source) {
+            (AnyNetwork::Overlay(overlay), Source::Manager(state)) => {
+                wire::network::render_whole(overlay, state, here, verbose)
+            }
+            (AnyNetwork::Overlay(overlay), Source::Worker(assignment)) => {
+                wire::network::render_assigned(overlay, assignment, verbose)
+            }
+            _ => wire::network::render_any(network),
+        }
+    }
+}

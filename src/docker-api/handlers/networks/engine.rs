@@ -1,0 +1,113 @@
+//! The local engine's own networks.
+
+use std::time::Duration;
+
+use hyper::header::HeaderMap;
+use hyper::{Method, StatusCode};
+use serde_json::Value;
+use swarmr_access::Denied;
+use swarmr_api_types as wire;
+use swarmr_api_types::uri::encode;
+use swarmr_spec::engine_network::local_network_id;
+use swarmr_spec::remote::ClientRole;
+use swarmr_state::AnyNetwork;
+
+use crate::Answer;
+use crate::context::Api;
+use crate::engine::versions::complete_network;
+use crate::http::error::ApiError;
+use crate::http::request::Asked;
+
+pub(super) const ENGINE_DEADLINE: Duration = Duration::from_secs(5);
+/// The label of engine networks that carry an overlay.
+const LABEL_CLUSTER: &str = "io.swarmr.cluster";
+
+/// An engine network can expose anything on its node.
+pub(super) fn require_admin(api: &Api) -> Result<(), ApiError> {
+    Ok(api.caller.check(|| {
+        Err(Denied {
+            needs: ClientRole::Admin,
+            why: "only overlay networks are the cluster's, others are their node's own".to_owned(),
+        })
+    })?)
+}
+
+/// Passes a request about a network that is not the cluster's to the engine.
+pub(super) async fn pass_to_engine(api: &Api, asked: &Asked, name: &str) -> Answer {
+    if asked.method != Method::GET {
+        require_admin(api)?;
+    }
+    let found = inspect(api, name).await;
+    if api.engine.is_fake() || found.is_some_and(|network| is_docker_swarms(&network)) {
+        return Err(ApiError::new(
+            StatusCode::NOT_FOUND,
+            format!("network {name} not found"),
+        ));
+    }
+    Ok(api.engine.pass(asked).await?)
+}
+
+/// Whether `name` is the name, the id or the short id of one of the engine's own networks.
+///
+/// The engine also matches shorter id prefixes, which would capture overlays named like `db`.
+pub(super) async fn is_engine_network(api: &Api, name: &str) -> bool {
+    const SHORT_ID: usize = 12;
+    let found = inspect(api, name).await;
+    found.is_some_and(|network| {
+        !is_docker_swarms(&network) && (network["Name"] == name || name.len() >= SHORT_ID)
+    })
+}
+
+/// The engine network that implements one of the cluster's, if this node has it.
+pub(super) async fn instance(api: &Api, network: &AnyNetwork) -> Option<wire::Network> {
+    serde_json::from_value(inspect(api, &network.engine_name()).await?).ok()
+}
+
+/// The engine's networks, without those that implement a cluster's networks.
+pub(super) async fn engine_networks(api: &Api, filters: Option<&str>) -> Vec<Value> {
+    let path = match filters {
+        Some(filters) if !filters.is_empty() => format!("/networks?filters={}", encode(filters)),
+        _ => "/networks".to_owned(),
+    };
+    let answer = api
+        .engine
+        .ask(Method::GET, &path, HeaderMap::new(), ENGINE_DEADLINE)
+        .await;
+    match answer {
+        Ok((StatusCode::OK, Value::Array(mut networks))) => {
+            networks.retain(|network| !is_ours(network) && !is_docker_swarms(network));
+            networks.iter_mut().for_each(complete_network);
+            networks
+        }
+        Ok((status, _)) => {
+            tracing::warn!(%status, "the engine did not list its networks");
+            Vec::new()
+        }
+        Err(error) => {
+            tracing::warn!(%error, "the engine did not list its networks");
+            Vec::new()
+        }
+    }
+}
+
+pub(super) async fn inspect(api: &Api, name: &str) -> Option<Value> {
+    let path = format!("/networks/{}", encode(name));
+    let request = api
+        .engine
+        .ask(Method::GET, &path, HeaderMap::new(), ENGINE_DEADLINE);
+    let (status, network) = request.await.ok()?;
+    status.is_success().then_some(network)
+}
+
+fn is_ours(network: &Value) -> bool {
+    network["Labels"].get(LABEL_CLUSTER).is_some()
+        || network["Name"]
+            .as_str()
+            .and_then(local_network_id)
+            .is_some()
+}
+
+/// An engine that is in Docker's swarm mode also lists that swarm's networks.
+fn is_docker_swarms(network: &Value) -> bool {
+    network["Scope"] == "swarm"
+}

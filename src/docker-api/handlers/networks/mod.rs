@@ -1,0 +1,170 @@
+//! The network routes: the cluster's networks and, beside them, the local engine's.
+
+mod attach;
+mod catalog;
+mod engine;
+mod prune;
+mod translate;
+
+use std::time::Duration;
+
+use hyper::StatusCode;
+use tokio::time::timeout;
+
+pub(crate) use self::attach::{connect, create_container, register_started};
+pub(crate) use self::catalog::Catalog;
+use self::engine::{engine_networks, instance, pass_to_engine, require_admin};
+pub(crate) use self::prune::{PRUNE_FILTERS, Pruned, prune, pruned};
+pub(crate) use self::translate::Translation;
+use swarmr_api_types as wire;
+use swarmr_api_types::{ErrorCode, NetworkCreate, NetworkCreated};
+use swarmr_spec::NetworkId;
+use swarmr_spec::network::is_nodes_own;
+use swarmr_spec::validate::network_warnings;
+use swarmr_state::{AnyNetwork, Op, State};
+
+use crate::context::Api;
+use crate::http::error::ApiError;
+use crate::http::filters::Filters;
+use crate::http::request::Asked;
+use crate::http::{lenient, reply};
+use crate::{Answer, admit};
+
+pub(crate) const FILTERS: [&str; 7] =
+    ["dangling", "driver", "id", "label", "name", "scope", "type"];
+
+/// For tasks to stop: twice the default grace period.
+const TASKS_STOP_WITHIN: Duration = Duration::from_secs(20);
+/// For a node to report that a standalone container has stopped.
+const REPORT_WITHIN: Duration = Duration::from_secs(3);
+
+pub(crate) async fn list(api: &Api, asked: &Asked) -> Answer {
+    let filters = Filters::parse(asked.query.get("filters"), &FILTERS)?;
+    filters.check_words("type", &["custom", "builtin"])?;
+    let dangling = filters.flag("dangling")?;
+    let catalog = Catalog::read(api).await;
+    let mut networks: Vec<_> = catalog
+        .networks()
+        .filter(|network| dangling.is_none_or(|wanted| wanted != catalog.is_used(network.id())))
+        .map(wire::network::render_any)
+        .filter(|network| matches_filters(network, &filters))
+        .filter_map(|network| serde_json::to_value(network).ok())
+        .collect();
+    if filters.fits("scope", |scope| scope == "local") {
+        networks.extend(engine_networks(api, asked.query.get("filters")).await);
+    }
+    reply::ok(&networks)
+}
+
+pub(crate) async fn create(api: &Api, asked: &Asked) -> Answer {
+    let create: NetworkCreate = lenient::read(&asked.body)?;
+    let is_overlay = create.driver == "overlay";
+    if !is_overlay && (create.scope != "swarm" || create.config_only) {
+        require_admin(api)?;
+        return Ok(api.engine.pass(asked).await?);
+    }
+    let id = NetworkId::from_bits(api.control.fresh_id());
+    let mut warnings = Vec::new();
+    let op = match is_overlay || create.driver.is_empty() {
+        true => {
+            let options = create.ipam.as_ref().and_then(|it| it.options.as_ref());
+            if options.is_some_and(|it| !it.is_empty()) {
+                warnings.push("IPAM.Options: the default address driver has no options".to_owned());
+            }
+            let spec = Box::new(admit::network(create)?);
+            warnings.extend(network_warnings(&spec).iter().map(ToString::to_string));
+            Op::CreateNetwork { id, spec }
+        }
+        false => Op::CreateLocalNetwork {
+            id,
+            spec: Box::new(admit::local_network(create)?),
+        },
+    };
+    api.propose(op).await.map_err(|error| {
+        let mut error = ApiError::from(error);
+        // Docker's status for this request only.
+        if matches!(
+            error.body.code,
+            Some(ErrorCode::NotManager | ErrorCode::NotInCluster)
+        ) {
+            error.status = StatusCode::FORBIDDEN;
+        }
+        error
+    })?;
+    let created = NetworkCreated {
+        id: id.to_string(),
+        warning: warnings.join("\n"),
+    };
+    reply::json(StatusCode::CREATED, &created)
+}
+
+pub(crate) async fn inspect(api: &Api, asked: &Asked, name: &str) -> Answer {
+    let scope = asked.query.get("scope").unwrap_or_default();
+    // Docker's client looks up the networks of a service in this scope and then uses their ids.
+    if scope == "swarm" && is_nodes_own(name) {
+        return reply::ok(&wire::network::render_predefined(name));
+    }
+    if !matches!(scope, "" | "swarm") {
+        return pass_to_engine(api, asked, name).await;
+    }
+    let catalog = Catalog::read(api).await;
+    let Some(network) = catalog.find(name)? else {
+        return pass_to_engine(api, asked, name).await;
+    };
+    let mut shown = catalog.describe(network, api.here(), asked.query.loose_flag("verbose"));
+    if let Some(instance) = instance(api, network).await {
+        let containers = shown.containers.get_or_insert_default();
+        containers.extend(instance.containers.unwrap_or_default());
+        // Each node has its own addresses and options for such a network.
+        if matches!(network, AnyNetwork::Local(_)) {
+            (shown.ipam, shown.options) = (instance.ipam, instance.options);
+            shown.enable_ipv6 = instance.enable_ipv6;
+        }
+    }
+    reply::ok(&shown)
+}
+
+pub(crate) async fn remove(api: &Api, asked: &Asked, name: &str) -> Answer {
+    let catalog = Catalog::read(api).await;
+    let Some(network) = catalog.find(name)? else {
+        return pass_to_engine(api, asked, name).await;
+    };
+    let id = network.id();
+    // A refusal is stored under the request's idempotency key, so the wait comes first.
+    if let Some(limit) = catalog.state().and_then(|state| release_limit(state, id)) {
+        let mut states = api.control.watch_state();
+        let unused = states.wait_for(|state| state.network_user(id).is_none());
+        // If it is still in use, the proposal is refused and names the user.
+        let _ = timeout(limit, unused).await;
+    }
+    api.propose(Op::RemoveNetwork { id }).await?;
+    reply::empty(StatusCode::NO_CONTENT)
+}
+
+/// How long to wait for a network to become unused; `None` if waiting cannot help.
+///
+/// Clients remove a service or a container and then its network at once, before the managers
+/// know that the containers have stopped.
+fn release_limit(state: &State, id: NetworkId) -> Option<Duration> {
+    let mut services = state.services();
+    let is_named = services.any(|service| state.all_networks_of(&service.spec).contains(&id));
+    let tasks = state.tasks_on_network(id);
+    if is_named || tasks.iter().any(|task| task.is_wanted()) {
+        return None;
+    }
+    Some(match tasks.is_empty() {
+        true => REPORT_WITHIN,
+        false => TASKS_STOP_WITHIN,
+    })
+}
+
+fn matches_filters(network: &wire::Network, filters: &Filters) -> bool {
+    let labels = network.labels.clone().unwrap_or_default();
+    // Unlike other objects, networks match on any part of their id and name.
+    filters.fits_part("id", &network.id)
+        && filters.fits_part("name", &network.name)
+        && filters.fits_labels("label", &labels)
+        && filters.fits("driver", |driver| driver == network.driver)
+        && filters.fits("scope", |scope| scope == "swarm")
+        && filters.fits("type", |kind| kind == "custom")
+}

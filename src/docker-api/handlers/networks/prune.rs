@@ -1,0 +1,109 @@
+//! `POST /networks/prune`.
+
+use hyper::Method;
+use hyper::header::HeaderMap;
+use schemars::JsonSchema;
+use serde::Serialize;
+use swarmr_api_types as wire;
+use swarmr_api_types::uri::encode;
+use swarmr_spec::remote::ClientRole;
+use swarmr_spec::{OperationId, Timestamp};
+use swarmr_state::{Op, State};
+
+use super::engine::{ENGINE_DEADLINE, engine_networks};
+use crate::Answer;
+use crate::context::Api;
+use crate::http::error::ApiError;
+use crate::http::filters::{Filters, has_label};
+use crate::http::instant::instant;
+use crate::http::reply;
+use crate::http::request::Asked;
+
+pub(crate) const PRUNE_FILTERS: [&str; 3] = ["label", "label!", "until"];
+
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct Pruned {
+    networks_deleted: Vec<String>,
+}
+
+/// Removes unused networks: first the cluster's, then the engine's own.
+pub(crate) async fn prune(api: &Api, asked: &Asked) -> Answer {
+    let filters = Filters::parse(asked.query.get("filters"), &PRUNE_FILTERS)?;
+    let until = match filters.values("until") {
+        [] => None,
+        [text, ..] => Some(instant(text, api.control.now())?),
+    };
+    let mut networks_deleted = Vec::new();
+    if api.control.standing().is_manager() {
+        let state = api.read().await?;
+        for network in state.all_networks() {
+            let (id, shown) = (network.id(), wire::network::render_any(&network));
+            if state.network_user(id).is_some() || !is_selected(&shown, &filters, until) {
+                continue;
+            }
+            match api
+                .propose(Op::RemoveNetwork { id })
+                .await
+                .map_err(ApiError::from)
+            {
+                Ok(_) => networks_deleted.push(shown.name),
+                // It has come into use, or another request has removed it.
+                Err(error) if error.status.is_client_error() => {}
+                Err(error) => return Err(error),
+            }
+        }
+    }
+    if api.caller.role() == ClientRole::Admin {
+        networks_deleted.extend(prune_engine(api, &filters, until).await?);
+    }
+    reply::ok(&Pruned { networks_deleted })
+}
+
+/// The cluster's networks that an earlier request has removed.
+pub(crate) fn pruned(state: &State, operation: OperationId) -> Answer {
+    let steps = (0..).map_while(|step| state.trail().find(operation.step(step)));
+    let removed = steps.filter(|entry| entry.record.refused.is_none());
+    let networks_deleted = removed.map(|entry| entry.record.name.clone()).collect();
+    reply::ok(&Pruned { networks_deleted })
+}
+
+/// Removes the engine's networks one by one. Its own prune would also remove the networks that
+/// implement ours, and those of a Docker swarm that it manages.
+async fn prune_engine(
+    api: &Api,
+    filters: &Filters,
+    until: Option<Timestamp>,
+) -> Result<Vec<String>, ApiError> {
+    let unused = r#"{"dangling":{"true":true},"type":{"custom":true}}"#;
+    let mut removed = Vec::new();
+    for network in engine_networks(api, Some(unused)).await {
+        let Ok(network) = serde_json::from_value::<wire::Network>(network) else {
+            continue;
+        };
+        if !is_selected(&network, filters, until) {
+            continue;
+        }
+        let path = format!("/networks/{}", encode(&network.id));
+        let request = api
+            .engine
+            .ask(Method::DELETE, &path, HeaderMap::new(), ENGINE_DEADLINE);
+        match request.await? {
+            (status, _) if status.is_success() => removed.push(network.name),
+            // It has come into use, or another request has removed it.
+            (status, _) if status.is_client_error() => {}
+            (status, value) => return Err(crate::http::error::engine_message(status, &value)),
+        }
+    }
+    Ok(removed)
+}
+
+fn is_selected(network: &wire::Network, filters: &Filters, until: Option<Timestamp>) -> bool {
+    let labels = network.labels.clone().unwrap_or_default();
+    let spared = filters.values("label!");
+    !network.ingress
+        && !network.config_only
+        && until.is_none_or(|until| network.created < until)
+        && filters.fits_labels("label", &labels)
+        && !spared.iter().any(|label| has_label(&labels, label))
+}

@@ -1,0 +1,138 @@
+//! Nodes.
+
+use hyper::StatusCode;
+use swarmr_api_types as wire;
+use swarmr_api_types::trust::Roots;
+use swarmr_spec::{Autopilot, Nanos, Role, parse};
+use swarmr_state::{Named as _, Node, Op, State};
+
+use crate::context::Api;
+use crate::http::error::ApiError;
+use crate::http::filters::Filters;
+use crate::http::reply;
+use crate::http::request::Asked;
+use crate::{Answer, admit};
+
+pub(crate) const FILTERS: [&str; 6] = ["id", "label", "membership", "name", "node.label", "role"];
+
+pub(crate) async fn list(api: &Api, asked: &Asked) -> Answer {
+    let mut filters = Filters::parse(asked.query.get("filters"), &FILTERS)?;
+    filters.read_enum("role", &["worker", "manager"])?;
+    filters.read_enum("membership", &["accepted", "pending"])?;
+    let state = api.read().await?;
+    let consensus = api.control.consensus();
+    let roots = roots(&state);
+    let nodes: Vec<wire::Node> = state
+        .nodes()
+        .filter(|node| fits(node, &filters))
+        .map(|node| wire::node::render(node, &state, &consensus, &roots))
+        .collect();
+    reply::ok(&nodes)
+}
+
+pub(crate) async fn inspect(api: &Api, name: &str) -> Answer {
+    let state = api.read().await?;
+    let node = state.find_node(name)?;
+    reply::ok(&wire::node::render(
+        node,
+        &state,
+        &api.control.consensus(),
+        &roots(&state),
+    ))
+}
+
+pub(crate) async fn update(api: &Api, asked: &Asked, name: &str) -> Answer {
+    let version = asked.query.version("node")?;
+    let spec = admit::node(&asked.body)?;
+    let drain_limit = drain_limit(asked)?;
+    let state = api.read().await?;
+    let node = state.find_node(name)?;
+    refuse_role(&state, node, spec.role)?;
+    let op = Op::UpdateNode {
+        id: node.id,
+        version,
+        spec,
+        drain_limit,
+    };
+    api.propose(op).await?;
+    reply::empty(StatusCode::OK)
+}
+
+/// Nobody makes managers by hand where the cluster chooses them: it would only take that back.
+fn refuse_role(state: &State, node: &Node, role: Role) -> Result<(), ApiError> {
+    let Some(autopilot) = state.autopilot().filter(|_| node.spec.role != role) else {
+        return Ok(());
+    };
+    let name = node.name_text();
+    let other_way = match role {
+        Role::Manager => String::new(),
+        Role::Worker => format!(
+            "to have another one in its place, run swarmr node update --label-add {}={} {name}; ",
+            Autopilot::LABEL,
+            Autopilot::NEVER
+        ),
+    };
+    let why = format!(
+        "node {name} stays a {}: this cluster chooses its {} managers itself; {other_way}to choose them \
+         yourself, run swarmr update --managers 0 first",
+        node.spec.role, autopilot.managers
+    );
+    Err(ApiError::new(StatusCode::CONFLICT, why))
+}
+
+/// For how long tasks may take to leave a node that is drained: `drainTimeout=5m`, or none at all
+/// with `force=1`.
+fn drain_limit(asked: &Asked) -> Result<Option<Nanos>, ApiError> {
+    if asked.query.strict_flag("force")? {
+        return Ok(Some(Nanos::ZERO));
+    }
+    let written = asked.query.get("drainTimeout").filter(|it| !it.is_empty());
+    let limit = written.map(parse::duration).transpose().map_err(|error| {
+        ApiError::bad_request(format!("invalid value for drainTimeout: {error}"))
+    })?;
+    match limit {
+        Some(limit) if limit < Nanos::ZERO => Err(ApiError::bad_request(
+            "invalid value for drainTimeout: got a negative duration, want 0 or more, such as 5m",
+        )),
+        limit => Ok(limit),
+    }
+}
+
+pub(crate) async fn remove(api: &Api, asked: &Asked, name: &str) -> Answer {
+    let force = asked.query.loose_flag("force");
+    let id = api.read().await?.find_node(name)?.id;
+    api.propose(Op::RemoveNode { id, force }).await?;
+    reply::empty(StatusCode::OK)
+}
+
+/// Lets a manager lead.
+pub(crate) async fn lead(api: &Api, name: &str) -> Answer {
+    let state = api.read().await?;
+    let node = state.find_node(name)?;
+    if node.member.is_none() {
+        return Err(ApiError::bad_request(format!(
+            "node {name} is no manager: only managers lead. Promote it first (swarmr node promote {name})"
+        )));
+    }
+    api.control.hand_over(node.id).await?;
+    reply::empty(StatusCode::OK)
+}
+
+fn roots(state: &State) -> Roots {
+    let cluster = state.cluster();
+    cluster
+        .map(|cluster| Roots::of(cluster))
+        .unwrap_or_default()
+}
+
+fn fits(node: &Node, filters: &Filters) -> bool {
+    filters.fits_start("id", &node.id.to_string())
+        && filters.fits("name", |start| {
+            node.spec.name.starts_with(start) || node.description.hostname.starts_with(start)
+        })
+        && filters.fits_swarm_labels("label", &node.description.engine_labels)
+        && filters.fits_swarm_labels("node.label", &node.spec.labels)
+        && filters.fits("role", |role| node.spec.role.to_string() == role)
+        // Whoever is in the list was accepted.
+        && filters.fits("membership", |membership| membership == "accepted")
+}

@@ -1,0 +1,37 @@
+//! Ends the docker CLI's wait for a service whose tasks will never all run.
+//!
+//! The CLI polls the service until all tasks run or `UpdateStatus` is `completed` or `paused`, so
+//! that field is the only way to end its wait. `docker service inspect` sets `insertDefaults`, which
+//! the poll does not, and sees the real status.
+
+use hyper::header::{HeaderMap, USER_AGENT};
+use swarmr_api_types::Service;
+use swarmr_api_types::service::{Settled, UpdateStatus};
+use swarmr_state::objects::service::RolloutState;
+
+pub(crate) fn is_docker_cli(headers: &HeaderMap) -> bool {
+    let agent = headers.get(USER_AGENT);
+    agent.is_some_and(|agent| agent.as_bytes().starts_with(b"Docker-Client/"))
+}
+
+pub(crate) fn end(service: &mut Service, settled: Option<Settled>) {
+    let update = service.update_status.as_ref();
+    if update.is_some_and(|update| update.state.is_paused()) {
+        return;
+    }
+    let (state, message) = match settled {
+        Some(Settled::Failed) => (
+            RolloutState::Paused,
+            "a task has failed and its restart policy allows no further attempt",
+        ),
+        Some(Settled::Completed | Settled::Idle) => (RolloutState::Completed, "no task is due"),
+        None if service.swarmr.stopped => (RolloutState::Completed, "the service is stopped"),
+        None => return,
+    };
+    service.update_status = Some(UpdateStatus {
+        state,
+        started_at: None,
+        completed_at: None,
+        message: message.to_owned(),
+    });
+}

@@ -1,0 +1,414 @@
+//! Services.
+
+pub(crate) mod actions;
+mod docker_wait;
+mod mounts;
+mod names;
+
+use std::time::Duration;
+
+use base64::Engine as _;
+use futures::FutureExt as _;
+use hyper::header::HeaderMap;
+use hyper::{Method, StatusCode};
+use swarmr_api_types as wire;
+use swarmr_api_types::uri::encode;
+use swarmr_api_types::{Created, RunStarted, ServiceUpdated};
+use swarmr_control::admission;
+use swarmr_spec::network::is_nodes_own;
+use swarmr_spec::secret::SecretPayload;
+use swarmr_spec::{Mode, RequestId, ServiceId, ServiceSpec, image};
+use swarmr_state::command::ServiceChange;
+use swarmr_state::objects::job::Cause;
+use swarmr_state::{FindError, Login, Op, Rejected, Service, State};
+
+use super::images::{REGISTRY_AUTH, resolve_forced_update};
+use super::volumes;
+use crate::context::Api;
+use crate::http::error::ApiError;
+use crate::http::filters::Filters;
+use crate::http::request::Asked;
+use crate::http::{lenient, reply};
+use crate::{Answer, admit};
+
+pub(crate) const FILTERS: [&str; 5] = ["id", "label", "mode", "name", "runtime"];
+/// To say what one of its networks is called.
+const ENGINE_DEADLINE: Duration = Duration::from_secs(5);
+
+pub(crate) async fn list(api: &Api, asked: &Asked) -> Answer {
+    let filters = Filters::parse(asked.query.get("filters"), &FILTERS)?;
+    let with_status = asked.query.strict_flag("status")?;
+    let state = api.read().await?;
+    let services: Vec<wire::Service> = state
+        .services()
+        .filter(|service| fits(service, &filters))
+        .map(|service| wire::Service {
+            service_status: with_status.then(|| wire::service::status(service, &state)),
+            ..wire::service::render(service, &state)
+        })
+        .collect();
+    reply::ok(&services)
+}
+
+pub(crate) async fn create(api: &Api, asked: &Asked) -> Answer {
+    let (id, spec) = new_service(api, asked).await?;
+    let login = login(&asked.headers, &spec.task_template.container_spec.image);
+    let mut warnings = mistakes(api, asked, &spec)?;
+    warnings.extend(volumes::warnings(&api.control.local_state(), id, &spec));
+    warnings.extend(
+        api.image_warnings
+            .take(&spec.task_template.container_spec.image),
+    );
+    let missing = mounts::missing(api, &spec);
+    let created = api.propose(Op::CreateService { id, spec, login });
+    // Only who may mount a path hears whether it is there.
+    warnings.extend(tokio::try_join!(created, missing.map(Ok))?.1);
+    let created = Created {
+        id: id.to_string(),
+        warnings,
+    };
+    reply::json(StatusCode::CREATED, &created)
+}
+
+async fn new_service(api: &Api, asked: &Asked) -> Result<(ServiceId, Box<ServiceSpec>), ApiError> {
+    let mut spec = admit::service(
+        admit::with_name(&asked.body, || names::generated(api.control.fresh_id()))?,
+        None,
+    )?;
+    admission::autoscale::scale_new(&mut spec)?;
+    resolve_networks(api, &mut spec).await?;
+    admission::ports::check_reserved(&spec, &api.control.local_state())?;
+    let id = ServiceId::from_bits(api.control.fresh_id());
+    Ok((id, Box::new(spec)))
+}
+
+/// Why a service's tasks wait.
+pub(crate) async fn explain(api: &Api, name: &str) -> Answer {
+    let state = api.read().await?;
+    let service = state.find_service(name)?;
+    let mut explanation = api.control.explain(&state, service);
+    explanation.scaling = api.control.scaling(&state, service).await;
+    reply::ok(&explanation)
+}
+
+/// What an update, or without a name a creation, would do. Nothing is done.
+pub(crate) async fn plan(api: &Api, asked: &Asked, name: Option<&str>) -> Answer {
+    let state = api.read().await?;
+    let mut image_warnings = Vec::new();
+    let (id, name, missing, op) = match name {
+        None => {
+            let (id, spec) = new_service(api, asked).await?;
+            let name = spec.name.clone();
+            let missing = mounts::missing(api, &spec);
+            let login = None;
+            (id, name, missing, Op::CreateService { id, spec, login })
+        }
+        Some(name) => {
+            let service = state.find_service(name)?.clone();
+            let (missing, op) = match asked.query.get("steer") {
+                Some(verb) => {
+                    let op = actions::change(&state, &service, steer_verb(verb)?, &asked.query)?;
+                    (mounts::missing(api, &service.spec), op)
+                }
+                None => {
+                    let mut change = change(api, asked, &service).await?;
+                    image_warnings =
+                        resolve_forced_update(api, asked, &service.spec, &mut change).await?;
+                    let missing = mounts::missing(api, spec_after(&service, &change));
+                    let op = Op::UpdateService {
+                        id: service.id,
+                        version: service.meta.version,
+                        change: Box::new(change),
+                        login: None,
+                    };
+                    (missing, op)
+                }
+            };
+            (service.id, service.name().to_owned(), missing, op)
+        }
+    };
+    let may_mount = api.authorize(&op).is_ok();
+    let written = match &op {
+        Op::CreateService { spec, .. } => Some(&**spec),
+        Op::UpdateService { change, .. } => match &**change {
+            ServiceChange::Spec(spec) => Some(spec),
+            ServiceChange::RollBack => None,
+        },
+        _ => None,
+    };
+    let mut of_spec = Vec::new();
+    if let Some(spec) = written {
+        of_spec = mistakes(api, asked, spec)?;
+        of_spec.extend(volumes::warnings(&state, id, spec));
+    }
+    let mut rehearsal = api.control.rehearse(&state, op, (id, &name))?;
+    if may_mount {
+        rehearsal.warnings = missing.await;
+    }
+    rehearsal.warnings.extend(of_spec);
+    rehearsal.warnings.extend(image_warnings);
+    reply::ok(&rehearsal)
+}
+
+fn steer_verb(word: &str) -> Result<swarmr_api_types::route::service_action::Verb, ApiError> {
+    swarmr_api_types::route::service_action::Verb::parse(word).ok_or_else(|| {
+        let words: Vec<&str> = swarmr_api_types::route::service_action::Verb::ALL
+            .iter()
+            .map(|(word, _)| *word)
+            .collect();
+        ApiError::bad_request(format!(
+            "invalid steer: got {word:?}, want {}",
+            words.join(", ")
+        ))
+    })
+}
+
+pub(crate) async fn inspect(api: &Api, asked: &Asked, name: &str) -> Answer {
+    let insert_defaults = asked.query.strict_flag("insertDefaults")?;
+    let state = api.read().await?;
+    let found = state.find_service(name)?;
+    let mut service = wire::service::render(found, &state);
+    if let (Some(status), Some(job)) = (&mut service.job_status, &found.job) {
+        status.runs = wire::job::runs(job);
+    }
+    if insert_defaults {
+        service.spec = wire::service::insert_defaults(&service.spec).into();
+    }
+    if asked.query.strict_flag("settled")? {
+        service.swarmr.settled = api.control.settled(&state, found);
+    }
+    if !insert_defaults && docker_wait::is_docker_cli(&asked.headers) {
+        docker_wait::end(&mut service, api.control.settled(&state, found));
+    }
+    reply::ok(&service)
+}
+
+pub(crate) async fn update(api: &Api, asked: &Asked, name: &str) -> Answer {
+    let version = asked.query.version("service")?;
+    // Both are kept anyway: a service has the newest login for each registry of its images.
+    let auth_from = asked.query.get("registryAuthFrom").unwrap_or_default();
+    if !matches!(auth_from, "" | "spec" | "previous-spec") {
+        return Err(ApiError::bad_request(format!(
+            "invalid registryAuthFrom: got {auth_from:?}, want spec or previous-spec"
+        )));
+    }
+    let service = api.read().await?.find_service(name)?.clone();
+    let mut change = change(api, asked, &service).await?;
+    let mut warnings = resolve_forced_update(api, asked, &service.spec, &mut change).await?;
+    let image = &spec_after(&service, &change)
+        .task_template
+        .container_spec
+        .image;
+    let login = login(&asked.headers, image);
+    let next = spec_after(&service, &change);
+    warnings.extend(volumes::warnings(
+        &api.control.local_state(),
+        service.id,
+        next,
+    ));
+    warnings.extend(api.image_warnings.take(image));
+    if matches!(change, ServiceChange::Spec(_)) {
+        warnings.extend(mistakes(api, asked, next)?);
+        warnings.extend(admission::autoscale::asked_for(&service, next, version));
+    }
+    let missing = mounts::missing(api, next);
+    let updated = api.propose(Op::UpdateService {
+        id: service.id,
+        version,
+        change: Box::new(change),
+        login,
+    });
+    warnings.extend(tokio::try_join!(updated, missing.map(Ok))?.1);
+    let warnings = Some(warnings).filter(|warnings| !warnings.is_empty());
+    reply::ok(&ServiceUpdated { warnings })
+}
+
+/// The probable mistakes in a request, whose admitted form is `spec`.
+fn mistakes(api: &Api, asked: &Asked, spec: &ServiceSpec) -> Result<Vec<String>, ApiError> {
+    let mut warnings = admit::service_warnings(&asked.body)?;
+    let state = api.control.local_state();
+    for attachment in spec
+        .networks()
+        .iter()
+        .filter(|it| !it.driver_opts.is_empty())
+    {
+        if let Some(overlay) = attachment
+            .target
+            .parse()
+            .ok()
+            .and_then(|id| state.network(id))
+        {
+            warnings.push(format!(
+                "TaskTemplate.Networks.DriverOpts: they have no effect on the overlay network {}",
+                overlay.name()
+            ));
+        }
+    }
+    Ok(warnings)
+}
+
+/// What a request asks for: another spec, or to roll back.
+async fn change(api: &Api, asked: &Asked, service: &Service) -> Result<ServiceChange, ApiError> {
+    match asked.query.get("rollback").unwrap_or_default() {
+        "" | "none" => {}
+        "previous" => return Ok(ServiceChange::RollBack),
+        other => {
+            return Err(ApiError::bad_request(format!(
+                "invalid rollback option: got {other:?}, want previous"
+            )));
+        }
+    }
+    let mut spec = admit::service(lenient::parse(&asked.body)?, Some(&service.spec))?;
+    resolve_networks(api, &mut spec).await?;
+    admission::ports::check_reserved(&spec, &api.control.local_state())?;
+    // A client that knows Docker's fields only has lost ours on the way.
+    let knows_ours = spec.swarmr.is_some();
+    if !knows_ours && let Some(mut own) = service.spec.swarmr.clone() {
+        own.keep_ports_of(spec.ports());
+        spec.swarmr = Some(own);
+    }
+    admission::autoscale::scale_changed(&mut spec, service, knows_ours)?;
+    Ok(ServiceChange::Spec(spec))
+}
+
+pub(crate) async fn remove(api: &Api, name: &str) -> Answer {
+    let id = api.read().await?.find_service(name)?.id;
+    api.propose(Op::RemoveService { id }).await?;
+    reply::empty(StatusCode::OK)
+}
+
+/// Runs a job now, beside what its schedule says. Not Docker's.
+pub(crate) async fn run_now(api: &Api, name: &str) -> Answer {
+    let id = api.read().await?.find_service(name)?.id;
+    // The same request, sent again, starts no second run.
+    let request = match &api.write {
+        Some(write) => write.id().bits(),
+        None => api.control.fresh_id(),
+    };
+    let request = RequestId::from_bits(request);
+    api.propose(Op::RunJob { id, request }).await?;
+    run_started(&api.control.local_state(), &id.to_string(), request)
+}
+
+/// Which run was started by that request.
+pub(crate) fn run_started(state: &State, service: &str, request: RequestId) -> Answer {
+    let service = state.find_service(service).ok();
+    let run = service
+        .and_then(|service| service.job.as_ref())
+        .and_then(|job| {
+            let asked = Cause::Requested(request);
+            job.runs().rev().find(|run| run.cause == asked)
+        })
+        .map(|run| run.number);
+    reply::json(StatusCode::CREATED, &RunStarted { run })
+}
+
+/// Moves tasks until the service's nodes are even, once. The answer does not wait for that.
+pub(crate) async fn rebalance(api: &Api, name: &str) -> Answer {
+    let state = api.read().await?;
+    let service = state.find_service(name)?;
+    if !matches!(service.spec.mode, Mode::Replicated(_)) {
+        return Err(ApiError::bad_request(format!(
+            "service {} is not replicated: only tasks of replicated services are moved",
+            service.name()
+        )));
+    }
+    let mut uses = state
+        .slot_volumes(service.id, &service.spec)
+        .into_iter()
+        .flatten();
+    if let Some(used) = uses.find(|used| used.bound_node().is_some()) {
+        let problem = format!(
+            "it binds the tasks of service {} to its node, so they cannot be rebalanced. Run \
+             `swarmr volume move {} NODE` instead",
+            service.name(),
+            used.name
+        );
+        return Err(Rejected::Volume {
+            name: used.name,
+            problem,
+        }
+        .into());
+    }
+    let service = service.id;
+    api.propose(Op::Rebalance { service }).await?;
+    reply::empty(StatusCode::OK)
+}
+
+async fn resolve_networks(api: &Api, spec: &mut ServiceSpec) -> Result<(), ApiError> {
+    if spec.task_template.networks.is_empty() {
+        return Ok(());
+    }
+    let state = api.read().await?;
+    for network in &mut spec.task_template.networks {
+        if matches!(
+            state.find_any_network(&network.target),
+            Err(FindError::NotFound { .. })
+        ) && let Some(name) = nodes_network(api, &network.target).await
+        {
+            network.target = name;
+        }
+    }
+    Ok(admission::service::resolve_networks(spec, &state)?)
+}
+
+/// The name of a network that every node has, by the id that the engine here knows it by: Docker's
+/// client asks for that.
+async fn nodes_network(api: &Api, id: &str) -> Option<String> {
+    let path = format!("/networks/{}", encode(id));
+    let asked = api
+        .engine
+        .ask(Method::GET, &path, HeaderMap::new(), ENGINE_DEADLINE);
+    let (status, network) = asked.await.ok()?;
+    let name = network.get("Name")?.as_str()?;
+    (status.is_success() && is_nodes_own(name)).then(|| name.to_owned())
+}
+
+/// The login that a client sends along, which is for the registry of that image. `{}` means none, and
+/// what cannot be read is no reason to fail.
+pub(crate) fn login(headers: &HeaderMap, image: &str) -> Option<Login> {
+    let text = headers.get(&REGISTRY_AUTH)?.to_str().ok()?;
+    let text = text.trim_end_matches('=');
+    let decoded = base64::engine::general_purpose::URL_SAFE_NO_PAD
+        .decode(text)
+        .or_else(|_| base64::engine::general_purpose::STANDARD_NO_PAD.decode(text));
+    let auth = decoded.ok().filter(|auth| {
+        serde_json::from_slice(auth)
+            .is_ok_and(|value: serde_json::Value| value.is_object() && !lenient::is_trivial(&value))
+    });
+    if auth.is_none() && !matches!(text, "" | "e30") {
+        tracing::warn!("the client's X-Registry-Auth cannot be read; it is ignored");
+    }
+    Some(Login {
+        registry: image::registry(image).to_owned(),
+        auth: SecretPayload::new(auth?),
+    })
+}
+
+/// What a service is after a change.
+fn spec_after<'a>(service: &'a Service, change: &'a ServiceChange) -> &'a ServiceSpec {
+    match change {
+        ServiceChange::Spec(spec) => spec,
+        ServiceChange::RollBack => service
+            .previous
+            .as_ref()
+            .map_or(&service.spec, |previous| &previous.spec),
+    }
+}
+
+fn fits(service: &Service, filters: &Filters) -> bool {
+    filters.fits_start("id", &service.id.to_string())
+        && filters.fits_start("name", service.name())
+        && filters.fits_swarm_labels("label", &service.spec.labels)
+        && filters.fits("mode", |mode| mode_word(&service.spec.mode) == mode)
+        && filters.fits("runtime", |runtime| runtime == "container")
+}
+
+const fn mode_word(mode: &Mode) -> &'static str {
+    match mode {
+        Mode::Replicated(_) => "replicated",
+        Mode::Global(_) => "global",
+        Mode::ReplicatedJob(_) => "replicated-job",
+        Mode::GlobalJob(_) => "global-job",
+    }
+}

@@ -1,0 +1,133 @@
+//! Warnings about a service's bind mounts: sources that nodes lack, which an engine would refuse only once the
+//! task is placed, and mounts that lead to the bare engine.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::{FutureExt as _, StreamExt as _};
+use swarmr_control::status::name;
+use swarmr_spec::container::Mount;
+use swarmr_spec::{Constraint, ServiceSpec};
+use swarmr_state::Node;
+use tokio::time::timeout;
+
+use crate::context::Api;
+
+/// Nodes that are asked at once.
+const AT_ONCE: usize = 32;
+/// Nobody waits longer for it: nodes that have not answered by then are not spoken of.
+const DEADLINE: Duration = Duration::from_secs(1);
+/// Nodes that are named.
+const MOST_NAMES: usize = 5;
+
+/// The warnings about a service's bind mounts.
+pub(crate) fn missing<'a>(
+    api: &'a Api,
+    spec: &ServiceSpec,
+) -> impl Future<Output = Vec<String>> + use<'a> {
+    let sources = sources(spec);
+    let state = api.control.local_state();
+    let nodes = state
+        .nodes()
+        .filter(|node| !sources.is_empty() && may_run(spec, node));
+    let nodes: Vec<Arc<Node>> = nodes.cloned().collect();
+    let mut warnings = bare_engine_warnings(spec, api.control.is_alongside_swarm());
+    ask(api, sources, nodes).map(move |missing| {
+        warnings.extend(missing);
+        warnings
+    })
+}
+
+/// Mounts through which a task reaches the engine instead of the cluster, without having asked for that.
+fn bare_engine_warnings(spec: &ServiceSpec, is_alongside_swarm: bool) -> Vec<String> {
+    let mounts = &spec.task_template.container_spec.mounts;
+    let has_socket = mounts.iter().any(Mount::binds_engine_socket);
+    let unintended = mounts.iter().filter(|mount| !mount.is_bare_engine());
+    let warnings = unintended.filter_map(|mount| {
+        let source = &mount.source;
+        if mount.binds_engine_socket() && is_alongside_swarm {
+            Some(format!(
+                "{source} leads to Docker Swarm on nodes that run with --alongside-swarm, so the task does not see \
+                 swarmr's services; mount swarmr's socket (/run/swarmr/docker.sock) to see them, or add the mount \
+                 option bare-engine"
+            ))
+        } else if mount.binds_engine_socket_directory() && !has_socket {
+            Some(format!(
+                "docker.sock in the mounted directory {source} leads to the bare engine, which does not know the \
+                 cluster; mount /var/run/docker.sock itself to see services, or add the mount option bare-engine"
+            ))
+        } else {
+            None
+        }
+    });
+    warnings.collect()
+}
+
+async fn ask(api: &Api, sources: Vec<String>, nodes: Vec<Arc<Node>>) -> Vec<String> {
+    let asked = futures::stream::iter(nodes).map(|node| {
+        let sources = sources.clone();
+        async move {
+            let missing = api.control.missing_paths(node.id, &node.addr, sources);
+            (name(&node).to_owned(), missing.await.unwrap_or_default())
+        }
+    });
+    let mut answers = std::pin::pin!(asked.buffer_unordered(AT_ONCE));
+    let mut lacking: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    let all = async {
+        while let Some((node, missing)) = answers.next().await {
+            for path in missing {
+                lacking.entry(path).or_default().push(node.clone());
+            }
+        }
+    };
+    // What came in time is told.
+    let _ = timeout(DEADLINE, all).await;
+    let lacking = lacking.into_iter();
+    lacking
+        .map(|(path, nodes)| {
+            format!(
+                "{path}, which is to be mounted, is not on {}: tasks that are placed there are rejected; make it \
+                 there, or keep them away by a constraint",
+                list(nodes)
+            )
+        })
+        .collect()
+}
+
+/// The paths of nodes that a container is to have and its engine does not make.
+fn sources(spec: &ServiceSpec) -> Vec<String> {
+    let mounts = spec.task_template.container_spec.mounts.iter();
+    let binds = mounts.filter(|mount| {
+        let makes = mount
+            .options
+            .get("BindOptions")
+            .and_then(|it| it.get("CreateMountpoint"));
+        // With a placeholder it is another path for each task.
+        mount.kind.as_deref() == Some("bind")
+            && makes.and_then(serde_json::Value::as_bool) != Some(true)
+            && !mount.source.contains("{{")
+    });
+    let mut sources: Vec<String> = binds.map(|mount| mount.source.clone()).collect();
+    sources.sort_unstable();
+    sources.dedup();
+    sources
+}
+
+fn may_run(spec: &ServiceSpec, node: &Node) -> bool {
+    let facts = node.facts();
+    let mut constraints = spec.task_template.constraints().iter();
+    node.takes_tasks()
+        && constraints.all(|text| {
+            let constraint: Result<Constraint, _> = text.parse();
+            constraint.is_ok_and(|it| it.holds(&facts))
+        })
+}
+
+fn list(mut nodes: Vec<String>) -> String {
+    nodes.sort_unstable();
+    match nodes.len().checked_sub(MOST_NAMES).filter(|more| *more > 0) {
+        Some(more) => format!("{} and {more} more nodes", nodes[..MOST_NAMES].join(", ")),
+        None => nodes.join(", "),
+    }
+}

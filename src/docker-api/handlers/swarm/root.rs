@@ -1,0 +1,107 @@
+//! Derives root certificate rotations from updates of the cluster's settings, in the form that
+//! Docker's clients send.
+
+use std::time::SystemTime;
+
+use hyper::StatusCode;
+use serde_json::Value;
+use swarmr_net::identity::Ca;
+use swarmr_net::in_words;
+use swarmr_spec::ClusterSpec;
+use swarmr_state::Cluster;
+use swarmr_state::objects::cluster::Authority;
+use swarmr_state::objects::rotation::{NextRoot, RootChange};
+
+use crate::http::error::ApiError;
+
+/// A requested root change: the fields of `CAConfig` that are not stored, and the request's flags.
+#[derive(Default)]
+pub(crate) struct Wish {
+    /// PEM. Empty if swarmr is to generate the root.
+    certificate: String,
+    key: String,
+    /// Abort the rotation that is in progress.
+    pub(crate) keep: bool,
+    /// Do not wait for unresponsive nodes, because the root key may be compromised. Always replaces
+    /// the root.
+    pub(crate) is_emergency: bool,
+}
+
+impl Wish {
+    /// Removes the root and its key from the settings, which every client can read.
+    pub(crate) fn take_from(spec: &mut ClusterSpec) -> Self {
+        let mut take = |name: &str| match spec.ca_config.other.remove(name) {
+            Some(Value::String(text)) => text,
+            _ => String::new(),
+        };
+        Self {
+            certificate: take("SigningCACert"),
+            key: take("SigningCAKey"),
+            keep: false,
+            is_emergency: false,
+        }
+    }
+
+    /// Returns the requested change of the root, if any. `forced` is the new `ForceRotate`.
+    pub(crate) fn change(
+        self,
+        cluster: &Cluster,
+        forced: u64,
+    ) -> Result<Option<RootChange>, ApiError> {
+        if self.keep {
+            return Ok(Some(RootChange::Keep));
+        }
+        let ours = self.certificate.is_empty() && self.key.is_empty();
+        if ours && !self.is_emergency && forced == cluster.spec.ca_config.force_rotate {
+            return Ok(None);
+        }
+        let now = SystemTime::now();
+        let present = Ca::from_pem(&cluster.authority.root_pem, &cluster.authority.key_pem)
+            .map_err(|error| failed(&in_words(&error)))?;
+        let next = match ours {
+            true => Ca::create(&cluster.id.to_string(), now)
+                .map_err(|error| failed(&in_words(&error)))?,
+            false => self.given()?,
+        };
+        if next.digest() == present.digest() {
+            // Docker's clients abort a rotation by sending the current root.
+            return Ok(cluster.rotation.is_some().then_some(RootChange::Keep));
+        }
+        let cross_signed_pem = present
+            .cross_sign(&next, now)
+            .map_err(|error| invalid(&in_words(&error)))?;
+        Ok(Some(RootChange::Replace(NextRoot {
+            authority: Authority {
+                root_pem: next.root_pem().to_owned(),
+                key_pem: next.key_pem(),
+            },
+            cross_signed_pem,
+        })))
+    }
+
+    fn given(self) -> Result<Ca, ApiError> {
+        if self.certificate.is_empty() {
+            return Err(invalid("the key came without its certificate"));
+        }
+        if self.key.is_empty() {
+            return Err(invalid(
+                "the certificate came without its key, and authorities outside the cluster are not built yet",
+            ));
+        }
+        let certificate = format!("{}\n", self.certificate.trim());
+        Ca::from_pem(&certificate, &self.key).map_err(|error| invalid(&in_words(&error)))
+    }
+}
+
+fn invalid(why: &str) -> ApiError {
+    ApiError::bad_request(format!(
+        "invalid root (CAConfig.SigningCACert and SigningCAKey): {why}"
+    ))
+}
+
+fn failed(why: &str) -> ApiError {
+    ApiError::new(
+        StatusCode::INTERNAL_SERVER_ERROR,
+        format!("the root cannot be replaced: {why}"),
+    )
+}

@@ -1,0 +1,119 @@
+//! Tasks. A waiting client asks for the tasks of one service five times a second, so that list
+//! comes from the index.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use swarmr_api_types as wire;
+use swarmr_state::{State, Task};
+
+use crate::Answer;
+use crate::context::Api;
+use crate::http::error::ApiError;
+use crate::http::filters::Filters;
+use crate::http::reply;
+use crate::http::request::Asked;
+
+pub(crate) const FILTERS: [&str; 8] = [
+    "_up-to-date",
+    "desired-state",
+    "id",
+    "label",
+    "name",
+    "node",
+    "runtime",
+    "service",
+];
+
+const TASK_STATES: [&str; 14] = [
+    "running",
+    "shutdown",
+    "accepted",
+    "ready",
+    "remove",
+    "complete",
+    "new",
+    "pending",
+    "assigned",
+    "preparing",
+    "starting",
+    "failed",
+    "rejected",
+    "orphaned",
+];
+
+pub(crate) async fn list(api: &Api, asked: &Asked) -> Answer {
+    let mut filters = Filters::parse(asked.query.get("filters"), &FILTERS)?;
+    filters.read_enum("desired-state", &TASK_STATES)?;
+    let state = api.read().await?;
+    let mut tasks = candidates(&state, &filters)?;
+    if filters.has("_up-to-date") {
+        retain_current(api, &state, &mut tasks);
+    }
+    let tasks: Vec<wire::Task> = tasks
+        .into_iter()
+        .filter(|task| fits(task, &state, &filters))
+        .map(|task| wire::task::render(task, &state))
+        .collect();
+    reply::ok(&tasks)
+}
+
+pub(crate) async fn inspect(api: &Api, name: &str) -> Answer {
+    let state = api.read().await?;
+    let task = state.find_task(name)?;
+    reply::ok(&wire::task::render(task, &state))
+}
+
+/// The tasks of the services or the nodes that are asked for, else all of them.
+fn candidates<'a>(state: &'a State, filters: &Filters) -> Result<Vec<&'a Arc<Task>>, ApiError> {
+    let nodes = filters
+        .values("node")
+        .iter()
+        .map(|name| state.find_node(name).map(|node| node.id))
+        .collect::<Result<BTreeSet<_>, _>>()?;
+    let services = filters
+        .values("service")
+        .iter()
+        .map(|name| state.find_service(name).map(|service| service.id))
+        .collect::<Result<BTreeSet<_>, _>>()?;
+    let on_node =
+        |task: &Task| nodes.is_empty() || task.node.is_some_and(|node| nodes.contains(&node));
+    Ok(if !services.is_empty() {
+        services
+            .iter()
+            .flat_map(|service| state.tasks_of(*service))
+            .filter(|task| on_node(task))
+            .collect()
+    } else if !nodes.is_empty() {
+        nodes
+            .iter()
+            .flat_map(|node| state.tasks_on(*node))
+            .collect()
+    } else {
+        state.tasks().collect()
+    })
+}
+
+fn fits(task: &Task, state: &State, filters: &Filters) -> bool {
+    let service = state.service(task.service);
+    let desired = wire::task::DesiredState::of(task);
+    filters.fits("desired-state", |word| desired.word() == word)
+        && filters.fits("runtime", |runtime| runtime == "container")
+        && filters.fits_start("id", &task.id.to_string())
+        && (!filters.has("name") || filters.fits_start("name", &wire::task::name(task, state)))
+        && (!filters.has("label")
+            || service
+                .is_some_and(|service| filters.fits_swarm_labels("label", &service.spec.labels)))
+}
+
+/// Keeps the tasks that a waiting client counts.
+fn retain_current(api: &Api, state: &State, tasks: &mut Vec<&Arc<Task>>) {
+    let mut current = BTreeMap::new();
+    tasks.retain(|task| {
+        let of_service = current.entry(task.service).or_insert_with(|| {
+            let service = state.service(task.service);
+            service.map(|service| api.control.current_tasks(state, service))
+        });
+        of_service.as_ref().is_some_and(|it| it.contains(&task.id))
+    });
+}

@@ -1,0 +1,75 @@
+//! Creates, lists and revokes join tokens in addition to Docker's two.
+
+use hyper::StatusCode;
+use swarmr_api_types::token::{TokenCreate, render};
+use swarmr_spec::{Nanos, Timestamp, TokenId};
+use swarmr_state::objects::token::JoinToken;
+use swarmr_state::{Op, State};
+
+use crate::Answer;
+use crate::context::Api;
+use crate::http::error::ApiError;
+use crate::http::filters::Filters;
+use crate::http::request::Asked;
+use crate::http::{lenient, reply};
+
+pub(crate) const FILTERS: [&str; 2] = ["label", "role"];
+const LONGEST_LABEL: usize = 200;
+
+pub(crate) async fn list(api: &Api, asked: &Asked) -> Answer {
+    let filters = Filters::parse(asked.query.get("filters"), &FILTERS)?;
+    filters.check_words("role", &["worker", "manager"])?;
+    let (state, now) = (api.read().await?, api.control.now());
+    let tokens = state.tokens().iter().filter(|token| {
+        filters.fits_part("label", &token.label)
+            && filters.fits("role", |role| token.role.to_string() == role)
+    });
+    let tokens: Vec<_> = tokens.map(|token| render(token, now)).collect();
+    reply::ok(&tokens)
+}
+
+pub(crate) async fn create(api: &Api, asked: &Asked) -> Answer {
+    let create: TokenCreate = lenient::read(&asked.body)?;
+    if create.lifetime.is_some_and(|life| life <= Nanos::ZERO) {
+        return Err(ApiError::bad_request(
+            "invalid Lifetime: want more than 0, or none for a token that does not expire",
+        ));
+    }
+    if create.uses == Some(0) {
+        return Err(ApiError::bad_request(
+            "invalid Uses: want 1 or more, or none for any number of nodes",
+        ));
+    }
+    if create.label.len() > LONGEST_LABEL {
+        return Err(ApiError::bad_request(format!(
+            "invalid Label: got {} bytes, want at most {LONGEST_LABEL}",
+            create.label.len()
+        )));
+    }
+    let (id, now) = (
+        TokenId::from_bits(api.control.fresh_id()),
+        api.control.now(),
+    );
+    let token = JoinToken {
+        id,
+        label: create.label,
+        role: create.role,
+        text: api.control.fresh_token()?,
+        created_at: now,
+        expires_at: create.lifetime.map(|life| now + life),
+        uses: create.uses,
+        used: 0,
+    };
+    api.propose(Op::CreateToken(Box::new(token))).await?;
+    made(&api.control.local_state(), &id.to_string(), now)
+}
+
+pub(crate) fn made(state: &State, id: &str, now: Timestamp) -> Answer {
+    reply::json(StatusCode::CREATED, &render(state.find_token(id)?, now))
+}
+
+pub(crate) async fn remove(api: &Api, name: &str) -> Answer {
+    let id = api.read().await?.find_token(name)?.id;
+    api.propose(Op::RemoveToken { id }).await?;
+    reply::empty(StatusCode::NO_CONTENT)
+}

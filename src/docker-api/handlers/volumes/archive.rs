@@ -1,0 +1,437 @@
+//! Backups and restores of a volume on any node, as tar streams.
+//!
+//! The node does the work on files. This manager relays the archive, writes the audit record, and stops
+//! and starts services. Each request runs in its own task, so that services start again even if the
+//! client disconnects.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::stream;
+use http_body_util::{BodyExt as _, StreamBody};
+use hyper::body::Frame;
+use hyper::header::{CONTENT_TYPE, HeaderValue};
+use hyper::{Request, Response, StatusCode};
+use swarmr_api_types::volume_archive::{ARCHIVE_TYPE, VolumeRestored, WARNING_HEADER};
+use swarmr_io::framing;
+use swarmr_io::pipe::Pipe;
+use swarmr_protocol::volume::{ARCHIVE_CHUNK_BYTES, ArchiveError, ArchiveMessage, Quiesce};
+use swarmr_spec::service::Mode;
+use swarmr_spec::{NodeId, ServiceId};
+use swarmr_state::command::Steer;
+use swarmr_state::objects::volume::VolumeAction;
+use swarmr_state::{Op, State};
+use tokio::io::{ReadHalf, WriteHalf};
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{sleep, timeout};
+
+use crate::Answer;
+use crate::context::Api;
+use crate::http::error::ApiError;
+use crate::http::query::Query;
+use crate::http::reply;
+use crate::http::upload::Upload;
+
+/// For tasks to stop, including their grace period.
+const STOP_WITHIN: Duration = Duration::from_secs(300);
+/// Attempts to start a service again, which outlast the election of a new leader.
+const START_ATTEMPTS: u32 = 10;
+const START_RETRY: Duration = Duration::from_secs(1);
+/// How long the rest of a refused upload is read, so that the client sees the refusal and not a reset.
+const DISCARD_FOR: Duration = Duration::from_secs(2);
+/// Chunks of an archive that wait for the client.
+const QUEUE: usize = 4;
+
+pub(crate) async fn backup(api: &Api, request: Request<Upload>, name: &str) -> Answer {
+    let query = Query::parse(request.uri().query());
+    let quiesce = match (query.strict_flag("stop")?, query.strict_flag("pause")?) {
+        (true, true) => return Err(ApiError::bad_request("use either stop or pause, not both")),
+        (true, false) => Quiesce::Stop,
+        (false, true) => Quiesce::Pause,
+        (false, false) => Quiesce::No,
+    };
+    let state = api.read().await?;
+    let node = locate(&state, name, &query)?;
+    let node = node
+        .ok_or_else(|| ApiError::new(StatusCode::NOT_FOUND, format!("no such volume: {name}")))?;
+    let mut job = Job::connect(api, &state, name, node).await?;
+    let (begun, beginning) = oneshot::channel();
+    let (chunks, mut body) = mpsc::channel(QUEUE);
+    tokio::spawn(async move {
+        match job.begin_backup(quiesce).await {
+            Ok(running) => {
+                let _ = begun.send(Ok(running));
+                let relayed = job.relay(&chunks).await;
+                let result = job.finish(relayed).await;
+                if let Err(error) = &result {
+                    tracing::warn!(error = error.body.message, "a volume backup failed");
+                }
+                let _ = chunks.send(result.map(|()| None)).await;
+            }
+            Err(error) => drop(begun.send(job.finish(Err(error)).await)),
+        }
+    });
+    let running: Vec<String> = beginning.await.map_err(internal)??;
+    // Only an explicit end completes the response. Anything else aborts the connection.
+    let frames = stream::poll_fn(move |context| {
+        body.poll_recv(context).map(|next| match next {
+            Some(Ok(chunk)) => chunk.map(|chunk| Ok(Frame::data(chunk))),
+            Some(Err(error)) => Some(Err(error.body.message.into())),
+            None => Some(Err("the backup was interrupted".into())),
+        })
+    });
+    let mut response: Response<crate::Body> = Response::new(StreamBody::new(frames).boxed_unsync());
+    let headers = response.headers_mut();
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static(ARCHIVE_TYPE));
+    if quiesce == Quiesce::No && !running.is_empty() {
+        let warning = format!(
+            "volume {name} is in use by {}, so the backup may be inconsistent; use --stop or --pause",
+            running.join(", ")
+        );
+        headers.insert(WARNING_HEADER, warning.parse().map_err(internal)?);
+    }
+    Ok(response)
+}
+
+pub(crate) async fn restore(api: &Api, request: Request<Upload>, name: &str) -> Answer {
+    let query = Query::parse(request.uri().query());
+    let (api, name, mut body) = (api.clone(), name.to_owned(), request.into_body());
+    let (done, result) = oneshot::channel();
+    tokio::spawn(async move {
+        let _ = done.send(restore_from(&api, &name, &query, &mut body).await);
+        let discard = async { while let Some(Ok(_)) = body.frame().await {} };
+        let _ = timeout(DISCARD_FOR, discard).await;
+    });
+    reply::ok(&result.await.map_err(internal)??)
+}
+
+async fn restore_from(
+    api: &Api,
+    name: &str,
+    query: &Query,
+    body: &mut Upload,
+) -> Result<VolumeRestored, ApiError> {
+    let (stop, force) = (query.strict_flag("stop")?, query.strict_flag("force")?);
+    let state = api.read().await?;
+    let only_node = state.nodes().next().filter(|_| state.nodes().count() == 1);
+    let node = locate(&state, name, query)?.or(only_node.map(|node| node.id));
+    let node = node.ok_or_else(|| {
+        ApiError::bad_request(format!(
+            "no node has volume {name}; choose one for it with --node"
+        ))
+    })?;
+    let mut job = Job::connect(api, &state, name, node).await?;
+    let restored = job.restore(stop, force, body).await;
+    job.finish(restored).await?;
+    // The claim on the volume lasts until the previous files are removed. That is no part of the result.
+    let _ = job.receive().await;
+    let (state, hostname) = (api.control.local_state(), job.hostname);
+    let elsewhere = state.volume_node(name).filter(|bound| *bound != node);
+    let warning = elsewhere.map(|bound| {
+        format!(
+            "tasks use the copy on node {}; run `swarmr volume bind {name} {hostname}` to use this one",
+            state.volume_host(name, bound)
+        )
+    });
+    Ok(VolumeRestored {
+        node_id: node,
+        hostname,
+        warnings: warning.into_iter().collect(),
+    })
+}
+
+/// The node in the query, else the bound one, else the only one with the volume. `None` if no node has it.
+fn locate(state: &State, name: &str, query: &Query) -> Result<Option<NodeId>, ApiError> {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
+    let starts_well = name.starts_with(|first: char| first.is_ascii_alphanumeric());
+    if !starts_well || !name.bytes().all(is_allowed) || name.len() > 255 {
+        return Err(ApiError::bad_request(format!(
+            "invalid volume name {name:?}: use letters, digits, and after the first also _ . -"
+        )));
+    }
+    if let Some(node) = query.get("node").filter(|node| !node.is_empty()) {
+        return Ok(Some(state.find_node(node)?.id));
+    }
+    if let Some(bound) = state.volume_node(name) {
+        return Ok(Some(bound));
+    }
+    match state.volume_holders(name)[..] {
+        [] => Ok(None),
+        [only] => Ok(Some(only)),
+        ref several => {
+            let hosts: Vec<String> = several
+                .iter()
+                .map(|it| state.volume_host(name, *it))
+                .collect();
+            Err(ApiError::bad_request(format!(
+                "volume {name} exists on the nodes {}; choose one with --node",
+                hosts.join(", ")
+            )))
+        }
+    }
+}
+
+/// One backup or restore.
+struct Job {
+    api: Api,
+    name: String,
+    node: NodeId,
+    hostname: String,
+    reader: ReadHalf<Pipe>,
+    writer: WriteHalf<Pipe>,
+    /// The services that [`Self::finish`] starts again.
+    stopped: Vec<(ServiceId, String)>,
+}
+
+/// A piece of an archive, or `None` at its successful end.
+type Chunk = Result<Option<Bytes>, ApiError>;
+
+impl Job {
+    async fn connect(api: &Api, state: &State, name: &str, node: NodeId) -> Result<Self, ApiError> {
+        let hostname = state.volume_host(name, node);
+        let stream = api.control.reach_volumes(node).await;
+        let (reader, writer) = tokio::io::split(stream.map_err(|why| lost(&hostname, why))?);
+        Ok(Self {
+            api: api.clone(),
+            name: name.to_owned(),
+            node,
+            hostname,
+            reader,
+            writer,
+            stopped: Vec::new(),
+        })
+    }
+
+    async fn send(&mut self, message: &ArchiveMessage) -> Result<(), ApiError> {
+        let sent = framing::send(&mut self.writer, message).await;
+        sent.map_err(|error| lost(&self.hostname, error))
+    }
+
+    async fn receive(&mut self) -> Result<ArchiveMessage, ApiError> {
+        let (status, reason) = match framing::receive(&mut self.reader).await {
+            Err(error) => return Err(lost(&self.hostname, error)),
+            Ok(ArchiveMessage::Error(error)) => match error {
+                ArchiveError::Invalid(reason) => return Err(ApiError::bad_request(reason)),
+                ArchiveError::NotFound(reason) => (StatusCode::NOT_FOUND, reason),
+                ArchiveError::Conflict(reason) => (StatusCode::CONFLICT, reason),
+                ArchiveError::Failed(reason) => (StatusCode::INTERNAL_SERVER_ERROR, reason),
+            },
+            Ok(message) => return Ok(message),
+        };
+        Err(ApiError::new(
+            status,
+            format!("node {}: {reason}", self.hostname),
+        ))
+    }
+
+    /// Waits for the node's `Ready`, and returns the running containers that it names.
+    async fn ready(&mut self) -> Result<Vec<String>, ApiError> {
+        match self.receive().await? {
+            ArchiveMessage::Ready { running } => Ok(running),
+            _ => Err(out_of_order()),
+        }
+    }
+
+    async fn begin_backup(&mut self, quiesce: Quiesce) -> Result<Vec<String>, ApiError> {
+        let (volume, node) = (self.name.clone(), self.node);
+        self.send(&ArchiveMessage::Backup { volume, quiesce })
+            .await?;
+        let running = self.ready().await?;
+        self.record(VolumeAction::Backup { node }).await?;
+        if quiesce == Quiesce::Stop {
+            self.stop_services().await?;
+        }
+        self.send(&ArchiveMessage::Proceed).await?;
+        Ok(running)
+    }
+
+    async fn relay(&mut self, chunks: &mpsc::Sender<Chunk>) -> Result<(), ApiError> {
+        loop {
+            let chunk = match self.receive().await? {
+                ArchiveMessage::Data(chunk) => chunk,
+                ArchiveMessage::End => return Ok(()),
+                _ => return Err(out_of_order()),
+            };
+            let queued = async {
+                let queued = chunks.send(Ok(Some(chunk))).await;
+                queued.map_err(|_| std::io::Error::other("the client disconnected"))
+            };
+            framing::unless_stalled(queued).await.map_err(internal)?;
+        }
+    }
+
+    async fn restore(
+        &mut self,
+        stop: bool,
+        force: bool,
+        body: &mut Upload,
+    ) -> Result<(), ApiError> {
+        let (volume, node) = (self.name.clone(), self.node);
+        self.send(&ArchiveMessage::Restore {
+            volume,
+            stop,
+            force,
+        })
+        .await?;
+        self.ready().await?;
+        self.upload(body).await?;
+        self.ready().await?;
+        self.record(VolumeAction::Restore { node }).await?;
+        if stop {
+            self.stop_services().await?;
+        }
+        self.send(&ArchiveMessage::Proceed).await?;
+        if self.receive().await? != ArchiveMessage::Proceed {
+            return Err(out_of_order());
+        }
+        // Tasks would otherwise avoid a copy that was released before.
+        let state = self.api.control.local_state();
+        if state.volume_node(&self.name).is_none() && state.is_outdated_copy(&self.name, node) {
+            self.record(VolumeAction::Bind { node }).await?;
+        }
+        Ok(())
+    }
+
+    /// Stops early if the node closes the stream. Its next message then says why.
+    async fn upload(&mut self, body: &mut Upload) -> Result<(), ApiError> {
+        loop {
+            let next = async {
+                body.frame()
+                    .await
+                    .transpose()
+                    .map_err(std::io::Error::other)
+            };
+            let frame = framing::unless_stalled(next).await.map_err(|error| {
+                ApiError::bad_request(format!("the upload of the archive failed: {error}"))
+            })?;
+            let Some(frame) = frame else {
+                let _ = self.send(&ArchiveMessage::End).await;
+                return Ok(());
+            };
+            let mut data = frame.into_data().unwrap_or_default();
+            while !data.is_empty() {
+                let chunk = data.split_to(data.len().min(ARCHIVE_CHUNK_BYTES));
+                if self.send(&ArchiveMessage::Data(chunk)).await.is_err() {
+                    return Ok(());
+                }
+            }
+        }
+    }
+
+    async fn record(&mut self, action: VolumeAction) -> Result<(), ApiError> {
+        let name = self.name.clone();
+        self.propose(Op::ChangeVolume { name, action }).await
+    }
+
+    /// Each change is an operation of its own, because a stream cannot be replayed under an idempotency key.
+    async fn propose(&mut self, op: Op) -> Result<(), ApiError> {
+        self.api.request.write = None;
+        self.api.propose(op).await?;
+        Ok(())
+    }
+
+    /// Stops the services that use this copy of the volume, and waits until their tasks on its node have ended.
+    async fn stop_services(&mut self) -> Result<(), ApiError> {
+        let services = services_to_stop(&self.api.control.local_state(), &self.name, self.node)?;
+        for (id, _) in &services {
+            self.api.authorize(&steer(*id, Steer::Start))?;
+        }
+        for (id, name) in services {
+            // Listed first, because a proposal that fails may still take effect.
+            self.stopped.push((id, name));
+            self.propose(steer(id, Steer::Stop)).await?;
+        }
+        let (mut states, name, node) = (self.api.control.watch_state(), &self.name, self.node);
+        let stopped = states.wait_for(|state| !state.is_volume_mounted_on(name, node));
+        match timeout(STOP_WITHIN, stopped).await {
+            Ok(Ok(_)) => Ok(()),
+            _ => Err(conflict(format!(
+                "the tasks that use volume {name} did not stop within {} s",
+                STOP_WITHIN.as_secs()
+            ))),
+        }
+    }
+
+    /// Starts the stopped services, whatever the result.
+    async fn finish<T: Send>(&mut self, mut result: Result<T, ApiError>) -> Result<T, ApiError> {
+        for (id, name) in std::mem::take(&mut self.stopped) {
+            if let Err(error) = self.start_service(id).await {
+                let outcome = result
+                    .err()
+                    .map_or("the data was copied".to_owned(), |it| it.body.message);
+                result = Err(internal(format!(
+                    "{outcome}, but service {name} is still stopped: {}. Run `swarmr service start {name}`",
+                    error.body.message
+                )));
+            }
+        }
+        result
+    }
+
+    async fn start_service(&mut self, id: ServiceId) -> Result<(), ApiError> {
+        let mut attempts = 1;
+        loop {
+            match self.propose(steer(id, Steer::Start)).await {
+                Err(error) if error.status == StatusCode::NOT_FOUND => return Ok(()),
+                Err(_) if attempts < START_ATTEMPTS => attempts += 1,
+                started => return started,
+            }
+            sleep(START_RETRY).await;
+        }
+    }
+}
+
+/// The running services with a task on that copy, or whose next task would use it.
+fn services_to_stop(
+    state: &State,
+    name: &str,
+    node: NodeId,
+) -> Result<Vec<(ServiceId, String)>, ApiError> {
+    let tasks = state.volume_tasks(name).map(|(task, _)| task);
+    let live = tasks.filter(|task| task.node == Some(node) && !task.has_ended());
+    let live: BTreeSet<ServiceId> = live.map(|task| task.service).collect();
+    let users = state.volume_users(name).into_iter();
+    let bound = users.filter(|(_, used)| used.bound_node() == Some(node));
+    let all: BTreeSet<ServiceId> = bound
+        .map(|(service, _)| service.id)
+        .chain(live.clone())
+        .collect();
+    let mut services = Vec::new();
+    for service in all.into_iter().filter_map(|id| state.service(id)) {
+        let is_job = matches!(
+            service.spec.mode,
+            Mode::ReplicatedJob(_) | Mode::GlobalJob(_)
+        );
+        if is_job && live.contains(&service.id) {
+            return Err(conflict(format!(
+                "job {} is using volume {name}; wait until it has finished",
+                service.name()
+            )));
+        }
+        if !is_job && !service.stopped {
+            services.push((service.id, service.name().to_owned()));
+        }
+    }
+    Ok(services)
+}
+
+const fn steer(id: ServiceId, steer: Steer) -> Op {
+    Op::SteerService { id, steer }
+}
+
+fn lost(hostname: &str, why: impl std::fmt::Display) -> ApiError {
+    ApiError::engine_unreachable(format!("cannot reach node {hostname}: {why}"))
+}
+
+fn conflict(message: String) -> ApiError {
+    ApiError::new(StatusCode::CONFLICT, message)
+}
+
+fn internal(error: impl ToString) -> ApiError {
+    ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string())
+}
+
+fn out_of_order() -> ApiError {
+    internal("the volume's node sent a message out of order")
+}

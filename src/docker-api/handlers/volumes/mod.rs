@@ -1,0 +1,229 @@
+//! The volumes of all nodes: `/swarmr/v1/volumes`. Docker's `/volumes` remains the local engine's.
+
+pub(crate) mod archive;
+mod prune;
+mod warnings;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use hyper::StatusCode;
+use swarmr_api_types::image::NodeError;
+use swarmr_api_types::route::volume_action::Verb;
+use swarmr_api_types::volume::{Volume, VolumeList, render};
+use swarmr_spec::NodeId;
+use swarmr_state::objects::rejected::Kind;
+use swarmr_state::objects::volume::VolumeAction;
+use swarmr_state::{Op, Rejected, State};
+use tokio::time::{sleep, timeout};
+
+use crate::Answer;
+use crate::context::Api;
+use crate::http::error::ApiError;
+use crate::http::filters::Filters;
+use crate::http::reply;
+use crate::http::request::Asked;
+
+pub(crate) use prune::prune;
+pub(crate) use warnings::warnings;
+
+pub(crate) const FILTERS: [&str; 4] = ["driver", "name", "node", "service"];
+const NAME_BYTES_MAX: usize = 255;
+/// Nodes that are queried concurrently.
+const CONCURRENCY: usize = 32;
+/// How long a removal waits for the nodes' new volume lists to be replicated.
+const UNLISTED_WITHIN: Duration = Duration::from_secs(3);
+const UNLISTED_POLL: Duration = Duration::from_millis(25);
+
+pub(crate) async fn list(api: &Api, asked: &Asked) -> Answer {
+    let filters = Filters::parse(asked.query.get("filters"), &FILTERS)?;
+    let state = api.read().await?;
+    let names = state.volume_names().into_iter();
+    let names = names.filter(|name| filters.fits_part("name", name));
+    let mut volumes: Vec<Volume> = names.map(|name| render(name, &state)).collect();
+    volumes.retain_mut(|volume| {
+        volume.copies.retain(|copy| {
+            filters.fits("driver", |driver| copy.driver == driver)
+                && filters.fits("node", |node| {
+                    state.find_node(node).is_ok_and(|it| it.id == copy.node_id) || copy.node == node
+                })
+        });
+        !volume.copies.is_empty()
+            && filters.fits("service", |service| {
+                volume.services.iter().any(|it| it == service)
+            })
+    });
+    let errors = match asked.query.strict_flag("size")? {
+        true => add_sizes(api, &state, &mut volumes).await,
+        false => Vec::new(),
+    };
+    reply::ok(&VolumeList { volumes, errors })
+}
+
+pub(crate) async fn inspect(api: &Api, asked: &Asked, name: &str) -> Answer {
+    let state = api.read().await?;
+    let mut volumes = [render(name, &state)];
+    if volumes[0].copies.is_empty() {
+        let name = name.to_owned();
+        return Err(Rejected::NotFound {
+            kind: Kind::Volume,
+            name,
+        }
+        .into());
+    }
+    if asked.query.strict_flag("size")? {
+        add_sizes(api, &state, &mut volumes).await;
+    }
+    reply::ok(&volumes[0])
+}
+
+/// Adds what only the nodes know. Returns the nodes that did not answer.
+async fn add_sizes(api: &Api, state: &State, volumes: &mut [Volume]) -> Vec<NodeError> {
+    let copies = volumes.iter().flat_map(|volume| &volume.copies);
+    let ids: BTreeSet<NodeId> = copies.map(|copy| copy.node_id).collect();
+    let nodes: Vec<_> = ids
+        .into_iter()
+        .filter_map(|id| state.node(id).cloned())
+        .collect();
+    let queries = futures::stream::iter(nodes).map(|node| async move {
+        let held = match !node.responds() {
+            true => Err("the node does not respond".to_owned()),
+            false => api.control.volumes_of(node.id).await,
+        };
+        (node, held)
+    });
+    let mut errors = Vec::new();
+    for (node, held) in queries.buffered(CONCURRENCY).collect::<Vec<_>>().await {
+        let held = held.unwrap_or_else(|error| {
+            let hostname = node.description.hostname.clone();
+            errors.push(NodeError { hostname, error });
+            Vec::new()
+        });
+        for held in held {
+            let volume = volumes.iter_mut().find(|volume| volume.name == held.name);
+            let copy =
+                volume.and_then(|it| it.copies.iter_mut().find(|copy| copy.node_id == node.id));
+            if let Some(copy) = copy {
+                (copy.size, copy.mountpoint, copy.labels) =
+                    (held.size, held.mountpoint, held.labels);
+            }
+        }
+    }
+    errors
+}
+
+pub(crate) async fn change(api: &Api, asked: &Asked, name: &str, verb: Verb) -> Answer {
+    let state = api.read().await?;
+    let action = match (verb, node(asked, &state)?) {
+        (Verb::Bind, Some(node)) => {
+            check_binding(&state, name, node, asked.query.strict_flag("force")?)?;
+            VolumeAction::Bind { node }
+        }
+        (Verb::Bind, None) => return Err(ApiError::bad_request("the parameter node is required")),
+        (Verb::Move, Some(to)) => VolumeAction::Move { to },
+        (Verb::Move, None) => VolumeAction::Move {
+            to: state.move_target(name)?,
+        },
+        (Verb::Release, None) => VolumeAction::Release,
+        (Verb::CancelMove, None) => VolumeAction::CancelMove,
+        (Verb::Release | Verb::CancelMove, Some(_)) => {
+            return Err(ApiError::bad_request(
+                "this request takes no parameter node",
+            ));
+        }
+    };
+    let name = name.to_owned();
+    api.propose(Op::ChangeVolume { name, action }).await?;
+    reply::empty(StatusCode::OK)
+}
+
+/// A volume can be bound before it exists, which selects its node in advance. Binding it to a node without
+/// its data needs `force`.
+fn check_binding(state: &State, name: &str, node: NodeId, force: bool) -> Result<(), ApiError> {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
+    if name.len() > NAME_BYTES_MAX
+        || !name.starts_with(|it: char| it.is_ascii_alphanumeric())
+        || !name.bytes().all(is_allowed)
+    {
+        return Err(ApiError::bad_request(format!(
+            "invalid volume name: expected up to {NAME_BYTES_MAX} letters, digits, '_', '.' and '-', starting with a letter or digit"
+        )));
+    }
+    let copies: Vec<NodeId> = state.volume_copies(name).collect();
+    let data = state.volume_node(name).or(copies.first().copied());
+    match data.filter(|data| *data != node && !copies.contains(&node) && !force) {
+        None => Ok(()),
+        Some(data) => {
+            let (target, data) = (state.volume_host(name, node), state.volume_host(name, data));
+            let problem = format!(
+                "node {target} has no copy of it, and its data is on node {data}. Run `swarmr volume move {name} \
+                 {target}`, or give --force to start on an empty volume"
+            );
+            Err(Rejected::Volume {
+                name: name.to_owned(),
+                problem,
+            }
+            .into())
+        }
+    }
+}
+
+/// Deletes the data of one copy, or of all.
+pub(crate) async fn remove(api: &Api, asked: &Asked, name: &str) -> Answer {
+    let state = api.read().await?;
+    let only = node(asked, &state)?;
+    let action = VolumeAction::Remove { node: only };
+    api.propose(Op::ChangeVolume {
+        name: name.to_owned(),
+        action,
+    })
+    .await?;
+    let copies = state
+        .volume_copies(name)
+        .filter(|id| only.is_none_or(|only| only == *id));
+    let (mut removed, mut errors) = (Vec::new(), Vec::new());
+    for node in copies
+        .filter_map(|id| state.node(id))
+        .cloned()
+        .collect::<Vec<_>>()
+    {
+        let result = match !node.responds() {
+            true => Err("the node does not respond".to_owned()),
+            false => api.control.remove_volume(node.id, name).await,
+        };
+        match result {
+            Ok(()) => removed.push(node.id),
+            Err(error) => errors.push(format!("node {}: {error}", node.description.hostname)),
+        }
+    }
+    // A service that is created next must not be bound to a copy that is gone.
+    let unlisted = async {
+        while api
+            .control
+            .local_state()
+            .volume_copies(name)
+            .any(|it| removed.contains(&it))
+        {
+            sleep(UNLISTED_POLL).await;
+        }
+    };
+    let _ = timeout(UNLISTED_WITHIN, unlisted).await;
+    if errors.is_empty() {
+        return reply::empty(StatusCode::NO_CONTENT);
+    }
+    let problem = format!("cannot remove it from {}", errors.join("; "));
+    Err(Rejected::Volume {
+        name: name.to_owned(),
+        problem,
+    }
+    .into())
+}
+
+fn node(asked: &Asked, state: &State) -> Result<Option<NodeId>, ApiError> {
+    let name = asked.query.get("node").filter(|name| !name.is_empty());
+    Ok(name
+        .map(|name| state.find_node(name))
+        .transpose()?
+        .map(|node| node.id))
+}

@@ -1,0 +1,79 @@
+//! `POST /volumes/prune`. Since API 1.42 it removes only anonymous volumes, unless the filter `all` is set.
+//! Older engines remove named volumes too, and refuse that filter.
+
+use std::time::Duration;
+
+use hyper::Method;
+use hyper::header::HeaderMap;
+use serde_json::{Value, json};
+use swarmr_api_types::uri::encode;
+use swarmr_spec::service::Labels;
+
+use crate::Answer;
+use crate::context::Api;
+use crate::http::filters::{Filters, has_label};
+use crate::http::query::ApiVersion;
+use crate::http::reply;
+use crate::http::request::Asked;
+
+const ANONYMOUS_ONLY_SINCE: ApiVersion = ApiVersion::new(1, 42);
+/// The engine walks every file to delete a volume.
+const ENGINE_DEADLINE: Duration = Duration::from_secs(600);
+
+/// Prunes with the meaning that the request has in the client's API version.
+pub(crate) async fn prune(api: &Api, asked: &Asked) -> Answer {
+    if asked.version < ANONYMOUS_ONLY_SINCE
+        || api.engine.newest_version().await? >= ANONYMOUS_ONLY_SINCE
+    {
+        return Ok(api.engine.pass(asked).await?);
+    }
+    let filters = Filters::parse(asked.query.get("filters"), &["all", "label", "label!"])?;
+    let includes_named = filters.flag("all")?.unwrap_or(false);
+    let request = |method, path: String| async move {
+        api.engine
+            .ask(method, &path, HeaderMap::new(), ENGINE_DEADLINE)
+            .await
+    };
+    // This lists the same volumes as the engine's prune considers: local ones without mount options.
+    let usage = api.engine.disk_usage().await?;
+    let (mut deleted, mut reclaimed) = (Vec::new(), 0_u64);
+    for volume in usage["Volumes"].as_array().into_iter().flatten() {
+        let name = volume["Name"].as_str().unwrap_or_default();
+        if !(includes_named || is_anonymous(name)) || !is_selected(volume, &filters) {
+            continue;
+        }
+        match request(Method::DELETE, format!("/volumes/{}", encode(name))).await? {
+            (status, _) if status.is_success() => {
+                deleted.push(name);
+                reclaimed += volume["UsageData"]["Size"].as_u64().unwrap_or(0);
+            }
+            // It has come into use, or another request has removed it.
+            (status, _) if status.is_client_error() => {}
+            (status, value) => return Err(crate::http::error::engine_message(status, &value)),
+        }
+    }
+    reply::ok(&json!({"VolumesDeleted": deleted, "SpaceReclaimed": reclaimed}))
+}
+
+/// Older engines do not label anonymous volumes, so only the generated name identifies them.
+fn is_anonymous(name: &str) -> bool {
+    name.len() == 64
+        && name
+            .bytes()
+            .all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
+}
+
+fn is_selected(volume: &Value, filters: &Filters) -> bool {
+    let labels: Labels = serde_json::from_value(volume["Labels"].clone()).unwrap_or_default();
+    let has_options = volume["Options"]
+        .as_object()
+        .is_some_and(|options| !options.is_empty());
+    volume["UsageData"]["RefCount"] == 0
+        && volume["Driver"] == "local"
+        && !has_options
+        && filters.fits_labels("label", &labels)
+        && !filters
+            .values("label!")
+            .iter()
+            .any(|label| has_label(&labels, label))
+}

@@ -1,0 +1,88 @@
+//! Warnings about the volumes of a service spec that is being written.
+
+use std::collections::BTreeSet;
+
+use swarmr_spec::volume::NameScope;
+use swarmr_spec::{ServiceId, ServiceSpec, UpdateOrder};
+use swarmr_state::State;
+use swarmr_state::objects::volume::{Affinity, VolumeUse};
+
+/// A service with a volume per slot would otherwise get one warning for each.
+const WARNINGS_MAX: usize = 5;
+
+pub(crate) fn warnings(state: &State, id: ServiceId, spec: &ServiceSpec) -> Vec<String> {
+    let uses: Vec<VolumeUse> = state.slot_volumes(id, spec).into_iter().flatten().collect();
+    let mut seen = BTreeSet::new();
+    let distinct = uses.iter().filter(|used| seen.insert(&used.name));
+    let mut warnings: Vec<String> = distinct
+        .filter_map(|used| of_volume(state, spec, used))
+        .take(WARNINGS_MAX)
+        .collect();
+    let mut bound = uses
+        .iter()
+        .filter(|it| matches!(it.affinity, Affinity::Binds | Affinity::Bound(_)));
+    let starts_first = [spec.update_policy(), spec.rollback_policy()]
+        .iter()
+        .any(|it| it.order == UpdateOrder::StartFirst);
+    if let Some(used) = bound.clone().find(|used| used.writable && starts_first) {
+        warnings.push(format!(
+            "with the order start-first, two containers write to volume {} at once during an update; use \
+             stop-first unless the application supports that",
+            used.name
+        ));
+    }
+    if let Some(used) = bound.next().filter(|_| spec.replace_after().is_some()) {
+        warnings.push(format!(
+            "--replace-after has no effect while volume {} binds the tasks to its node; mount it with \
+             pin=false to let them start elsewhere without the data",
+            used.name
+        ));
+    }
+    warnings
+}
+
+fn of_volume(state: &State, spec: &ServiceSpec, used: &VolumeUse) -> Option<String> {
+    let name = &used.name;
+    match used.affinity {
+        Affinity::Binds if state.volume_node(name).is_none() => {
+            let mut holders = state.volume_holders(name);
+            holders.retain(|id| {
+                state
+                    .node(*id)
+                    .is_some_and(|it| it.unmet_constraint(spec).is_none())
+            });
+            let mut hosts: Vec<String> = holders
+                .iter()
+                .map(|id| state.volume_host(name, *id))
+                .collect();
+            hosts.sort();
+            (hosts.len() > 1).then(|| {
+                format!(
+                    "the nodes {} each have a volume {name}, and the task will be bound to one of them; choose \
+                     with `swarmr volume bind {name} NODE` or a constraint",
+                    hosts.join(", ")
+                )
+            })
+        }
+        Affinity::Bound(node) => {
+            if let Some(problem) = state.volume_node_problem(node) {
+                return Some(format!(
+                    "new tasks will wait: {}",
+                    state.volume_wait(name, node, problem)
+                ));
+            }
+            let mut mounts = spec.named_volumes();
+            let is_shared = mounts.any(|it| {
+                it.name_scope() == NameScope::Service && it.source == *name && it.pin().is_none()
+            });
+            (is_shared && used.writable && !spec.is_single()).then(|| {
+                format!(
+                    "volume {name} is bound to node {}, so all tasks run there and write to the same files; put \
+                     {{{{.Task.Slot}}}} in its name for one volume per replica, or mount it with pin=false",
+                    state.volume_host(name, node)
+                )
+            })
+        }
+        Affinity::Binds | Affinity::Preferred | Affinity::None => None,
+    }
+}

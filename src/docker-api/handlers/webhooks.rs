@@ -1,0 +1,51 @@
+//! Endpoints that manage webhooks.
+
+use hyper::StatusCode;
+use swarmr_api_types::webhook::{WebhookTested, render};
+use swarmr_control::webhooks::send_test;
+use swarmr_state::Op;
+
+use crate::context::Api;
+use crate::http::error::ApiError;
+use crate::http::filters::Filters;
+use crate::http::reply;
+use crate::http::request::Asked;
+use crate::{Answer, admit};
+
+pub(crate) const FILTERS: [&str; 1] = ["name"];
+
+pub(crate) async fn list(api: &Api, asked: &Asked) -> Answer {
+    let filters = Filters::parse(asked.query.get("filters"), &FILTERS)?;
+    let state = api.read().await?;
+    let webhooks = state
+        .webhooks()
+        .filter(|webhook| filters.fits_part("name", &webhook.name));
+    let webhooks: Vec<_> = webhooks.map(|webhook| render(webhook)).collect();
+    reply::ok(&webhooks)
+}
+
+pub(crate) async fn create(api: &Api, asked: &Asked) -> Answer {
+    let (name, want) = admit::webhook(&asked.body)?;
+    api.propose(Op::CreateWebhook { name, want }).await?;
+    reply::empty(StatusCode::CREATED)
+}
+
+pub(crate) async fn remove(api: &Api, name: &str) -> Answer {
+    let name = name.to_owned();
+    api.propose(Op::RemoveWebhook { name }).await?;
+    reply::empty(StatusCode::NO_CONTENT)
+}
+
+/// Sends a test event from this manager and reports the result.
+pub async fn test(api: &Api, name: &str) -> Answer {
+    let state = api.read().await?;
+    let webhook = state.webhook(name).ok_or_else(|| {
+        let why = format!("webhook {name} not found");
+        ApiError::new(StatusCode::NOT_FOUND, why)
+    })?;
+    let sent = send_test(webhook, api.control.now()).await;
+    let trouble = sent.err().map(|error| error.to_string());
+    reply::ok(&WebhookTested {
+        trouble: trouble.unwrap_or_default(),
+    })
+}

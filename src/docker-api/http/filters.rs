@@ -1,0 +1,257 @@
+//! The `filters` of lists: a JSON map from a key to values, in either of the two forms in use.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+use swarmr_spec::service::Labels;
+
+use super::error::ApiError;
+
+/// Filters of one request. Values of one key are alternatives, keys must all match.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Filters(BTreeMap<String, Vec<String>>);
+
+impl Filters {
+    /// Reads filters as [`read`](Self::read) does; a key that is not `allowed` is refused.
+    pub(crate) fn parse(text: Option<&str>, allowed: &[&str]) -> Result<Self, ApiError> {
+        let filters = Self::read(text)?;
+        match filters
+            .0
+            .keys()
+            .find(|key| !allowed.contains(&key.as_str()))
+        {
+            Some(key) => Err(ApiError::bad_request(format!(
+                "invalid filter '{key}': allowed are {}",
+                allowed.join(", ")
+            ))),
+            None => Ok(filters),
+        }
+    }
+
+    /// Reads `{"key": {"value": true}}` or `{"key": ["value"]}`. Nothing, or an empty text, is no
+    /// filter.
+    pub(crate) fn read(text: Option<&str>) -> Result<Self, ApiError> {
+        let text = text.unwrap_or_default().trim();
+        if text.is_empty() || text == "null" {
+            return Ok(Self::default());
+        }
+        let wrong = || {
+            ApiError::bad_request(format!(
+                "invalid filters: got {text}, want a JSON object such as {{\"name\":[\"web\"]}}"
+            ))
+        };
+        let Ok(Value::Object(map)) = serde_json::from_str(text) else {
+            return Err(wrong());
+        };
+        let mut filters = BTreeMap::new();
+        for (key, value) in map {
+            filters.insert(key, values(value).ok_or_else(wrong)?);
+        }
+        Ok(Self(filters))
+    }
+
+    /// The values of a key; none when it is absent.
+    pub(crate) fn values(&self, key: &str) -> &[String] {
+        self.0.get(key).map_or(&[], Vec::as_slice)
+    }
+
+    pub(crate) fn has(&self, key: &str) -> bool {
+        !self.values(key).is_empty()
+    }
+
+    /// Whether the key is absent or one of its values fits.
+    pub(crate) fn fits(&self, key: &str, fits: impl Fn(&str) -> bool) -> bool {
+        let values = self.values(key);
+        values.is_empty() || values.iter().any(|value| fits(value))
+    }
+
+    /// Whether the key is absent or one of its values begins `text`.
+    pub(crate) fn fits_start(&self, key: &str, text: &str) -> bool {
+        self.fits(key, |value| text.starts_with(value))
+    }
+
+    /// Whether the key is absent or one of its values is a part of `text`; `^` and `$` tie it to the
+    /// ends, as in `^web$`.
+    pub(crate) fn fits_part(&self, key: &str, text: &str) -> bool {
+        self.fits(key, |value| {
+            let (part, begins) = match value.strip_prefix('^') {
+                Some(part) => (part, true),
+                None => (value, false),
+            };
+            match (begins, part.strip_suffix('$')) {
+                (true, Some(whole)) => text == whole,
+                (true, None) => text.starts_with(part),
+                (false, Some(end)) => text.ends_with(end),
+                (false, None) => text.contains(part),
+            }
+        })
+    }
+
+    /// Whether `labels` have every one of the key's values, each `name` or `name=value`.
+    pub(crate) fn fits_labels(&self, key: &str, labels: &Labels) -> bool {
+        self.values(key)
+            .iter()
+            .all(|wanted| has_label(labels, wanted))
+    }
+
+    /// The same for the objects of a swarm, for which Docker reads `name=` as `name`.
+    pub(crate) fn fits_swarm_labels(&self, key: &str, labels: &Labels) -> bool {
+        self.values(key).iter().all(|wanted| {
+            let name = wanted.strip_suffix('=').filter(|name| !name.contains('='));
+            has_label(labels, name.unwrap_or(wanted))
+        })
+    }
+
+    /// Like [`check_words`](Self::check_words), but it accepts any case and drops empty values, as
+    /// Docker does for enumerations.
+    pub(crate) fn read_enum(&mut self, key: &str, words: &[&str]) -> Result<(), ApiError> {
+        if let Some(values) = self.0.get_mut(key) {
+            values.retain(|value| !value.is_empty());
+            values
+                .iter_mut()
+                .for_each(|value| value.make_ascii_lowercase());
+        }
+        self.check_words(key, words)
+    }
+
+    /// A key whose values must be words of a list.
+    pub(crate) fn check_words(&self, key: &str, words: &[&str]) -> Result<(), ApiError> {
+        match self
+            .values(key)
+            .iter()
+            .find(|value| !words.contains(&value.as_str()))
+        {
+            Some(value) => Err(ApiError::bad_request(format!(
+                "invalid filter '{key}={value}': want one of {}",
+                words.join(", ")
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// A boolean key: `None` when it is absent.
+    pub(crate) fn flag(&self, key: &str) -> Result<Option<bool>, ApiError> {
+        match self.values(key) {
+            [] => Ok(None),
+            [value] if matches!(value.as_str(), "1" | "true" | "True") => Ok(Some(true)),
+            [value] if matches!(value.as_str(), "0" | "false" | "False") => Ok(Some(false)),
+            values => Err(ApiError::bad_request(format!(
+                "invalid filter '{key}={}': want true or false",
+                values.join(",")
+            ))),
+        }
+    }
+
+    /// The values of a key, which is a filter no more.
+    pub(crate) fn take(&mut self, key: &str) -> Vec<String> {
+        self.0.remove(key).unwrap_or_default()
+    }
+
+    /// One more value of a key.
+    pub(crate) fn add(&mut self, key: &str, value: &str) {
+        self.0
+            .entry(key.to_owned())
+            .or_default()
+            .push(value.to_owned());
+    }
+
+    /// As JSON, in the form that every engine reads.
+    pub(crate) fn to_json(&self) -> String {
+        let map: BTreeMap<&str, BTreeMap<&str, bool>> = self
+            .0
+            .iter()
+            .map(|(key, values)| {
+                let values = values.iter().map(|value| (value.as_str(), true)).collect();
+                (key.as_str(), values)
+            })
+            .collect();
+        serde_json::to_string(&map).unwrap_or_default()
+    }
+}
+
+/// Whether `labels` have `wanted`, which is `name` or `name=value`.
+pub(crate) fn has_label(labels: &Labels, wanted: &str) -> bool {
+    match wanted.split_once('=') {
+        Some((name, value)) => labels.get(name).is_some_and(|has| has == value),
+        None => labels.contains_key(wanted),
+    }
+}
+
+fn values(value: Value) -> Option<Vec<String>> {
+    match value {
+        Value::Null => Some(Vec::new()),
+        Value::String(text) => Some(vec![text]),
+        Value::Bool(flag) => Some(vec![flag.to_string()]),
+        Value::Object(map) => Some(map.into_iter().map(|(value, _)| value).collect()),
+        Value::Array(items) => items
+            .into_iter()
+            .map(|item| match item {
+                Value::String(text) => Some(text),
+                Value::Bool(flag) => Some(flag.to_string()),
+                Value::Number(number) => Some(number.to_string()),
+                _ => None,
+            })
+            .collect(),
+        Value::Number(_) => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn both_forms_of_filters_read_the_same() {
+        let allowed = ["name", "label"];
+        let map = Filters::parse(Some(r#"{"name":{"a":true,"b":true}}"#), &allowed).unwrap();
+        let list = Filters::parse(Some(r#"{"name":["a","b"]}"#), &allowed).unwrap();
+        assert_eq!(map, list);
+        assert!(map.fits("name", |name| name == "b"));
+        assert!(!map.fits("name", |name| name == "c"));
+        assert!(map.fits("label", |_| false));
+        assert_eq!(Filters::parse(Some(&map.to_json()), &allowed).unwrap(), map);
+    }
+
+    #[test]
+    fn nothing_is_no_filter_and_unknown_keys_are_refused() {
+        for text in [None, Some(""), Some("{}"), Some("null")] {
+            assert_eq!(Filters::parse(text, &[]).unwrap(), Filters::default());
+        }
+        let error = Filters::parse(Some(r#"{"bad":["x"]}"#), &["id"]).unwrap_err();
+        assert!(error.body.message.starts_with("invalid filter 'bad'"));
+        assert!(Filters::parse(Some("[1]"), &["id"]).is_err());
+        assert!(Filters::parse(Some("{"), &["id"]).is_err());
+    }
+
+    #[test]
+    fn parts_of_names_may_be_tied_to_their_ends() {
+        let fits = |value: &str, text: &str| {
+            let filters = format!(r#"{{"name":["{value}"]}}"#);
+            let filters = Filters::parse(Some(&filters), &["name"]).unwrap();
+            filters.fits_part("name", text)
+        };
+        for (value, fitting, other) in [
+            ("we", "a-web", "wb"),
+            ("^web", "web-1", "a-web"),
+            ("web$", "a-web", "web-1"),
+            ("^web$", "web", "web-1"),
+        ] {
+            assert!(fits(value, fitting), "{value} and {fitting}");
+            assert!(!fits(value, other), "{value} and {other}");
+        }
+    }
+
+    #[test]
+    fn labels_must_all_be_there() {
+        let labels: Labels = [("a".to_owned(), "1".to_owned())].into();
+        let fits = |text: &str| {
+            Filters::parse(Some(text), &["label"])
+                .unwrap()
+                .fits_labels("label", &labels)
+        };
+        assert!(fits(r#"{"label":["a"]}"#));
+        assert!(fits(r#"{"label":["a=1"]}"#));
+        assert!(!fits(r#"{"label":["a=2"]}"#));
+        assert!(!fits(r#"{"label":["a","b"]}"#));
+    }
+}

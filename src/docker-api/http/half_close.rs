@@ -1,0 +1,115 @@
+//! Support for clients that half-close the connection after sending a request, as `nc -N` and
+//! `socat` do. The HTTP server would treat that as a disconnect and drop the request.
+
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::{Sleep, sleep};
+
+/// Time allowed for responding after a half-close. It is short, because the client may have
+/// disconnected entirely.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// Tracks whether a connection's request is being handled.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Answering(Arc<AtomicBool>);
+
+impl Answering {
+    /// Marks the request as being handled until `answer` completes.
+    pub(crate) fn during<T>(self, answer: impl Future<Output = T>) -> impl Future<Output = T> {
+        self.0.store(true, Ordering::Relaxed);
+        async move {
+            let answered = answer.await;
+            self.0.store(false, Ordering::Relaxed);
+            answered
+        }
+    }
+}
+
+/// A stream that delays EOF until the client has its response.
+#[derive(Debug)]
+pub(crate) struct Patient<S> {
+    stream: S,
+    answering: Answering,
+    /// Set while a write is blocked because the client has not read yet.
+    is_behind: bool,
+    /// Timer that starts at the client's EOF.
+    patience: Option<Pin<Box<Sleep>>>,
+}
+
+impl<S> Patient<S> {
+    pub(crate) const fn new(stream: S, answering: Answering) -> Self {
+        Self {
+            stream,
+            answering,
+            is_behind: false,
+            patience: None,
+        }
+    }
+
+    fn note<T>(&mut self, written: Poll<T>) -> Poll<T> {
+        self.is_behind = written.is_pending();
+        written
+    }
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for Patient<S> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let this = &mut *self;
+        let before = buffer.filled().len();
+        let read = Pin::new(&mut this.stream).poll_read(context, buffer);
+        let has_ended = matches!(read, Poll::Ready(Ok(())))
+            && buffer.filled().len() == before
+            && buffer.remaining() > 0;
+        let waits = this.is_behind || this.answering.0.load(Ordering::Relaxed);
+        if !has_ended || !waits {
+            return read;
+        }
+        let patience = this
+            .patience
+            .get_or_insert_with(|| Box::pin(sleep(PATIENCE)));
+        // No other waker is needed, because this same task produces the response.
+        patience.as_mut().poll(context).map(Ok)
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for Patient<S> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let written = Pin::new(&mut self.stream).poll_write(context, bytes);
+        self.note(written)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        pieces: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let written = Pin::new(&mut self.stream).poll_write_vectored(context, pieces);
+        self.note(written)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(context)
+    }
+}

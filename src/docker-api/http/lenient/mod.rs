@@ -1,0 +1,237 @@
+//! Reading bodies as Docker's own server does: keys in any case, `null` as absent, whatever the
+//! content type says.
+
+mod keys;
+pub(crate) mod shape;
+
+use serde::de::DeserializeOwned;
+use serde_json::{Map, Value};
+
+use super::error::ApiError;
+use super::unique::Unique;
+use keys::{USERS_KEYS, canonical};
+
+pub(crate) use swarmr_spec::nullable::is_trivial;
+
+/// Enumerations for which Go clients send the empty string when they are not set.
+const ENUM_KEYS: [&str; 6] = [
+    "Condition",
+    "FailureAction",
+    "Mode",
+    "Order",
+    "Protocol",
+    "PublishMode",
+];
+
+/// A body as plain JSON: keys as this server spells them, no `null` in any object.
+pub(crate) fn parse(bytes: &[u8]) -> Result<Value, ApiError> {
+    match as_sent(bytes)? {
+        Value::Object(map) => normalise(map).map(Value::Object),
+        other => Ok(other),
+    }
+}
+
+/// An object with its keys as they were sent.
+pub(crate) fn as_sent(bytes: &[u8]) -> Result<Value, ApiError> {
+    if bytes.iter().all(u8::is_ascii_whitespace) {
+        return Err(ApiError::bad_request(
+            "invalid JSON: the request has no body",
+        ));
+    }
+    let Unique(value) = serde_json::from_slice(bytes)
+        .map_err(|error| ApiError::bad_request(format!("invalid JSON: {error}")))?;
+    match value {
+        Value::Object(map) => Ok(Value::Object(map)),
+        other => Err(ApiError::bad_request(format!(
+            "invalid JSON: got {}, want an object",
+            kind_of(&other)
+        ))),
+    }
+}
+
+/// The type that a body stands for; an error says where in the body it is wrong.
+pub(crate) fn decode<T: DeserializeOwned>(value: Value) -> Result<T, ApiError> {
+    serde_path_to_error::deserialize(value).map_err(|error| {
+        let path = error.path().to_string();
+        let problem = in_words(&error.into_inner().to_string());
+        ApiError::bad_request(if path == "." {
+            format!("invalid request: {problem}")
+        } else {
+            format!("invalid request: {path}: {problem}")
+        })
+    })
+}
+
+/// What the reader says, without the names that types have here.
+fn in_words(problem: &str) -> String {
+    let Some((got, expected)) = problem.rsplit_once(", expected ") else {
+        return problem.to_owned();
+    };
+    let wanted = match expected {
+        "u8" => "a whole number from 0 to 255",
+        "u16" => "a whole number from 0 to 65535",
+        "u32" => "a whole number from 0 to 4294967295",
+        "u64" => "a whole number of 0 or more",
+        "i64" => "a whole number",
+        "f32" | "f64" => "a number",
+        "a sequence" => "a list",
+        "a map" => "an object",
+        other if other.starts_with("struct ") => "an object",
+        _ => return problem.to_owned(),
+    };
+    format!("{got}, want {wanted}")
+}
+
+/// Both at once.
+pub(crate) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ApiError> {
+    decode(parse(bytes)?)
+}
+
+fn normalise(map: Map<String, Value>) -> Result<Map<String, Value>, ApiError> {
+    let mut normal = Map::new();
+    for (key, value) in map.into_iter().filter(|(_, value)| !value.is_null()) {
+        let key = canonical(key);
+        if value == "" && ENUM_KEYS.contains(&key.as_str()) {
+            continue;
+        }
+        let value = if USERS_KEYS.contains(&key.as_str()) && holds_texts(&value) {
+            nulls_as_empty(value)
+        } else {
+            normalise_value(value)?
+        };
+        if normal.contains_key(&key) {
+            return Err(ApiError::bad_request(format!(
+                "invalid JSON: the key {key:?} is there twice, in capitals and small letters: want each once"
+            )));
+        }
+        normal.insert(key, value);
+    }
+    Ok(normal)
+}
+
+fn normalise_value(value: Value) -> Result<Value, ApiError> {
+    Ok(match value {
+        Value::Object(map) => Value::Object(normalise(map)?),
+        Value::Array(items) => {
+            let items = items.into_iter().map(normalise_value);
+            Value::Array(items.collect::<Result<_, _>>()?)
+        }
+        other => other,
+    })
+}
+
+/// `Options` is the user's own map in a driver, but a list or an object of ours elsewhere.
+fn holds_texts(value: &Value) -> bool {
+    matches!(value, Value::Object(map) if map.values().all(|value| value.is_string() || value.is_null()))
+}
+
+/// Go reads `null` in a map of strings as the empty string.
+fn nulls_as_empty(mut value: Value) -> Value {
+    let entries = value.as_object_mut().into_iter().flat_map(Map::values_mut);
+    entries
+        .filter(|it| it.is_null())
+        .for_each(|it| *it = Value::from(""));
+    value
+}
+
+const fn kind_of(value: &Value) -> &'static str {
+    match value {
+        Value::Null => "null",
+        Value::Bool(_) => "a boolean",
+        Value::Number(_) => "a number",
+        Value::String(_) => "a string",
+        Value::Array(_) => "a list",
+        Value::Object(_) => "an object",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use swarmr_spec::ServiceSpec;
+
+    use super::*;
+
+    #[test]
+    fn keys_are_read_in_any_case_but_users_own_keys_stay() {
+        let body = br#"{"name":"web","LABELS":{"Name":"x","image":"y"},
+            "tasktemplate":{"ContainerSpec":{"image":"nginx","healthcheck":{"test":["NONE"]}}}}"#;
+        let spec: ServiceSpec = read(body).unwrap();
+        assert_eq!(spec.name, "web");
+        assert_eq!(spec.labels.get("image").map(String::as_str), Some("y"));
+        assert!(spec.labels.contains_key("Name"));
+        let container = &spec.task_template.container_spec;
+        assert_eq!(container.image, "nginx");
+        assert_eq!(container.healthcheck.as_ref().unwrap().test, ["NONE"]);
+    }
+
+    #[test]
+    fn an_empty_enumeration_has_its_default() {
+        let body = |empty: &str| {
+            let with = |key: &str| empty.replace("KEY", key);
+            let update = format!(
+                r#"{{{}{}"Parallelism":2}}"#,
+                with("Order"),
+                with("FailureAction")
+            );
+            let port = format!(
+                r#"{{{}{}"TargetPort":80}}"#,
+                with("Protocol"),
+                with("PublishMode")
+            );
+            let (condition, mode) = (with("Condition"), with("Mode"));
+            let body = format!(
+                r#"{{"UpdateConfig":{update},"RollbackConfig":{update},"EndpointSpec":{{{mode}"Ports":[{port}]}},
+                "TaskTemplate":{{"RestartPolicy":{{{condition}"Delay":1}}}},"Labels":{{"Order":""}}}}"#
+            );
+            read::<ServiceSpec>(body.as_bytes()).unwrap()
+        };
+        assert_eq!(body(r#""KEY":"","#), body(""));
+        assert_eq!(body("").labels["Order"], "");
+    }
+
+    #[test]
+    fn null_is_absent_everywhere() {
+        let body = br#"{"Name":"web","Labels":null,"Mode":{"Replicated":{"Replicas":null}},
+            "TaskTemplate":{"ContainerSpec":{"Image":"a","Mounts":null,"Privileges":{"CredentialSpec":null}},
+            "Resources":null,"Networks":null},"EndpointSpec":null}"#;
+        let spec: ServiceSpec = read(body).unwrap();
+        assert_eq!(spec.replicas(), Some(1));
+        assert_eq!(spec.endpoint_spec, None);
+        let other = &spec.task_template.container_spec.other;
+        assert!(other.values().all(is_trivial));
+    }
+
+    #[test]
+    fn errors_say_where() {
+        let error = read::<ServiceSpec>(br#"{"EndpointSpec":{"Ports":[{"TargetPort":70000}]}}"#);
+        let message = error.unwrap_err().body.message;
+        assert!(
+            message.contains("EndpointSpec.Ports[0].TargetPort"),
+            "{message}"
+        );
+        for (body, wanted) in [
+            (
+                r#"{"Mode":{"Replicated":{"Replicas":"three"}}}"#,
+                "want a whole number of 0 or more",
+            ),
+            (
+                r#"{"Name":"a","Name":"b"}"#,
+                "the key \"Name\" is there twice",
+            ),
+            (
+                r#"{"Name":"a","name":"b"}"#,
+                "the key \"Name\" is there twice",
+            ),
+            (r#"{"TaskTemplate":[1]}"#, "want an object"),
+        ] {
+            let message = read::<ServiceSpec>(body.as_bytes())
+                .unwrap_err()
+                .body
+                .message;
+            assert!(message.contains(wanted), "{body}: {message}");
+        }
+        assert!(read::<ServiceSpec>(b"").is_err());
+        assert!(read::<ServiceSpec>(b"[]").is_err());
+        assert!(read::<ServiceSpec>(b"{").is_err());
+    }
+}

@@ -1,0 +1,118 @@
+//! Buffered requests for handlers, with limits on body size and read time.
+
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use http_body_util::BodyExt as _;
+use hyper::header::HeaderMap;
+use hyper::http::request::Parts;
+use hyper::{Method, Request, StatusCode};
+use tokio::time::timeout;
+
+use super::error::ApiError;
+use super::query::{ApiVersion, Query};
+use super::upload::Upload;
+
+/// Deadline for reading a request's body.
+pub(crate) const DEADLINE: Duration = Duration::from_secs(30);
+/// Maximum body size. Fits the largest config in base64, with a margin.
+pub(crate) const MAX_BYTES: usize = 4 << 20;
+/// Routes that receive a backup, which can hold a whole cluster and arrive over a slow link.
+const BACKUPS: [&str; 2] = ["/swarmr/v1/backup/check", "/swarmr/v1/restore"];
+const BACKUP_DEADLINE: Duration = Duration::from_secs(300);
+const MAX_BACKUP_BYTES: usize = 1 << 30;
+/// Maximum excess of an oversized body that is read and discarded, so that the client receives the
+/// error.
+const MAX_DISCARDED_BYTES: usize = 256 << 20;
+
+/// A request whose body has been read completely. A client that is still writing when the response
+/// arrives would treat that as a broken connection.
+#[derive(Debug, Clone)]
+pub struct Asked {
+    pub version: ApiVersion,
+    pub method: Method,
+    /// Path and query as the client encoded them, without the version prefix.
+    pub target: String,
+    pub query: Query,
+    pub headers: HeaderMap,
+    pub body: Bytes,
+}
+
+impl Asked {
+    pub(crate) async fn read(
+        version: ApiVersion,
+        path: &str,
+        request: Request<Upload>,
+    ) -> Result<Self, ApiError> {
+        let (parts, body) = request.into_parts();
+        let (most, deadline) = match BACKUPS.contains(&path) {
+            true => (MAX_BACKUP_BYTES, BACKUP_DEADLINE),
+            false => (MAX_BYTES, DEADLINE),
+        };
+        let body = read_within(deadline, body, most).await?;
+        Ok(Self::new(version, path, parts, body))
+    }
+
+    /// Creates a request from a body that is already buffered.
+    fn new(version: ApiVersion, path: &str, parts: Parts, body: Bytes) -> Self {
+        let query = parts.uri.query();
+        let target = match query {
+            Some(query) => format!("{path}?{query}"),
+            None => path.to_owned(),
+        };
+        Self {
+            version,
+            target,
+            query: Query::parse(query),
+            method: parts.method,
+            headers: parts.headers,
+            body,
+        }
+    }
+}
+
+/// Reads a body of at most `most` bytes. Fails with 408 after the deadline and 413 if it is larger.
+pub(crate) async fn read_within(
+    deadline: Duration,
+    body: Upload,
+    most: usize,
+) -> Result<Bytes, ApiError> {
+    let read = timeout(deadline, read_body(body, most)).await;
+    read.unwrap_or_else(|_| {
+        let seconds = deadline.as_secs();
+        Err(ApiError::new(
+            StatusCode::REQUEST_TIMEOUT,
+            format!("the request's body did not come within {seconds} s"),
+        ))
+    })
+}
+
+/// Reads a body into memory. An oversized body is drained, up to a limit, and then rejected.
+async fn read_body(mut body: Upload, most: usize) -> Result<Bytes, ApiError> {
+    let mut kept = BytesMut::new();
+    let mut length = 0;
+    while let Some(frame) = body.frame().await {
+        let frame = frame.map_err(|error| {
+            ApiError::bad_request(format!("the request's body broke off: {error}"))
+        })?;
+        let Ok(data) = frame.into_data() else {
+            continue;
+        };
+        length += data.len();
+        if length <= most {
+            kept.extend_from_slice(&data);
+        } else if length > most + MAX_DISCARDED_BYTES {
+            break;
+        }
+    }
+    if length > most {
+        return Err(ApiError::new(
+            StatusCode::PAYLOAD_TOO_LARGE,
+            format!("the request's body is larger than {most} bytes"),
+        ));
+    }
+    Ok(kept.freeze())
+}
+
+/// After an accept that failed: it will be for lack of file descriptors.
+pub(crate) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);

@@ -1,0 +1,93 @@
+//! Request metrics of this node's API, by route.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use hyper::{Method, StatusCode};
+use swarmr_api_types::uri::segments;
+use swarmr_metrics::table::{API_REQUEST, API_REQUESTS};
+use swarmr_metrics::{Histogram, Page};
+
+use super::query::split_version;
+
+/// Method and path pattern from the table in `access`, so that clients cannot create new label
+/// values.
+pub(crate) type Asked = (&'static str, &'static str);
+
+#[derive(Debug, Default)]
+pub(crate) struct Requests(Mutex<BTreeMap<Asked, Counted>>);
+
+#[derive(Debug, Default)]
+struct Counted {
+    by_status: BTreeMap<u16, u64>,
+    times: Histogram,
+}
+
+/// Returns the labels for a request.
+pub(crate) fn asked(method: &Method, path: &str) -> Asked {
+    const OTHER: Asked = ("", "other");
+    let Ok((_, path)) = split_version(path) else {
+        return OTHER;
+    };
+    let parts = segments(path);
+    let parts: Vec<&str> = parts.iter().map(String::as_str).collect();
+    let rule = swarmr_access::rule(method.as_str(), &parts);
+    rule.map_or(OTHER, |(method, path, ..)| (*method, *path))
+}
+
+impl Requests {
+    pub(crate) fn note(&self, asked: Asked, status: StatusCode, took: Duration) {
+        let mut all = self.all();
+        let counted = all.entry(asked).or_default();
+        *counted.by_status.entry(status.as_u16()).or_default() += 1;
+        counted.times.note(took);
+    }
+
+    pub(crate) fn tell(&self, page: &mut Page) {
+        for ((method, path), counted) in &*self.all() {
+            for (status, count) in &counted.by_status {
+                page.add(API_REQUESTS, &[method, path, &status.to_string()], count);
+            }
+            page.add_times(API_REQUEST, &[method, path], &counted.times.read());
+        }
+    }
+
+    fn all(&self) -> MutexGuard<'_, BTreeMap<Asked, Counted>> {
+        // A panic cannot leave a counter inconsistent.
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn requests_are_told_apart_by_what_they_ask_for_and_not_by_names() {
+        let requests = Requests::default();
+        for (path, status) in [
+            ("/v1.41/services/web", StatusCode::OK),
+            ("/services/db", StatusCode::NOT_FOUND),
+            ("/no/such/page", StatusCode::NOT_FOUND),
+        ] {
+            let took = Duration::from_millis(2);
+            requests.note(asked(&Method::GET, path), status, took);
+        }
+        let mut page = Page::default();
+        requests.tell(&mut page);
+        let text = page.finish();
+        for line in [
+            r#"swarmr_api_requests_total{method="GET",path="/services/{}",status="200"} 1"#,
+            r#"swarmr_api_requests_total{method="GET",path="/services/{}",status="404"} 1"#,
+            r#"swarmr_api_requests_total{path="other",status="404"} 1"#,
+            r#"swarmr_api_request_seconds_bucket{method="GET",path="/services/{}",le="0.0025"} 2"#,
+            r#"swarmr_api_request_seconds_count{method="GET",path="/services/{}"} 2"#,
+        ] {
+            assert!(
+                text.lines().any(|it| it == line),
+                "{line} is not in\n{text}"
+            );
+        }
+    }
+}

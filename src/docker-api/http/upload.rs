@@ -1,0 +1,110 @@
+//! Request bodies, and draining them when the response depends only on the headers.
+//!
+//! The HTTP server silently closes a connection with an unread body. A client that is still writing
+//! then sees a broken pipe instead of the error, and one that has finished loses its next request.
+
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http_body_util::{BodyExt as _, Limited};
+use hyper::Request;
+use hyper::body::{Body, Frame, Incoming, SizeHint};
+use hyper::header::{CONNECTION, EXPECT, HeaderMap, HeaderValue};
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+
+use super::request::MAX_BYTES;
+
+/// Deadline for draining an unread body, and so the longest delay of the response.
+const DEADLINE: Duration = Duration::from_secs(5);
+
+/// A request body that returns to the server if it is dropped before any of it was read.
+#[derive(Debug)]
+pub(crate) struct Upload {
+    /// `Some` until this is dropped.
+    body: Option<Incoming>,
+    /// `Some` until the first read. From then on, the reader's own limits apply.
+    back: Option<oneshot::Sender<Incoming>>,
+}
+
+impl Upload {
+    /// Returns the request for its handler, and the server's handle for an unread body.
+    pub(crate) fn lend(request: Request<Incoming>) -> (Request<Self>, Unread) {
+        let (back, body) = oneshot::channel();
+        let is_withheld = request.headers().contains_key(EXPECT);
+        let request = request.map(|body| Self {
+            back: (!body.is_end_stream()).then_some(back),
+            body: Some(body),
+        });
+        (request, Unread { body, is_withheld })
+    }
+}
+
+impl Body for Upload {
+    type Data = Bytes;
+    type Error = hyper::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
+        self.back = None;
+        match &mut self.body {
+            Some(body) => Pin::new(body).poll_frame(context),
+            None => Poll::Ready(None),
+        }
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.as_ref().is_none_or(Body::is_end_stream)
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.as_ref().map(Body::size_hint).unwrap_or_default()
+    }
+}
+
+impl Drop for Upload {
+    fn drop(&mut self) {
+        if let (Some(back), Some(body)) = (self.back.take(), self.body.take()) {
+            // The receiver is gone if the response has already been sent.
+            let _ = back.send(body);
+        }
+    }
+}
+
+/// Receives an [`Upload`] that was dropped unread.
+#[derive(Debug)]
+pub(crate) struct Unread {
+    body: oneshot::Receiver<Incoming>,
+    /// The client is waiting for `100 Continue` (RFC 9110, 10.1.1), which reading would send.
+    is_withheld: bool,
+}
+
+impl Unread {
+    /// Drains a body that the handler did not read, within limits. If that fails, adds `Connection:
+    /// close` to the response's headers (RFC 9112, 9.3).
+    pub(crate) async fn settle(mut self, answer: &mut HeaderMap) {
+        let Ok(body) = self.body.try_recv() else {
+            return;
+        };
+        let is_worth_reading = !self.is_withheld && body.size_hint().lower() <= MAX_BYTES as u64;
+        let has_ended = is_worth_reading && timeout(DEADLINE, discard(body)).await == Ok(true);
+        if !has_ended {
+            answer.append(CONNECTION, HeaderValue::from_static("close"));
+        }
+    }
+}
+
+/// Discards a body and returns whether its end was reached.
+async fn discard(body: Incoming) -> bool {
+    let mut body = Limited::new(body, MAX_BYTES);
+    while let Some(frame) = body.frame().await {
+        if frame.is_err() {
+            return false;
+        }
+    }
+    true
+}

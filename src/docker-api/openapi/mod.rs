@@ -1,0 +1,73 @@
+//! Generates the OpenAPI 3.1 description from the code. The authorization table provides the
+//! requests and their roles, `route` their handlers, and the types the schemas of bodies. Performs
+//! no I/O.
+
+mod describe;
+mod operation;
+mod paths;
+
+use schemars::generate::SchemaSettings;
+use serde_json::{Map, Value, json};
+use swarmr_api_types::ErrorBody;
+
+use self::operation::Operation;
+use self::paths::Request;
+use crate::Answer;
+use crate::http::query::ApiVersion;
+use crate::http::reply;
+
+/// Handles `GET /swarmr/v1/openapi.json`.
+pub(crate) fn answer() -> Answer {
+    reply::ok(&document())
+}
+
+/// Returns the OpenAPI description as JSON.
+pub fn document() -> Value {
+    let settings = SchemaSettings::draft2020_12().with(|settings| {
+        settings.definitions_path = "/components/schemas".into();
+        settings.meta_schema = None;
+    });
+    let mut schemas = settings.into_generator();
+    let mut paths: Map<String, Value> = Map::new();
+    for request in swarmr_access::rules().flat_map(Request::of) {
+        let route = request.route();
+        let operation = match describe::describe(&route) {
+            operation if route.proposes() => operation.changes_the_cluster(),
+            operation if route.shows_state() => operation.shows_the_cluster(),
+            operation => operation,
+        };
+        let path = paths.entry(request.template()).or_insert_with(|| json!({}));
+        path[request.method.to_lowercase()] = operation.render(&request, &mut schemas);
+    }
+    let error = schemas.subschema_for::<ErrorBody>();
+    json!({
+        "openapi": "3.1.0",
+        "info": {
+            "title": "swarmr",
+            "version": env!("CARGO_PKG_VERSION"),
+            "license": {"name": "Apache-2.0", "identifier": "Apache-2.0"},
+            "description": format!(
+                "Docker's Engine API {}, and swarmr's own requests under /swarmr/v1. Each path may begin with a version, \
+                 as /v{}/services does. x-swarmr-role is the least role of a client from elsewhere; whoever may open the \
+                 daemon's socket is an admin. What has x-swarmr-engine is handed to the engine of a node, as are \
+                 requests that are not listed.",
+                ApiVersion::OURS,
+                ApiVersion::OURS
+            )
+        },
+        "servers": [{"url": "/"}],
+        "paths": paths,
+        "components": {
+            "schemas": schemas.take_definitions(true),
+            "responses": {
+                Operation::ERROR: {
+                    "description": "Refused; the message says why.",
+                    "content": {"application/json": {"schema": error}}
+                }
+            }
+        }
+    })
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,179 @@
+//! The way of a request to its handler: the version in the path, who may ask, and the route.
+
+use hyper::{Method, Request};
+use swarmr_access::{Denied, Look};
+use swarmr_api_types::route::{Route, methods_of, route};
+use swarmr_api_types::uri::segments;
+use swarmr_control::request::caller::Caller;
+use swarmr_control::status;
+use swarmr_spec::remote::ClientRole;
+use swarmr_spec::{ConfigSpec, SecretSpec};
+
+use super::{Server, idempotency, ui};
+use crate::handlers::services::{self, actions};
+use crate::handlers::{
+    audit, backup, clients, containers, doctor, events, files, images, info, loads, logs, metrics,
+    networks, nodes, registries, swarm, tasks, tokens, volumes, webhooks,
+};
+use crate::http::error::ApiError;
+use crate::http::query::split_version;
+use crate::http::request::Asked;
+use crate::http::upload::Upload;
+use crate::http::{reply, stale};
+use crate::{Answer, openapi};
+
+pub(crate) async fn dispatch(api: &Server, request: Request<Upload>) -> Answer {
+    let (version, path) = split_version(request.uri().path())?;
+    let path = path.to_owned();
+    let look = authorize_route(&api.caller, request.method(), &path)?;
+    let route = route(request.method(), &path);
+    if let Caller::Task { name } = &api.caller
+        && !request.method().is_safe()
+    {
+        // The replicated audit log has only changes to the cluster, not those of containers and images.
+        tracing::info!(target: "swarmr::audit", task = %name, "asked for a change");
+    }
+    if route == Route::Engine {
+        return containers::hand_on(api, request, version, &path, look).await;
+    }
+    if let Route::ContainerConnect(container) = route {
+        return containers::connect(api, request, version, &container, look).await;
+    }
+    // Archives are streamed, not read whole.
+    match &route {
+        Route::VolumeBackup(name) => return volumes::archive::backup(api, request, name).await,
+        Route::VolumeRestore(name) => return volumes::archive::restore(api, request, name).await,
+        _ => {}
+    }
+    let asked = Asked::read(version, &path, request).await?;
+    respond(api, &asked, route).await
+}
+
+/// Checks the caller's role against a route, and returns the check that its body needs. `path` has no
+/// version.
+fn authorize_route(caller: &Caller, method: &Method, path: &str) -> Result<Look, ApiError> {
+    if caller.role() == ClientRole::Admin {
+        return Ok(Look::Nothing);
+    }
+    let parts = segments(path);
+    let parts: Vec<&str> = parts.iter().map(String::as_str).collect();
+    let rule = swarmr_access::rule(method.as_str(), &parts);
+    let (needs, look) = rule.map_or((ClientRole::Admin, Look::Nothing), |rule| (rule.2, rule.3));
+    if caller.role() >= needs {
+        return Ok(look);
+    }
+    let why = format!("{method} {path}");
+    Err(caller.refuse(&Denied { needs, why }).into())
+}
+
+async fn respond(api: &Server, asked: &Asked, route: Route) -> Answer {
+    if let Some(write) = &api.write {
+        return idempotency::once(write, api, asked, &route, handle(api, asked, route.clone()))
+            .await;
+    }
+    if !stale::is_wanted(asked, &route)? {
+        return handle(api, asked, route).await;
+    }
+    let lag = api.control.lag();
+    let mut stale = api.clone();
+    stale.api.request.is_stale = true;
+    let mut response = handle(&stale, asked, route).await?;
+    stale::mark(&mut response, lag);
+    Ok(response)
+}
+
+async fn handle(api: &Server, asked: &Asked, route: Route) -> Answer {
+    match route {
+        Route::Ping => info::ping(&asked.method),
+        Route::Version => info::version(api).await,
+        Route::Info => info::info(api).await,
+        Route::Events => events::stream(api, asked).await,
+        Route::Distribution(name) => images::distribution(api, asked, &name).await,
+        Route::SwarmInspect => swarm::inspect(api).await,
+        Route::SwarmInit => swarm::init(api, asked).await,
+        Route::SwarmJoin => swarm::join(api, asked).await,
+        Route::SwarmLeave => swarm::leave(api, asked).await,
+        Route::SwarmUpdate => swarm::update(api, asked).await,
+        Route::SwarmUnlockKey => swarm::unlock_key(api).await,
+        Route::SwarmUnlock => swarm::unlock(api, asked).await,
+        Route::NodeList => nodes::list(api, asked).await,
+        Route::NodeInspect(name) => nodes::inspect(api, &name).await,
+        Route::NodeUpdate(name) => nodes::update(api, asked, &name).await,
+        Route::NodeRemove(name) => nodes::remove(api, asked, &name).await,
+        Route::NodeLead(name) => nodes::lead(api, &name).await,
+        Route::Backup => backup::create(api, asked).await,
+        Route::BackupCheck => backup::check(asked),
+        Route::Restore => backup::restore(api, asked).await,
+        Route::ServiceList => services::list(api, asked).await,
+        Route::ServiceCreate => services::create(api, asked).await,
+        Route::ServiceInspect(name) => services::inspect(api, asked, &name).await,
+        Route::ServiceUpdate(name) => services::update(api, asked, &name).await,
+        Route::ServiceRemove(name) => services::remove(api, &name).await,
+        Route::ServiceSteer(name, verb) => actions::steer(api, asked, &name, verb).await,
+        Route::ServiceRevisions(name) => actions::revisions(api, &name).await,
+        Route::ServiceRevision(name, revision) => actions::revision(api, &name, &revision).await,
+        Route::ServiceRun(name) => services::run_now(api, &name).await,
+        Route::ServiceRebalance(name) => services::rebalance(api, &name).await,
+        Route::ServiceLogs(name) => logs::of_service(api, asked, &name).await,
+        Route::ContainerList => containers::list(api, asked).await,
+        Route::TaskList => tasks::list(api, asked).await,
+        Route::TaskInspect(name) => tasks::inspect(api, &name).await,
+        Route::TaskLogs(name) => logs::of_task(api, asked, &name).await,
+        Route::NetworkList => networks::list(api, asked).await,
+        Route::NetworkCreate => networks::create(api, asked).await,
+        Route::NetworkPrune => networks::prune(api, asked).await,
+        Route::NetworkInspect(name) => networks::inspect(api, asked, &name).await,
+        Route::NetworkRemove(name) => networks::remove(api, asked, &name).await,
+        Route::NetworkConnect(name) => networks::connect(api, asked, &name).await,
+        Route::ConfigList => files::list::<ConfigSpec>(api, asked).await,
+        Route::ConfigCreate => files::create::<ConfigSpec>(api, asked).await,
+        Route::ConfigInspect(name) => files::inspect::<ConfigSpec>(api, &name).await,
+        Route::ConfigUpdate(name) => files::update::<ConfigSpec>(api, asked, &name).await,
+        Route::ConfigRenew(name) => files::renew::<ConfigSpec>(api, asked, &name).await,
+        Route::ConfigRemove(name) => files::remove::<ConfigSpec>(api, &name).await,
+        Route::SecretList => files::list::<SecretSpec>(api, asked).await,
+        Route::SecretCreate => files::create::<SecretSpec>(api, asked).await,
+        Route::SecretInspect(name) => files::inspect::<SecretSpec>(api, &name).await,
+        Route::SecretUpdate(name) => files::update::<SecretSpec>(api, asked, &name).await,
+        Route::SecretRenew(name) => files::renew::<SecretSpec>(api, asked, &name).await,
+        Route::SecretRemove(name) => files::remove::<SecretSpec>(api, &name).await,
+        Route::ServiceExplain(name) => services::explain(api, &name).await,
+        Route::ServicePlan(name) => services::plan(api, asked, name.as_deref()).await,
+        Route::Load => loads::show(api, asked).await,
+        Route::NetworkDoctor => doctor::examine(api, asked).await,
+        Route::ImageList => images::list(api).await,
+        Route::ImageRemove(name) => images::remove(api, &name).await,
+        Route::VolumeList => volumes::list(api, asked).await,
+        Route::VolumeInspect(name) => volumes::inspect(api, asked, &name).await,
+        Route::VolumeRemove(name) => volumes::remove(api, asked, &name).await,
+        Route::VolumeChange(name, verb) => volumes::change(api, asked, &name, verb).await,
+        Route::ClientList => clients::list(api, asked).await,
+        Route::ClientCreate => clients::create(api, asked).await,
+        Route::ClientRemove(name) => clients::remove(api, &name).await,
+        Route::TokenList => tokens::list(api, asked).await,
+        Route::TokenCreate => tokens::create(api, asked).await,
+        Route::TokenRemove(name) => tokens::remove(api, &name).await,
+        Route::RegistryList => registries::list(api, asked).await,
+        Route::RegistryLogin => registries::login(api, asked).await,
+        Route::RegistryRemove(name) => registries::remove(api, &name).await,
+        Route::Operation(key) => audit::operation(api, &key).await,
+        Route::Audit => audit::list(api, asked).await,
+        Route::AuditCheck => audit::check(api).await,
+        Route::OpenApi => openapi::answer(),
+        Route::WebhookList => webhooks::list(api, asked).await,
+        Route::WebhookCreate => webhooks::create(api, asked).await,
+        Route::WebhookRemove(name) => webhooks::remove(api, &name).await,
+        Route::WebhookTest(name) => webhooks::test(api, &name).await,
+        Route::Metrics => metrics::answer(api, asked).await,
+        Route::Status => reply::ok(&status::now(api).await),
+        Route::PageOpen => ui::invite(api, asked).await,
+        Route::Engine
+        | Route::ContainerConnect(_)
+        | Route::VolumeBackup(_)
+        | Route::VolumeRestore(_) => Err(ApiError::page_not_found()),
+        Route::Unknown => {
+            let path = asked.target.split('?').next().unwrap_or_default();
+            Err(ApiError::no_such_request(&asked.method, &methods_of(path)))
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! The `Idempotency-Key` header, and the handling of retried writes.
+
+use std::sync::Arc;
+
+use hyper::header::{HeaderMap, HeaderName, HeaderValue};
+use hyper::{Method, Request};
+use swarmr_api_types::route::{Route, route};
+use swarmr_api_types::{IDEMPOTENCY_KEY, OPERATION_HEADER};
+use swarmr_control::request::idempotency::IdempotentWrite;
+use swarmr_spec::operation::MAX_KEY_BYTES;
+use swarmr_state::State;
+
+use super::replay::repeat;
+use crate::Answer;
+use crate::context::Api;
+use crate::http::error::ApiError;
+use crate::http::query::split_version;
+use crate::http::request::Asked;
+
+/// Starts the write of a request that changes the cluster. Returns `None` for any other request.
+pub(crate) fn write_of<B>(
+    request: &Request<B>,
+    api: &Api,
+) -> Result<Option<Arc<IdempotentWrite>>, ApiError> {
+    let proposes = |method: &Method, path: &str| {
+        split_version(path).is_ok_and(|(_, path)| route(method, path).proposes())
+    };
+    if request.method() == Method::GET || !proposes(request.method(), request.uri().path()) {
+        return Ok(None);
+    }
+    Ok(Some(api.new_write(key(request.headers())?)))
+}
+
+/// Adds the write's idempotency key or operation ID to a response.
+pub(crate) fn add_header(write: &IdempotentWrite, headers: &mut HeaderMap) {
+    if let Ok(name) = HeaderValue::from_str(&write.name()) {
+        headers.insert(HeaderName::from_static(OPERATION_HEADER), name);
+    }
+}
+
+/// Runs `handler` at most once per key. A retry gets the result of the first attempt.
+pub(crate) async fn once(
+    write: &IdempotentWrite,
+    api: &Api,
+    asked: &Asked,
+    route: &Route,
+    handler: impl Future<Output = Answer>,
+) -> Answer {
+    let replay = |state: &State| match write.earlier_attempt(state) {
+        Ok(entry) => entry.map(|entry| repeat(api, state, route, &entry.record)),
+        Err(rejected) => Some(Err(rejected.into())),
+    };
+    if write.has_key() {
+        write.bind(
+            asked.method.as_str(),
+            &asked.target,
+            &api.caller,
+            &asked.body,
+        );
+        match api.read().await {
+            Ok(state) => {
+                if let Some(answer) = replay(&state) {
+                    return answer;
+                }
+            }
+            // The request may concern a network of the engine, which needs no quorum.
+            Err(_) if is_about_networks(route) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    let answer = handler.await;
+    match write.has_key() && write.lost_race() {
+        true => replay(&api.control.local_state()).unwrap_or(answer),
+        false => answer,
+    }
+}
+
+const fn is_about_networks(route: &Route) -> bool {
+    matches!(
+        route,
+        Route::NetworkCreate | Route::NetworkRemove(_) | Route::NetworkPrune
+    )
+}
+
+/// Reads the idempotency key. Surrounding quotes are part of the header's standard syntax.
+fn key(headers: &HeaderMap) -> Result<Option<String>, ApiError> {
+    let Some(said) = headers.get(IDEMPOTENCY_KEY) else {
+        return Ok(None);
+    };
+    let key = String::from_utf8_lossy(said.as_bytes());
+    let key = key.trim_matches('"');
+    let fits =
+        (1..=MAX_KEY_BYTES).contains(&key.len()) && key.bytes().all(|byte| byte.is_ascii_graphic());
+    match fits {
+        true => Ok(Some(key.to_owned())),
+        false => Err(ApiError::bad_request(format!(
+            "invalid Idempotency-Key: got {} bytes, want 1 to {MAX_KEY_BYTES} of printable ASCII without spaces",
+            key.len()
+        ))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_are_short_and_plain() {
+        let read = |text: &str| {
+            let mut headers = HeaderMap::new();
+            headers.insert(
+                IDEMPOTENCY_KEY,
+                HeaderValue::from_bytes(text.as_bytes()).unwrap(),
+            );
+            key(&headers)
+        };
+        assert_eq!(key(&HeaderMap::new()), Ok(None));
+        assert_eq!(read("a-1"), Ok(Some("a-1".to_owned())));
+        assert_eq!(read("\"a-1\""), Ok(Some("a-1".to_owned())));
+        let long = "x".repeat(129);
+        for wrong in ["", "a b", "\"\"", "ä", &long] {
+            assert!(read(wrong).is_err(), "{wrong:?}");
+        }
+    }
+}

@@ -1,0 +1,294 @@
+//! Accepting connections and answering their requests.
+
+mod dispatch;
+mod idempotency;
+mod replay;
+mod tls;
+pub(crate) mod ui;
+
+use std::convert::Infallible;
+use std::net::IpAddr;
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures::FutureExt as _;
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper::{Request, Response, StatusCode};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use swarmr_control::daemon::Control;
+use swarmr_control::request::RequestContext;
+use swarmr_control::request::caller::Caller;
+use swarmr_control::request::traces::Traced;
+use swarmr_io::engine_address::EngineAddress;
+use swarmr_io::task_socket::TaskConnection;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::UnixListener;
+use tokio::sync::{Semaphore, mpsc};
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+use tracing::Instrument as _;
+
+use self::tls::Guest;
+use self::ui::{Came, Doorbell, Front};
+use crate::Body;
+use crate::context::Api;
+use crate::engine::Engine;
+use crate::handlers::metrics;
+use crate::http::error::ApiError;
+use crate::http::half_close::{Answering, Patient};
+use crate::http::headers::{add_headers, request_id};
+use crate::http::request::ACCEPT_PAUSE;
+use crate::http::upload::Upload;
+
+pub(crate) use dispatch::dispatch;
+
+/// Clients at once; more wait.
+const MAX_CONNECTIONS: usize = 1024;
+/// A connection may be idle for so long between requests.
+pub(crate) const IDLE_DEADLINE: Duration = Duration::from_secs(300);
+/// For requests that are being answered when the server stops.
+const DRAIN_DEADLINE: Duration = Duration::from_secs(5);
+
+/// Serves the API on `listener` until `shutdown`, then lets requests finish for a moment.
+/// Everything that it starts has ended when it returns.
+pub async fn serve(
+    listener: UnixListener,
+    control: Arc<dyn Control>,
+    engine: EngineAddress,
+    front: Arc<dyn Front>,
+    shutdown: CancellationToken,
+) {
+    let (_, none) = mpsc::channel(1);
+    let tasks = TaskTracker::new();
+    let request = swarmr_control::start(control, &tasks, shutdown);
+    serve_with_tasks(listener, none, request, engine, front).await;
+    tasks.close();
+    tasks.wait().await;
+}
+
+/// Like [`serve`], but shares the background tasks of `request` with other front ends, and also
+/// answers the connections that arrive on task sockets.
+pub async fn serve_with_tasks(
+    listener: UnixListener,
+    from_tasks: mpsc::Receiver<TaskConnection>,
+    request: RequestContext,
+    engine: EngineAddress,
+    front: Arc<dyn Front>,
+) {
+    let (tasks, shutdown) = (TaskTracker::new(), request.shutdown.clone());
+    let api = Api {
+        request,
+        engine: Arc::new(Engine::new(engine, tasks.clone(), shutdown.clone())),
+        requests: Arc::default(),
+        image_warnings: Arc::default(),
+    };
+    tasks.spawn(metrics::follow(Arc::new(api.clone()), tasks.clone()));
+    let (doorbell, rings) = mpsc::channel(1);
+    let api = Arc::new(Server {
+        api,
+        front,
+        doorbell,
+    });
+    tasks.spawn(tls::follow(api.clone(), tasks.clone()));
+    tasks.spawn(ui::listen(api.clone(), rings, tasks.clone()));
+    tasks.spawn(answer_tasks(api.clone(), from_tasks, tasks.clone()));
+    let places = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+    loop {
+        let accepted = async {
+            // The semaphore is never closed, so there is always a place in the end.
+            let place = places.clone().acquire_owned().await.ok()?;
+            Some((place, listener.accept().await))
+        };
+        let (place, accepted) = tokio::select! {
+            accepted = accepted => match accepted {
+                Some(accepted) => accepted,
+                None => break,
+            },
+            () = shutdown.cancelled() => break,
+        };
+        match accepted {
+            Ok((stream, _)) => {
+                let uid = stream.peer_cred().ok().map(|credentials| credentials.uid());
+                let api = Arc::new(api.for_caller(Caller::Socket { uid }));
+                let connection = connection(api, stream, Entrance::Socket, IDLE_DEADLINE);
+                tasks.spawn(async move {
+                    connection.await;
+                    drop(place);
+                });
+            }
+            Err(error) => {
+                tracing::warn!(%error, "cannot accept a client");
+                sleep(ACCEPT_PAUSE).await;
+            }
+        }
+    }
+    tasks.close();
+    tasks.wait().await;
+}
+
+async fn answer_tasks(
+    api: Arc<Server>,
+    mut connections: mpsc::Receiver<TaskConnection>,
+    tasks: TaskTracker,
+) {
+    while let Some(Some(next)) = api.shutdown.run_until_cancelled(connections.recv()).await {
+        let TaskConnection {
+            task,
+            stream,
+            permit,
+        } = next;
+        let api = Arc::new(api.for_caller(Caller::Task { name: task }));
+        tasks.spawn(async move {
+            connection(api, stream, Entrance::Socket, IDLE_DEADLINE).await;
+            drop(permit);
+        });
+    }
+}
+
+/// The context of the listeners and the dispatcher: that of the handlers, and the web UI.
+#[derive(Debug, Clone)]
+pub struct Server {
+    api: Api,
+    pub front: Arc<dyn Front>,
+    pub(crate) doorbell: Doorbell,
+}
+
+impl Server {
+    /// Returns the same context for another caller.
+    pub(crate) fn for_caller(&self, caller: Caller) -> Self {
+        let mut server = self.clone();
+        server.api.request.caller = caller;
+        server
+    }
+}
+
+impl std::ops::Deref for Server {
+    type Target = Api;
+
+    fn deref(&self) -> &Api {
+        &self.api
+    }
+}
+
+/// By which way a request comes.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Entrance {
+    Socket,
+    /// Over TLS.
+    Elsewhere(Guest),
+    /// From a browser of this machine, at that address.
+    Loopback(IpAddr),
+    /// From the page, for somebody who is there.
+    Page,
+}
+
+/// Answers on one connection until it ends. `idle` is how long it may say nothing.
+pub(crate) async fn connection(
+    api: Arc<Server>,
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    entrance: Entrance,
+    idle: Duration,
+) {
+    let shutdown = api.shutdown.clone();
+    let answering = Answering::default();
+    let stream = Patient::new(stream, answering.clone());
+    let service = service_fn(move |request| {
+        let answer = answer(api.clone(), entrance, request);
+        answering.clone().during(answer)
+    });
+    let connection = http1::Builder::new()
+        .timer(TokioTimer::new())
+        .header_read_timeout(idle)
+        .serve_connection(TokioIo::new(stream), service)
+        .with_upgrades();
+    let mut connection = std::pin::pin!(connection);
+    let ended = tokio::select! {
+        ended = connection.as_mut() => ended,
+        () = shutdown.cancelled() => {
+            connection.as_mut().graceful_shutdown();
+            timeout(DRAIN_DEADLINE, connection).await.unwrap_or(Ok(()))
+        }
+    };
+    if let Err(error) = ended {
+        tracing::debug!(%error, "a client's connection ended");
+    }
+}
+
+async fn answer(
+    api: Arc<Server>,
+    entrance: Entrance,
+    request: Request<Incoming>,
+) -> Result<Response<Body>, Infallible> {
+    let (request, unread) = Upload::lend(request);
+    let id = request_id(&request, &*api.control);
+    let span = tracing::info_span!(
+        "request",
+        id = %String::from_utf8_lossy(id.as_bytes()),
+        method = %request.method(),
+        path = %request.uri().path(),
+    );
+    let asked = crate::http::request_metrics::asked(request.method(), request.uri().path());
+    let (began, begin) = (Instant::now(), api.control.now());
+    let write = idempotency::write_of(&request, &api);
+    let known = write.clone().ok().flatten();
+    let work = async {
+        let mut changing;
+        let api = match write? {
+            None => &*api,
+            write => {
+                changing = Server::clone(&api);
+                changing.api.request.write = write;
+                &changing
+            }
+        };
+        match entrance {
+            Entrance::Socket => dispatch(api, request).await,
+            Entrance::Elsewhere(guest) => tls::answer(api, guest, request).await,
+            Entrance::Loopback(from) => ui::answer(api, Came::locally(from), request).await,
+            Entrance::Page => ui::answer_insider(api, request).await,
+        }
+    };
+    let worked = AssertUnwindSafe(work)
+        .catch_unwind()
+        .instrument(span.clone())
+        .await;
+    let mut response = match worked {
+        Ok(Ok(response)) => response,
+        Ok(Err(error)) => {
+            span.in_scope(|| {
+                tracing::debug!(status = %error.status, why = %error.body.message, "refused");
+            });
+            error.into_response()
+        }
+        Err(_) => {
+            span.in_scope(|| tracing::error!("a handler panicked"));
+            ApiError::new(
+                StatusCode::INTERNAL_SERVER_ERROR,
+                "swarmr failed to answer this request; its log says why",
+            )
+            .into_response()
+        }
+    };
+    add_headers(response.headers_mut(), &api.control.standing(), id);
+    api.requests.note(asked, response.status(), began.elapsed());
+    if let Some(write) = known {
+        idempotency::add_header(&write, response.headers_mut());
+        if let Some(tracer) = &api.tracer {
+            let traced = Traced {
+                operation: write.id(),
+                name: format!("{} {}", asked.0, asked.1),
+                begin,
+                end: api.control.now(),
+                status: response.status(),
+                proposed: write.proposed(),
+            };
+            tracer.follow(&api, traced);
+        }
+    }
+    unread.settle(response.headers_mut()).await;
+    Ok(response)
+}

@@ -1,0 +1,66 @@
+//! Responses to retried writes. The original response is reconstructed as far as the audit log
+//! allows, without warnings and secrets.
+
+use hyper::StatusCode;
+use serde::Serialize;
+use swarmr_api_types::route::Route;
+use swarmr_api_types::{Created, NetworkCreated, ServiceUpdated};
+use swarmr_spec::{ConfigSpec, RequestId, SecretSpec};
+use swarmr_state::{Record, State};
+
+use crate::Answer;
+use crate::context::Api;
+use crate::handlers::{files, networks, services, tokens};
+use crate::http::error::ApiError;
+use crate::http::reply;
+
+pub(crate) fn repeat(api: &Api, state: &State, route: &Route, record: &Record) -> Answer {
+    // A prune succeeds even if some of its networks were in use again.
+    if let Some(refused) = &record.refused
+        && *route != Route::NetworkPrune
+    {
+        return Err(refused.clone().into());
+    }
+    let id = record.object.clone();
+    match route {
+        Route::ServiceCreate | Route::ConfigCreate | Route::SecretCreate => created(&Created {
+            id,
+            warnings: Vec::new(),
+        }),
+        Route::NetworkCreate => created(&NetworkCreated {
+            id,
+            warning: String::new(),
+        }),
+        Route::ServiceUpdate(_) => reply::ok(&ServiceUpdated { warnings: None }),
+        Route::ServiceRun(_) => {
+            let request = RequestId::from_bits(record.operation.bits());
+            services::run_started(state, &id, request)
+        }
+        Route::ConfigRenew(_) => files::renewed::<ConfigSpec>(state, &id),
+        Route::SecretRenew(_) => files::renewed::<SecretSpec>(state, &id),
+        Route::TokenCreate => tokens::made(state, &id, api.control.now()),
+        Route::ClientCreate => Err(ApiError::new(
+            StatusCode::CONFLICT,
+            format!(
+                "client {0} was made before, and its key was in that answer only: remove it (swarmr client rm {0}) \
+                 and make another",
+                record.name
+            ),
+        )),
+        Route::NetworkPrune => networks::pruned(state, record.operation),
+        Route::WebhookCreate => reply::empty(StatusCode::CREATED),
+        Route::NetworkRemove(_)
+        | Route::ConfigRemove(_)
+        | Route::SecretRemove(_)
+        | Route::ClientRemove(_)
+        | Route::TokenRemove(_)
+        | Route::RegistryRemove(_)
+        | Route::VolumeRemove(_)
+        | Route::WebhookRemove(_) => reply::empty(StatusCode::NO_CONTENT),
+        _ => reply::empty(StatusCode::OK),
+    }
+}
+
+fn created(what: &impl Serialize) -> Answer {
+    reply::json(StatusCode::CREATED, what)
+}

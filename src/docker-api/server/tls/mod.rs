@@ -1,0 +1,188 @@
+//! The mutual TLS listener for remote clients. It runs on managers while the cluster's settings
+//! enable it.
+
+mod session;
+mod stream;
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use swarmr_net::identity::Ca;
+use swarmr_net::tls::{Predecessor, Reception};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::task::TaskTracker;
+
+pub(crate) use self::session::{Guest, answer};
+use swarmr_spec::ClusterId;
+use swarmr_spec::remote::RemoteApi;
+use swarmr_state::Cluster;
+use swarmr_state::objects::cluster::Authority;
+use swarmr_state::objects::rotation::FormerRoot;
+
+use super::Server;
+
+/// Maximum concurrent handshakes. Further connections wait.
+const MAX_HANDSHAKES: usize = 256;
+const HANDSHAKE_DEADLINE: Duration = Duration::from_secs(5);
+/// Maximum concurrent clients, not counting those on the socket. Further ones are disconnected.
+const MAX_CLIENTS: usize = 512;
+/// Separate limit for browsers without a certificate, so that they cannot crowd out clients.
+const MAX_BROWSERS: usize = 256;
+/// Delay before binding again if the port is in use.
+const RETRY: Duration = Duration::from_secs(5);
+/// Delay after a failed accept, which usually means that file descriptors have run out.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// The desired configuration of the listener.
+#[derive(Debug, Clone, PartialEq)]
+struct Wanted {
+    ip: IpAddr,
+    remote: RemoteApi,
+    cluster: ClusterId,
+    authority: Authority,
+    former: Option<FormerRoot>,
+}
+
+impl Wanted {
+    fn of(api: &Server, cluster: &Cluster) -> Option<Self> {
+        let remote = cluster.spec.remote_api()?.clone();
+        Some(Self {
+            ip: api.control.listen_ip()?,
+            remote,
+            cluster: cluster.id,
+            authority: cluster.authority.clone(),
+            former: cluster.former.clone(),
+        })
+    }
+}
+
+/// Reconciles the listener with the cluster's settings until the server shuts down.
+pub(crate) async fn follow(api: Arc<Server>, tasks: TaskTracker) {
+    let mut states = api.control.watch_state();
+    let mut current: Option<Wanted> = None;
+    let mut listening: Option<DropGuard> = None;
+    let mut retry: Option<Instant> = None;
+    loop {
+        let cluster = states.borrow_and_update().cluster().cloned();
+        let wanted = cluster.and_then(|cluster| Wanted::of(&api, &cluster));
+        if wanted != current || retry.is_some_and(|at| at <= Instant::now()) {
+            // This also closes all of the listener's connections.
+            drop(listening.take());
+            retry = None;
+            if let Some(wanted) = &wanted {
+                match open(&api, &tasks, wanted).await {
+                    Ok(guard) => listening = Some(guard),
+                    Err(error) => {
+                        tracing::warn!(%error, "clients from elsewhere cannot be answered");
+                        retry = Some(Instant::now() + RETRY);
+                    }
+                }
+            }
+            current = wanted;
+        }
+        tokio::select! {
+            () = api.shutdown.cancelled() => return,
+            changed = states.changed() => if changed.is_err() { return },
+            () = sleep_until(retry.unwrap_or_else(Instant::now)), if retry.is_some() => {}
+        }
+    }
+}
+
+async fn open(api: &Arc<Server>, tasks: &TaskTracker, wanted: &Wanted) -> io::Result<DropGuard> {
+    let authority = &wanted.authority;
+    let authority = Ca::from_pem(&authority.root_pem, &authority.key_pem);
+    let names = wanted.remote.names.clone();
+    let reception = Reception::new(
+        authority.map_err(io::Error::other)?,
+        &wanted.cluster.to_string(),
+        names,
+        wanted.former.as_ref().map(|former| Predecessor {
+            root_pem: &former.root_pem,
+            cross_signed_pem: &former.cross_signed_pem,
+        }),
+    )?;
+    let address = SocketAddr::new(wanted.ip, wanted.remote.port);
+    let listener = TcpListener::bind(address)
+        .await
+        .map_err(|error| io::Error::new(error.kind(), format!("{address}: {error}")))?;
+    tracing::info!(%address, "answers clients from elsewhere");
+    let stop = api.shutdown.child_token();
+    let desk = Desk {
+        api: api.clone(),
+        tasks: tasks.clone(),
+        reception,
+        clients: Arc::new(Semaphore::new(MAX_CLIENTS)),
+        browsers: Arc::new(Semaphore::new(MAX_BROWSERS)),
+        stop: stop.clone(),
+    };
+    tasks.spawn(desk.accept(listener));
+    Ok(stop.drop_guard())
+}
+
+/// The context of one listener.
+#[derive(Clone)]
+struct Desk {
+    api: Arc<Server>,
+    tasks: TaskTracker,
+    reception: Arc<Reception>,
+    clients: Arc<Semaphore>,
+    browsers: Arc<Semaphore>,
+    stop: CancellationToken,
+}
+
+impl Desk {
+    async fn accept(self, listener: TcpListener) {
+        let handshakes = Arc::new(Semaphore::new(MAX_HANDSHAKES));
+        loop {
+            let accepted = async {
+                // The semaphore is never closed, so a permit eventually becomes available.
+                let place = handshakes.clone().acquire_owned().await.ok()?;
+                Some((place, listener.accept().await))
+            };
+            let (place, accepted) = tokio::select! {
+                () = self.stop.cancelled() => return,
+                accepted = accepted => match accepted {
+                    Some(accepted) => accepted,
+                    None => return,
+                },
+            };
+            match accepted {
+                Ok((stream, from)) => {
+                    let desk = self.clone();
+                    self.tasks.spawn(async move {
+                        let greeted = desk.greet(stream, from).await;
+                        drop(place);
+                        if let Some(greeted) = greeted {
+                            desk.serve(greeted, from).await;
+                        }
+                    });
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "cannot accept a client from elsewhere");
+                    sleep(ACCEPT_PAUSE).await;
+                }
+            }
+        }
+    }
+
+    /// Performs the TLS handshake within its deadline.
+    async fn greet(&self, stream: TcpStream, from: SocketAddr) -> Option<swarmr_net::tls::Guest> {
+        let greeted = async {
+            stream.set_nodelay(true)?;
+            self.reception.accept(stream).await
+        };
+        let greeted = tokio::select! {
+            () = self.stop.cancelled() => return None,
+            greeted = timeout(HANDSHAKE_DEADLINE, greeted) => greeted,
+        };
+        let greeted = greeted.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+        greeted
+            .inspect_err(|error| tracing::info!(%from, %error, "a client was refused"))
+            .ok()
+    }
+}

@@ -1,0 +1,205 @@
+//! One remote connection: authentication, revocation and audit logging.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use hyper::{Method, Request, StatusCode};
+use swarmr_api_types::ErrorCode;
+use swarmr_control::request::caller::Caller;
+use swarmr_spec::{ClientId, Nanos};
+use swarmr_state::Client;
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::Desk;
+use super::stream::Revocable;
+use crate::Answer;
+use crate::http::error::ApiError;
+use crate::http::upload::Upload;
+use crate::server::ui::{self, Came};
+use crate::server::{self, Entrance, Server};
+
+/// Deadline for confirming with a quorum that a client is still valid. After that, this manager's
+/// local state is used.
+const RECOGNISE_DEADLINE: Duration = Duration::from_secs(2);
+/// Idle timeout for an unknown client, which only needs to receive its error.
+const STRANGER_DEADLINE: Duration = Duration::from_secs(5);
+/// Grace period for responding to the request that stopped the listener.
+const LAST_ANSWER_DEADLINE: Duration = Duration::from_secs(2);
+/// Upper bound for a single sleep.
+const LONGEST_WAIT: Nanos = Nanos::from_secs(24 * 3600);
+
+/// A connection's address and the client certificate that it presented, if any.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Guest {
+    id: Option<ClientId>,
+    from: SocketAddr,
+}
+
+impl Desk {
+    /// Serves a connection until either side closes it or the client is revoked.
+    pub(super) async fn serve(&self, greeted: swarmr_net::tls::Guest, from: SocketAddr) {
+        let id = greeted.fingerprint.as_ref();
+        let id = id.map(ClientId::of_certificate);
+        let places = match id {
+            Some(_) => &self.clients,
+            None => &self.browsers,
+        };
+        let Ok(place) = places.clone().try_acquire_owned() else {
+            tracing::warn!(%from, "a client was turned away: there are too many");
+            return;
+        };
+        if id.is_none() && !self.api.front.has_guests(self.api.control.now()) {
+            tracing::info!(%from, "a client was refused: it has no certificate, and nobody is let in to the page");
+            return;
+        }
+        let (revoked, over) = (CancellationToken::new(), CancellationToken::new());
+        let known = match id {
+            Some(id) => recognise(&self.api, id).await.map(|_| id),
+            None => None,
+        };
+        let idle = match known {
+            Some(_) => server::IDLE_DEADLINE,
+            None => STRANGER_DEADLINE,
+        };
+        let (desk, ended, cut) = (self.clone(), over.clone(), revoked.clone());
+        self.tasks.spawn(async move {
+            let stopped = async {
+                desk.stop.cancelled().await;
+                sleep(LAST_ANSWER_DEADLINE).await;
+            };
+            tokio::select! {
+                () = ended.cancelled() => {}
+                () = locked_out(&desk.api, known) => cut.cancel(),
+                () = stopped => cut.cancel(),
+            }
+        });
+        let stream = Revocable::new(greeted.stream, revoked, over.drop_guard(), place);
+        let entrance = Entrance::Elsewhere(Guest { id, from });
+        server::connection(self.api.clone(), stream, entrance, idle).await;
+    }
+}
+
+/// Returns the client with this certificate, if it is still valid. A removal on any manager takes
+/// effect immediately.
+async fn recognise(api: &Server, id: ClientId) -> Option<Arc<Client>> {
+    let state = match timeout(RECOGNISE_DEADLINE, api.control.read()).await {
+        Ok(Ok(state)) => state,
+        _ => api.control.local_state(),
+    };
+    let client = state.client(id)?;
+    (client.expires_at > api.control.now()).then(|| client.clone())
+}
+
+/// Completes when the client is removed or expires. Never completes for a connection without a
+/// known client, which is checked on each request instead.
+async fn locked_out(api: &Server, id: Option<ClientId>) {
+    let Some(id) = id else {
+        return std::future::pending().await;
+    };
+    let mut states = api.control.watch_state();
+    loop {
+        states.mark_unchanged();
+        let expires_at = match api.control.local_state().client(id) {
+            Some(client) => client.expires_at,
+            None => return,
+        };
+        let left = expires_at - api.control.now();
+        if left <= Nanos::ZERO {
+            return;
+        }
+        tokio::select! {
+            changed = states.changed() => if changed.is_err() { return },
+            () = sleep(left.min(LONGEST_WAIT).to_std()) => {}
+        }
+    }
+}
+
+/// Handles one request, with the client's current role.
+pub(crate) async fn answer(api: &Server, guest: Guest, request: Request<Upload>) -> Answer {
+    let asked = format!("{} {}", request.method(), request.uri().path());
+    let from = guest.from.ip();
+    let client = match guest.id {
+        Some(id) => recognise(api, id).await,
+        None => None,
+    };
+    if client.is_some() {
+        ui::check_sender(api, request.method(), request.headers())?;
+    }
+    if ui::is_for_page(request.uri().path()) {
+        let came = Came::from_elsewhere(from, client);
+        return ui::answer(api, came, request).await;
+    }
+    let Some(id) = guest.id else {
+        return Err(without_certificate());
+    };
+    let Some(client) = client else {
+        tracing::warn!(target: AUDIT, from = %guest.from, "refused: the certificate was revoked or is no client's");
+        let by = format!("client:{id}");
+        api.record_denial((by, from), &asked, "this certificate is not valid any more");
+        let mut error = ApiError::new(
+            StatusCode::FORBIDDEN,
+            "this certificate is not valid any more: ask an admin for another (swarmr client create)",
+        );
+        error.body.code = Some(ErrorCode::Denied);
+        return Err(error);
+    };
+    let mut record = Record {
+        changes: !matches!(*request.method(), Method::GET | Method::HEAD),
+        client: client.clone(),
+        from: guest.from,
+        status: None,
+    };
+    let by = client.name.clone();
+    let caller = Caller::Elsewhere { client, from };
+    let answer = server::dispatch(&api.for_caller(caller), request).await;
+    record.status = Some(match &answer {
+        Ok(response) => response.status(),
+        Err(error) => error.status,
+    });
+    if let Err(error) = &answer
+        && error.body.code == Some(ErrorCode::Denied)
+    {
+        api.record_denial((by, from), &asked, &error.body.message);
+    }
+    answer
+}
+
+/// Returns the error for a browser without a certificate that requests a path outside the web UI.
+fn without_certificate() -> ApiError {
+    let why = "without a client's certificate there is only the page here, under /page";
+    let mut error = ApiError::new(StatusCode::FORBIDDEN, why);
+    error.body.code = Some(ErrorCode::Denied);
+    error
+}
+
+/// Log target of audit lines, for filtering.
+const AUDIT: &str = "swarmr::audit";
+
+/// Logs a request when it is dropped, whatever the outcome. The method, path and ID are in the
+/// span.
+struct Record {
+    client: Arc<Client>,
+    from: SocketAddr,
+    changes: bool,
+    status: Option<StatusCode>,
+}
+
+impl Drop for Record {
+    fn drop(&mut self) {
+        let (client, role, from) = (&self.client.name, self.client.role, self.from);
+        match self.status {
+            Some(StatusCode::FORBIDDEN) => {
+                tracing::warn!(target: AUDIT, client, %role, %from, "refused");
+            }
+            Some(status) if self.changes => {
+                tracing::info!(target: AUDIT, client, %role, %from, %status, "asked for a change");
+            }
+            None if self.changes => {
+                tracing::info!(target: AUDIT, client, %role, %from, "asked for a change and left before the answer");
+            }
+            _ => {}
+        }
+    }
+}

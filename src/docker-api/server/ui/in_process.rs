@@ -1,0 +1,174 @@
+//! In-process API access for the web UI. Its requests are authorized and audited like those of any
+//! other client.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::stream::BoxStream;
+use hyper::{Method, Request, StatusCode};
+use swarmr_api_types::ErrorCode;
+use swarmr_api_types::planning::Explanation;
+use swarmr_api_types::status::StatusReport;
+use swarmr_client::{Client, ClientError, Door};
+use swarmr_control::status;
+use swarmr_io::pipe::Pipe;
+use swarmr_protocol::status::Consensus;
+use swarmr_spec::remote::ClientRole;
+use swarmr_spec::{OperationId, Timestamp};
+use swarmr_state::{Service, State};
+use tokio::io::duplex;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+use crate::Answer;
+use crate::handlers::logs::{self, LogLine, LogWant, Subject};
+use crate::http::upload::Upload;
+use crate::server::{self, Entrance, Server};
+
+/// Buffer size of an in-process connection, in each direction.
+const PIPE_BYTES: usize = 64 << 10;
+
+/// Calls the API on behalf of a user of the web UI.
+#[derive(Debug, Clone)]
+pub struct Insider {
+    api: Server,
+}
+
+/// The reason why a request was rejected.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Refusal {
+    pub status: StatusCode,
+    pub message: String,
+}
+
+impl From<ClientError> for Refusal {
+    fn from(error: ClientError) -> Self {
+        let status = match &error {
+            ClientError::Refused { status, .. } => *status,
+            _ => StatusCode::BAD_GATEWAY,
+        };
+        Self {
+            status,
+            message: error.to_string(),
+        }
+    }
+}
+
+impl Door for Insider {
+    fn open(&self) -> Pipe {
+        let (ours, theirs) = duplex(PIPE_BYTES);
+        let api = Arc::new(self.api.clone());
+        let connection = server::connection(api, theirs, Entrance::Page, server::IDLE_DEADLINE);
+        self.api.engine.spawn(connection);
+        Box::new(ours)
+    }
+}
+
+impl Insider {
+    pub const fn new(api: Server) -> Self {
+        Self { api }
+    }
+
+    pub fn role(&self) -> ClientRole {
+        self.api.caller.role()
+    }
+
+    /// Returns the user's name as it appears in the audit log.
+    pub fn name(&self) -> String {
+        self.api.caller.name()
+    }
+
+    pub fn now(&self) -> Timestamp {
+        self.api.control.now()
+    }
+
+    /// Returns this manager's local state.
+    pub fn state(&self) -> Arc<State> {
+        self.api.control.local_state()
+    }
+
+    /// Subscribes to this manager's local state.
+    pub fn states(&self) -> watch::Receiver<Arc<State>> {
+        self.api.control.watch_state()
+    }
+
+    pub fn consensus(&self) -> Consensus {
+        self.api.control.consensus()
+    }
+
+    /// Returns the cluster's status, with an alert for every current problem, however recent.
+    pub async fn status(&self) -> StatusReport {
+        status::findings(&self.api).await
+    }
+
+    /// Explains why a service's tasks are pending, and how it autoscales.
+    pub async fn explain(&self, state: &State, service: &Service) -> Explanation {
+        let control = &*self.api.control;
+        Explanation {
+            scaling: control.scaling(state, service).await,
+            ..control.explain(state, service)
+        }
+    }
+
+    /// Returns the last log lines in time order.
+    pub async fn last_lines(&self, want: &LogWant) -> Vec<LogLine> {
+        logs::last_lines(&self.api, want).await
+    }
+
+    /// Streams log lines from `since` on.
+    pub fn follow_lines(&self, want: &LogWant, since: Timestamp) -> BoxStream<'static, LogLine> {
+        logs::follow_lines(&self.api, want, since)
+    }
+
+    /// Streams the complete logs as text.
+    pub async fn all_lines(&self, whose: &[Subject]) -> BoxStream<'static, Bytes> {
+        logs::all_lines(&self.api, whose).await
+    }
+
+    /// Returns the token that is cancelled when the server shuts down.
+    pub fn shutdown(&self) -> CancellationToken {
+        self.api.shutdown.clone()
+    }
+
+    /// Generates an idempotency key, so that a change is applied once however often it is sent.
+    pub fn fresh_key(&self) -> String {
+        OperationId::fresh(self.now(), self.api.control.fresh_id()).to_string()
+    }
+
+    /// Returns an API client with the user's permissions.
+    pub fn client(&self) -> Client {
+        let request = format!("{:032x}", self.api.control.fresh_id());
+        Client::within(Arc::new(self.clone()), &request)
+    }
+
+    /// Sends a write. `key` is its idempotency key.
+    pub async fn change(
+        &self,
+        method: Method,
+        target: &str,
+        body: Vec<u8>,
+        key: Option<&str>,
+    ) -> Result<Bytes, Refusal> {
+        let client = self.client();
+        Ok(client.write_as(key, method, target, body).await?)
+    }
+
+    /// Spawns a task that is cancelled when the server shuts down.
+    pub fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
+        self.api.engine.spawn(work);
+    }
+}
+
+/// Handles a request that the web UI sends on a user's behalf.
+pub(crate) async fn answer_insider(api: &Server, request: Request<Upload>) -> Answer {
+    let asked = format!("{} {}", request.method(), request.uri().path());
+    let answer = server::dispatch(api, request).await;
+    if let Err(error) = &answer
+        && error.body.code == Some(ErrorCode::Denied)
+        && let Some(from) = api.caller.ip()
+    {
+        let by = (api.caller.name(), from);
+        api.record_denial(by, &asked, &error.body.message);
+    }
+    answer
+}

@@ -1,0 +1,86 @@
+//! `POST /swarmr/v1/page`: creates a single-use sign-in link for the web UI.
+
+use hyper::StatusCode;
+use swarmr_access::Denied;
+use swarmr_api_types::page::{PageLinks, PageOpen};
+use swarmr_control::request::caller::{Caller, Invitation};
+use swarmr_protocol::status::Unavailable;
+use swarmr_spec::Nanos;
+use tokio::sync::oneshot;
+
+use super::PATH;
+use crate::Answer;
+use crate::handlers::clients;
+use crate::http::error::ApiError;
+use crate::http::request::Asked;
+use crate::http::{lenient, reply};
+use crate::server::Server;
+
+const LONGEST_LIFETIME: Nanos = Nanos::from_secs(30 * 24 * 3600);
+
+pub(crate) async fn invite(api: &Server, asked: &Asked) -> Answer {
+    let open: PageOpen = lenient::read(&asked.body)?;
+    let own = api.caller.role();
+    let role = open.role.unwrap_or(own);
+    if role > own {
+        let why = "a link lets nobody do more than whoever asks for it".to_owned();
+        return Err(api.caller.refuse(&Denied { needs: role, why }).into());
+    }
+    let lifetime = open.lifetime.unwrap_or(PageOpen::LIFETIME);
+    if lifetime <= Nanos::ZERO || lifetime > LONGEST_LIFETIME {
+        return Err(ApiError::bad_request(format!(
+            "invalid Lifetime: got {lifetime}, want more than 0 and at most 30 days"
+        )));
+    }
+    // No quorum is required, because the web UI must show problems during an outage too.
+    if !api.control.standing().is_manager() {
+        let why = match api.here() {
+            Some(_) => Unavailable::NotManager,
+            None => Unavailable::NotInCluster,
+        };
+        return Err(why.into());
+    }
+    let bases = bases(api).await?;
+    let code = api.front.invite(
+        Invitation {
+            by: api.caller.name(),
+            client: api.caller.client(),
+            role,
+            lifetime,
+        },
+        api.control.now(),
+    );
+    let links = bases
+        .iter()
+        .map(|base| format!("{base}{PATH}/login?code={code}"));
+    reply::json(
+        StatusCode::CREATED,
+        &PageLinks {
+            links: links.collect(),
+            role,
+            lifetime,
+        },
+    )
+}
+
+/// Returns this manager's base URLs for browsers. A caller on the socket gets the loopback one
+/// first.
+async fn bases(api: &Server) -> Result<Vec<String>, ApiError> {
+    let mut bases = Vec::new();
+    if matches!(api.caller, Caller::Socket { .. }) {
+        let (ring, answer) = oneshot::channel();
+        let failed = |why: String| {
+            let why = format!("no port of this machine can be opened for the page: {why}");
+            ApiError::new(StatusCode::SERVICE_UNAVAILABLE, why)
+        };
+        let rung = api.doorbell.send(ring).await;
+        rung.map_err(|_| failed("the daemon stops".to_owned()))?;
+        let address = answer.await.map_err(|error| failed(error.to_string()))?;
+        let address = address.map_err(|error| failed(error.to_string()))?;
+        bases.push(format!("http://{address}"));
+    }
+    let state = api.control.local_state();
+    let elsewhere = state.cluster().and_then(|it| clients::address(api, it));
+    bases.extend(elsewhere.map(|address| format!("https://{address}")));
+    Ok(bases)
+}

@@ -1,0 +1,81 @@
+//! The web UI's loopback listener, which opens when the first sign-in link is requested.
+
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::time::sleep;
+use tokio_util::task::TaskTracker;
+
+use crate::server::{self, Entrance, Server};
+
+/// Preferred port. If it is in use, the kernel picks another. Links contain the actual port.
+const USUAL_PORT: u16 = 2374;
+/// Maximum concurrent connections; further ones are closed. A browser opens at most six.
+const MAX_CONNECTIONS: usize = 256;
+
+/// Channel for requesting the listener. The reply is its address.
+pub(crate) type Doorbell = mpsc::Sender<oneshot::Sender<io::Result<SocketAddr>>>;
+
+/// Opens the listener on the first request and serves it until the server shuts down.
+pub(crate) async fn listen(
+    api: Arc<Server>,
+    mut rings: mpsc::Receiver<oneshot::Sender<io::Result<SocketAddr>>>,
+    tasks: TaskTracker,
+) {
+    let places = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+    let mut listener: Option<TcpListener> = None;
+    loop {
+        tokio::select! {
+            () = api.shutdown.cancelled() => return,
+            Some(ring) = rings.recv() => {
+                let opened = match listener.take() {
+                    Some(open) => Ok(open),
+                    None => bind().await,
+                };
+                let address = opened.and_then(|open| {
+                    let address = open.local_addr();
+                    listener = Some(open);
+                    address
+                });
+                // The requester may have disconnected.
+                drop(ring.send(address));
+            }
+            accepted = accept(listener.as_ref()) => match accepted {
+                Ok((stream, from)) => {
+                    let Ok(place) = places.clone().try_acquire_owned() else {
+                        continue;
+                    };
+                    let entrance = Entrance::Loopback(from.ip());
+                    let connection =
+                        server::connection(api.clone(), stream, entrance, server::IDLE_DEADLINE);
+                    tasks.spawn(async move {
+                        connection.await;
+                        drop(place);
+                    });
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "cannot accept a browser");
+                    sleep(crate::http::request::ACCEPT_PAUSE).await;
+                }
+            },
+        }
+    }
+}
+
+async fn bind() -> io::Result<TcpListener> {
+    match TcpListener::bind((Ipv4Addr::LOCALHOST, USUAL_PORT)).await {
+        Ok(listener) => Ok(listener),
+        Err(_) => TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await,
+    }
+}
+
+/// Accepts the next connection. Never completes if there is no listener.
+async fn accept(listener: Option<&TcpListener>) -> io::Result<(TcpStream, SocketAddr)> {
+    match listener {
+        Some(listener) => listener.accept().await,
+        None => std::future::pending().await,
+    }
+}

@@ -1,0 +1,181 @@
+//! The API's side of the web UI: listeners for browsers and the identity of their users. The UI
+//! itself is a layer above, in `src/page`. It is passed to [`super::serve`] as a [`Front`] and
+//! calls the API through an [`Insider`].
+
+mod in_process;
+mod invite;
+mod listen;
+mod sender;
+
+use std::fmt;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use hyper::header::HeaderMap;
+use hyper::upgrade::OnUpgrade;
+use hyper::{Method, Request, Response};
+use swarmr_control::request::caller::Invitation;
+
+pub(crate) use self::in_process::answer_insider;
+pub use self::in_process::{Insider, Refusal};
+pub(crate) use self::invite::invite;
+pub(crate) use self::listen::{Doorbell, listen};
+pub(crate) use self::sender::check_sender;
+pub use self::sender::is_of_another_page;
+use swarmr_control::request::caller::Caller;
+use swarmr_spec::{ClientId, Timestamp};
+use swarmr_state::Client;
+
+use super::Server;
+use crate::engine::wants_upgrade;
+use crate::http::query::Query;
+use crate::http::request;
+use crate::http::upload::Upload;
+use crate::{Answer, Body};
+
+/// Path prefix of the web UI on every listener.
+pub const PATH: &str = "/page";
+/// Maximum size of a form from an unauthenticated browser. It only needs to hold a sign-in code.
+const MAX_STRANGERS_BYTES: usize = 16 << 10;
+
+/// Handles the web UI's requests.
+#[async_trait]
+pub trait Front: fmt::Debug + Send + Sync + 'static {
+    /// Returns a short-lived, single-use sign-in code for the invitation.
+    fn invite(&self, invitation: Invitation, now: Timestamp) -> String;
+
+    /// Returns whether any session or unused sign-in link exists. Their users have no certificate.
+    fn has_guests(&self, now: Timestamp) -> bool;
+
+    /// Returns whether the request is authenticated.
+    fn knows(&self, visit: &Visit) -> bool;
+
+    async fn answer(&self, visit: Visit) -> Response<Body>;
+}
+
+/// A browser's buffered request.
+#[derive(Debug)]
+pub struct Visit {
+    pub method: Method,
+    /// Path and query, as the browser encoded them.
+    pub target: String,
+    /// The target without its query.
+    pub path: String,
+    pub query: Query,
+    /// The fields of the submitted form.
+    pub form: Query,
+    pub headers: HeaderMap,
+    pub came: Came,
+    /// The pending upgrade, if the browser requested one.
+    pub upgrade: Option<OnUpgrade>,
+    api: Server,
+}
+
+/// The origin of a browser's connection.
+#[derive(Debug, Clone)]
+pub struct Came {
+    pub from: IpAddr,
+    /// Whether the connection uses TLS.
+    pub is_secure: bool,
+    /// The client whose certificate was presented, if any.
+    pub client: Option<Arc<Client>>,
+}
+
+impl Came {
+    /// A connection over TLS, with or without a client certificate.
+    pub(crate) const fn from_elsewhere(from: IpAddr, client: Option<Arc<Client>>) -> Self {
+        Self {
+            from,
+            is_secure: true,
+            client,
+        }
+    }
+
+    /// A loopback connection, which has no certificate.
+    pub(crate) const fn locally(from: IpAddr) -> Self {
+        Self {
+            from,
+            is_secure: false,
+            client: None,
+        }
+    }
+}
+
+impl Visit {
+    /// Returns API access for the client whose certificate was presented, unless it is revoked or
+    /// expired.
+    pub fn as_client(&self) -> Option<Insider> {
+        let client = self.came.client.clone()?;
+        let from = self.came.from;
+        let is_good = self.lets_in(client.id);
+        is_good.then(|| self.insider(Caller::Elsewhere { client, from }))
+    }
+
+    /// Returns API access for the user of a sign-in link, unless the link's issuer is revoked or
+    /// expired.
+    pub fn as_guest(&self, invitation: Arc<Invitation>) -> Option<Insider> {
+        let from = self.came.from;
+        let is_good = invitation.client.is_none_or(|id| self.lets_in(id));
+        is_good.then(|| self.insider(Caller::Guest { invitation, from }))
+    }
+
+    /// Returns whether a client's certificate is still valid. A stream may have started long ago.
+    fn lets_in(&self, id: ClientId) -> bool {
+        let state = self.api.control.local_state();
+        let client = state.client(id);
+        client.is_some_and(|client| client.expires_at > self.now())
+    }
+
+    pub fn now(&self) -> Timestamp {
+        self.api.control.now()
+    }
+
+    /// Returns this node's ID, which distinguishes managers that a browser reaches at the same
+    /// address.
+    pub fn here(&self) -> String {
+        let here = self.api.here();
+        here.map(|node| node.to_string()).unwrap_or_default()
+    }
+
+    fn insider(&self, caller: Caller) -> Insider {
+        Insider::new(self.api.for_caller(caller))
+    }
+}
+
+/// Returns whether a path belongs to the web UI.
+pub(crate) fn is_for_page(path: &str) -> bool {
+    let rest = path.strip_prefix(PATH);
+    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
+pub(crate) async fn answer(api: &Server, came: Came, mut request: Request<Upload>) -> Answer {
+    let upgrades = wants_upgrade(request.headers());
+    let upgrade = upgrades.then(|| hyper::upgrade::on(&mut request));
+    let (parts, body) = request.into_parts();
+    let target = parts.uri.path_and_query();
+    let mut visit = Visit {
+        target: target.map(ToString::to_string).unwrap_or_default(),
+        path: parts.uri.path().to_owned(),
+        query: Query::parse(parts.uri.query()),
+        form: Query::default(),
+        method: parts.method,
+        headers: parts.headers,
+        came,
+        upgrade,
+        api: api.clone(),
+    };
+    let is_known = api.front.knows(&visit);
+    let most = match is_known {
+        true => request::MAX_BYTES,
+        false => MAX_STRANGERS_BYTES,
+    };
+    let form = match request::read_within(request::DEADLINE, body, most).await {
+        Err(error) if is_known => return Err(error),
+        // The handler then reports that the user is not signed in.
+        form => form.unwrap_or_default(),
+    };
+    // Forms use the same encoding as queries.
+    visit.form = Query::parse(Some(&String::from_utf8_lossy(&form)));
+    Ok(api.front.answer(visit).await)
+}

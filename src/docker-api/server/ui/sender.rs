@@ -1,0 +1,118 @@
+//! Protection against cross-site requests. A browser sends its user's certificate and cookies with
+//! any site's requests, but identifies that site in headers that scripts cannot set.
+
+use std::net::IpAddr;
+
+use hyper::header::{HOST, HeaderMap, HeaderName, ORIGIN};
+use hyper::{Method, StatusCode};
+use swarmr_api_types::{ErrorCode, host_of};
+
+use crate::context::Api;
+use crate::http::error::ApiError;
+
+const SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
+
+/// Returns whether another site, rather than the user or the web UI, initiated the request.
+pub fn is_of_another_page(method: &Method, headers: &HeaderMap) -> bool {
+    if let Some(origin) = text(headers, &ORIGIN) {
+        let from = origin.split_once("://").map(|(_, from)| from);
+        return from.is_none() || from != text(headers, &HOST);
+    }
+    // Reads are allowed, because any site may link here.
+    let reads = matches!(*method, Method::GET | Method::HEAD);
+    !reads && matches!(text(headers, &SITE), Some("cross-site" | "same-site"))
+}
+
+/// Rejects requests that a browser sends with its user's certificate but without the user's intent.
+/// Clients other than browsers send none of these headers.
+pub(crate) fn check_sender(
+    api: &Api,
+    method: &Method,
+    headers: &HeaderMap,
+) -> Result<(), ApiError> {
+    let mut why = None;
+    if is_of_another_page(method, headers) {
+        why = Some("the page of somebody else sent this: it is not answered".to_owned());
+    } else if is_from_browser(headers) {
+        let host = host_of(text(headers, &HOST).unwrap_or_default());
+        if !is_ours(api, host) {
+            why = Some(format!(
+                "managers are not called {host:?}: call this one by its address, or give it that name with \
+                 \"swarmr update --api-name\""
+            ));
+        }
+    }
+    let Some(why) = why else { return Ok(()) };
+    let mut error = ApiError::new(StatusCode::FORBIDDEN, why);
+    error.body.code = Some(ErrorCode::Denied);
+    Err(error)
+}
+
+/// Some browsers send only `Origin` with a WebSocket request.
+fn is_from_browser(headers: &HeaderMap) -> bool {
+    headers.contains_key(&SITE) || headers.contains_key(&ORIGIN)
+}
+
+/// Returns whether the host is an IP address or a configured name. This prevents DNS rebinding, in
+/// which a site points its own name at a manager.
+fn is_ours(api: &Api, host: &str) -> bool {
+    let state = api.control.local_state();
+    let remote = state.cluster().and_then(|it| it.spec.remote_api());
+    let mut names = remote.iter().flat_map(|remote| &remote.names);
+    host.parse::<IpAddr>().is_ok() || names.any(|name| name.eq_ignore_ascii_case(host))
+}
+
+fn text<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str> {
+    headers.get(name)?.to_str().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use hyper::header::HeaderValue;
+
+    use super::*;
+
+    #[test]
+    fn only_browsers_on_another_page_are_turned_away() {
+        let ours = "10.0.0.1:2376";
+        for (method, origin, site, is_foreign) in [
+            // The CLI, curl, Docker's client.
+            (Method::POST, None, None, false),
+            (Method::POST, Some("https://10.0.0.1:2376"), None, false),
+            (
+                Method::POST,
+                Some("https://10.0.0.1:2376"),
+                Some("same-origin"),
+                false,
+            ),
+            (
+                Method::POST,
+                Some("https://evil.example"),
+                Some("cross-site"),
+                true,
+            ),
+            (Method::GET, Some("https://10.0.0.1"), None, true),
+            (Method::POST, Some("null"), None, true),
+            (Method::POST, None, Some("cross-site"), true),
+            (Method::DELETE, None, Some("same-site"), true),
+            (Method::GET, None, Some("cross-site"), false),
+            (Method::GET, None, Some("none"), false),
+        ] {
+            let mut headers = HeaderMap::new();
+            headers.insert(HOST, HeaderValue::from_static(ours));
+            if let Some(origin) = origin {
+                headers.insert(ORIGIN, HeaderValue::from_static(origin));
+            }
+            if let Some(site) = site {
+                headers.insert(SITE, HeaderValue::from_static(site));
+            }
+            assert_eq!(
+                is_of_another_page(&method, &headers),
+                is_foreign,
+                "{method} {origin:?} {site:?}"
+            );
+            let is_told = origin.is_some() || site.is_some();
+            assert_eq!(is_from_browser(&headers), is_told);
+        }
+    }
+}

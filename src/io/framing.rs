@@ -1,0 +1,60 @@
+//! Messages on a byte stream between nodes: four bytes of length, then the state's encoding.
+//!
+//! Nothing is read ahead, so the stream can carry another protocol after a message.
+
+use std::io;
+use std::time::Duration;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use swarmr_state::encoding::codec;
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::time::timeout;
+
+const MESSAGE_BYTES_MAX: usize = 1 << 20;
+/// How long a peer that is connected may make no progress. Flushing a large volume takes minutes.
+/// The transport detects a dead peer within seconds.
+const STALL: Duration = Duration::from_secs(600);
+
+pub async fn send(
+    stream: &mut (impl AsyncWrite + Unpin),
+    message: &(impl Serialize + Sync),
+) -> io::Result<()> {
+    let bytes = codec::encode(message).map_err(io::Error::other)?;
+    unless_stalled(async {
+        stream.write_u32(checked(bytes.len())? as u32).await?;
+        stream.write_all(&bytes).await?;
+        stream.flush().await
+    })
+    .await
+}
+
+pub async fn receive<T: DeserializeOwned>(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<T> {
+    let bytes = unless_stalled(async {
+        let mut bytes = vec![0; checked(stream.read_u32().await? as usize)?];
+        stream.read_exact(&mut bytes).await?;
+        Ok(bytes)
+    });
+    // Callers take `UnexpectedEof` for the end of the data that the messages carry.
+    let bytes = bytes.await.map_err(|error| match error.kind() {
+        io::ErrorKind::UnexpectedEof => io::Error::other("the other node closed the stream"),
+        _ => error,
+    })?;
+    codec::decode(&bytes).map_err(io::Error::other)
+}
+
+pub async fn unless_stalled<T>(work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    timeout(STALL, work).await.unwrap_or_else(|_| {
+        let message = format!("the other side made no progress for {} s", STALL.as_secs());
+        Err(io::Error::new(io::ErrorKind::TimedOut, message))
+    })
+}
+
+fn checked(length: usize) -> io::Result<usize> {
+    match length <= MESSAGE_BYTES_MAX {
+        true => Ok(length),
+        false => Err(io::Error::other(format!(
+            "a message has {length} bytes; the limit is {MESSAGE_BYTES_MAX}"
+        ))),
+    }
+}

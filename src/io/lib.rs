@@ -1,0 +1,11 @@
+//! Small I/O facilities that nodes and clients share: the clock, outbound HTTP, credential helpers and
+//! byte streams.
+
+pub mod clock;
+pub mod credential;
+pub mod engine_address;
+pub mod fetch;
+pub mod framing;
+pub mod http;
+pub mod pipe;
+pub mod task_socket;

@@ -1,0 +1,113 @@
+//! Detects cloned nodes. If a VM's image is copied after it has joined, two hosts have the node's
+//! ID, certificate and keys.
+//!
+//! Each daemon start generates a random start ID, and the real node is the one that responds at the
+//! node's address. Before a session with an unknown start ID gets any work, the leader dials that
+//! address. After a plain restart it finds the same ID there. If nothing responds, the node has
+//! moved. Duplicated packets cannot produce a different ID.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use swarmr_net::quic::{Connection, FramedSender};
+use swarmr_protocol::control::Ask;
+use swarmr_protocol::session::{ToAgent, ToManager};
+use swarmr_state::Node;
+use swarmr_state::encoding::codec;
+
+use crate::leader::{Event, LeaderHandle};
+use crate::peers::{ask, start_of};
+use crate::returning::is_impostor;
+use crate::session::part;
+use crate::store::Store;
+
+/// Deadline for one probe. Together with `PAUSE`, it is shorter than the agent's timeout for its
+/// leader.
+const ANSWERS_WITHIN: Duration = Duration::from_millis(500);
+/// Number of unanswered probes after which the caller is accepted as the node.
+const ATTEMPTS: u32 = 5;
+const PAUSE: Duration = Duration::from_millis(200);
+const TELL_WITHIN: Duration = Duration::from_secs(2);
+
+/// The peer that is opening a session.
+pub(crate) struct Caller<'a> {
+    pub(crate) connection: &'a Connection,
+    pub(crate) sender: &'a mut FramedSender,
+    /// Its first message.
+    pub(crate) hello: &'a ToManager,
+}
+
+/// Rejects and notifies a caller that is not the node named in its certificate. Returns `true` if
+/// it was rejected or has disconnected.
+pub(crate) async fn is_turned_away(
+    store: &Store,
+    leader: &LeaderHandle,
+    node: &Node,
+    caller: Caller<'_>,
+) -> bool {
+    let ToManager::Hello {
+        description,
+        is_twin,
+        ..
+    } = caller.hello
+    else {
+        return false;
+    };
+    let (peer, id) = (caller.connection.peer(), node.id);
+    if is_impostor(&store.state(), peer) {
+        tracing::error!(
+            node = %id,
+            from = %peer.addr,
+            "somebody has a certificate of this node for another key. If a backup was restored in that machine's place, \
+             run swarmr leave --force on it; if the root's key may be stolen, run swarmr ca --rotate --emergency"
+        );
+        caller.connection.close("this is not the key of that node");
+        return true;
+    }
+    if !is_twin && !is_another(store, node, description.start, caller.sender).await {
+        return caller.connection.lost().is_some();
+    }
+    // A daemon that restarted in the meantime is not a clone.
+    if caller.connection.lost().is_some() {
+        return true;
+    }
+    let twin = format!("{} at {}", description.hostname, peer.addr.ip());
+    if !is_twin {
+        tracing::error!(node = %id, addr = %node.addr, twin, "another machine runs with a copy of this node's disk");
+        let told = Ask::HasTwin { twin: twin.clone() };
+        let tell = || ask(store.pool(), id, &node.addr, &told, TELL_WITHIN);
+        // The first attempt may fail on a stale connection to the previous daemon. The notification
+        // is only informational.
+        if tell().await.is_err() {
+            let _ = tell().await;
+        }
+    }
+    let _ = leader.inbox.send(Event::Twin { node: id, twin }).await;
+    let of = node.addr.clone();
+    part(caller.connection, caller.sender, ToAgent::Twin { of }).await;
+    true
+}
+
+/// Returns whether the node is alive at its address with another start ID, which makes the caller a
+/// clone.
+async fn is_another(store: &Store, node: &Node, start: u64, sender: &mut FramedSender) -> bool {
+    let known = node.description.start;
+    if start == 0 || known == 0 || start == known {
+        return false;
+    }
+    for _ in 0..ATTEMPTS {
+        let found = start_of(store.pool().door(), node.id, &node.addr, ANSWERS_WITHIN).await;
+        if found == Some(start) || found.is_none() && node.is_down() {
+            return false;
+        }
+        // Keep the waiting agent from timing out. This also detects whether it has exited.
+        if let Ok(heartbeat) = codec::encode(&ToAgent::Heartbeat) {
+            let _ = sender.send(Bytes::from(heartbeat)).await;
+        }
+        tokio::time::sleep(PAUSE).await;
+        if found.is_some() {
+            return true;
+        }
+    }
+    false
+}

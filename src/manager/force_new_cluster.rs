@@ -1,0 +1,81 @@
+//! Creates the Raft directory of a new single-manager group from what remains of a cluster, for
+//! `recover` and `restore`.
+
+use std::path::Path;
+
+use swarmr_raft::{Machine as _, Member, Position, Sealing, StartError};
+use swarmr_spec::Timestamp;
+use swarmr_state::command::{AddNode, Op, Recovery};
+use swarmr_state::encoding::codec;
+use swarmr_state::{Command, Reply};
+
+use crate::state_machine::StateMachine;
+
+/// An error creating the new group.
+#[derive(Debug, thiserror::Error)]
+pub enum AnewError {
+    #[error("{}", swarmr_net::in_words(.0))]
+    Disk(#[from] StartError),
+    #[error("the state cannot be used: {0}")]
+    State(String),
+}
+
+/// The source of the state.
+#[derive(Debug)]
+pub enum Left<'a> {
+    /// The log of a stopped manager, and its Raft ID in the old group.
+    Log { dir: &'a Path, raft_id: u64 },
+    /// A serialized state, and the term in which it was taken.
+    Snapshot { term: u64, state: &'a [u8] },
+}
+
+/// Writes the log of a group whose only member is `node`, and returns its Raft ID. Blocks on the
+/// disk.
+pub fn begin(
+    left: Left<'_>,
+    into: &Path,
+    sealing: Option<&Sealing>,
+    node: AddNode,
+    now: Timestamp,
+) -> Result<u64, AnewError> {
+    let (mut machine, states) = StateMachine::new();
+    let found = match left {
+        Left::Log { dir, raft_id } => swarmr_raft::salvage(dir, raft_id, sealing, &mut machine)?,
+        Left::Snapshot { term, state } => {
+            let restored = machine.restore(0, state);
+            restored.map_err(|error| AnewError::State(error.to_string()))?;
+            machine.published(0);
+            let index = states.borrow().index();
+            Position { term, index }
+        }
+    };
+    // The same state may have been recovered before, and nodes never follow an older recovery
+    // epoch. The epoch is therefore derived from the clock.
+    let seconds = u64::try_from(now.0 / 1_000_000_000).unwrap_or(0);
+    let newest = seconds.saturating_mul(swarmr_raft::ERA);
+    let at = Position {
+        term: found.term.max(newest),
+        index: found.index + 1,
+    };
+    let at = at.in_next_era();
+    // Greater than every ID that the old group has assigned or may still assign.
+    let raft_id = at.term + at.index;
+    let member = Member {
+        id: raft_id,
+        label: node.id.to_string(),
+        addr: node.addr.clone(),
+    };
+    let recover = Command::new(now, Op::Recover(Box::new(Recovery { node, raft_id })));
+    let failed = |error: &dyn std::fmt::Display| AnewError::State(error.to_string());
+    let bytes = codec::encode(&recover).map_err(|error| failed(&error))?;
+    let reply = machine.apply(at.index, at.term, &bytes);
+    let reply = reply.map_err(|error| failed(&error))?;
+    match codec::decode::<Reply>(&reply) {
+        Ok(Reply::Rejected(why)) => return Err(failed(&why)),
+        Ok(_) => {}
+        Err(error) => return Err(failed(&error)),
+    }
+    let state = machine.snapshot()().map_err(|error| failed(&error))?;
+    swarmr_raft::plant(into, member, sealing, at, &state)?;
+    Ok(raft_id)
+}

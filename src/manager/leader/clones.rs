@@ -1,0 +1,60 @@
+//! Tracks hosts that run with a copy of a node's disk (cloned nodes), for as long as they keep
+//! reporting.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use swarmr_spec::NodeId;
+use swarmr_state::State;
+use tokio::time::Instant;
+
+/// How long a clone is remembered. Clones report every 10 s.
+const FORGOTTEN_AFTER: Duration = Duration::from_secs(35);
+
+/// For each cloned node, the clone's host name and address, and the time of its last report.
+#[derive(Debug, Default)]
+pub(super) struct Twins(BTreeMap<NodeId, (String, Instant)>);
+
+impl Twins {
+    pub(super) fn heard(&mut self, of: NodeId, twin: String, now: Instant) {
+        self.0.insert(of, (twin, now));
+    }
+
+    /// Returns the status message for a node that has a clone.
+    pub(super) fn remark(&self, state: &State, node: NodeId, now: Instant) -> Option<String> {
+        let (twin, heard) = self.0.get(&node)?;
+        let addr = &state.node(node)?.addr;
+        (now - *heard < FORGOTTEN_AFTER).then(|| {
+            format!(
+                "two machines are this node: the one at {addr}, and {twin}, which runs with a copy of its disk and gets \
+                 nothing to do. On that one run swarmr leave, then swarmr join"
+            )
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use swarmr_spec::{Role, Timestamp};
+    use swarmr_state::testing::{add_node, begun_by};
+    use swarmr_state::{Command, Op};
+
+    use super::*;
+
+    #[test]
+    fn both_machines_are_named_until_one_has_gone() {
+        let (node, now) = (NodeId::from_bits(1), Instant::now());
+        let mut state = State::default();
+        let init = Op::InitCluster(Box::new(begun_by(add_node(1, Role::Manager))));
+        state.apply(1, Command::new(Timestamp(1), init));
+        let mut twins = Twins::default();
+        assert_eq!(twins.remark(&state, node, now), None);
+        twins.heard(node, "h1 at 10.0.0.9".to_owned(), now);
+        let said = twins.remark(&state, node, now).unwrap();
+        assert!(
+            said.contains("192.0.2.1:2377") && said.contains("10.0.0.9"),
+            "{said}"
+        );
+        assert_eq!(twins.remark(&state, node, now + FORGOTTEN_AFTER), None);
+    }
+}

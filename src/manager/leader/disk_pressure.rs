@@ -1,0 +1,40 @@
+//! Transfers leadership when the leader's disk is nearly full, because all changes go through its
+//! log first.
+
+use std::time::Duration;
+
+use swarmr_spec::NodeId;
+use tokio_util::sync::CancellationToken;
+
+use crate::store::Store;
+
+/// Delay before retrying a failed transfer.
+const RETRY_AFTER: Duration = Duration::from_secs(5);
+
+pub(super) async fn run(store: Store, me: NodeId, over: CancellationToken) {
+    let mut states = store.watch();
+    loop {
+        let heir = states.borrow_and_update().roomier_than(me);
+        if let Some(heir) = heir {
+            let handed_over = tokio::select! {
+                () = over.cancelled() => return,
+                handed_over = store.hand_over_from_here(heir) => handed_over,
+            };
+            match handed_over {
+                Ok(()) => {
+                    tracing::warn!(to = %heir, "this manager's disk is nearly full: another one leads")
+                }
+                Err(error) => tracing::debug!(to = %heir, error, "leadership was not handed over"),
+            }
+            // After a successful transfer, the term ends during this wait.
+            tokio::select! {
+                () = over.cancelled() => return,
+                () = tokio::time::sleep(RETRY_AFTER) => continue,
+            }
+        }
+        tokio::select! {
+            () = over.cancelled() => return,
+            changed = states.changed() => if changed.is_err() { return },
+        }
+    }
+}

@@ -1,0 +1,146 @@
+//! Reconciles the Raft group with the nodes' roles, one change at a time. A new manager is
+//! prepared, added as a learner, and promoted once it has caught up. A demoted or deleted one is
+//! removed. If that is the leader itself, it transfers leadership first.
+
+mod next;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use swarmr_protocol::control::{Answer, Ask};
+use swarmr_raft::Member;
+use swarmr_spec::NodeId;
+use swarmr_state::State;
+use swarmr_state::command::Op;
+use tokio_util::sync::CancellationToken;
+
+use self::next::{Next, decide};
+use crate::peers::ask;
+use crate::store::Store;
+
+/// Delay before retrying a failed change.
+const RETRY_AFTER: Duration = Duration::from_millis(300);
+/// Deadline for a new member to catch up with the log.
+const CATCH_UP_DEADLINE: Duration = Duration::from_secs(60);
+const PREPARE_DEADLINE: Duration = Duration::from_secs(3);
+
+pub(super) async fn run(store: Store, me: NodeId, over: CancellationToken) {
+    let mut states = store.watch();
+    loop {
+        let state = states.borrow_and_update().clone();
+        let next = decide(&state, &store.status().members, me);
+        let outcome = tokio::select! {
+            () = over.cancelled() => return,
+            outcome = carry_out(&store, &state, &next) => outcome,
+        };
+        if next != Next::Nothing {
+            match outcome {
+                Ok(()) => tracing::info!(?next, "managers changed"),
+                Err(error) => {
+                    tracing::warn!(?next, error, "managers could not be changed yet");
+                    tokio::select! {
+                        () = over.cancelled() => return,
+                        () = tokio::time::sleep(RETRY_AFTER) => {}
+                    }
+                }
+            }
+            continue;
+        }
+        tokio::select! {
+            () = over.cancelled() => return,
+            changed = states.changed() => if changed.is_err() { return },
+            () = tokio::time::sleep(Duration::from_secs(2)) => {}
+        }
+    }
+}
+
+async fn carry_out(store: &Store, state: &Arc<State>, next: &Next) -> Result<(), String> {
+    match next {
+        Next::Nothing => Ok(()),
+        Next::Add { node, addr } => {
+            // The ID is unused, because log indexes only grow and changes happen one at a time.
+            let raft_id = next_raft_id(store, state);
+            let prepared = ask(
+                store.pool(),
+                *node,
+                addr,
+                &Ask::PrepareMember {
+                    raft_id,
+                    level: state.level(),
+                },
+                PREPARE_DEADLINE,
+            )
+            .await;
+            let raft_id = match prepared.map_err(|error| error.to_string())? {
+                Answer::Done => raft_id,
+                // An earlier attempt with an unknown outcome already prepared it.
+                Answer::Prepared { raft_id } => raft_id,
+                other => return Err(format!("it answered {other:?}")),
+            };
+            let member = Member {
+                id: raft_id,
+                label: node.to_string(),
+                addr: addr.clone(),
+            };
+            store
+                .raft()
+                .add_member(member, CATCH_UP_DEADLINE)
+                .await
+                .map_err(|error| error.to_string())?;
+            record(store, *node, Some(raft_id)).await
+        }
+        Next::Record { node, raft_id } => record(store, *node, *raft_id).await,
+        Next::Remove { raft_id, node } => {
+            store
+                .raft()
+                .remove_member(*raft_id)
+                .await
+                .map_err(|error| error.to_string())?;
+            match node {
+                Some(node) => record(store, *node, None).await,
+                None => Ok(()),
+            }
+        }
+        Next::HandOver => store
+            .raft()
+            .transfer_leader(None)
+            .await
+            .map_err(|error| error.to_string()),
+        Next::ChangeAddr {
+            raft_id,
+            node,
+            addr,
+        } => {
+            let member = Member {
+                id: *raft_id,
+                label: node.to_string(),
+                addr: addr.clone(),
+            };
+            store
+                .raft()
+                .update_member_addr(member)
+                .await
+                .map_err(|error| error.to_string())
+        }
+    }
+}
+
+/// Returns an ID greater than all earlier ones, which were derived from earlier log indexes.
+fn next_raft_id(store: &Store, state: &State) -> u64 {
+    let given = store
+        .status()
+        .members
+        .iter()
+        .map(|member| member.id)
+        .max()
+        .unwrap_or(0);
+    state.index().max(given) + 1
+}
+
+async fn record(store: &Store, node: NodeId, raft_id: Option<u64>) -> Result<(), String> {
+    store
+        .propose_here(Op::SetMember { node, raft_id })
+        .await
+        .map(|_| ())
+        .map_err(|error| format!("{error:?}"))
+}

@@ -1,0 +1,338 @@
+//! The manager role of a node: a member of the Raft group that runs the leader's tasks when
+//! elected. Layer: shell.
+//!
+//! | Task                | Lifetime     | Purpose                                                 |
+//! |---------------------|--------------|---------------------------------------------------------|
+//! | `follow_leadership` | `Manager`    | starts and stops a `leader` as terms begin and end      |
+//! | `missing::follow`   | `Manager`    | tracks which nodes are unresponsive, and since when     |
+//! | `leader::Leader`    | one term     | plans, proposes and assigns; nothing else schedules     |
+//! | `leader::members`   | one term     | reconciles the Raft group with the nodes' roles         |
+//! | `leader::autopilot` | one term     | changes roles when managers are chosen automatically    |
+//! | `leader::reporter`  | one term     | proposes the agents' status reports in batches          |
+//! | `leader::scaling`   | one term     | changes the replica counts of autoscaled services       |
+//! | `leader::room`      | one term     | transfers leadership when the disk is nearly full       |
+//! | `session`           | a connection | serves an agent's session                               |
+//! | `join`, `control`   | a connection | serves joins, and other managers' proposals and reads   |
+
+pub mod authority;
+mod clone_detection;
+mod control;
+pub mod force_new_cluster;
+mod join;
+mod leader;
+pub mod loads;
+mod metrics;
+pub mod peers;
+pub mod returning;
+mod session;
+mod state_machine;
+mod store;
+mod transport;
+mod unresponsive;
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use swarmr_io::clock::Clock;
+use swarmr_net::gossip;
+use swarmr_net::membership::Membership;
+use swarmr_net::quic::{Connection, Pool};
+use swarmr_protocol::control::{Answer, Ask};
+use swarmr_raft::{Config, Member, Raft, Sealing, Timing};
+use swarmr_spec::NodeId;
+use swarmr_state::command::{InitCluster, Op};
+use swarmr_state::{Reply, State};
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use self::authority::Issued;
+use self::join::Grants;
+use self::leader::{LeaderHandle, Liveness};
+use self::loads::{LoadReader, LoadSource};
+use self::state_machine::StateMachine;
+use self::store::Store;
+use self::transport::QuicTransport;
+use self::unresponsive::Missing;
+
+/// Entries between snapshots; the same as Docker's default.
+const SNAPSHOT_EVERY: u64 = 10_000;
+/// Entries kept behind a snapshot for members that lag.
+const KEEP_BEHIND: u64 = 5_000;
+pub const SEGMENT_BYTES: u64 = 16 << 20;
+/// Deadline for the manager's tasks to exit during shutdown.
+const STOP_DEADLINE: Duration = Duration::from_secs(3);
+
+/// A manager's startup configuration.
+#[derive(Debug, Clone)]
+pub struct ManagerConfig {
+    pub node: NodeId,
+    /// The manager's ID in the Raft group.
+    pub raft_id: u64,
+    /// Directory for the log and the snapshots.
+    pub dir: PathBuf,
+    pub timing: Timing,
+    /// Generates random bits for IDs.
+    pub fresh_id: fn() -> u128,
+    /// Encryption for the log and the snapshots, if any.
+    pub sealing: Option<Sealing>,
+    /// The transport for fetching the nodes' resource usage.
+    pub loads: Arc<dyn LoadSource>,
+    /// Whether another manager has reached this one at its recorded address. Until then it requests
+    /// no votes, because another host may run with a copy of its disk and both would count as one
+    /// candidate.
+    pub introduced: watch::Sender<bool>,
+}
+
+/// A running manager.
+pub struct Manager {
+    config: ManagerConfig,
+    store: Store,
+    raft: watch::Sender<Option<Raft>>,
+    leading: watch::Receiver<Option<LeaderHandle>>,
+    grants: Arc<Grants>,
+    loads: Arc<LoadReader>,
+    tracker: TaskTracker,
+    stop: CancellationToken,
+}
+
+impl std::fmt::Debug for Manager {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Manager")
+            .field("config", &self.config)
+            .finish_non_exhaustive()
+    }
+}
+
+impl Manager {
+    /// Starts the manager from its directory. A new member waits to be added to the group.
+    pub async fn start(
+        config: ManagerConfig,
+        pool: Pool,
+        clock: Arc<dyn Clock>,
+        membership: Arc<Membership>,
+    ) -> Result<Arc<Self>, swarmr_raft::StartError> {
+        let (machine, states) = StateMachine::new();
+        let transport = QuicTransport::new(pool.clone(), config.introduced.subscribe());
+        let raft_config = Config {
+            id: config.raft_id,
+            dir: config.dir.clone(),
+            timing: config.timing,
+            snapshot_every: SNAPSHOT_EVERY,
+            keep_behind: KEEP_BEHIND,
+            segment_bytes: SEGMENT_BYTES,
+            sealing: config.sealing.clone(),
+        };
+        let raft = Raft::start(raft_config, machine, Arc::new(transport)).await?;
+        let (missed, missing) = watch::channel(Missing::default());
+        let here = config.node;
+        let store = Store::new(here, raft.clone(), states, pool, clock.clone(), missing);
+        let (tracker, stop) = (TaskTracker::new(), CancellationToken::new());
+        let view = membership.view();
+        tracker.spawn(unresponsive::follow(
+            view,
+            clock.clone(),
+            missed,
+            stop.clone(),
+        ));
+        let (lead, leading) = watch::channel(None);
+        let loads = Arc::new(LoadReader::new(config.loads.clone(), store.watch()));
+        tracker.spawn(follow_leadership(
+            store.clone(),
+            clock,
+            loads.clone(),
+            membership,
+            lead,
+            tracker.clone(),
+            stop.clone(),
+        ));
+        Ok(Arc::new(Self {
+            config,
+            store,
+            raft: watch::Sender::new(Some(raft)),
+            leading,
+            grants: Arc::default(),
+            loads,
+            tracker,
+            stop,
+        }))
+    }
+
+    /// Forms a single-member Raft group and initializes the cluster in it.
+    pub async fn initialize(&self, addr: &str, init: InitCluster) -> Result<(), String> {
+        let member = Member {
+            id: self.config.raft_id,
+            label: self.config.node.to_string(),
+            addr: addr.to_owned(),
+        };
+        self.store
+            .raft()
+            .initialize(member)
+            .await
+            .map_err(|error| error.to_string())?;
+        let init = Op::InitCluster(Box::new(init));
+        match self.store.propose(init, None).await {
+            Ok(Reply::Rejected(why)) => Err(why.to_string()),
+            Ok(_) => Ok(()),
+            Err(error) => Err(error.to_string()),
+        }
+    }
+
+    pub const fn store(&self) -> &Store {
+        &self.store
+    }
+
+    /// Returns the reader for the resource usage of nodes and tasks.
+    pub const fn loads(&self) -> &Arc<LoadReader> {
+        &self.loads
+    }
+
+    pub fn raft_id(&self) -> u64 {
+        self.config.raft_id
+    }
+
+    pub fn state(&self) -> Arc<State> {
+        self.store.state()
+    }
+
+    pub async fn serve_raft(&self, connection: Connection) {
+        if returning::is_impostor(&self.state(), connection.peer()) {
+            return connection.close("this is not the key of that node");
+        }
+        // Managers dial each other at their recorded addresses, so this confirms our identity.
+        self.config.introduced.send_replace(true);
+        transport::serve(connection, self.raft.subscribe()).await;
+    }
+
+    pub async fn serve_session(&self, connection: Connection) {
+        session::serve(connection, self.store.clone(), self.leading.clone()).await;
+    }
+
+    pub async fn serve_join(&self, connection: Connection) {
+        join::serve_join(
+            connection,
+            self.store.clone(),
+            self.grants.clone(),
+            self.config.fresh_id,
+        )
+        .await;
+    }
+
+    pub async fn serve_admit(&self, connection: Connection) {
+        join::serve_admit(connection, self.store.clone(), self.grants.clone()).await;
+    }
+
+    pub async fn serve_return(&self, connection: Connection) {
+        returning::serve(connection, self.store.clone()).await;
+    }
+
+    /// Issues this manager a certificate from its local copy of the CA. Used when all managers'
+    /// certificates have expired, so that none can contact another.
+    pub fn certify_itself(&self, csr_pem: &str) -> Result<Issued, String> {
+        let (state, me) = (self.state(), self.config.node);
+        match (state.cluster(), state.node(me)) {
+            (Some(cluster), Some(node)) => {
+                let as_of = Some(state.index());
+                authority::issue(cluster, csr_pem, me, (node.spec.role, as_of), None)
+                    .map_err(|error| error.to_string())
+            }
+            _ => Err("this manager does not know the cluster's authority".to_owned()),
+        }
+    }
+
+    /// Returns the voters and learners, as far as this manager knows.
+    pub fn group(&self) -> BTreeSet<NodeId> {
+        let status = self.store.status();
+        let members = status.members.iter().chain(&status.learners);
+        members
+            .filter_map(|member| member.label.parse().ok())
+            .collect()
+    }
+
+    /// Handles an authorized request from another node.
+    pub async fn answer(&self, from: NodeId, question: Ask) -> Answer {
+        match question {
+            Ask::PrepareMember { .. } => Answer::Prepared {
+                raft_id: self.config.raft_id,
+            },
+            question => control::answer(&self.store, from, question).await,
+        }
+    }
+
+    /// Stops the manager. A leader first transfers leadership, so it must still be able to receive
+    /// from its successor.
+    pub async fn stop(&self) {
+        self.store.raft().leave_gracefully().await;
+        self.raft.send_replace(None);
+        self.stop.cancel();
+        self.tracker.close();
+        if tokio::time::timeout(STOP_DEADLINE, self.tracker.wait())
+            .await
+            .is_err()
+        {
+            tracing::warn!("tasks of the manager did not end in time");
+        }
+    }
+}
+
+/// Starts the leader's tasks when this member is elected, and stops them when the term ends. When
+/// another leader is lost, has gossip check whether its node is alive.
+async fn follow_leadership(
+    store: Store,
+    clock: Arc<dyn Clock>,
+    loads: Arc<LoadReader>,
+    membership: Arc<Membership>,
+    lead: watch::Sender<Option<LeaderHandle>>,
+    tracker: TaskTracker,
+    stop: CancellationToken,
+) {
+    let mut status = store.raft().watch();
+    let mut current: Option<(u64, CancellationToken)> = None;
+    let (mut leader, mut former) = (None, None);
+    loop {
+        let (leads, term, now_led_by) = {
+            let status = status.borrow_and_update();
+            let leader = status.leader.as_ref();
+            let leader = leader.and_then(|it| it.label.parse::<NodeId>().ok());
+            (status.is_leader(), status.term, leader)
+        };
+        let before = std::mem::replace(&mut leader, now_led_by);
+        if let Some(gone) = before.filter(|it| *it != store.here() && leader != before) {
+            membership.doubt(gossip::NodeId(gone.bits()));
+            former = Some(gone);
+        }
+        if current
+            .as_ref()
+            .is_some_and(|(led, _)| !leads || *led != term)
+        {
+            if let Some((_, over)) = current.take() {
+                over.cancel();
+            }
+            lead.send_replace(None);
+        }
+        if leads && current.is_none() {
+            let over = stop.child_token();
+            let handle = leader::lead(
+                store.clone(),
+                clock.clone(),
+                term,
+                loads.clone(),
+                Liveness::new(membership.view(), former.take()),
+                &tracker,
+                over.clone(),
+            );
+            lead.send_replace(Some(handle));
+            current = Some((term, over));
+        }
+        tokio::select! {
+            () = stop.cancelled() => break,
+            changed = status.changed() => if changed.is_err() { break },
+        }
+    }
+    if let Some((_, over)) = current {
+        over.cancel();
+    }
+    lead.send_replace(None);
+}

@@ -1,0 +1,85 @@
+//! A manager's metrics.
+
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use swarmr_metrics::manager::ManagerFigures;
+use swarmr_metrics::{Distribution, Histogram};
+use swarmr_raft::{Applied, ProposeError};
+
+use crate::store::Store;
+
+/// Counters and histograms since this manager started.
+#[derive(Debug, Default)]
+pub(crate) struct Tally {
+    proposals: Histogram,
+    proposals_failed: AtomicU64,
+    planning: Histogram,
+    proposing: Histogram,
+    assigning: Histogram,
+    changes_taken: AtomicU64,
+    changes_skipped: AtomicU64,
+}
+
+/// A stage of the leader's pass.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Stage {
+    Plan,
+    Propose,
+    Assign,
+}
+
+impl Tally {
+    pub(crate) fn proposed(&self, took: Duration, outcome: &Result<Applied, ProposeError>) {
+        match outcome {
+            Ok(_) => self.proposals.note(took),
+            // Not a failure: the proposal is forwarded to the leader.
+            Err(ProposeError::NotLeader { .. }) => {}
+            Err(_) => {
+                self.proposals_failed.fetch_add(1, Relaxed);
+            }
+        }
+    }
+
+    pub(crate) fn worked(&self, stage: Stage, took: Duration) {
+        let times = match stage {
+            Stage::Plan => &self.planning,
+            Stage::Propose => &self.proposing,
+            Stage::Assign => &self.assigning,
+        };
+        times.note(took);
+    }
+
+    pub(crate) fn planned(&self, taken: u64, skipped: u64) {
+        self.changes_taken.fetch_add(taken, Relaxed);
+        self.changes_skipped.fetch_add(skipped, Relaxed);
+    }
+}
+
+impl Store {
+    /// Returns the metrics of this manager and its log.
+    pub fn figures(&self) -> ManagerFigures {
+        let (status, log, tally) = (self.status(), self.raft().log_stats(), self.tally());
+        ManagerFigures {
+            committed: status.committed.unwrap_or(0),
+            snapshot: status.snapshot.unwrap_or(0),
+            proposals: tally.proposals.read(),
+            proposals_failed: tally.proposals_failed.load(Relaxed),
+            flushes: Distribution {
+                within: log.flushes_within.to_vec(),
+                count: log.flushes,
+                sum: log.flush_total,
+            },
+            log_bytes: log.bytes,
+            stages: [
+                ("plan", tally.planning.read()),
+                ("propose", tally.proposing.read()),
+                ("assign", tally.assigning.read()),
+            ]
+            .into(),
+            changes_taken: tally.changes_taken.load(Relaxed),
+            changes_skipped: tally.changes_skipped.load(Relaxed),
+        }
+    }
+}

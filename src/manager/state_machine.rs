@@ -1,0 +1,70 @@
+//! Adapts the replicated state to the `raft` crate. It decodes commands, encodes replies, and
+//! publishes a snapshot after every batch.
+
+use std::io;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use swarmr_net::in_words;
+use swarmr_raft::Machine;
+use swarmr_state::encoding::codec;
+use swarmr_state::{Command, State};
+use tokio::sync::watch;
+
+/// Owns the one mutable `State` of a manager.
+#[derive(Debug)]
+pub(crate) struct StateMachine {
+    state: State,
+    published: watch::Sender<Arc<State>>,
+}
+
+impl StateMachine {
+    /// Creates the state machine and a receiver for the states that it publishes.
+    pub(crate) fn new() -> (Self, watch::Receiver<Arc<State>>) {
+        let (published, watch) = watch::channel(Arc::new(State::default()));
+        let machine = Self {
+            state: State::default(),
+            published,
+        };
+        (machine, watch)
+    }
+}
+
+impl Machine for StateMachine {
+    /// Only entries that all managers understand are proposed. A manager that still meets an
+    /// unknown one stops, because its state would diverge.
+    fn apply(&mut self, index: u64, _term: u64, data: &[u8]) -> io::Result<Bytes> {
+        let command = codec::decode::<Command>(data).map_err(|error| {
+            let why = in_words(&error);
+            refuse(format!(
+                "entry {index} of the log cannot be read: {why}: upgrade swarmr on this node"
+            ))
+        })?;
+        let reply = self.state.apply(index, command);
+        self.state.check_level().map_err(refuse)?;
+        codec::encode(&reply).map(Bytes::from).map_err(refuse)
+    }
+
+    fn published(&mut self, _last_index: u64) {
+        self.published.send_replace(Arc::new(self.state.clone()));
+    }
+
+    fn snapshot(&self) -> Box<dyn FnOnce() -> io::Result<Vec<u8>> + Send> {
+        let state = self.state.clone();
+        Box::new(move || state.to_snapshot().map_err(io::Error::other))
+    }
+
+    fn restore(&mut self, _last_index: u64, bytes: &[u8]) -> io::Result<()> {
+        let state = State::from_snapshot(bytes).map_err(io::Error::other)?;
+        state.check_level().map_err(refuse)?;
+        self.state = state;
+        Ok(())
+    }
+}
+
+/// Logs a fatal error, after which this manager no longer participates.
+fn refuse(why: impl ToString) -> io::Error {
+    let why = why.to_string();
+    tracing::error!(why, "this manager stops");
+    io::Error::other(why)
+}

@@ -1,0 +1,346 @@
+//! Reads and writes of the replicated state from any manager.
+//!
+//! A follower forwards the operation to the leader, which adds the timestamp. After the leader
+//! responds, the follower waits until it has applied the entry, so that its clients read their own
+//! writes.
+
+mod propose;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use swarmr_io::clock::Clock;
+use swarmr_net::quic::Pool;
+use swarmr_protocol::control::{Answer, Ask};
+use swarmr_protocol::status::Unavailable;
+use swarmr_raft::{Raft, ReadError, Status};
+use swarmr_spec::{NodeId, Timestamp};
+use swarmr_state::State;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until, timeout_at};
+
+use crate::metrics::Tally;
+use crate::peers::ask;
+use crate::unresponsive::Missing;
+
+pub(crate) use self::propose::{HereError, Proposal};
+
+/// Total time that a request may wait for a leader and its response. Well below the clients' own
+/// timeouts, so that they get an error message instead.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// How long a request waits for a leader to accept it. Elections take a fraction of a second, but
+/// several may fail on a host that is short of CPU. The wait is shorter if no majority is left
+/// ([`Missing::refuse_at`]).
+const LEADER_PATIENCE: Duration = Duration::from_secs(5);
+
+/// Delay between attempts during a leader change.
+const RETRY_AFTER: Duration = Duration::from_millis(20);
+
+/// Raft contact within this time overrides gossip, whose pings are answered late on a busy host.
+/// Raft sends a heartbeat every 50 ms.
+const HEARD_LATELY: Duration = Duration::from_secs(1);
+/// Interval between checks while Raft and gossip disagree.
+const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(100);
+
+/// A handle to the replicated state. Clones share it.
+#[derive(Clone)]
+pub struct Store {
+    here: NodeId,
+    raft: Raft,
+    state: watch::Receiver<Arc<State>>,
+    pool: Pool,
+    clock: Arc<dyn Clock>,
+    missing: watch::Receiver<Missing>,
+    tally: Arc<Tally>,
+}
+
+impl std::fmt::Debug for Store {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Store").finish_non_exhaustive()
+    }
+}
+
+impl Store {
+    pub fn new(
+        here: NodeId,
+        raft: Raft,
+        state: watch::Receiver<Arc<State>>,
+        pool: Pool,
+        clock: Arc<dyn Clock>,
+        missing: watch::Receiver<Missing>,
+    ) -> Self {
+        Self {
+            here,
+            raft,
+            state,
+            pool,
+            clock,
+            missing,
+            tally: Arc::default(),
+        }
+    }
+
+    /// Returns this manager's node ID.
+    pub const fn here(&self) -> NodeId {
+        self.here
+    }
+
+    pub fn now(&self) -> Timestamp {
+        self.clock.now()
+    }
+
+    pub fn raft(&self) -> &Raft {
+        &self.raft
+    }
+
+    pub(crate) fn tally(&self) -> &Tally {
+        &self.tally
+    }
+
+    pub fn pool(&self) -> &Pool {
+        &self.pool
+    }
+
+    pub fn status(&self) -> Status {
+        self.raft.status()
+    }
+
+    /// Returns the nodes that are unresponsive.
+    pub fn missing(&self) -> Missing {
+        self.missing.borrow().clone()
+    }
+
+    /// Returns the latest locally applied state.
+    pub fn state(&self) -> Arc<State> {
+        self.state.borrow().clone()
+    }
+
+    /// Subscribes to the state. A slow receiver sees only the latest one.
+    pub fn watch(&self) -> watch::Receiver<Arc<State>> {
+        self.state.clone()
+    }
+
+    /// Returns whether a request made at `asked` may keep waiting.
+    fn may_wait(&self, asked: Instant, patience: Duration) -> bool {
+        let refuse_at = self.missing.borrow().refuse_at(asked, || self.voters());
+        let is_in_vain = refuse_at.is_some_and(|at| at <= Instant::now()) && !self.hears_majority();
+        asked.elapsed() < patience && !is_in_vain
+    }
+
+    /// Resolves when a request made at `asked` should fail because the majority is missing.
+    async fn majority_lost(&self, asked: Instant) {
+        let mut missing = self.missing.clone();
+        loop {
+            let refuse_at = missing
+                .borrow_and_update()
+                .refuse_at(asked, || self.voters());
+            tokio::select! {
+                biased;
+                // An error means that this manager is stopping, which the caller detects
+                // separately.
+                Ok(()) = missing.changed() => {}
+                () = sleep_until(refuse_at.unwrap_or(asked)), if refuse_at.is_some() => {
+                    if !self.hears_majority() {
+                        return;
+                    }
+                    tokio::time::sleep(LOOK_AGAIN_AFTER).await;
+                }
+                else => std::future::pending::<()>().await,
+            }
+        }
+    }
+
+    /// Returns whether Raft has had recent contact with a leader or, on the leader, with a
+    /// majority.
+    fn hears_raft(&self) -> bool {
+        let contact = self.raft.last_contact();
+        contact.is_some_and(|at| at.elapsed() < HEARD_LATELY)
+    }
+
+    fn hears_majority(&self) -> bool {
+        let status = self.raft.status();
+        // With more than three voters, a follower and its leader are not a majority.
+        (status.is_leader() || status.members.len() <= 3) && self.hears_raft()
+    }
+
+    /// Returns whether the presumed leader has stopped responding.
+    fn is_silent(&self, leader: NodeId) -> bool {
+        self.missing.borrow().since(leader).is_some() && !self.hears_raft()
+    }
+
+    fn voters(&self) -> Vec<NodeId> {
+        let members = self.raft.status().members;
+        let nodes = members
+            .iter()
+            .filter_map(|member| member.label.parse().ok());
+        nodes.collect()
+    }
+
+    /// Returns whether this manager knows of another leader. A failed manager follows none.
+    fn follows(&self) -> bool {
+        let status = self.raft.watch();
+        let status = status.borrow();
+        let leader = status.leader.as_ref();
+        status.failed.is_none() && leader.is_some_and(|leader| leader.id != status.id)
+    }
+
+    /// Resolves when `node` is no longer this manager's leader.
+    async fn leads_no_more(&self, node: NodeId) {
+        let label = node.to_string();
+        let mut status = self.raft.watch();
+        let follows = |status: &Status| {
+            status
+                .leader
+                .as_ref()
+                .is_some_and(|leader| leader.label == label)
+        };
+        // An error means that the local Raft member has stopped, so it has no leader.
+        let _ = status.wait_for(|status| !follows(status)).await;
+    }
+
+    /// Waits for a status change, or for the retry delay.
+    async fn leadership_moves(&self) {
+        let mut status = self.raft.watch();
+        status.mark_unchanged();
+        tokio::select! {
+            Ok(()) = status.changed() => {}
+            () = tokio::time::sleep(RETRY_AFTER) => {}
+        }
+    }
+
+    /// Returns the fatal error that stopped this manager, if any.
+    fn failure(&self) -> Option<String> {
+        let failed = self.status().failed?;
+        Some(format!("this manager takes no part any more: {failed}"))
+    }
+
+    /// Performs a linearizable read: the state includes every write acknowledged before the call.
+    pub async fn read(&self) -> Result<Arc<State>, Unavailable> {
+        let asked = Instant::now();
+        tokio::select! {
+            biased;
+            read = self.read_until(asked + LEADER_PATIENCE) => read,
+            () = self.majority_lost(asked) => Err(Unavailable::NoQuorum(self.no_leader())),
+        }
+    }
+
+    async fn read_until(&self, deadline: Instant) -> Result<Arc<State>, Unavailable> {
+        loop {
+            match timeout_at(deadline, self.raft.read_barrier_anywhere()).await {
+                Ok(Ok(_)) => return Ok(self.state()),
+                Ok(Err(ReadError::Stopped)) => {
+                    let failure = self.failure().map(Unavailable::NoQuorum);
+                    return Err(failure.unwrap_or(Unavailable::NotManager));
+                }
+                Ok(Err(
+                    ReadError::NotLeader { .. } | ReadError::NoQuorum | ReadError::TimedOut,
+                )) if Instant::now() < deadline => {
+                    self.leadership_moves().await;
+                }
+                Ok(Err(_)) | Err(_) => return Err(Unavailable::NoQuorum(self.no_leader())),
+            }
+        }
+    }
+
+    /// Transfers leadership to `to`. Works on any manager.
+    pub async fn hand_over(&self, to: NodeId) -> Result<(), Unavailable> {
+        let deadline = Instant::now() + PATIENCE;
+        let failed =
+            |why: String| Unavailable::NoQuorum(format!("leadership was not handed over: {why}"));
+        match self.leader_elsewhere(deadline).await? {
+            None => self.hand_over_from_here(to).await.map_err(failed),
+            Some(leader) if leader.node == to => Ok(()),
+            Some(leader) => {
+                let left = deadline.saturating_duration_since(Instant::now());
+                let question = Ask::HandOver { to };
+                match ask(&self.pool, leader.node, &leader.addr, &question, left).await {
+                    Ok(Answer::Done) => Ok(()),
+                    Ok(Answer::Refused(why)) => Err(failed(why)),
+                    Ok(other) => Err(failed(format!("the leader answered {other:?}"))),
+                    Err(error) => Err(failed(error.to_string())),
+                }
+            }
+        }
+    }
+
+    pub(crate) async fn hand_over_from_here(&self, to: NodeId) -> Result<(), String> {
+        let (status, label) = (self.raft.status(), to.to_string());
+        let member = status.members.iter().find(|member| member.label == label);
+        let member = member.ok_or_else(|| format!("node {to} has no vote"))?;
+        if status.is_leader() && member.id == status.id {
+            return Ok(());
+        }
+        let transferred = self.raft.transfer_leader(Some(member.id)).await;
+        transferred.map_err(|error| error.to_string())
+    }
+
+    /// Waits for a leader. Returns `None` if it is this manager.
+    async fn leader_elsewhere(&self, deadline: Instant) -> Result<Option<Leader>, Unavailable> {
+        let deadline = deadline.min(Instant::now() + LEADER_PATIENCE);
+        let mut status = self.raft.watch();
+        let found = timeout_at(deadline, async {
+            loop {
+                let leader = status.borrow_and_update().leader.clone();
+                if let Some(leader) = leader {
+                    return Some(leader);
+                }
+                if status.changed().await.is_err() {
+                    return None;
+                }
+            }
+        })
+        .await;
+        let Ok(Some(member)) = found else {
+            return Err(Unavailable::NoQuorum(self.no_leader()));
+        };
+        if member.id == self.raft.status().id {
+            return Ok(None);
+        }
+        let node = member
+            .label
+            .parse()
+            .map_err(|_| Unavailable::NoQuorum(self.no_leader()))?;
+        Ok(Some(Leader {
+            node,
+            addr: member.addr,
+        }))
+    }
+
+    /// Builds the error message for a missing leader: which managers are missing, since when, and
+    /// what to do. Clients match on "The swarm does not have a leader".
+    pub(crate) fn no_leader(&self) -> String {
+        let (members, state) = (self.raft.status().members, self.state());
+        let (missing, now) = (self.missing(), self.now());
+        let absent = members.iter().filter_map(|member| {
+            let id = member.label.parse().ok()?;
+            let since = missing.since(id)?;
+            let name = state
+                .node(id)
+                .map_or("", |node| node.description.hostname.as_str());
+            let for_s = (now - since).0.max(0) / 1_000_000_000;
+            let since = since.whole_seconds();
+            Some(format!("{name} ({}) since {since}, {for_s} s", member.addr))
+        });
+        let absent: Vec<String> = absent.collect();
+        let (all, majority) = (members.len(), members.len() / 2 + 1);
+        let problem =
+            "The swarm does not have a leader. It's possible that too few managers are online";
+        match absent.is_empty() {
+            true => format!(
+                "{problem}: {majority} of {all} must answer, and this one misses none. They may be choosing a \
+                 leader: retry in a moment"
+            ),
+            false => format!(
+                "{problem}: {majority} of {all} must answer. Missing: {}. Start them (systemctl start swarmr); if \
+                 they are lost for good, run swarmr recover here. swarmr --stale service ls shows what this manager \
+                 knows",
+                absent.join("; ")
+            ),
+        }
+    }
+}
+
+struct Leader {
+    node: NodeId,
+    addr: String,
+}

@@ -1,0 +1,166 @@
+//! Tracks which nodes gossip reports as unresponsive, and adds the time since when.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use swarmr_io::clock::Clock;
+use swarmr_net::membership::View;
+use swarmr_spec::{NodeId, Timestamp};
+use tokio::sync::watch;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+/// How long a request waits while a majority of managers is missing.
+const WITHOUT_MAJORITY: Duration = Duration::from_millis(1_800);
+/// The minimum wait, counted from both the request and the loss of the majority. Gossip may be
+/// wrong and retract its report within this time.
+const ATTEMPT: Duration = Duration::from_millis(300);
+
+/// The nodes that are unresponsive.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Missing(BTreeMap<NodeId, Since>);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Since {
+    instant: Instant,
+    /// The same moment as wall-clock time, for messages.
+    time: Timestamp,
+}
+
+impl Missing {
+    pub fn since(&self, node: NodeId) -> Option<Timestamp> {
+        self.0.get(&node).map(|since| since.time)
+    }
+
+    /// Replaces the set of missing nodes and returns whether it changed.
+    fn take(&mut self, absent: impl Iterator<Item = NodeId>, now: Since) -> bool {
+        let before = std::mem::take(&mut self.0);
+        self.0 = absent
+            .map(|node| (node, before.get(&node).copied().unwrap_or(now)))
+            .collect();
+        self.0 != before
+    }
+
+    /// Returns when a request made at `asked` should stop waiting for a leader, or `None` while a
+    /// majority of `managers` is present.
+    ///
+    /// Elections take a fraction of a second, but several may fail on a busy host. With a majority,
+    /// a request therefore waits for seconds, and clients do not notice a leader's failure. Without
+    /// one, waiting is pointless. Gossip reports a manager 1 to 1.5 s after its last message, so
+    /// even a request made at the moment of the loss fails within 2 s. Later requests fail sooner,
+    /// because the loss is already known.
+    pub(crate) fn refuse_at(
+        &self,
+        asked: Instant,
+        managers: impl FnOnce() -> Vec<NodeId>,
+    ) -> Option<Instant> {
+        if self.0.is_empty() {
+            return None;
+        }
+        let managers = managers();
+        let missing = managers.iter().filter_map(|manager| self.0.get(manager));
+        let mut missing: Vec<Instant> = missing.map(|since| since.instant).collect();
+        missing.sort_unstable();
+        let majority = managers.len() / 2 + 1;
+        let spare = managers.len().checked_sub(majority)?;
+        let lost = *missing.get(spare)?;
+        Some((lost.min(asked) + WITHOUT_MAJORITY).max(lost.max(asked) + ATTEMPT))
+    }
+}
+
+/// Updates `missing` from gossip until the manager stops.
+pub(crate) async fn follow(
+    mut view: watch::Receiver<Arc<View>>,
+    clock: Arc<dyn Clock>,
+    missing: watch::Sender<Missing>,
+    stop: CancellationToken,
+) {
+    loop {
+        let absent: Vec<NodeId> = {
+            let view = view.borrow_and_update();
+            let nodes = view.absent.keys();
+            nodes.map(|node| NodeId::from_bits(node.0)).collect()
+        };
+        let now = Since {
+            instant: Instant::now(),
+            time: clock.now(),
+        };
+        missing.send_if_modified(|missing| missing.take(absent.into_iter(), now));
+        tokio::select! {
+            () = stop.cancelled() => return,
+            changed = view.changed() => if changed.is_err() { return },
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn missing(nodes: &[(u128, Instant)]) -> Missing {
+        let since = |instant| Since {
+            instant,
+            time: Timestamp(0),
+        };
+        let nodes = nodes.iter();
+        Missing(
+            nodes
+                .map(|(node, instant)| (NodeId::from_bits(*node), since(*instant)))
+                .collect(),
+        )
+    }
+
+    fn managers(count: u128) -> impl FnOnce() -> Vec<NodeId> {
+        move || (1..=count).map(NodeId::from_bits).collect()
+    }
+
+    #[test]
+    fn requests_wait_while_a_majority_is_there() {
+        let now = Instant::now();
+        for (count, gone) in [(1, &[][..]), (3, &[2]), (5, &[2, 3]), (3, &[7, 8, 9])] {
+            let gone: Vec<_> = gone.iter().map(|node| (*node, now)).collect();
+            let refused = missing(&gone).refuse_at(now, managers(count));
+            assert_eq!(refused, None, "{count} {gone:?}");
+        }
+    }
+
+    #[test]
+    fn without_a_majority_they_are_refused_in_time_and_later_ones_sooner() {
+        let asked = Instant::now();
+        let second = Duration::from_secs(1);
+        let refused = |second_gone, third_gone, asked| {
+            let refused = missing(&[(2, second_gone), (3, third_gone)]);
+            refused.refuse_at(asked, managers(3)).unwrap() - asked
+        };
+        // Losing only the first manager does not lose the majority.
+        assert_eq!(refused(asked, asked + second, asked), WITHOUT_MAJORITY);
+        assert_eq!(
+            refused(asked, asked + second, asked + 2 * second),
+            WITHOUT_MAJORITY - second
+        );
+        assert_eq!(refused(asked, asked, asked + 60 * second), ATTEMPT);
+        // The request has already waited a long time when another manager goes missing, perhaps
+        // only briefly.
+        assert_eq!(
+            refused(asked, asked + 3 * second, asked),
+            3 * second + ATTEMPT
+        );
+        assert!(WITHOUT_MAJORITY < Duration::from_secs(2));
+    }
+
+    #[test]
+    fn who_is_missing_is_so_since_the_first_word_of_it() {
+        let (now, node) = (Instant::now(), NodeId::from_bits(2));
+        let at = |seconds: i64| Since {
+            instant: now,
+            time: Timestamp(seconds),
+        };
+        let mut missing = Missing::default();
+        assert!(missing.take([node].into_iter(), at(5)));
+        assert!(!missing.take([node].into_iter(), at(9)));
+        assert_eq!(missing.since(node), Some(Timestamp(5)));
+        assert!(missing.take([].into_iter(), at(10)));
+        assert_eq!(missing.since(node), None);
+    }
+}

@@ -1,0 +1,57 @@
+//! Limits scaling to the replicas that can be scheduled, because a pending task serves no clients.
+
+use std::collections::BTreeSet;
+
+use swarmr_spec::{TaskId, Timestamp};
+use swarmr_state::command::ServiceScaling;
+use swarmr_state::objects::task::Waiting;
+use swarmr_state::{Change, Command, Op, Service, State};
+
+use crate::look;
+use crate::nodes::capacity::Board;
+
+/// Returns how many of `replicas` could be placed, and why the next one could not. It runs the
+/// planner on a copy of the state.
+pub(super) fn placeable(
+    state: &State,
+    service: &Service,
+    replicas: u64,
+    now: Timestamp,
+) -> (u64, String) {
+    let mut copy = state.clone();
+    let scaled = ServiceScaling {
+        service: service.id,
+        seen: service.scaling.written,
+        peaks: Vec::new(),
+        scale: Some((replicas, String::new())),
+    };
+    let scaled = Command::new(now, Op::ScaleServices(vec![scaled]));
+    copy.apply(state.index() + 1, scaled);
+    let waiting = copy.tasks_of(service.id).filter(|it| it.is_unplaced());
+    let mut unplaced: BTreeSet<TaskId> = waiting.map(|task| task.id).collect();
+    let now = now.max(copy.clock());
+    let mut why = String::new();
+    for change in look(&copy, service.id, now, &mut Board::new(&copy)).changes {
+        match change {
+            Change::CreateTask(new) | Change::ReplaceTask { new, .. } if new.node.is_none() => {
+                unplaced.insert(new.id);
+            }
+            Change::Assign { task, .. } => {
+                unplaced.remove(&task);
+            }
+            Change::SetWaiting {
+                waiting: Some(reason),
+                ..
+            } if is_about_nodes(&reason) => why = reason.to_string(),
+            _ => {}
+        }
+    }
+    (replicas.saturating_sub(unplaced.len() as u64), why)
+}
+
+const fn is_about_nodes(reason: &Waiting) -> bool {
+    matches!(
+        reason,
+        Waiting::NoSuitableNode(_) | Waiting::AddressesExhausted(_)
+    )
+}

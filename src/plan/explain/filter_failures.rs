@@ -1,0 +1,245 @@
+//! Lists every filter that a node fails, with the missing amounts. The scheduler stops at the first
+//! failure, but users need all of them.
+
+use std::fmt;
+
+use swarmr_spec::extension::PortBinding;
+use swarmr_spec::{Availability, NodeId};
+use swarmr_state::objects::claims::Shortage;
+use swarmr_state::objects::host_network::BlockedNetwork;
+use swarmr_state::objects::node::NodeState;
+use swarmr_state::objects::task::NodeRejection;
+use swarmr_state::{Node, Usage};
+
+use crate::nodes::filters::{Needs, network_rejection};
+use crate::reconcile::scheduler::affinity::{Kind, Neighbours};
+
+/// One reason why a node cannot run a task.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Obstacle {
+    State(NodeState),
+    Availability(Availability),
+    /// Its host is shutting down.
+    Shutdown,
+    Cpus {
+        asked: i64,
+        free: i64,
+    },
+    Memory {
+        asked: i64,
+        free: i64,
+    },
+    Short(Shortage),
+    Plugin {
+        kind: &'static str,
+        name: String,
+    },
+    /// The constraint, as it was written.
+    Constraint(String),
+    /// The image's platforms, and the node's.
+    Platform {
+        wanted: Vec<String>,
+        has: String,
+    },
+    Network(BlockedNetwork),
+    HostPort(PortBinding),
+    MaxReplicas {
+        limit: u64,
+        has: u64,
+    },
+    /// An affinity rule in command-line syntax. `AntiAffinity` also names the service that defines
+    /// it.
+    Affinity {
+        rule: String,
+    },
+    AntiAffinity {
+        rule: String,
+        owner: String,
+    },
+}
+
+impl Obstacle {
+    /// Returns the corresponding filter rejection.
+    pub const fn rejection(&self) -> NodeRejection {
+        match self {
+            Self::State(_) | Self::Availability(_) | Self::Shutdown => NodeRejection::NotAvailable,
+            Self::Cpus { .. }
+            | Self::Memory { .. }
+            | Self::Short(Shortage::Generic { .. } | Shortage::Named { .. }) => {
+                NodeRejection::InsufficientResources
+            }
+            Self::Short(Shortage::Devices { .. } | Shortage::Device { .. }) => {
+                NodeRejection::DeviceUnavailable
+            }
+            Self::Plugin { .. } => NodeRejection::MissingPlugin,
+            Self::Constraint(_) => NodeRejection::ConstraintNotSatisfied,
+            Self::Platform { .. } => NodeRejection::UnsupportedPlatform,
+            Self::Network(blocked) => network_rejection(blocked),
+            Self::HostPort(..) => NodeRejection::HostPortInUse,
+            Self::MaxReplicas { .. } => NodeRejection::MaxReplicasPerNode,
+            Self::Affinity { .. } => NodeRejection::AffinityNotSatisfied,
+            Self::AntiAffinity { .. } => NodeRejection::AntiAffinity,
+        }
+    }
+}
+
+impl fmt::Display for Obstacle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::State(NodeState::Down) => f.write_str("the node is down"),
+            Self::State(_) => f.write_str("the node is not ready"),
+            Self::Availability(availability) => write!(f, "its availability is {availability}"),
+            Self::Shutdown => f.write_str("its machine is being shut down"),
+            Self::Cpus { asked, free } => {
+                write!(f, "{} asked for, {} free", cpus(*asked), cpus(*free))
+            }
+            Self::Memory { asked, free } => {
+                write!(
+                    f,
+                    "{} of memory asked for, {} free",
+                    bytes(*asked),
+                    bytes(*free)
+                )
+            }
+            Self::Short(shortage) => write!(f, "{shortage}"),
+            Self::Plugin { kind, name } => {
+                write!(f, "it has no {} plugin {name}", kind.to_lowercase())
+            }
+            Self::Constraint(text) => write!(f, "constraint {text} is not met"),
+            Self::Platform { wanted, has } => {
+                write!(f, "it is {has}, the image is for {}", wanted.join(", "))
+            }
+            Self::Network(blocked) => blocked.fmt(f),
+            Self::HostPort(port) => {
+                write!(f, "port {port} is in use")
+            }
+            Self::MaxReplicas { limit, has } => {
+                write!(f, "it has {has} tasks of the service, {limit} are allowed")
+            }
+            Self::Affinity { rule } => write!(f, "no task there is near by affinity {rule}"),
+            Self::AntiAffinity { rule, owner } => {
+                write!(
+                    f,
+                    "a task there keeps it away by anti-affinity {rule} of {owner}"
+                )
+            }
+        }
+    }
+}
+
+/// Formats nano-CPUs with as many decimals as needed: `1.5 CPUs`.
+pub(crate) fn cpus(nano: i64) -> String {
+    let text = format!(
+        "{}.{:09}",
+        nano / 1_000_000_000,
+        (nano % 1_000_000_000).abs()
+    );
+    let unit = if nano == 1_000_000_000 { "CPU" } else { "CPUs" };
+    format!(
+        "{} {unit}",
+        text.trim_end_matches('0').trim_end_matches('.')
+    )
+}
+
+/// Formats bytes in the largest unit that divides them evenly, in the syntax of `--reserve-memory`.
+pub(crate) fn bytes(count: i64) -> String {
+    for (unit, size) in [("g", 1 << 30), ("m", 1 << 20), ("k", 1 << 10)] {
+        if count != 0 && count % size == 0 {
+            return format!("{}{unit}", count / size);
+        }
+    }
+    format!("{count}b")
+}
+
+/// Returns all reasons why a node cannot run a task. The result is empty if and only if the node
+/// passes the filters.
+pub(crate) fn of(
+    needs: &Needs<'_>,
+    neighbours: &Neighbours<'_>,
+    node: &Node,
+    usage: &Usage,
+    own: u64,
+) -> Vec<Obstacle> {
+    let mut found = Vec::new();
+    if node.status.state != NodeState::Ready {
+        found.push(Obstacle::State(node.status.state));
+    }
+    if node.spec.availability != Availability::Active {
+        found.push(Obstacle::Availability(node.spec.availability));
+    }
+    if node.goes_down() {
+        found.push(Obstacle::Shutdown);
+    }
+    amounts(needs, node, usage, &mut found);
+    if let Err(short) = needs.ask.claim(&node.description, &usage.taken) {
+        found.extend(short.into_iter().map(Obstacle::Short));
+    }
+    for (kind, name) in needs.plugins.missing_on(node) {
+        found.push(Obstacle::Plugin {
+            kind,
+            name: name.to_owned(),
+        });
+    }
+    for text in needs.unmet_constraints(node) {
+        found.push(Obstacle::Constraint(text.to_owned()));
+    }
+    if !needs.runs_on(node) {
+        let wanted = needs.platforms.iter();
+        found.push(Obstacle::Platform {
+            wanted: wanted
+                .map(|platform| format!("{}/{}", platform.os, platform.architecture))
+                .collect(),
+            has: format!("{}/{}", node.description.os, node.description.architecture),
+        });
+    }
+    found.extend(needs.blocked_network(node).map(Obstacle::Network));
+    for port in &needs.reserved.host_ports {
+        if usage.has_port(port) {
+            found.push(Obstacle::HostPort(*port));
+        }
+    }
+    if needs.max_replicas > 0 && own >= needs.max_replicas {
+        found.push(Obstacle::MaxReplicas {
+            limit: needs.max_replicas,
+            has: own,
+        });
+    }
+    for broken in neighbours.broken_on(node) {
+        let rule = broken.rule.to_string();
+        found.push(match broken.kind {
+            Kind::Together(_) => Obstacle::Affinity { rule },
+            Kind::Apart(_) => Obstacle::AntiAffinity {
+                rule,
+                owner: broken.owner.to_owned(),
+            },
+        });
+    }
+    found
+}
+
+fn amounts(needs: &Needs<'_>, node: &Node, usage: &Usage, found: &mut Vec<Obstacle>) {
+    let (asked, has) = (&needs.reserved, &node.description);
+    let free = |has: i64, used: i64| has.saturating_sub(used).max(0);
+    let cpus = free(has.nano_cpus, usage.nano_cpus);
+    if asked.nano_cpus > cpus {
+        found.push(Obstacle::Cpus {
+            asked: asked.nano_cpus,
+            free: cpus,
+        });
+    }
+    let memory = free(has.memory_bytes, usage.memory_bytes);
+    if asked.memory_bytes > memory {
+        found.push(Obstacle::Memory {
+            asked: asked.memory_bytes,
+            free: memory,
+        });
+    }
+}
+
+/// The filter results of one node for a task.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Verdict {
+    pub node: NodeId,
+    /// Empty if the node is eligible.
+    pub obstacles: Vec<Obstacle>,
+}

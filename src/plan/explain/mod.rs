@@ -1,0 +1,6 @@
+//! Explanations of why tasks wait, and dry runs of changes.
+
+pub(crate) mod dry_run;
+pub(crate) mod filter_failures;
+pub(crate) mod report;
+pub(crate) mod suggestions;

@@ -1,0 +1,148 @@
+//! Explains why a service's tasks are waiting, node by node, and suggests changes that would let
+//! them run.
+
+use std::collections::BTreeMap;
+
+use swarmr_spec::{NodeId, ServiceId, ServiceSpec, Timestamp};
+use swarmr_state::objects::drain_blocker::Stay;
+use swarmr_state::objects::task::{Slot, Waiting};
+use swarmr_state::objects::volume::VolumeProblem;
+use swarmr_state::{Node, State, Task};
+
+use super::filter_failures::{self, Verdict};
+use super::suggestions::{self, Remedy};
+use crate::nodes::capacity::Board;
+use crate::nodes::filters::Needs;
+use crate::reconcile::reconciler::Desk;
+use crate::reconcile::scheduler::affinity::Neighbours;
+use crate::reconcile::scheduler::place::own_by_node;
+use crate::reconcile::wait::Wait;
+
+/// Maximum number of suggestions.
+const REMEDIES: usize = 3;
+
+/// Everything that a service waits for.
+#[derive(Debug, Clone, PartialEq, Default)]
+pub struct Explanation {
+    /// The waiting tasks, grouped by reason.
+    pub waiting: Vec<WaitingTasks>,
+    /// What its rollout waits for.
+    pub rollout: Vec<Wait>,
+}
+
+/// Tasks of one spec that wait for the same reason.
+#[derive(Debug, Clone, PartialEq)]
+pub struct WaitingTasks {
+    pub slots: Vec<Slot>,
+    pub spec_version: u64,
+    pub reason: Waiting,
+    /// The filter results of each node. Empty if the tasks are not waiting for a node.
+    pub nodes: Vec<Verdict>,
+    /// Suggestions that would let one of them run, smallest change first.
+    pub remedies: Vec<Remedy>,
+}
+
+/// Explains the current state of a service. This is a pure function, so any manager can answer.
+pub fn explain(state: &State, service: ServiceId, now: Timestamp) -> Explanation {
+    let now = now.max(state.clock());
+    let Some(desk) = Desk::of(state, service, now) else {
+        return Explanation::default();
+    };
+    let board = Board::new(state);
+    let mut waiting: Vec<WaitingTasks> = Vec::new();
+    for task in desk
+        .tasks()
+        .filter(|task| task.is_wanted() && !task.has_ended())
+    {
+        let Some(reason) = &task.waiting else {
+            continue;
+        };
+        let same = |known: &&mut WaitingTasks| {
+            known.reason == **reason
+                && known.spec_version == task.spec_version
+                && task.slot.node().is_none()
+        };
+        match waiting.iter_mut().find(same) {
+            Some(known) => known.slots.push(task.slot),
+            None => waiting.push(look_into(&desk, &board, task, reason)),
+        }
+    }
+    for tasks in &mut waiting {
+        tasks.slots.sort();
+    }
+    waiting.sort_by(|one, other| one.slots.cmp(&other.slots));
+    Explanation {
+        waiting,
+        rollout: crate::waits(state, service, now),
+    }
+}
+
+fn look_into(desk: &Desk<'_>, board: &Board<'_>, task: &Task, reason: &Waiting) -> WaitingTasks {
+    let (nodes, remedies) = match reason {
+        Waiting::NoSuitableNode(_) => judge(desk, board, task, task.slot.node()),
+        Waiting::Leaving(Stay::NowhereElse(why)) if matches!(**why, Waiting::NoSuitableNode(_)) => {
+            judge(desk, board, task, task.slot.node())
+        }
+        Waiting::Volume(wait) if matches!(wait.problem, VolumeProblem::Rejected(_)) => {
+            judge(desk, board, task, Some(wait.node))
+        }
+        _ => (Vec::new(), Vec::new()),
+    };
+    WaitingTasks {
+        slots: vec![task.slot],
+        spec_version: task.spec_version,
+        reason: reason.clone(),
+        nodes,
+        remedies,
+    }
+}
+
+fn judge(
+    desk: &Desk<'_>,
+    board: &Board<'_>,
+    task: &Task,
+    only: Option<NodeId>,
+) -> (Vec<Verdict>, Vec<Remedy>) {
+    let spec: &ServiceSpec = desk.placing_spec_of(task);
+    let (needs, neighbours) = (
+        Needs::of(desk.state, spec),
+        Neighbours::of(desk, board, spec),
+    );
+    let own: BTreeMap<NodeId, u64> = own_by_node(desk);
+    let (mut verdicts, mut remedies) = (Vec::new(), Vec::new());
+    let candidates = desk
+        .state
+        .nodes()
+        .filter(|node| only.is_none_or(|only| node.id == only));
+    for node in candidates {
+        let usage = board.usage(node.id);
+        let own = own.get(&node.id).copied().unwrap_or(0);
+        let found = filter_failures::of(&needs, &neighbours, node, usage, own);
+        let keeps_rules = |spec: &ServiceSpec, node: &Node| keeps_rules(desk, board, spec, node);
+        remedies.extend(suggestions::of(
+            desk.state,
+            spec,
+            node,
+            usage,
+            own,
+            &found,
+            &keeps_rules,
+        ));
+        verdicts.push(Verdict {
+            node: node.id,
+            obstacles: found,
+        });
+    }
+    remedies.retain(|remedy| !remedy.fixes.is_empty());
+    remedies.sort_by_key(Remedy::size);
+    remedies.dedup_by(|remedy, former| remedy.repeats(former));
+    let fewest = remedies.first().map_or(0, |remedy| remedy.fixes.len());
+    remedies.retain(|remedy| remedy.fixes.len() == fewest);
+    remedies.truncate(REMEDIES);
+    (verdicts, remedies)
+}
+
+/// Returns whether all affinity rules allow a task of the modified spec on the modified node.
+fn keeps_rules(desk: &Desk<'_>, board: &Board<'_>, spec: &ServiceSpec, node: &Node) -> bool {
+    Neighbours::of(desk, board, spec).reject(node).is_none()
+}

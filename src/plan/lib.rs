@@ -1,0 +1,101 @@
+//! The orchestrator and scheduler: a function from `State` and the time to a list of `Change`s.
+//! Layer: pure.
+//!
+//! The leader loop calls [`Agenda::pass`] whenever the state changes or a timer expires. It
+//! proposes the changes as one command, waits until that is applied, and repeats until a pass finds
+//! nothing to do. Between passes, the planner keeps only its work queue and caches. All progress of
+//! restarts and rollouts is in the state, so a new leader continues where the old one stopped and
+//! makes the same decisions.
+
+mod autopilot;
+mod autoscale;
+mod convergence;
+mod explain;
+mod nodes;
+mod reconcile;
+mod work_queue;
+
+pub use autopilot::{Outlook, Voters, choose_managers};
+pub use autoscale::{Advice, Figures, Measured, Need, Restraint, autoscale, wake};
+pub use convergence::{Settled, current_tasks, settled};
+pub use explain::dry_run::{Rehearsal, Step, rehearse};
+pub use explain::filter_failures::{Obstacle, Verdict};
+pub use explain::report::{Explanation, WaitingTasks, explain};
+pub use explain::suggestions::{Fix, Remedy};
+pub use reconcile::wait::{Stage, Wait};
+pub use work_queue::{Agenda, Plan};
+
+use swarmr_spec::{Mode, ServiceId, Timestamp};
+use swarmr_state::{Change, State};
+
+use self::reconcile::rollout::{drain, failure_policy, rebalance, update};
+use self::reconcile::scheduler::place;
+use self::reconcile::{
+    enforce, gate, global, job, node_loss, reap, replicas, restart, stopped, volumes,
+};
+use nodes::capacity::Board;
+use reconcile::reconciler::Desk;
+use reconcile::rollout::failure_policy::Judgement;
+
+/// Returns what a service's rollout or a job's next run is waiting for, or nothing if there is
+/// none. It is derived from the state, so any manager can answer. A task's own reason is in
+/// `Task::waiting`.
+pub fn waits(state: &State, service: ServiceId, now: Timestamp) -> Vec<Wait> {
+    let now = now.max(state.clock());
+    look(state, service, now, &mut Board::new(state)).waits
+}
+
+/// The result of reconciling one service.
+#[derive(Debug, Default)]
+struct Look {
+    changes: Vec<Change>,
+    /// When to reconcile again if the state does not change.
+    wake_at: Option<Timestamp>,
+    waits: Vec<Wait>,
+}
+
+/// Reconciles one service. The order of the steps matters, because each sees the changes of those
+/// before it.
+fn look(state: &State, service: ServiceId, now: Timestamp, board: &mut Board<'_>) -> Look {
+    let Some(mut desk) = Desk::of(state, service, now) else {
+        return reap::remains(state, service, now);
+    };
+    if node_loss::settle_displaced(&mut desk) {
+        return desk.close();
+    }
+    if desk.service.stopped {
+        stopped::settle(&mut desk);
+        return desk.close();
+    }
+    enforce::reject_misplaced(&mut desk, board);
+    if failure_policy::count_failures(&mut desk) == Judgement::RollBack {
+        // The remaining steps would act on a spec that is about to be replaced.
+        return desk.close();
+    }
+    let slots = match &desk.service.spec.mode {
+        Mode::Replicated(_) => Some(replicas::settle(&mut desk)),
+        Mode::Global(_) => Some(global::settle(&mut desk)),
+        Mode::ReplicatedJob(_) | Mode::GlobalJob(_) => None,
+    };
+    if volumes::bind(&mut desk) {
+        // Everything else depends on the new bindings.
+        return desk.close();
+    }
+    volumes::evict(&mut desk);
+    match slots {
+        Some(slots) => {
+            drain::settle(&mut desk, &slots);
+            update::step(&mut desk, &slots);
+            drain::step(&mut desk, board, &slots);
+            rebalance::step(&mut desk, board, &slots);
+            restart::repair(&mut desk, &slots);
+        }
+        None => job::step(&mut desk, board),
+    }
+    place::place(&mut desk, board);
+    gate::open(&mut desk);
+    desk.say_what_tasks_wait_for();
+    reap::forget(&mut desk);
+    job::forget(&mut desk);
+    desk.close()
+}

@@ -1,0 +1,306 @@
+//! Node rankings that are cached between reconciliations, so that placing a task does not scan all
+//! nodes.
+//!
+//! A view ranks the eligible nodes for one kind of spec, as if the service had no tasks yet. A
+//! reconciliation borrows it, adds its own service's tasks, and restores it afterwards. Intervening
+//! changes on nodes are read from the journals of the state and of the `Board`.
+
+use std::sync::Arc;
+
+use swarmr_spec::by_id::ById;
+use swarmr_spec::extension::Strategy;
+use swarmr_spec::service::Placement;
+use swarmr_spec::{NodeId, ServiceSpec};
+use swarmr_state::objects::usage::Reserved;
+use swarmr_state::{Node, State};
+
+use super::capacity::Board;
+use super::filters::{Needs, has_room};
+use super::spread::{Candidate, Leaf, Rank, Tally, Tree, levels, value_of};
+
+/// Number of cached views. The least recently used one is evicted first.
+const KEPT: usize = 64;
+
+/// The cache key: the parts of a spec that affect the ranking.
+#[derive(Debug, Clone, PartialEq, Default)]
+pub(crate) struct Kind {
+    placement: Option<Placement>,
+    reserved: Reserved,
+    strategy: Strategy,
+}
+
+impl Kind {
+    pub(crate) fn of(spec: &ServiceSpec) -> Self {
+        Self {
+            placement: spec.task_template.placement.clone(),
+            reserved: Reserved::of(spec),
+            strategy: strategy_of(spec),
+        }
+    }
+}
+
+pub(crate) fn strategy_of(spec: &ServiceSpec) -> Strategy {
+    let extension = spec.swarmr.as_ref();
+    extension.map_or(Strategy::default(), |extension| extension.strategy)
+}
+
+/// The cached views of one leadership term.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Views {
+    /// Ordered from least to most recently used.
+    views: Vec<View>,
+    /// Counts the passes.
+    pass: u64,
+}
+
+impl Views {
+    /// Starts a new pass. The placements of earlier passes may not have been committed.
+    pub(crate) const fn begin_pass(&mut self) {
+        self.pass += 1;
+    }
+
+    pub(crate) fn take(&mut self, kind: &Kind) -> View {
+        let place = self.views.iter().rposition(|view| view.kind == *kind);
+        let mut view = match place {
+            Some(place) => self.views.remove(place),
+            None => View {
+                kind: kind.clone(),
+                ..View::default()
+            },
+        };
+        if view.pass != self.pass {
+            view.pass = self.pass;
+            view.journal_seen = 0;
+            view.stale.append(&mut view.provisional);
+        }
+        view
+    }
+
+    pub(crate) fn give_back(&mut self, view: View) {
+        if self.views.len() == KEPT {
+            self.views.remove(0);
+        }
+        self.views.push(view);
+    }
+}
+
+/// The node ranking for one kind of spec. It contains all nodes of the cluster. Ineligible ones
+/// have no rank, but their tasks still count towards their branch.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct View {
+    kind: Kind,
+    tree: Tree,
+    entries: Vec<Entry>,
+    candidates: ById<NodeId, Candidate>,
+    /// The log index up to which the view reflects the state. `None` before its first use.
+    seen: Option<u64>,
+    /// The pass in which it was last used. `journal_seen` is how much of that pass's journal it
+    /// reflects.
+    pass: u64,
+    journal_seen: usize,
+    /// Nodes whose rank reflects uncommitted placements of this pass.
+    provisional: Vec<NodeId>,
+    /// Nodes that must be ranked again.
+    stale: Vec<NodeId>,
+    /// Number of times that the view has been refreshed.
+    round: u64,
+}
+
+#[derive(Debug, Clone)]
+struct Entry {
+    /// The node as it was last ranked. `None` if it was removed or has become another candidate.
+    node: Option<Arc<Node>>,
+    suits: bool,
+    /// Its values at each level of the tree.
+    labels: Vec<String>,
+    /// The rank under which it is in the tree now.
+    rank: Option<Rank>,
+    /// The round in which it was last refreshed.
+    round: u64,
+}
+
+impl View {
+    /// Applies the changes since the view was last used.
+    pub(crate) fn catch_up(
+        &mut self,
+        state: &State,
+        board: &Board<'_>,
+        spec: &ServiceSpec,
+        needs: &Needs<'_>,
+    ) {
+        let news = self.seen.and_then(|seen| state.touched().loads_since(seen));
+        let crowded = self.entries.len() > 2 * state.nodes().len() + 16;
+        match news.filter(|_| !crowded) {
+            Some(nodes) => self.stale.extend(nodes),
+            None => {
+                *self = Self {
+                    kind: std::mem::take(&mut self.kind),
+                    pass: self.pass,
+                    ..Self::default()
+                };
+                self.stale.extend(state.nodes().map(|node| node.id));
+            }
+        }
+        self.seen = Some(state.index());
+        let news = board.journal().get(self.journal_seen..).unwrap_or_default();
+        self.provisional.extend(news);
+        self.stale.extend(news);
+        self.journal_seen = board.journal().len();
+        self.round += 1;
+        for node in std::mem::take(&mut self.stale) {
+            if self.is_seen(node) {
+                continue;
+            }
+            match state.node(node) {
+                Some(node) => {
+                    let candidate = self.admit(node, spec, needs);
+                    self.rest(candidate, board);
+                }
+                None => self.drop_node(node),
+            }
+        }
+    }
+
+    /// Marks a node as refreshed in this round, and returns whether it already was.
+    fn is_seen(&mut self, node: NodeId) -> bool {
+        let Some(candidate) = self.candidates.get(&node) else {
+            return false;
+        };
+        let round = &mut self.entries[*candidate].round;
+        std::mem::replace(round, self.round) == self.round
+    }
+
+    /// Returns a node's candidate, creating or updating it as needed.
+    fn admit(&mut self, node: &Arc<Node>, spec: &ServiceSpec, needs: &Needs<'_>) -> Candidate {
+        let known = self.candidates.get(&node.id).copied();
+        let same = |known: &Candidate| {
+            let before = self.entries[*known].node.as_ref();
+            before.is_some_and(|before| before.meta.version == node.meta.version)
+        };
+        if let Some(candidate) = known.filter(same) {
+            return candidate;
+        }
+        // Nodes without the label are a branch of their own.
+        let labels: Vec<String> = levels(spec)
+            .iter()
+            .map(|level| value_of(*level, node).unwrap_or_default().into_owned())
+            .collect();
+        let suits = node.takes_tasks() && needs.suits(node);
+        if let Some(candidate) = known.filter(|known| self.entries[*known].labels == labels) {
+            let entry = &mut self.entries[candidate];
+            entry.node = Some(node.clone());
+            entry.suits = suits;
+            return candidate;
+        }
+        self.drop_node(node.id);
+        let candidate = self.tree.add(node.id, &labels);
+        self.entries.push(Entry {
+            node: Some(node.clone()),
+            suits,
+            labels,
+            rank: None,
+            round: self.round,
+        });
+        self.candidates.insert(node.id, candidate);
+        candidate
+    }
+
+    fn drop_node(&mut self, node: NodeId) {
+        if let Some(candidate) = self.candidates.remove(&node) {
+            self.set_rank(candidate, None);
+            self.entries[candidate].node = None;
+        }
+    }
+
+    /// Ranks a candidate as if the service had no tasks on it. A node without capacity gets no
+    /// rank.
+    fn rest(&mut self, candidate: Candidate, board: &Board<'_>) {
+        let entry = &self.entries[candidate];
+        let rank = entry.node.as_ref().filter(|_| entry.suits);
+        let rank = rank.and_then(|node| {
+            let usage = board.usage(node.id);
+            has_room(&self.kind.reserved, node, usage).then(|| {
+                Tally::default()
+                    .marks(node, usage, 0)
+                    .rank(self.kind.strategy)
+            })
+        });
+        self.set_rank(candidate, rank);
+    }
+
+    /// Restores the ranks of `candidates` as if the service had no tasks on them. This also catches
+    /// up with the `Board`'s journal, whose new entries are all among these candidates.
+    pub(crate) fn settle(&mut self, candidates: &mut Vec<Candidate>, board: &Board<'_>) {
+        candidates.sort_unstable();
+        candidates.dedup();
+        for candidate in candidates {
+            self.rest(*candidate, board);
+            if let Some(node) = self.node(*candidate).map(|node| node.id) {
+                self.provisional.push(node);
+            }
+        }
+        self.journal_seen = board.journal().len();
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.entries.len()
+    }
+
+    pub(crate) fn candidate(&self, node: NodeId) -> Option<Candidate> {
+        self.candidates.get(&node).copied()
+    }
+
+    /// Returns the node of a candidate, unless it has been removed.
+    pub(crate) fn node(&self, candidate: Candidate) -> Option<&Arc<Node>> {
+        self.entries[candidate].node.as_ref()
+    }
+
+    /// Returns whether a candidate accepts tasks and satisfies the constraints and platforms.
+    pub(crate) fn suits(&self, candidate: Candidate) -> bool {
+        self.entries[candidate].suits
+    }
+
+    pub(crate) fn leaf(&self, candidate: Candidate) -> Leaf {
+        self.tree.leaf(candidate)
+    }
+
+    pub(crate) fn has_rank(&self, candidate: Candidate) -> bool {
+        self.entries[candidate].rank.is_some()
+    }
+
+    /// Sets a candidate's rank. `None` removes it from the tree.
+    pub(crate) fn set_rank(&mut self, candidate: Candidate, rank: Option<Rank>) {
+        let had = std::mem::replace(&mut self.entries[candidate].rank, rank);
+        if had == rank {
+            return;
+        }
+        if let Some(had) = had {
+            self.tree.remove(candidate, had);
+        }
+        if let Some(rank) = rank {
+            self.tree.put(candidate, rank);
+        }
+    }
+
+    /// Reinserts a popped candidate with `rank`, until the view is returned to the cache.
+    pub(crate) fn put_aside(&mut self, candidate: Candidate, rank: Rank) {
+        self.tree.put_aside(candidate, rank);
+    }
+
+    /// Removes a leaf's temporary candidates.
+    pub(crate) fn clear_aside(&mut self, leaf: Leaf) {
+        self.tree.clear_aside(leaf);
+    }
+
+    /// Adds `tasks`, which may be negative, to the service's task count in a leaf.
+    pub(crate) fn count(&mut self, leaf: Leaf, tasks: i64) {
+        self.tree.count(leaf, tasks);
+    }
+
+    /// Removes and returns the best candidate.
+    pub(crate) fn pop(&mut self) -> Option<(Candidate, Rank)> {
+        let (candidate, rank) = self.tree.pop()?;
+        self.entries[candidate].rank = None;
+        Some((candidate, rank))
+    }
+}

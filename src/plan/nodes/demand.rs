@@ -1,0 +1,41 @@
+//! The node and network requirements of a spec's tasks, computed once for a reconciliation that
+//! places many.
+
+use swarmr_spec::{NetworkId, NodeId, ServiceSpec};
+use swarmr_state::State;
+use swarmr_state::objects::claims::{Ask, Claims};
+use swarmr_state::objects::usage::Reserved;
+
+use super::capacity::Board;
+
+#[derive(Debug)]
+pub(crate) struct Demand<'a> {
+    pub(crate) reserved: Reserved,
+    pub(crate) networks: Vec<NetworkId>,
+    pub(crate) ask: Ask<'a>,
+}
+
+impl<'a> Demand<'a> {
+    pub(crate) fn of(state: &State, spec: &'a ServiceSpec) -> Self {
+        Self {
+            reserved: Reserved::of(spec),
+            networks: state.networks_of(spec),
+            ask: Ask::of(spec),
+        }
+    }
+
+    /// Returns the generic resources and devices that `apply` will allocate to the task on `node`.
+    pub(crate) fn claims_on(
+        &self,
+        state: &State,
+        node: NodeId,
+        board: &Board<'_>,
+    ) -> Option<Box<Claims>> {
+        if self.ask.is_empty() {
+            return None;
+        }
+        let description = &state.node(node)?.description;
+        let claims = self.ask.claim(description, &board.usage(node).taken).ok()?;
+        Some(Box::new(claims))
+    }
+}

@@ -1,0 +1,58 @@
+//! The engine plugins that a spec needs: its volume drivers and its log driver.
+
+use swarmr_spec::ServiceSpec;
+use swarmr_state::Node;
+
+/// Drivers that every engine has.
+const BUILT_IN: [&str; 2] = ["local", "none"];
+
+/// The kind and name of each required plugin.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(crate) struct Plugins<'a>(Vec<(&'static str, &'a str)>);
+
+impl<'a> Plugins<'a> {
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(crate) fn of(spec: &'a ServiceSpec) -> Self {
+        let template = &spec.task_template;
+        let mounts = template.container_spec.mounts.iter();
+        let volumes = mounts
+            .filter(|mount| mount.kind.as_deref().unwrap_or("volume") == "volume")
+            .filter_map(|mount| {
+                let options = mount.options.get("VolumeOptions")?;
+                options.pointer("/DriverConfig/Name")?.as_str()
+            })
+            .map(|name| ("Volume", name));
+        let log = template.log_driver.as_ref();
+        let log = log.map(|driver| ("Log", driver.name.as_str()));
+        let needed = volumes
+            .chain(log)
+            .filter(|(_, name)| !name.is_empty() && !BUILT_IN.contains(name));
+        Self(needed.collect())
+    }
+
+    pub(crate) fn are_on(&self, node: &Node) -> bool {
+        self.missing_on(node).next().is_none()
+    }
+
+    /// Returns the plugins that a node lacks. A node that reports no plugin of a kind is assumed to
+    /// be too old to report them, and passes.
+    pub(crate) fn missing_on<'b>(
+        &'b self,
+        node: &'b Node,
+    ) -> impl Iterator<Item = (&'static str, &'a str)> + 'b {
+        let plugins = &node.description.plugins;
+        self.0.iter().copied().filter(move |(kind, name)| {
+            let mut of_kind = plugins.iter().filter(|(known, _)| known == kind).peekable();
+            of_kind.peek().is_some() && !of_kind.any(|(_, known)| is_same(known, name))
+        })
+    }
+}
+
+/// A plugin without a tag is the one tagged `latest`.
+fn is_same(known: &str, wanted: &str) -> bool {
+    let plain = |name: &'_ str| name.strip_suffix(":latest").unwrap_or(name).to_owned();
+    known == wanted || plain(known) == plain(wanted)
+}

@@ -1,0 +1,70 @@
+//! Evicts tasks whose node no longer satisfies their constraints, or has fewer resources than its
+//! tasks reserve.
+
+use std::collections::BTreeMap;
+
+use swarmr_spec::Availability;
+use swarmr_state::objects::claims::Claims;
+use swarmr_state::objects::task::{DesiredState, TaskState};
+use swarmr_state::{Node, Task};
+
+use super::reconciler::Desk;
+use crate::nodes::capacity::Board;
+use crate::nodes::filters::Needs;
+
+const MISPLACED: &str = "assigned node no longer meets constraints";
+
+/// Rejects misplaced tasks. Their slots are then handled as after any other failure. Paused nodes
+/// keep their tasks, and drained or down nodes lose them anyway. A task is checked again only when
+/// its node may have changed.
+pub(crate) fn reject_misplaced(desk: &mut Desk<'_>, board: &mut Board<'_>) {
+    let placed: Vec<_> = desk
+        .tasks()
+        .filter(|task| task.is_wanted() && task.occupies_node())
+        .filter(|task| task.node.is_some_and(|node| board.may_have_changed(node)))
+        .cloned()
+        .collect();
+    if placed.is_empty() {
+        return;
+    }
+    let specs = &desk.service.specs;
+    let needs: BTreeMap<u64, Needs<'_>> = specs
+        .iter()
+        .map(|(version, spec)| (*version, Needs::of(desk.state, spec)))
+        .collect();
+    for task in placed {
+        let Some(node) = task.node.and_then(|node| desk.state.node(node)) else {
+            continue;
+        };
+        let settled = node.spec.availability == Availability::Active && !node.is_down();
+        if settled && (!suits(desk, &needs, &task, node) || overcommits(&task, node, board)) {
+            if desk.is_exclusive(&task) {
+                // It counts as finished only when its node reports that.
+                desk.set_desired(task.id, DesiredState::Shutdown);
+            } else {
+                desk.end(task.id, TaskState::Rejected, MISPLACED);
+            }
+            board.give_back(node.id, &task);
+        }
+    }
+}
+
+/// Returns whether a node is still eligible for a task. Always true for global services, whose
+/// tasks on ineligible nodes are stopped instead of rejected.
+fn suits(desk: &Desk<'_>, needs: &BTreeMap<u64, Needs<'_>>, task: &Task, node: &Node) -> bool {
+    let version = if desk.is_clean(task) {
+        desk.service.spec_version
+    } else {
+        task.spec_version
+    };
+    let global = task.slot.node().is_some();
+    global || needs.get(&version).is_none_or(|needs| needs.suits(node))
+}
+
+fn overcommits(task: &Task, node: &Node, board: &Board<'_>) -> bool {
+    let (usage, has) = (board.usage(node.id), &node.description);
+    let exceeds = |claims: &Claims| usage.taken.exceeds(claims, has);
+    task.claims.as_deref().is_some_and(exceeds)
+        || (task.reserved.nano_cpus > 0 && usage.nano_cpus > has.nano_cpus)
+        || (task.reserved.memory_bytes > 0 && usage.memory_bytes > has.memory_bytes)
+}

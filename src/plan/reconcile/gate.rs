@@ -1,0 +1,141 @@
+//! Releases prepared tasks for starting, once the restart delay has elapsed, their predecessor has
+//! stopped and the service's dependencies are met.
+
+use swarmr_spec::{Nanos, Timestamp, retry_after};
+use swarmr_state::objects::fence::FENCED_AFTER;
+use swarmr_state::objects::task::{CrashLoop, DesiredState, Fence, TaskState, Waiting};
+use swarmr_state::{Level, Task};
+
+use super::depends;
+use super::reconciler::Desk;
+
+/// Maximum wait for a predecessor to stop, unless the two tasks must never run at once.
+const PATIENCE: Nanos = Nanos::from_secs(60);
+
+/// Maximum number of characters of a task's error that are repeated in its successor's status.
+const LONGEST_REASON: usize = 120;
+
+/// Sets tasks whose gates are open to running, and records what the others wait for.
+pub(crate) fn open(desk: &mut Desk<'_>) {
+    let ready: Vec<_> = desk
+        .tasks()
+        .filter(|task| task.desired == DesiredState::Ready && !task.has_ended())
+        .cloned()
+        .collect();
+    for task in ready {
+        if task.is_unplaced() && former_may_return(desk, &task) {
+            continue;
+        }
+        match closed(desk, &task) {
+            None => desk.set_desired(task.id, DesiredState::Running),
+            Some((waiting, until)) => {
+                desk.hold(task.id, waiting);
+                if let Some(until) = until {
+                    desk.wake(until);
+                }
+            }
+        }
+    }
+}
+
+/// Returns whether an unresponsive node may still be running this task's predecessor. An unplaced
+/// task cannot start anyway, and that node may be back by the time that it is placed.
+fn former_may_return(desk: &Desk<'_>, task: &Task) -> bool {
+    task.gate.after.is_some()
+        && desk
+            .in_slot(task.slot)
+            .any(|other| other.id != task.id && other.occupies_node() && desk.is_lost(other))
+}
+
+/// Returns what keeps a gate closed, and until when at the latest.
+fn closed(desk: &Desk<'_>, task: &Task) -> Option<(Waiting, Option<Timestamp>)> {
+    let delayed_until = task.gate.not_before.filter(|start| *start > desk.now);
+    if let Some(start) = delayed_until.filter(|_| !has_image_arrived(desk, task)) {
+        return Some((restart_delay(desk, task, start), Some(start)));
+    }
+    if let Some(predecessor) = predecessor(desk, task) {
+        if let Some(fence) = fence(desk, predecessor) {
+            return Some((Waiting::Fence(Box::new(fence)), None));
+        }
+        if desk.is_exclusive(predecessor) {
+            return Some((Waiting::Predecessor(predecessor.id), None));
+        }
+        // A node that has just returned could not be instructed to stop it any earlier.
+        let since = task.meta.created_at.max(desk.node_since(predecessor));
+        let until = since + PATIENCE;
+        if until > desk.now {
+            return Some((Waiting::Predecessor(predecessor.id), Some(until)));
+        }
+    }
+    let unmet = Some(task)
+        .filter(|task| task.gate.dependencies)
+        .and_then(|_| depends::unmet(desk, false))?;
+    Some((Waiting::Dependency(Box::new(unmet)), None))
+}
+
+/// Whether the agent has found the image that the rejected attempt lacked, which it reports by
+/// preparing the task. Older agents prepare every task at once, so theirs means nothing.
+fn has_image_arrived(desk: &Desk<'_>, task: &Task) -> bool {
+    let node = task.node.and_then(|node| desk.state.node(node));
+    task.restarts.rejections > 0
+        && task.status.state >= TaskState::Preparing
+        && node.is_some_and(|node| node.description.level() >= Level::THIRD)
+}
+
+/// Returns the fence to wait for, if an unresponsive node may still be running the previous task.
+fn fence(desk: &Desk<'_>, former: &Task) -> Option<Fence> {
+    let node = former
+        .node
+        .filter(|_| desk.is_lost(former) && desk.state.may_run_unseen(former))?;
+    Some(Fence {
+        task: former.id,
+        node,
+        until: desk.node_since(former) + FENCED_AFTER,
+    })
+}
+
+fn restart_delay(desk: &Desk<'_>, task: &Task, until: Timestamp) -> Waiting {
+    let last = desk
+        .in_slot(task.slot)
+        .rev()
+        .find(|other| other.has_ended() && other.id != task.id)
+        .map(|ended| &ended.status);
+    // A registry may request a delay of an hour, and such a long wait must show its cause.
+    let is_requested = last.is_some_and(|status| retry_after::find(&status.err).is_some());
+    if task.restarts.streak < 2 && !is_requested {
+        return Waiting::RestartDelay(until);
+    }
+    let last = last.map_or_else(String::new, |status| {
+        let text = if status.err.is_empty() {
+            &status.message
+        } else {
+            &status.err
+        };
+        abridged(text)
+    });
+    Waiting::CrashLoop(Box::new(CrashLoop {
+        until,
+        restart: task.restarts.streak,
+        last,
+    }))
+}
+
+/// At most [`LONGEST_REASON`] characters, cut between words where possible.
+fn abridged(text: &str) -> String {
+    let Some((end, _)) = text.char_indices().nth(LONGEST_REASON) else {
+        return text.to_owned();
+    };
+    let kept = &text[..end];
+    let words = kept.rsplit_once(' ').map_or(kept, |(words, _)| words);
+    format!("{words} …")
+}
+
+/// Returns the oldest task of the slot that has yet to stop. Checking only the direct predecessor
+/// is not enough, because that may itself have been waiting for another task.
+fn predecessor<'a>(desk: &'a Desk<'_>, task: &Task) -> Option<&'a Task> {
+    task.gate.after?;
+    desk.in_slot(task.slot)
+        .take_while(|other| other.id != task.id)
+        .find(|other| !other.is_wanted() && !other.has_ended() && !desk.is_given_up(other))
+        .map(AsRef::as_ref)
+}

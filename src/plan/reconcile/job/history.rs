@@ -1,0 +1,41 @@
+//! Deletes the tasks of old job runs.
+
+use std::collections::BTreeSet;
+
+use swarmr_spec::TaskId;
+
+use crate::reconcile::reconciler::Desk;
+
+/// Keeps the tasks of as many finished runs as the cluster's task history limit allows, and deletes
+/// the rest. The current run of a job without a schedule always keeps its tasks, because they
+/// record that it is done.
+pub(crate) fn forget(desk: &mut Desk<'_>) {
+    let Some(job) = &desk.job else { return };
+    let limit = desk
+        .state
+        .cluster()
+        .and_then(|cluster| cluster.spec.task_history_limit())
+        .unwrap_or(usize::MAX);
+    let standing = job.standing_run().map(|run| run.number);
+    let kept: BTreeSet<u64> = job
+        .live_runs()
+        .map(|run| run.number)
+        .chain(standing)
+        .chain(
+            job.runs()
+                .rev()
+                .filter(|run| run.end.is_some() && Some(run.number) != standing)
+                .map(|run| run.number)
+                .take(limit),
+        )
+        .collect();
+    let forgotten: Vec<TaskId> = desk
+        .tasks()
+        .filter(|task| task.has_ended())
+        .filter(|task| task.slot.run().is_some_and(|run| !kept.contains(&run)))
+        .map(|task| task.id)
+        .collect();
+    for task in forgotten {
+        desk.delete(task);
+    }
+}

@@ -1,0 +1,103 @@
+//! Jobs: tasks that run to completion. A run requires a number of completions, or one on each node.
+//! It is started when the service is created or updated, by its schedule, or on request.
+
+mod due;
+mod history;
+mod run;
+
+use swarmr_spec::Nanos;
+use swarmr_state::Task;
+use swarmr_state::objects::job::Run;
+use swarmr_state::objects::task::DesiredState;
+
+use super::reconciler::Desk;
+use super::wait::Wait;
+use crate::nodes::capacity::Board;
+
+/// Maximum time that a run's tasks wait for those of replaced runs to stop.
+const PATIENCE: Nanos = Nanos::from_secs(60);
+
+pub(crate) use history::forget;
+
+/// Reconciles the active runs, and starts those that are due.
+pub(crate) fn step(desk: &mut Desk<'_>, board: &mut Board<'_>) {
+    settle_runs(desk, board);
+    if due::start(desk) {
+        settle_runs(desk, board);
+    }
+}
+
+fn settle_runs(desk: &mut Desk<'_>, board: &mut Board<'_>) {
+    stop_ended_runs(desk);
+    let Some(job) = &desk.job else { return };
+    let mut runs: Vec<Run> = job.live_runs().cloned().collect();
+    // The newest run of a job without a schedule is reopened when there is more work.
+    runs.extend(job.standing_run().filter(|run| run.end.is_some()).cloned());
+    for run in runs {
+        let may_begin = may_begin(desk, &run);
+        let end = run::settle(desk, board, &run, may_begin);
+        let news = match (&run.end, &end) {
+            (Some(before), Some(now)) => !run::same_end(before, now),
+            (before, now) => before.is_some() != now.is_some(),
+        };
+        if let Some(job) = desk.job.as_mut().filter(|_| news) {
+            job.set_end(run.number, end);
+        }
+    }
+}
+
+/// Stops the remaining tasks of runs that a newer run has replaced.
+fn stop_ended_runs(desk: &mut Desk<'_>) {
+    let Some(job) = &desk.job else { return };
+    let standing = job.standing_run().map(|run| run.number);
+    let leftovers: Vec<_> = desk
+        .tasks()
+        .filter(|task| task.is_wanted() && !has_completed(task))
+        .filter_map(|task| {
+            let run = task.slot.run()?;
+            let over = !job.is_live(run) && Some(run) != standing;
+            // Scheduled runs stay in the history, so keep their tasks and logs.
+            let kept = job.run(run).is_some_and(|run| !run.standing);
+            let desired = if kept {
+                DesiredState::Shutdown
+            } else {
+                DesiredState::Remove
+            };
+            over.then_some((task.id, desired))
+        })
+        .collect();
+    for (task, desired) in leftovers {
+        desk.set_desired(task, desired);
+    }
+}
+
+pub(crate) fn has_completed(task: &Task) -> bool {
+    task.status.state == swarmr_state::objects::task::TaskState::Complete
+}
+
+/// Returns whether a run's tasks may be created. They wait for the tasks of replaced runs to stop,
+/// for at most a minute.
+fn may_begin(desk: &mut Desk<'_>, run: &Run) -> bool {
+    let until = run.started_at + PATIENCE;
+    if until <= desk.now {
+        return true;
+    }
+    let stopping: Vec<_> = desk
+        .tasks()
+        .filter(|task| !task.is_wanted() && task.occupies_node() && !desk.is_lost(task))
+        .filter(|task| {
+            let number = task.slot.run();
+            let job = desk.job.as_ref();
+            number.is_some_and(|number| {
+                number < run.number && job.is_some_and(|job| !job.is_live(number))
+            })
+        })
+        .map(|task| task.id)
+        .collect();
+    if stopping.is_empty() {
+        return true;
+    }
+    desk.wake(until);
+    desk.wait(Wait::RunsStopping(stopping));
+    false
+}

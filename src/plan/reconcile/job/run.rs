@@ -1,0 +1,288 @@
+//! Reconciles one run: which slots are done, which get a task now, and whether the run has
+//! finished.
+
+use std::collections::BTreeSet;
+
+use swarmr_spec::extension::ReplaceAfter;
+use swarmr_spec::{Mode, NodeId, Timestamp};
+use swarmr_state::Node;
+use swarmr_state::objects::job::{End, Outcome, Run};
+use swarmr_state::objects::task::{DesiredState, Gate, Slot};
+
+use super::has_completed;
+use crate::nodes::capacity::Board;
+use crate::nodes::filters::Needs;
+use crate::reconcile::reconciler::Desk;
+use crate::reconcile::rollout::drain;
+use crate::reconcile::wait::Wait;
+use crate::reconcile::{node_loss, replicas, restart, volumes};
+
+/// Maximum number of tasks that one reconciliation creates. Later passes create the rest.
+const TASKS_AT_ONCE: u64 = 10_000;
+
+/// The state of one slot of a run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Standing {
+    /// One of its tasks has completed.
+    Done,
+    /// The restart policy allows no further attempt.
+    GivenUp,
+    /// It has a task that is running or will run.
+    Live,
+    /// It needs a task.
+    Vacant,
+}
+
+/// The number of a run's slots in each state.
+#[derive(Debug, Default)]
+struct Counts {
+    done: u64,
+    given_up: u64,
+    live: u64,
+}
+
+/// Restarts failed tasks and, if `may_begin` is set, creates missing ones. Returns the run's
+/// outcome if nothing is left to do.
+pub(super) fn settle(
+    desk: &mut Desk<'_>,
+    board: &mut Board<'_>,
+    run: &Run,
+    may_begin: bool,
+) -> Option<End> {
+    let (slots, left) = match &desk.service.spec.mode {
+        Mode::ReplicatedJob(job) => {
+            let (most, total) = (job.max_concurrent(), job.total_completions());
+            let slots = slots_below(desk, run, total);
+            let counts = mend(desk, &slots);
+            drain::step_job(desk, board, &slots);
+            let missing = total
+                .saturating_sub(counts.done)
+                .saturating_sub(counts.given_up)
+                .saturating_sub(counts.live);
+            let room = most.saturating_sub(counts.live).min(missing);
+            if may_begin {
+                fill_lowest(desk, run, total, room.min(TASKS_AT_ONCE));
+            }
+            (slots, counts.live + missing)
+        }
+        Mode::GlobalJob(_) => {
+            let nodes = nodes(desk, run);
+            let slots: Vec<Slot> = nodes
+                .iter()
+                .map(|node| Slot::RunOnNode {
+                    run: run.number,
+                    node: *node,
+                })
+                .collect();
+            let counts = mend(desk, &slots);
+            let vacant = vacant_on_open_nodes(desk, &slots);
+            for slot in vacant.iter().filter(|_| may_begin) {
+                fill(desk, run, *slot);
+            }
+            // Otherwise the run would count as completed on no node.
+            let wait = volumes::global_wait(desk.state, desk.service).filter(|_| counts.done == 0);
+            let held = u64::from(wait.is_some());
+            if let Some(wait) = wait {
+                desk.wait(Wait::Volume(Box::new(wait)));
+            }
+            (slots, counts.live + vacant.len() as u64 + held)
+        }
+        Mode::Replicated(_) | Mode::Global(_) => return None,
+    };
+    (left == 0).then(|| end(desk, &slots))
+}
+
+/// Returns whether two outcomes have the same result and counts, ignoring their times.
+pub(super) fn same_end(one: &End, other: &End) -> bool {
+    (one.outcome, one.completed, one.failed) == (other.outcome, other.completed, other.failed)
+}
+
+/// Returns the slots of a run that have tasks. Slots beyond `total` are removed instead.
+fn slots_below(desk: &mut Desk<'_>, run: &Run, total: u64) -> Vec<Slot> {
+    let (slots, surplus): (Vec<Slot>, Vec<Slot>) = desk
+        .slots()
+        .into_iter()
+        .filter(|slot| slot.run() == Some(run.number))
+        .partition(|slot| slot.number().is_some_and(|number| number < total));
+    for slot in surplus {
+        replicas::remove(desk, slot);
+    }
+    slots
+}
+
+/// Returns the nodes of a run: the eligible ones, and those on which it has completed. Tasks on
+/// other nodes are stopped.
+fn nodes(desk: &mut Desk<'_>, run: &Run) -> BTreeSet<NodeId> {
+    let spec = desk.service.spec_at(run.spec_version);
+    let needs = Needs::of(desk.state, spec.unwrap_or(&desk.service.spec));
+    let (state, service, now) = (desk.state, desk.service, desk.now);
+    let qualifies = |node: &Node| {
+        node.keeps_tasks(now)
+            && !node.is_draining(now)
+            && needs.suits(node)
+            && volumes::allow_global(state, service, node.id)
+    };
+    let slots: Vec<Slot> = desk
+        .slots()
+        .into_iter()
+        .filter(|slot| slot.run() == Some(run.number))
+        .collect();
+    let mut nodes: BTreeSet<NodeId> = desk
+        .state
+        .nodes()
+        .filter(|node| qualifies(node))
+        .map(|node| node.id)
+        .collect();
+    for slot in slots {
+        let Some(id) = slot.node().filter(|node| !nodes.contains(node)) else {
+            continue;
+        };
+        if desk.in_slot(slot).any(|task| has_completed(task)) {
+            nodes.insert(id);
+        } else if desk.state.node(id).is_none() {
+            replicas::remove(desk, slot);
+        } else if let Some(until) = outage_ends(desk, slot, id, &needs) {
+            // The task is kept. The run waits for it only briefly, or one lost node would hold up all runs.
+            if until > now {
+                desk.wake(until);
+                nodes.insert(id);
+            }
+        } else {
+            for task in desk.wanted(slot) {
+                desk.set_desired(task.id, DesiredState::Shutdown);
+            }
+        }
+    }
+    nodes
+}
+
+/// If the slot's task was running when its node failed: until when that counts as a brief outage.
+fn outage_ends(desk: &Desk<'_>, slot: Slot, node: NodeId, needs: &Needs<'_>) -> Option<Timestamp> {
+    let node = desk.state.node(node)?;
+    let is_kept = node_loss::may_return(node, desk.now)
+        && !node.is_drained()
+        && needs.suits(node)
+        && volumes::allow_global(desk.state, desk.service, node.id)
+        && desk.in_slot(slot).any(|task| task.is_serving());
+    is_kept.then(|| node.silent_since() + ReplaceAfter::CAUTIOUS)
+}
+
+/// Returns the vacant slots whose nodes accept tasks. A paused node gets no new task.
+fn vacant_on_open_nodes(desk: &Desk<'_>, slots: &[Slot]) -> Vec<Slot> {
+    slots
+        .iter()
+        .copied()
+        .filter(|slot| stand(desk, *slot) == Standing::Vacant)
+        .filter(|slot| {
+            let node = slot.node().and_then(|node| desk.state.node(node));
+            node.is_some_and(|node| node.takes_tasks())
+        })
+        .collect()
+}
+
+/// Replaces failed and lost tasks, stops redundant ones, and counts the slots by state.
+fn mend(desk: &mut Desk<'_>, slots: &[Slot]) -> Counts {
+    let (done, open): (Vec<Slot>, Vec<Slot>) = slots
+        .iter()
+        .copied()
+        .partition(|slot| stand(desk, *slot) == Standing::Done);
+    for slot in done {
+        for task in desk.wanted(slot) {
+            if !has_completed(&task) {
+                // The slot completed on a node that was wrongly considered lost.
+                desk.set_desired(task.id, DesiredState::Shutdown);
+            }
+        }
+    }
+    restart::repair(desk, &open);
+    let mut counts = Counts::default();
+    for slot in slots {
+        match stand(desk, *slot) {
+            Standing::Done => counts.done += 1,
+            Standing::GivenUp => counts.given_up += 1,
+            Standing::Live => counts.live += 1,
+            Standing::Vacant => {}
+        }
+    }
+    counts
+}
+
+fn stand(desk: &Desk<'_>, slot: Slot) -> Standing {
+    if desk.in_slot(slot).any(|task| has_completed(task)) {
+        Standing::Done
+    } else if desk.in_slot(slot).any(|task| task.is_wanted()) {
+        Standing::Live
+    } else if restart::is_finished(desk, slot) {
+        Standing::GivenUp
+    } else {
+        Standing::Vacant
+    }
+}
+
+/// Creates tasks for the `count` vacant slots with the lowest numbers.
+fn fill_lowest(desk: &mut Desk<'_>, run: &Run, total: u64, count: u64) {
+    if count == 0 {
+        return;
+    }
+    let vacant: Vec<Slot> = (0..total)
+        .map(|number| Slot::Completion {
+            run: run.number,
+            number,
+        })
+        .filter(|slot| stand(desk, *slot) == Standing::Vacant)
+        .take(usize::try_from(count).unwrap_or(0))
+        .collect();
+    for slot in vacant {
+        fill(desk, run, slot);
+    }
+}
+
+/// Creates a task for a vacant slot. It waits for any task that is still stopping there.
+fn fill(desk: &mut Desk<'_>, run: &Run, slot: Slot) {
+    let after = desk
+        .in_slot(slot)
+        .next_back()
+        .filter(|newest| newest.desired != DesiredState::Remove)
+        .and_then(|newest| desk.still_stopping(newest));
+    let gate = Gate {
+        not_before: None,
+        after,
+        dependencies: false,
+    };
+    let known = desk.service.spec_at(run.spec_version).is_some();
+    let spec_version = if known {
+        run.spec_version
+    } else {
+        desk.service.spec_version
+    };
+    desk.create(slot, spec_version, gate);
+}
+
+/// Returns the outcome of a run that has no slots left to do.
+fn end(desk: &Desk<'_>, slots: &[Slot]) -> End {
+    let count = |standing| {
+        let slots = slots.iter();
+        slots.filter(|slot| stand(desk, **slot) == standing).count() as u64
+    };
+    let failed = slots
+        .iter()
+        .filter(|slot| stand(desk, **slot) == Standing::GivenUp)
+        .filter_map(|slot| desk.in_slot(*slot).next_back())
+        .find(|task| !task.status.err.is_empty());
+    let given_up = count(Standing::GivenUp);
+    End {
+        at: desk.now,
+        outcome: if given_up == 0 {
+            Outcome::Completed
+        } else {
+            Outcome::Failed
+        },
+        completed: count(Standing::Done),
+        failed: given_up,
+        err: failed.map_or_else(String::new, |task| task.status.err.to_string()),
+        exit_code: failed
+            .filter(|task| task.has_failed())
+            .and_then(|task| task.status.container.as_ref())
+            .map(|container| container.exit_code),
+    }
+}

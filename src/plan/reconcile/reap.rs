@@ -1,0 +1,116 @@
+//! Garbage collection of tasks: those that were marked for removal and have stopped, and history
+//! beyond the limit.
+
+use swarmr_spec::{Nanos, ServiceId, TaskId, Timestamp};
+use swarmr_state::objects::task::{DesiredState, Slot, TaskState};
+use swarmr_state::{Change, State, Task};
+
+use super::reconciler::Desk;
+use super::{job, restart, volumes};
+use crate::Look;
+
+/// How long a task on a down node is assumed to be possibly running before it is marked as
+/// orphaned.
+const ORPHANED_AFTER: Nanos = Nanos::from_secs(24 * 60 * 60);
+const ORPHANED: &str = "its node has been down for a day";
+
+/// Cleans up the remaining tasks of a removed service.
+pub(crate) fn remains(state: &State, service: ServiceId, now: Timestamp) -> Look {
+    let mut look = Look::default();
+    for task in state.tasks_of(service) {
+        match given_up_at(state, task) {
+            _ if task.may_be_forgotten() => {
+                look.changes.push(Change::DeleteTask { task: task.id });
+            }
+            Some(at) if at <= now => look.changes.push(Change::SetState {
+                task: task.id,
+                state: TaskState::Orphaned,
+                message: ORPHANED.to_owned(),
+                err: ORPHANED.to_owned(),
+            }),
+            Some(at) => look.wake_at = Some(look.wake_at.map_or(at, |wake| wake.min(at))),
+            None => {}
+        }
+    }
+    look
+}
+
+/// Deletes the tasks of a service that no longer need to be kept.
+pub(crate) fn forget(desk: &mut Desk<'_>) {
+    give_up(desk);
+    let limit = desk
+        .state
+        .cluster()
+        .and_then(|cluster| cluster.spec.task_history_limit());
+    for slot in desk.restless(&desk.slots()) {
+        let removed: Vec<TaskId> = desk
+            .in_slot(slot)
+            .filter(|task| task.may_be_forgotten())
+            .map(|task| task.id)
+            .collect();
+        for task in removed {
+            desk.delete(task);
+        }
+        if let Some(limit) = limit {
+            trim(desk, slot, limit);
+        }
+    }
+}
+
+/// Marks stopping tasks as orphaned once their node has been down for a day.
+fn give_up(desk: &mut Desk<'_>) {
+    let stopping: Vec<_> = desk
+        .tasks()
+        .filter(|task| !task.is_wanted())
+        .filter_map(|task| Some((task, given_up_at(desk.state, task)?)))
+        // Its successor would share the volume with it when the node returns.
+        .filter(|(task, _)| volumes::holding(desk, task).is_none())
+        .map(|(task, at)| (task.id, at))
+        .collect();
+    for (task, at) in stopping {
+        if at <= desk.now {
+            desk.end(task, TaskState::Orphaned, ORPHANED);
+        } else {
+            desk.wake(at);
+        }
+    }
+}
+
+fn given_up_at(state: &State, task: &Task) -> Option<Timestamp> {
+    let node = state.node(task.node?)?;
+    (!task.has_ended() && node.is_down()).then(|| node.status.since + ORPHANED_AFTER)
+}
+
+/// Deletes the oldest finished tasks of a slot beyond the limit, which also counts its live tasks.
+/// It keeps as many as the restart policy counts, and keeps the last one if only that shows that
+/// the slot has used up its attempts.
+fn trim(desk: &mut Desk<'_>, slot: Slot, limit: usize) {
+    let Some(newest) = desk.in_slot(slot).next_back() else {
+        return;
+    };
+    let attempts = desk.restart_policy_of(newest).max_attempts();
+    let counted = attempts.map_or(0, |attempts| {
+        usize::try_from(attempts)
+            .unwrap_or(usize::MAX)
+            .saturating_add(1)
+    });
+    // A failed move is not retried immediately, and its task is the only record of it.
+    let tells = restart::is_finished(desk, slot) || newest.in_move;
+    let kept = tells.then_some(newest.id);
+    let surplus = desk
+        .in_slot(slot)
+        .count()
+        .saturating_sub(limit.max(counted));
+    let oldest: Vec<TaskId> = desk
+        .in_slot(slot)
+        .filter(|task| task.has_ended() && task.desired >= DesiredState::Shutdown)
+        // A completed task records that its slot of a job's run is done.
+        .filter(|task| !(task.slot.run().is_some() && job::has_completed(task)))
+        .map(|task| task.id)
+        .filter(|task| Some(*task) != kept)
+        .take(surplus)
+        .collect();
+    for task in oldest {
+        desk.delete(task);
+    }
+}

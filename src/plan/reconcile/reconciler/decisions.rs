@@ -1,0 +1,229 @@
+//! The decisions of a reconciliation. Each records a change and immediately applies it to the
+//! working copy of the tasks.
+
+use swarmr_spec::{NodeId, TaskId, Timestamp};
+use swarmr_state::command::NewTask;
+use swarmr_state::encoding::rare::Rare;
+use swarmr_state::objects::meta::Meta;
+use swarmr_state::objects::task::{DesiredState, Gate, Restarts, Slot, TaskState, Waiting};
+use swarmr_state::{Change, Task};
+
+use super::Desk;
+use crate::nodes::capacity::Board;
+use crate::reconcile::wait::Wait;
+
+impl Desk<'_> {
+    pub(crate) fn set_desired(&mut self, id: TaskId, desired: DesiredState) {
+        let task = self.task(id);
+        let moves = task.is_some_and(|task| task.desired < desired);
+        if moves {
+            self.lower(id, desired);
+            self.changes.push(Change::SetDesired { task: id, desired });
+        }
+    }
+
+    /// Marks a task as finished on the managers' behalf.
+    pub(crate) fn end(&mut self, id: TaskId, state: TaskState, err: &str) {
+        let now = self.now;
+        let Some(task) = self.roster.change(id) else {
+            return;
+        };
+        task.status.state = state;
+        task.status.applied_at = now;
+        self.restless.insert(task.slot);
+        self.changes.push(Change::SetState {
+            task: id,
+            state,
+            message: err.to_owned(),
+            err: err.to_owned(),
+        });
+    }
+
+    /// Reserves capacity for `more` new tasks.
+    pub(crate) fn reserve(&mut self, more: usize) {
+        self.roster.reserve(more);
+        self.changes.reserve(more);
+    }
+
+    /// Creates a task for an empty slot. If none of the service's tasks has ever started, it waits
+    /// for the service's dependencies.
+    pub(crate) fn create(&mut self, slot: Slot, spec_version: u64, gate: Gate) {
+        let depends = self
+            .service
+            .spec
+            .swarmr
+            .as_ref()
+            .is_some_and(|extension| !extension.depends_on.is_empty());
+        let gate = Gate {
+            dependencies: depends && !self.has_started(),
+            ..gate
+        };
+        let successor = Successor {
+            spec_version,
+            gate,
+            in_rollout: false,
+            in_move: false,
+            taken_at: None,
+            restarts: Rare::default(),
+        };
+        let new = self.new_task(slot, successor);
+        self.changes.push(Change::CreateTask(new));
+    }
+
+    fn has_started(&self) -> bool {
+        self.tasks().any(|task| {
+            task.running_since.is_some()
+                || (TaskState::Starting..=TaskState::Complete).contains(&task.status.state)
+                || task.status.state == TaskState::Failed
+        })
+    }
+
+    /// Creates a task that replaces `old` in its slot.
+    pub(crate) fn replace(
+        &mut self,
+        old: &Task,
+        old_desired: DesiredState,
+        new: Successor,
+    ) -> TaskId {
+        let new = self.new_task(old.slot, new);
+        let id = new.id;
+        self.lower(old.id, old_desired);
+        self.changes.push(Change::ReplaceTask {
+            old: old.id,
+            old_desired: old.desired.max(old_desired),
+            new,
+        });
+        id
+    }
+
+    pub(crate) fn assign(&mut self, id: TaskId, node: NodeId, board: &mut Board<'_>) {
+        let Some(version) = self.task(id).map(|task| task.spec_version) else {
+            return;
+        };
+        let demand = self.demand(version);
+        let claims = demand.claims_on(self.state, node, board);
+        let Some(task) = self.roster.change(id) else {
+            return;
+        };
+        task.node = Some(node);
+        task.reserved = demand.reserved.clone();
+        task.status.state = TaskState::Assigned;
+        task.waiting = None;
+        task.claims = claims;
+        board.take(node, task, &demand.networks);
+        // Tasks with claims get a separate `Assign`, so that `apply` allocates in the order of the
+        // decisions.
+        let birth = self.roster.birth(id).filter(|_| demand.ask.is_empty());
+        match birth.and_then(|birth| self.changes.get_mut(birth)) {
+            Some(Change::CreateTask(new) | Change::ReplaceTask { new, .. }) => {
+                new.node = Some(node);
+            }
+            _ => self.changes.push(Change::Assign { task: id, node }),
+        }
+    }
+
+    pub(crate) fn delete(&mut self, id: TaskId) {
+        if self.roster.remove(id) {
+            self.changes.push(Change::DeleteTask { task: id });
+        }
+    }
+
+    pub(crate) fn roll_back(&mut self, message: String) {
+        self.changes.push(Change::RollBack {
+            service: self.service.id,
+            spec_version: self.service.spec_version,
+            message,
+        });
+    }
+
+    /// Records why a task waits. The first reason is kept, so a placement failure takes precedence.
+    pub(crate) fn hold(&mut self, task: TaskId, waiting: Waiting) {
+        self.holds.entry(task).or_insert(waiting);
+    }
+
+    /// Records a change that concerns the service itself and none of its tasks.
+    pub(crate) fn note(&mut self, change: Change) {
+        self.changes.push(change);
+    }
+
+    /// Records what the rollout waits for.
+    pub(crate) fn wait(&mut self, wait: Wait) {
+        self.waits.push(wait);
+    }
+
+    /// Requests another reconciliation at time `at`.
+    pub(crate) fn wake(&mut self, at: Timestamp) {
+        self.wake_at = Some(self.wake_at.map_or(at, |earlier| earlier.min(at)));
+    }
+
+    /// Emits a change for each task whose reason for waiting has changed.
+    pub(crate) fn say_what_tasks_wait_for(&mut self) {
+        for task in self.roster.tasks() {
+            if task.waiting.is_none() && self.holds.is_empty() {
+                continue;
+            }
+            let waiting = self.holds.remove(&task.id);
+            if task.is_wanted() && !task.has_ended() && task.waiting.as_deref() != waiting.as_ref()
+            {
+                self.changes.push(Change::SetWaiting {
+                    task: task.id,
+                    waiting: waiting.map(Box::new),
+                });
+            }
+        }
+    }
+
+    fn new_task(&mut self, slot: Slot, successor: Successor) -> NewTask {
+        let desired = if successor.gate == Gate::default() {
+            DesiredState::Running
+        } else {
+            DesiredState::Ready
+        };
+        let new = NewTask {
+            id: TaskId::of(self.service.id, self.ids.next_u64()),
+            service: self.service.id,
+            slot,
+            spec_version: successor.spec_version,
+            node: None,
+            desired,
+            gate: successor.gate.into(),
+            in_rollout: successor.in_rollout,
+            in_move: successor.in_move,
+            taken_at: successor.taken_at,
+            restarts: successor.restarts,
+        };
+        let meta = Meta::new(self.state.index(), self.now);
+        // An up-to-date task in a new slot needs no further decision.
+        if new.spec_version != self.service.spec_version || self.roster.has_slot(slot) {
+            self.restless.insert(slot);
+        }
+        // The next change is the one that creates it.
+        let birth = self.changes.len();
+        self.roster.add(Task::new(new.clone(), meta), birth);
+        new
+    }
+
+    fn lower(&mut self, id: TaskId, desired: DesiredState) {
+        let Some(task) = self.roster.change(id) else {
+            return;
+        };
+        self.restless.insert(task.slot);
+        task.desired = task.desired.max(desired);
+        if !task.is_wanted() && task.node.is_none() && !task.has_ended() {
+            // `apply` does the same for a task that was never placed.
+            task.status.state = TaskState::Shutdown;
+        }
+    }
+}
+
+/// The settings of a replacement task. It starts immediately if its gate has no conditions.
+#[derive(Debug)]
+pub(crate) struct Successor {
+    pub(crate) spec_version: u64,
+    pub(crate) gate: Gate,
+    pub(crate) in_rollout: bool,
+    pub(crate) in_move: bool,
+    /// When the rollout took its slot, if that was before this task is created.
+    pub(crate) taken_at: Option<Timestamp>,
+    pub(crate) restarts: Rare<Restarts>,
+}

@@ -1,0 +1,351 @@
+//! The working state of one service during reconciliation: the changes decided so far, and its
+//! tasks by slot as they will be once those are applied. Every step reads and writes it.
+
+mod decisions;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use swarmr_spec::id::Ids;
+use swarmr_spec::policy::RestartCondition;
+use swarmr_spec::{Nanos, RestartPolicy, ServiceId, ServiceSpec, TaskId, Timestamp};
+use swarmr_state::objects::service::Rollout;
+use swarmr_state::objects::task::{DesiredState, Slot, TaskState, Waiting};
+use swarmr_state::{Change, Job, Service, State, Task};
+
+use super::spec_change::Kinship;
+use super::task_index::Roster;
+use super::wait::Wait;
+use super::{node_loss, volumes};
+use crate::Look;
+use crate::nodes::demand::Demand;
+use crate::nodes::filters::Needs;
+use crate::reconcile::rollout::update;
+
+pub(crate) use decisions::Successor;
+
+#[derive(Debug)]
+pub(crate) struct Desk<'a> {
+    pub(crate) state: &'a State,
+    pub(crate) service: &'a Service,
+    pub(crate) now: Timestamp,
+    /// The current spec's node requirements. Set only if an older spec differs in placement alone,
+    /// so that they decide whether a task is up to date.
+    needs: Option<Needs<'a>>,
+    /// The working copy, which is written back if it changes.
+    pub(crate) rollout: Option<Rollout>,
+    /// The working copy, which is written back if it changes.
+    pub(crate) job: Option<Job>,
+    ids: Ids,
+    roster: Roster<'a>,
+    /// Slots that may need a decision, that is, all except those whose single task runs as desired.
+    restless: BTreeSet<Slot>,
+    /// The requirements of each spec version.
+    demands: BTreeMap<u64, Arc<Demand<'a>>>,
+    /// How each spec version of the existing tasks relates to the current one.
+    kinships: BTreeMap<u64, Kinship>,
+    /// The reasons for waiting that this reconciliation has found.
+    holds: BTreeMap<TaskId, Waiting>,
+    changes: Vec<Change>,
+    waits: Vec<Wait>,
+    wake_at: Option<Timestamp>,
+}
+
+impl<'a> Desk<'a> {
+    /// Returns `None` if the service does not exist.
+    pub(crate) fn of(state: &'a State, id: ServiceId, now: Timestamp) -> Option<Self> {
+        let service = state.service(id)?;
+        let kinships: BTreeMap<u64, Kinship> = service
+            .specs
+            .iter()
+            .filter(|(version, _)| **version != service.spec_version)
+            .map(|(version, spec)| {
+                let kinship = if *version < service.renewed {
+                    Kinship::Different
+                } else {
+                    Kinship::between(spec, &service.spec)
+                };
+                (*version, kinship)
+            })
+            .collect();
+        let moved = kinships.values().any(|it| *it == Kinship::Moved);
+        let mut desk = Self {
+            state,
+            service,
+            now,
+            needs: moved.then(|| Needs::of(state, &service.spec)),
+            rollout: service.rollout.clone(),
+            job: service.job.clone(),
+            ids: ids(state, id),
+            roster: Roster::of(state.tasks_of(id)),
+            restless: BTreeSet::new(),
+            demands: BTreeMap::new(),
+            kinships,
+            holds: BTreeMap::new(),
+            changes: Vec::new(),
+            waits: Vec::new(),
+            wake_at: None,
+        };
+        let delay = update::policy(&desk).delay;
+        let limit = state.cluster().and_then(|it| it.spec.task_history_limit());
+        let most = limit.unwrap_or(usize::MAX).max(1);
+        let restless = desk.roster.only(most).filter(|(_, only)| {
+            let quiet = only.is_some_and(|task| desk.is_quiet(task, delay));
+            !quiet
+        });
+        desk.restless = restless.map(|(slot, _)| slot).collect();
+        Some(desk)
+    }
+
+    /// Returns whether a slot's only task needs no decision: it is running or about to, is up to
+    /// date, may stay on its node, and the step that created it is over. `delay` is the delay after
+    /// each step of a rollout.
+    fn is_quiet(&self, task: &Task, delay: Nanos) -> bool {
+        let over = match task.running_since {
+            Some(since) => !task.came_by_a_step() || since + delay <= self.now,
+            None => !task.came_by_a_step() && task.restarts.count == 0,
+        };
+        over && task.desired == DesiredState::Running
+            && !task.has_ended()
+            && self.is_clean(task)
+            && task.node.is_some_and(|node| self.state.is_steady(node))
+    }
+
+    /// Returns those of `slots` that may need a decision.
+    pub(crate) fn restless(&self, slots: &[Slot]) -> Vec<Slot> {
+        if self.restless.is_empty() {
+            return Vec::new();
+        }
+        let restless = |slot: &&Slot| self.is_restless(**slot);
+        slots.iter().filter(restless).copied().collect()
+    }
+
+    pub(crate) fn is_restless(&self, slot: Slot) -> bool {
+        self.restless.contains(&slot)
+    }
+
+    /// All slots that have tasks of any kind.
+    pub(crate) fn slots(&self) -> Vec<Slot> {
+        self.roster.slots()
+    }
+
+    /// Returns all tasks, in a deterministic order.
+    pub(crate) fn tasks(&self) -> impl Iterator<Item = &Arc<Task>> {
+        self.roster.tasks()
+    }
+
+    /// Returns all tasks, each with its value in the state, if it exists there.
+    pub(crate) fn tasks_before(&self) -> impl Iterator<Item = (&Arc<Task>, Option<&Arc<Task>>)> {
+        self.roster.tasks_before()
+    }
+
+    /// Returns a task with the pending changes applied.
+    pub(crate) fn task(&self, id: TaskId) -> Option<&Arc<Task>> {
+        self.roster.get(id)
+    }
+
+    /// The tasks of a slot, oldest first.
+    pub(crate) fn in_slot(&self, slot: Slot) -> impl DoubleEndedIterator<Item = &Arc<Task>> {
+        self.roster.in_slot(slot)
+    }
+
+    /// Returns the tasks of a slot whose desired state is ready or running, including finished
+    /// ones, oldest first.
+    pub(crate) fn wanted(&self, slot: Slot) -> Vec<Arc<Task>> {
+        self.in_slot(slot)
+            .filter(|task| task.is_wanted())
+            .cloned()
+            .collect()
+    }
+
+    /// The spec that a task runs.
+    pub(crate) fn spec_of(&self, task: &Task) -> &'a Arc<ServiceSpec> {
+        self.service
+            .spec_at(task.spec_version)
+            .unwrap_or(&self.service.spec)
+    }
+
+    pub(crate) fn restart_policy_of(&self, task: &Task) -> RestartPolicy {
+        let spec = self.spec_of(task);
+        let policy = &spec.task_template.restart_policy;
+        let mut policy = policy.clone().unwrap_or_default();
+        if spec.mode.is_job() && policy.condition() == RestartCondition::Any {
+            // A job never repeats a completed task.
+            policy.condition = Some(RestartCondition::OnFailure);
+        }
+        policy
+    }
+
+    /// Returns whether a task is up to date, so that a rollout need not replace it.
+    pub(crate) fn is_clean(&self, task: &Task) -> bool {
+        if task.spec_version == self.service.spec_version {
+            return true;
+        }
+        match self.kinships.get(&task.spec_version) {
+            Some(Kinship::Same) => true,
+            Some(Kinship::Moved) => task
+                .node
+                .and_then(|node| self.state.node(node))
+                .zip(self.needs.as_ref())
+                .is_some_and(|(node, needs)| needs.suits(node)),
+            Some(Kinship::Different) | None => false,
+        }
+    }
+
+    /// Returns the spec that determines a task's placement.
+    pub(crate) fn placing_spec_of(&self, task: &Task) -> &'a Arc<ServiceSpec> {
+        if self.is_clean(task) {
+            &self.service.spec
+        } else {
+            self.spec_of(task)
+        }
+    }
+
+    /// Returns the spec version for a task that replaces `task` outside of a rollout. While a
+    /// rollout is active or paused, only its own steps change versions.
+    pub(crate) fn successor_version(&self, task: &Task) -> u64 {
+        let rolling = self.rollout.as_ref().is_some_and(Rollout::is_unfinished);
+        let known = self.service.spec_at(task.spec_version).is_some();
+        if known && task.slot.run().is_some() {
+            // A run uses one spec from start to finish.
+            return task.spec_version;
+        }
+        if rolling && known && !self.is_clean(task) {
+            task.spec_version
+        } else {
+            self.service.spec_version
+        }
+    }
+
+    /// Returns the spec version for a new slot. While a staged update has steps left, only those
+    /// steps spread the new spec, so the slot gets the most common outdated version.
+    pub(crate) fn newcomer_version(&self) -> u64 {
+        if crate::reconcile::rollout::steps::next(self).is_none() {
+            return self.service.spec_version;
+        }
+        let mut counts: BTreeMap<u64, u64> = BTreeMap::new();
+        for task in self.tasks() {
+            let known = self.service.spec_at(task.spec_version).is_some();
+            if known && task.is_wanted() && !self.is_clean(task) {
+                *counts.entry(task.spec_version).or_default() += 1;
+            }
+        }
+        let most = counts
+            .into_iter()
+            .max_by_key(|(version, count)| (*count, std::cmp::Reverse(*version)));
+        most.map_or(self.service.spec_version, |(version, _)| version)
+    }
+
+    /// Whether a task's node was removed or is down. On a live host whose daemon does not respond, only
+    /// the tasks that need the daemon are lost: those that it has not started, and fenced ones.
+    pub(crate) fn is_lost(&self, task: &Task) -> bool {
+        let Some(node) = task.node else { return false };
+        self.state.node(node).is_none_or(|node| {
+            let needs_daemon = || {
+                task.status.state < TaskState::Starting
+                    || (node.status.fenced && self.state.is_strict(task))
+            };
+            node.is_down() || (node.is_unreachable() && needs_daemon())
+        })
+    }
+
+    /// Returns whether a task's successors need no longer wait for it, because its node is gone or
+    /// unresponsive. A strict task is waited for until its node has fenced it, and a task with a
+    /// bound volume until its node reports that it has stopped.
+    pub(crate) fn is_given_up(&self, task: &Task) -> bool {
+        self.is_lost(task)
+            && !self.state.may_run_unseen(task)
+            && volumes::holding(self, task).is_none()
+            && !node_loss::forbids_duplicate(self, task)
+    }
+
+    /// Whether a successor must wait until the task's node reports that it has stopped, however long
+    /// that takes.
+    pub(crate) fn is_exclusive(&self, task: &Task) -> bool {
+        self.is_strict(task)
+            || volumes::holding(self, task).is_some()
+            || node_loss::forbids_duplicate(self, task)
+    }
+
+    /// Returns whether this task and its successor must never run at once.
+    pub(crate) fn is_strict(&self, task: &Task) -> bool {
+        self.service.spec.is_strict_single() || self.spec_of(task).is_strict_single()
+    }
+
+    /// Returns since when a task's node has been in its current state.
+    pub(crate) fn node_since(&self, task: &Task) -> Timestamp {
+        let node = task.node.and_then(|node| self.state.node(node));
+        node.map(|node| node.status.since).unwrap_or_default()
+    }
+
+    /// Returns whether a task's node is draining, so that the task will move in its turn.
+    pub(crate) fn is_leaving(&self, task: &Task) -> bool {
+        task.node
+            .and_then(|node| self.state.node(node))
+            .is_some_and(|node| node.is_draining(self.now))
+    }
+
+    /// Returns the task that must stop before a successor of `old` may start: `old` itself, if its
+    /// node can still report that, or else an earlier task of the slot that is still stopping.
+    pub(crate) fn still_stopping(&self, old: &Task) -> Option<TaskId> {
+        let stops = |task: &Task| task.occupies_node() && !self.is_given_up(task);
+        if stops(old) {
+            return Some(old.id);
+        }
+        self.in_slot(old.slot)
+            .rev()
+            .find(|task| !task.is_wanted() && stops(task))
+            .map(|task| task.id)
+    }
+
+    /// Returns the requirements of a spec version's tasks.
+    pub(crate) fn demand(&mut self, version: u64) -> Arc<Demand<'a>> {
+        let (state, service) = (self.state, self.service);
+        let demand = self.demands.entry(version).or_insert_with(|| {
+            let spec = service.spec_at(version).unwrap_or(&service.spec);
+            Arc::new(Demand::of(state, spec))
+        });
+        demand.clone()
+    }
+
+    /// Finishes the reconciliation and returns its result.
+    pub(crate) fn close(mut self) -> Look {
+        if let Some(rollout) = self
+            .rollout
+            .take_if(|rollout| self.service.rollout.as_ref() != Some(rollout))
+        {
+            self.changes.push(Change::SetRollout {
+                service: self.service.id,
+                spec_version: self.service.spec_version,
+                rollout: Box::new(rollout),
+            });
+        }
+        if let Some(job) = self
+            .job
+            .take_if(|job| self.service.job.as_ref() != Some(job))
+        {
+            let change = Change::SetJob {
+                service: self.service.id,
+                revision: job.revision,
+                job: Box::new(job),
+            };
+            // A run must be recorded before its tasks are created.
+            self.changes.insert(0, change);
+        }
+        Look {
+            changes: self.changes,
+            wake_at: self.wake_at,
+            waits: self.waits,
+        }
+    }
+}
+
+/// Returns a separate ID sequence for each service and state, so that the decisions for one service
+/// do not depend on which others the pass reconciles.
+fn ids(state: &State, service: ServiceId) -> Ids {
+    let seed = state.cluster().map_or(0, |cluster| cluster.seed);
+    let bits = service.bits();
+    // Fold the two halves of the ID together. The cast truncates on purpose.
+    let folded = (bits ^ (bits >> 64)) as u64;
+    Ids::new(seed ^ folded, state.index())
+}

@@ -1,0 +1,274 @@
+//! Handles slots whose task has ended or lost its node: it restarts them immediately, after a
+//! delay, or not at all.
+
+use std::sync::Arc;
+
+use swarmr_spec::extension::Backoff;
+use swarmr_spec::policy::RestartCondition;
+use swarmr_spec::{Nanos, RestartPolicy, TaskId, Timestamp, retry_after};
+use swarmr_state::encoding::rare::Rare;
+use swarmr_state::objects::task::{DesiredState, Gate, Restarts, Slot, TaskState};
+use swarmr_state::{Level, Task};
+
+use super::node_loss;
+use super::reconciler::{Desk, Successor};
+use crate::reconcile::rollout::flight;
+
+/// Creates successors for the ended and lost tasks of these slots.
+pub(crate) fn repair(desk: &mut Desk<'_>, slots: &[Slot]) {
+    for slot in desk.restless(slots) {
+        repair_slot(desk, slot);
+    }
+}
+
+fn repair_slot(desk: &mut Desk<'_>, slot: Slot) {
+    let wanted = desk.wanted(slot);
+    let heir = heir(desk, &wanted);
+    for task in &wanted {
+        let successor = if task.has_ended() {
+            restarted(desk, task)
+        } else if let Some(reason) = node_loss::reason_to_keep(desk, task) {
+            node_loss::keep(desk, task, reason);
+            continue;
+        } else if has_lost_node(desk, task) {
+            node_loss::displace(desk, task);
+            moved(desk, task)
+        } else {
+            continue;
+        };
+        if heir == Some(task.id) && !has_stand_in(desk, &wanted, task) {
+            desk.replace(task, DesiredState::Shutdown, successor);
+        } else {
+            desk.set_desired(task.id, DesiredState::Shutdown);
+        }
+    }
+}
+
+/// Chooses which of a slot's ended or lost tasks gets a successor. Among those whose policy allows
+/// one, it is the newest or, while a rollout is paused, the one from before the rollout.
+fn heir(desk: &Desk<'_>, wanted: &[Arc<Task>]) -> Option<TaskId> {
+    let mut due = wanted.iter().filter(|task| {
+        let policy = desk.restart_policy_of(task);
+        if task.has_ended() {
+            allows_another(task, &policy)
+        } else {
+            has_lost_node(desk, task)
+                && moves(task, &policy)
+                && node_loss::reason_to_keep(desk, task).is_none()
+        }
+    });
+    let newest = due.clone().next_back()?;
+    let former = due.find(|task| is_paused(desk) && !desk.is_clean(task));
+    Some(former.unwrap_or(newest).id)
+}
+
+fn is_paused(desk: &Desk<'_>) -> bool {
+    let rollout = desk.rollout.as_ref();
+    rollout.is_some_and(|rollout| rollout.state.is_paused())
+}
+
+/// Returns whether a slot needs a new task: it has no desired task and has not finished for good.
+pub(crate) fn is_vacant(desk: &Desk<'_>, slot: Slot) -> bool {
+    desk.in_slot(slot).all(|task| !task.is_wanted()) && !is_finished(desk, slot)
+}
+
+/// Returns whether a slot's last task has ended and the restart policy allows no other.
+pub(crate) fn is_finished(desk: &Desk<'_>, slot: Slot) -> bool {
+    desk.in_slot(slot).next_back().is_some_and(|newest| {
+        let policy = desk.restart_policy_of(newest);
+        let stopped_since = desk
+            .service
+            .started_at
+            .is_some_and(|started_at| newest.meta.created_at < started_at);
+        newest.desired == DesiredState::Shutdown
+            && !stopped_since
+            && if newest.has_ended() {
+                !allows_another(newest, &policy)
+            } else {
+                !moves(newest, &policy)
+            }
+    })
+}
+
+/// Creates a task for a vacant slot. It waits for any task that is still stopping there, unless
+/// that task was given up. A slot that never had a task gets `newcomer_version`.
+pub(crate) fn fill(desk: &mut Desk<'_>, slot: Slot, newcomer_version: u64) {
+    let newest = desk.in_slot(slot).next_back();
+    let spec_version = newest.map_or(newcomer_version, |newest| desk.successor_version(newest));
+    let after = newest.and_then(|newest| desk.still_stopping(newest));
+    let gate = Gate {
+        not_before: None,
+        after,
+        dependencies: false,
+    };
+    desk.create(slot, spec_version, gate);
+}
+
+/// Whether a task's node was removed, is down, or has passed its drain deadline. Always false for
+/// global services, whose tasks do not move. [`node_loss`] decides when such a task is replaced.
+pub(crate) fn has_lost_node(desk: &Desk<'_>, task: &Task) -> bool {
+    let (None, Some(node)) = (task.slot.node(), task.node) else {
+        return false;
+    };
+    desk.state
+        .node(node)
+        .is_none_or(|node| !node.keeps_tasks(desk.now) || desk.is_lost(task))
+}
+
+/// Returns whether another task of the slot makes a successor unnecessary: an up-to-date one, or
+/// any task if this one is outdated. While a rollout is paused, any live task is enough.
+fn has_stand_in(desk: &Desk<'_>, wanted: &[Arc<Task>], task: &Task) -> bool {
+    let paused = is_paused(desk);
+    let clean = desk.is_clean(task);
+    wanted
+        .iter()
+        .filter(|other| other.id != task.id && !other.has_ended())
+        .filter(|other| {
+            !has_lost_node(desk, other) || node_loss::reason_to_keep(desk, other).is_some()
+        })
+        .any(|other| paused || !clean || desk.is_clean(other))
+}
+
+/// Returns whether a task that lost its node is rescheduled. It is not if it has already started
+/// and must not be restarted.
+fn moves(task: &Task, policy: &RestartPolicy) -> bool {
+    policy.condition() != RestartCondition::None || task.status.state < TaskState::Starting
+}
+
+/// Returns whether the restart policy allows an ended task another attempt. The result depends only
+/// on the task and not on the time, so it never changes.
+fn allows_another(task: &Task, policy: &RestartPolicy) -> bool {
+    let status = &task.status;
+    match policy.condition() {
+        // A task that never had a node was not an attempt.
+        RestartCondition::None => return task.node.is_none(),
+        RestartCondition::OnFailure if status.state == TaskState::Complete => return false,
+        RestartCondition::OnFailure | RestartCondition::Any => {}
+    }
+    let counted = |_: &u64| task.ended_by_itself();
+    let Some(limit) = policy.max_attempts().filter(counted) else {
+        return true;
+    };
+    match policy.window() {
+        None => task.restarts.count < limit,
+        Some(window) => {
+            let recent = recent(&task.restarts, status.applied_at, window).count();
+            u64::try_from(recent).unwrap_or(u64::MAX) < limit
+        }
+    }
+}
+
+fn recent(
+    restarts: &Restarts,
+    at: Timestamp,
+    window: Nanos,
+) -> impl Iterator<Item = Timestamp> + '_ {
+    restarts
+        .recent
+        .iter()
+        .copied()
+        .filter(move |restart| at - *restart < window)
+}
+
+/// Returns the successor for another attempt after the restart delay.
+fn restarted(desk: &Desk<'_>, task: &Task) -> Successor {
+    let policy = desk.restart_policy_of(task);
+    let ended_at = task.status.applied_at;
+    let spec_version = desk.successor_version(task);
+    let backoff = desk.spec_of(task).backoff();
+    let was_well = task
+        .running_since
+        .is_some_and(|since| backoff.resets_after(ended_at - since));
+    let streak = if was_well { 0 } else { task.restarts.streak };
+    let (delay, streak, rejections) = back_off(desk, task, &backoff, streak);
+    let not_before = Some(ended_at + delay).filter(|start| *start > desk.now);
+    let restarts = if keeps_count(desk, task, spec_version) {
+        Rare::from(Restarts {
+            streak,
+            rejections,
+            ..counted(&task.restarts, ended_at, &policy)
+        })
+    } else {
+        Rare::default()
+    };
+    Successor {
+        spec_version,
+        gate: Gate {
+            not_before,
+            after: desk.still_stopping(task),
+            dependencies: task.waits_for_dependencies(),
+        },
+        in_rollout: false,
+        in_move: false,
+        taken_at: None,
+        restarts,
+    }
+}
+
+/// The delay after an ended task, and its successor's [`Restarts::streak`] and
+/// [`Restarts::rejections`]. Rejections and exits back off separately: a registry outage must not
+/// lengthen the delay after a later crash, nor a crash loop the delay after a failed pull.
+fn back_off(desk: &Desk<'_>, task: &Task, backoff: &Backoff, streak: u64) -> (Nanos, u64, u64) {
+    let rejections = task.restarts.rejections;
+    if task.status.state != TaskState::Rejected {
+        let exits = streak.saturating_sub(rejections);
+        let delay = match task.running_since {
+            Some(_) => backoff.delay(exits),
+            None => backoff.delay_after_failed_start(exits),
+        };
+        return (delay, exits + 1, 0);
+    }
+    // Older managers would drop the count.
+    let (in_a_row, counted) = match desk.state.level() >= Level::THIRD {
+        true => (rejections, rejections + 1),
+        false => (streak, 0),
+    };
+    let requested = retry_after::find(&task.status.err).unwrap_or_default();
+    let delay = backoff.delay_after_rejection(in_a_row).max(requested);
+    (delay, streak + 1, counted)
+}
+
+/// Returns whether the attempt count carries over, which it does only for the same or an equivalent
+/// spec.
+fn keeps_count(desk: &Desk<'_>, task: &Task, spec_version: u64) -> bool {
+    spec_version == task.spec_version || desk.is_clean(task)
+}
+
+fn counted(restarts: &Restarts, at: Timestamp, policy: &RestartPolicy) -> Restarts {
+    let recent = match (policy.max_attempts(), policy.window()) {
+        (Some(_), Some(window)) => recent(restarts, at, window)
+            .chain(std::iter::once(at))
+            .collect(),
+        _ => Vec::new(),
+    };
+    Restarts {
+        count: restarts.count + 1,
+        recent,
+        streak: restarts.streak,
+        rejections: restarts.rejections,
+    }
+}
+
+/// Returns the successor that continues the same attempt on another node. This is not a failure, so
+/// no restart is counted, no new delay applies, and an in-flight slot stays in flight.
+pub(crate) fn moved(desk: &Desk<'_>, task: &Task) -> Successor {
+    let spec_version = desk.successor_version(task);
+    let restarts = if keeps_count(desk, task, spec_version) {
+        task.restarts.clone()
+    } else {
+        Rare::default()
+    };
+    Successor {
+        spec_version,
+        gate: Gate {
+            not_before: task.gate.not_before.filter(|start| *start > desk.now),
+            // A node that returns in time stops the old task first.
+            after: desk.still_stopping(task).or(Some(task.id)),
+            dependencies: task.waits_for_dependencies(),
+        },
+        in_rollout: task.in_rollout && task.running_since.is_none(),
+        in_move: task.in_move && task.running_since.is_none(),
+        taken_at: Some(flight::taken_at(task)).filter(|_| task.in_rollout || task.in_move),
+        restarts,
+    }
+}

@@ -1,0 +1,88 @@
+//! The progress deadline. A slot whose new task does not start running in time counts as failed, so
+//! that no rollout waits forever.
+
+use swarmr_spec::{Nanos, Timestamp, UpdatePolicy};
+use swarmr_state::Task;
+use swarmr_state::objects::service::Rollout;
+use swarmr_state::objects::task::TaskState;
+
+use super::failure_policy::Reason;
+use super::{flight, update};
+use crate::reconcile::reconciler::Desk;
+
+/// Counts the slots that have newly missed the deadline as failures, and marks them overdue, which
+/// takes them out of flight. A rollout that is not active has no deadline.
+pub(crate) fn count_overdue(
+    desk: &mut Desk<'_>,
+    record: &mut Rollout,
+    policy: &UpdatePolicy,
+) -> Option<Reason> {
+    let allowed = policy.progress_deadline?;
+    if !record.state.is_active() {
+        return None;
+    }
+    let waited_for: Vec<_> = desk
+        .tasks()
+        .filter(|task| task.is_wanted() && flight::is_in_flight(task))
+        // A task of an earlier rollout that this one has not reached yet blocks nothing.
+        .filter(|task| desk.is_clean(task) || !update::is_open(desk, task.slot))
+        .filter(|task| !record.overdue.contains(&task.slot))
+        .map(|task| (task.slot, ends_at(task, record, allowed), task.clone()))
+        .collect();
+    let mut reason = None;
+    for (slot, ends_at, task) in waited_for {
+        if ends_at > desk.now {
+            desk.wake(ends_at);
+        } else if record.overdue.insert(slot) {
+            record.failures += 1;
+            let because = format!(
+                "because task {} did not run within {allowed}: {}",
+                task.id,
+                lacks(desk, &task)
+            );
+            reason = Some(Reason::deadline(task.id, because));
+        }
+    }
+    reason
+}
+
+/// Returns a task's deadline. A task from an earlier rollout gets the full time again.
+fn ends_at(task: &Task, rollout: &Rollout, allowed: Nanos) -> Timestamp {
+    let since = flight::taken_at(task)
+        .max(rollout.started_at)
+        .max(rollout.resumed_at.unwrap_or(rollout.started_at));
+    since + allowed
+}
+
+/// Describes what a task is waiting for.
+fn lacks(desk: &Desk<'_>, task: &Task) -> String {
+    if let Some(waiting) = &task.waiting {
+        return waiting.to_string();
+    }
+    let err = &task.status.err;
+    // Prefer the error that its node reported.
+    if !err.is_empty() && (TaskState::Preparing..=TaskState::Starting).contains(&task.status.state)
+    {
+        return err.to_string();
+    }
+    let has_check = desk
+        .spec_of(task)
+        .task_template
+        .container_spec
+        .healthcheck
+        .is_some();
+    let what = match task.status.state {
+        TaskState::New | TaskState::Pending => "waiting for a node",
+        TaskState::Assigned | TaskState::Accepted => "waiting for its node to take it up",
+        TaskState::Preparing => "still pulling its image or joining its networks",
+        TaskState::Ready => "waiting to be started",
+        TaskState::Starting if has_check => "its health check has not passed",
+        _ => "it has not come up",
+    };
+    let detail = if err.is_empty() {
+        String::new()
+    } else {
+        format!(" ({err})")
+    };
+    format!("{what}{detail}")
+}

@@ -1,0 +1,167 @@
+//! Slots in flight: those whose task was deliberately replaced and whose new task is not running
+//! yet. Limiting their number keeps a service available while its tasks are replaced.
+//!
+//! Everything is derived from the tasks themselves, so a new leader sees what the old one saw. Each
+//! task records whether a step created it, and when it started running.
+
+use swarmr_spec::{Nanos, TaskId, Timestamp, UpdateOrder};
+use swarmr_state::Task;
+use swarmr_state::encoding::rare::Rare;
+use swarmr_state::objects::task::{DesiredState, Gate, Slot, TaskState};
+
+use crate::reconcile::reconciler::{Desk, Successor};
+use crate::reconcile::wait::Wait;
+
+/// The slots of one service that are in flight, and how many more may be.
+#[derive(Debug)]
+pub(crate) struct Flight {
+    /// `None` is no limit.
+    limit: Option<u64>,
+    /// Tasks that do not run yet.
+    tasks: Vec<TaskId>,
+    /// For slots whose new task is running, the end of the delay before the next step.
+    delays: Vec<Timestamp>,
+    /// Slots taken in this reconciliation.
+    taken: u64,
+}
+
+/// The progress of a slot whose task was replaced.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Progress {
+    /// Its new task does not run yet.
+    InFlight(TaskId),
+    /// Its new task is running, and the delay before the next step lasts until this time.
+    Delay(Timestamp),
+    /// It is not in flight, and may never have been.
+    Landed,
+}
+
+impl Flight {
+    pub(crate) const fn new(limit: Option<u64>) -> Self {
+        Self {
+            limit,
+            tasks: Vec::new(),
+            delays: Vec::new(),
+            taken: 0,
+        }
+    }
+
+    /// Counts a slot according to its progress.
+    pub(crate) fn note(&mut self, desk: &mut Desk<'_>, progress: Progress) {
+        match progress {
+            Progress::InFlight(task) => self.tasks.push(task),
+            Progress::Delay(until) => {
+                desk.wake(until);
+                self.delays.push(until);
+            }
+            Progress::Landed => {}
+        }
+    }
+
+    /// Takes one more slot if the limit allows it.
+    pub(crate) const fn take_off(&mut self) -> bool {
+        let busy = self.tasks.len() as u64 + self.delays.len() as u64 + self.taken;
+        let room = match self.limit {
+            Some(limit) => busy < limit,
+            None => true,
+        };
+        if room {
+            self.taken += 1;
+        }
+        room
+    }
+
+    /// Returns whether every slot's new task is running or was abandoned.
+    pub(crate) const fn has_landed(&self) -> bool {
+        self.tasks.is_empty() && self.taken == 0
+    }
+
+    /// Why no more slots are taken now.
+    pub(crate) fn waits(&self) -> Vec<Wait> {
+        let tasks = Some(self.tasks.clone()).filter(|tasks| !tasks.is_empty());
+        let delay = self.delays.iter().min().copied();
+        tasks
+            .map(Wait::InFlight)
+            .into_iter()
+            .chain(delay.map(Wait::Delay))
+            .collect()
+    }
+}
+
+/// Returns whether a task was created by a step and has not started running.
+pub(crate) fn is_in_flight(task: &Task) -> bool {
+    task.came_by_a_step() && task.running_since.is_none() && !task.has_ended()
+}
+
+/// Returns when the slot of an in-flight task was taken. Losing a node in between does not reset
+/// it.
+pub(crate) fn taken_at(task: &Task) -> Timestamp {
+    task.taken_at.unwrap_or(task.meta.created_at)
+}
+
+/// Returns whether a slot missed the progress deadline and is no longer waited for.
+pub(crate) fn is_overdue(desk: &Desk<'_>, slot: Slot) -> bool {
+    desk.rollout
+        .as_ref()
+        .is_some_and(|rollout| rollout.overdue.contains(&slot))
+}
+
+/// Returns the progress of a slot whose task is up to date. Only a slot's first attempt counts,
+/// because later ones add no information.
+pub(crate) fn progress(desk: &Desk<'_>, task: &Task, delay: Nanos) -> Progress {
+    if is_overdue(desk, task.slot) {
+        return Progress::Landed;
+    }
+    if is_in_flight(task) {
+        return Progress::InFlight(task.id);
+    }
+    let first = task.came_by_a_step();
+    let started_at = desk.rollout.as_ref().map(|rollout| rollout.started_at);
+    if started_at.is_none_or(|started_at| task.meta.created_at <= started_at) {
+        return Progress::Landed;
+    }
+    let free_at = if first && task.has_ended() {
+        task.status.applied_at + delay
+    } else if first {
+        task.running_since.unwrap_or(desk.now) + delay
+    } else if task.restarts.count == 1 && task.running_since.is_none() {
+        // This task was created when the first attempt failed, so the delay starts there.
+        task.meta.created_at + delay
+    } else {
+        return Progress::Landed;
+    };
+    if free_at > desk.now {
+        Progress::Delay(free_at)
+    } else {
+        Progress::Landed
+    }
+}
+
+/// Replaces a slot's task with one of the current spec. With stop-first, the new task waits until
+/// the old one has stopped. With start-first, the old one keeps running until the new one runs.
+/// `in_flight` sets whether the slot counts as in flight until then.
+pub(crate) fn replace(desk: &mut Desk<'_>, old: &Task, order: UpdateOrder, in_flight: bool) {
+    let serves = old.is_wanted() && old.status.state == TaskState::Running;
+    let start_first = order == UpdateOrder::StartFirst && serves && !desk.is_lost(old);
+    let (old_desired, after) = if start_first {
+        (old.desired, None)
+    } else {
+        // A down node that returns before the new task is placed stops the old one first.
+        let unconfirmed = old.occupies_node().then_some(old.id);
+        let after = desk.still_stopping(old).or(unconfirmed);
+        (DesiredState::Shutdown, after)
+    };
+    let successor = Successor {
+        spec_version: desk.service.spec_version,
+        gate: Gate {
+            not_before: None,
+            after,
+            dependencies: old.waits_for_dependencies(),
+        },
+        in_rollout: in_flight,
+        in_move: false,
+        taken_at: None,
+        restarts: Rare::default(),
+    };
+    desk.replace(old, old_desired, successor);
+}

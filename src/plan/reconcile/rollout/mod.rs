@@ -1,0 +1,9 @@
+//! Deliberate replacement of running tasks: updates, rollbacks, drains and rebalancing.
+
+mod deadline;
+pub(crate) mod drain;
+pub(crate) mod failure_policy;
+pub(crate) mod flight;
+pub(crate) mod rebalance;
+pub(crate) mod steps;
+pub(crate) mod update;

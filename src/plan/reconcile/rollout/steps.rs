@@ -1,0 +1,81 @@
+//! Staged updates: a number of slots get the new spec, and the update then waits for promotion or
+//! for a delay.
+//!
+//! A step is measured against the current number of slots, so scaling changes its size. Slots that
+//! have the new spec are reverted only by a rollback, which has no steps.
+
+use swarmr_spec::Timestamp;
+use swarmr_spec::extension::Step;
+use swarmr_state::objects::service::{Hold, Rollout, RolloutState};
+
+use crate::reconcile::reconciler::Desk;
+use crate::reconcile::wait::{Stage, Wait};
+
+/// The current step of an update.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Next {
+    step: Step,
+    number: u64,
+    of: u64,
+}
+
+impl Next {
+    /// Resolves the step's size for `total` slots.
+    pub(crate) fn stage(&self, total: u64) -> Stage {
+        Stage {
+            number: self.number,
+            of: self.of,
+            slots: self.step.size.of(total),
+            total,
+        }
+    }
+}
+
+/// Returns the step that currently limits the service's update, or `None` if it may take all slots.
+pub(crate) fn next(desk: &Desk<'_>) -> Option<Next> {
+    let rollout = desk.rollout.as_ref().filter(|it| it.is_unfinished())?;
+    if rollout.state.is_rollback() || rollout.restart {
+        return None;
+    }
+    let steps = desk.service.spec.update_steps();
+    let step = *steps.get(usize::try_from(rollout.step).ok()?)?;
+    Some(Next {
+        step,
+        number: rollout.step + 1,
+        // The remaining slots form an implicit last step.
+        of: steps.len() as u64 + 1,
+    })
+}
+
+/// Waits for promotion or for the step's delay, and then advances. The step was completed at
+/// `since`, and its tasks have run for the monitor time.
+pub(crate) fn rest(desk: &mut Desk<'_>, rollout: &mut Rollout, stage: Stage, since: Timestamp) {
+    let Some(next) = next(desk) else {
+        return;
+    };
+    let Some(until) = next.step.delay.map(|delay| since + delay) else {
+        rollout.hold = Some(Hold::Promotion);
+        rollout.message = format!(
+            "update waits for promotion after {stage}: swarmr service promote {}",
+            desk.service.name()
+        );
+        return desk.wait(Wait::Promotion { step: stage });
+    };
+    if until > desk.now {
+        desk.wake(until);
+        return desk.wait(Wait::Step { step: stage, until });
+    }
+    rollout.step += 1;
+    rollout.settled_at = None;
+}
+
+/// Lifts the wait for promotion because the step has more to do, for example after scaling.
+pub(crate) fn go_on(desk: &mut Desk<'_>) {
+    if let Some(rollout) = desk.rollout.as_mut()
+        && rollout.hold == Some(Hold::Promotion)
+        && rollout.state == RolloutState::Updating
+    {
+        rollout.hold = None;
+        "update in progress".clone_into(&mut rollout.message);
+    }
+}

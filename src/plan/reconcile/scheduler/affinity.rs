@@ -1,0 +1,238 @@
+//! Affinity and anti-affinity: how the tasks of other services, and of the service itself, restrict
+//! placement.
+//!
+//! Another service's task counts for anti-affinity until it has finished, and for affinity as long
+//! as it is desired. Of the service's own tasks, only those that stay count: not those that are
+//! stopping, being replaced or leaving their node. Required rules are evaluated only at placement,
+//! and never evict a task when other tasks change.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use swarmr_spec::extension::{AffinityRule, Strength};
+use swarmr_spec::topology::Topology;
+use swarmr_spec::{NodeId, ServiceSpec};
+use swarmr_state::objects::task::NodeRejection;
+use swarmr_state::{Node, Service, Task};
+
+use super::place::is_on_its_way_out;
+use crate::nodes::capacity::Board;
+use crate::nodes::spread::value_of;
+use crate::reconcile::reconciler::Desk;
+
+/// All rules that apply to one service's tasks: its own, and the anti-affinity rules of other
+/// services.
+#[derive(Debug, Default)]
+pub(crate) struct Neighbours<'a> {
+    rules: Vec<Rule<'a>>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Rule<'a> {
+    pub(crate) kind: Kind,
+    pub(crate) rule: &'a AffinityRule,
+    /// The name of the service that defines the rule.
+    pub(crate) owner: &'a str,
+    topology: Topology<'a>,
+    /// Number of matching tasks for each value of the topology key.
+    tasks: BTreeMap<Cow<'a, str>, u64>,
+    /// Whether the rule matches the service's own tasks.
+    counts_own: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Together(Strength),
+    Apart(Strength),
+}
+
+impl<'a> Neighbours<'a> {
+    /// Collects the rules for tasks of `spec`, which is a current or earlier spec of the service
+    /// being reconciled.
+    pub(crate) fn of(desk: &Desk<'a>, board: &Board<'_>, spec: &'a ServiceSpec) -> Self {
+        let mut rules = Vec::new();
+        if let Some(extension) = spec.swarmr.as_ref() {
+            let kinds = [
+                (
+                    &extension.affinities,
+                    Kind::Together as fn(Strength) -> Kind,
+                ),
+                (&extension.anti_affinities, Kind::Apart),
+            ];
+            for (list, kind) in kinds {
+                for rule in list {
+                    let kind = kind(rule.strength);
+                    rules.extend(Rule::own(desk, board, spec, rule, kind));
+                }
+            }
+        }
+        for other in desk.state.services_keeping_apart() {
+            if other.id != desk.service.id {
+                rules.extend(theirs(desk, board, other, spec));
+            }
+        }
+        Self { rules }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.rules.is_empty()
+    }
+
+    /// Returns whether placing one task affects where the next may go.
+    pub(crate) fn change(&self) -> bool {
+        self.rules.iter().any(|rule| rule.counts_own)
+    }
+
+    pub(crate) fn reject(&self, node: &Node) -> Option<NodeRejection> {
+        self.broken_on(node).next().map(|rule| match rule.kind {
+            Kind::Together(_) => NodeRejection::AffinityNotSatisfied,
+            Kind::Apart(_) => NodeRejection::AntiAffinity,
+        })
+    }
+
+    /// Returns the required rules that a task on `node` would violate.
+    pub(crate) fn broken_on(&self, node: &Node) -> impl Iterator<Item = &Rule<'a>> {
+        self.rules.iter().filter(|rule| rule.is_broken_on(node))
+    }
+
+    /// Returns a node's penalty under the preferred rules. Lower is better.
+    pub(crate) fn dislike(&self, node: &Node) -> i64 {
+        let of_rule = |rule: &Rule<'_>| match rule.kind {
+            Kind::Together(Strength::Preferred) => -i64::from(rule.tasks_near(node) > 0),
+            Kind::Apart(Strength::Preferred) => {
+                i64::try_from(rule.tasks_near(node)).unwrap_or(i64::MAX)
+            }
+            Kind::Together(Strength::Required) | Kind::Apart(Strength::Required) => 0,
+        };
+        self.rules.iter().map(of_rule).fold(0, i64::saturating_add)
+    }
+
+    /// Records that a task of the service was placed on `node`.
+    pub(crate) fn placed(&mut self, node: &'a Node) {
+        for rule in self.rules.iter_mut().filter(|rule| rule.counts_own) {
+            if let Some(value) = value_of(rule.topology, node) {
+                *rule.tasks.entry(value).or_default() += 1;
+            }
+        }
+    }
+
+    /// Returns whether a placement on `placed` can change how the rules evaluate `node`.
+    pub(crate) fn tells_on(&self, placed: &Node, node: &Node) -> bool {
+        self.rules
+            .iter()
+            .filter(|rule| rule.counts_own)
+            .any(|rule| {
+                let first = matches!(rule.kind, Kind::Together(Strength::Required))
+                    && rule.tasks.values().sum::<u64>() == 1;
+                first || value_of(rule.topology, placed) == value_of(rule.topology, node)
+            })
+    }
+}
+
+impl<'a> Rule<'a> {
+    fn own(
+        desk: &Desk<'a>,
+        board: &Board<'_>,
+        spec: &'a ServiceSpec,
+        rule: &'a AffinityRule,
+        kind: Kind,
+    ) -> Option<Self> {
+        let mut own = Self {
+            kind,
+            rule,
+            owner: desk.service.name(),
+            topology: Topology::parse(&rule.topology)?,
+            tasks: BTreeMap::new(),
+            counts_own: rule.selects(&spec.labels),
+        };
+        if own.counts_own {
+            let stay = desk
+                .tasks()
+                .filter(|task| !desk.is_leaving(task) && !is_on_its_way_out(desk, task));
+            own.count(desk, stay.filter_map(|task| place_of(task)));
+        }
+        for other in desk.state.services() {
+            if other.id != desk.service.id && rule.selects(&other.spec.labels) {
+                own.count_service(desk, board, other);
+            }
+        }
+        Some(own)
+    }
+
+    fn count_service(&mut self, desk: &Desk<'a>, board: &Board<'_>, other: &Service) {
+        let apart = matches!(self.kind, Kind::Apart(_));
+        let tasks = desk.state.tasks_of(other.id);
+        let there = tasks.filter(|task| task.occupies_node() && (apart || task.is_wanted()));
+        self.count(desk, there.filter_map(|task| task.node));
+        // Placements of this pass count only against nodes, never in their favour. A service that
+        // waits for an affinity is reconciled again once the placement has been applied.
+        if apart {
+            self.count(desk, board.placed(other.id));
+        }
+    }
+
+    fn count(&mut self, desk: &Desk<'a>, nodes: impl Iterator<Item = NodeId>) {
+        for node in nodes {
+            let value = desk
+                .state
+                .node(node)
+                .and_then(|node| value_of(self.topology, node));
+            if let Some(value) = value {
+                *self.tasks.entry(value).or_default() += 1;
+            }
+        }
+    }
+
+    /// Returns the number of matching tasks in the node's topology domain, or 0 if it lacks the
+    /// label.
+    fn tasks_near(&self, node: &Node) -> u64 {
+        value_of(self.topology, node)
+            .and_then(|value| self.tasks.get(&value).copied())
+            .unwrap_or(0)
+    }
+
+    fn is_broken_on(&self, node: &Node) -> bool {
+        match self.kind {
+            Kind::Apart(Strength::Required) => self.tasks_near(node) > 0,
+            // The first task of a group with affinity to itself may go to any node that has the
+            // label.
+            Kind::Together(Strength::Required) if self.counts_own && self.tasks.is_empty() => {
+                value_of(self.topology, node).is_none()
+            }
+            Kind::Together(Strength::Required) => self.tasks_near(node) == 0,
+            Kind::Together(Strength::Preferred) | Kind::Apart(Strength::Preferred) => false,
+        }
+    }
+}
+
+/// Returns the required anti-affinity rules of another service that match `spec`.
+fn theirs<'a>(
+    desk: &Desk<'a>,
+    board: &Board<'_>,
+    other: &'a Service,
+    spec: &ServiceSpec,
+) -> Vec<Rule<'a>> {
+    let rules = other
+        .spec
+        .swarmr
+        .iter()
+        .flat_map(|extension| &extension.anti_affinities)
+        .filter(|rule| rule.strength == Strength::Required && rule.selects(&spec.labels));
+    let rules = rules.filter_map(|rule| {
+        let mut theirs = Rule {
+            kind: Kind::Apart(Strength::Required),
+            rule,
+            owner: other.name(),
+            topology: Topology::parse(&rule.topology)?,
+            tasks: BTreeMap::new(),
+            counts_own: false,
+        };
+        theirs.count_service(desk, board, other);
+        Some(theirs)
+    });
+    rules.collect()
+}
+
+fn place_of(task: &Task) -> Option<NodeId> {
+    task.node.filter(|_| task.is_wanted() && !task.has_ended())
+}

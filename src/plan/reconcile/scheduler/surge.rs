@@ -1,0 +1,87 @@
+//! Falls back to stop-first when there is no capacity for a start-first replacement.
+//!
+//! Start-first needs capacity for both tasks for a while. If the nodes have a port, a device or
+//! CPUs for only one of them, the new task would wait forever, so the slot's old task is stopped
+//! first instead. That happens only if the filters confirm that the new task can then run, and not
+//! while the rollout is paused.
+
+use std::sync::Arc;
+
+use swarmr_spec::NodeId;
+use swarmr_state::Task;
+use swarmr_state::objects::task::{DesiredState, Waiting};
+
+use super::affinity::Neighbours;
+use super::place::own_on;
+use crate::nodes::capacity::Board;
+use crate::nodes::filters::Needs;
+use crate::reconcile::reconciler::Desk;
+
+/// Returns what an unschedulable task waits for. If only stopping the slot's old task frees enough
+/// capacity, this stops that task and waits for it.
+pub(crate) fn make(
+    desk: &mut Desk<'_>,
+    board: &Board<'_>,
+    (needs, neighbours): (&Needs<'_>, &Neighbours<'_>),
+    task: &Task,
+    waiting: Waiting,
+) -> Waiting {
+    let paused = desk
+        .rollout
+        .as_ref()
+        .is_some_and(|rollout| rollout.state.is_paused());
+    if paused || !matches!(waiting, Waiting::NoSuitableNode(_)) {
+        return waiting;
+    }
+    let old: Vec<Arc<Task>> = desk
+        .in_slot(task.slot)
+        .take_while(|old| old.id != task.id)
+        .filter(|old| old.occupies_node() && !desk.is_lost(old))
+        .cloned()
+        .collect();
+    let fits =
+        |gone: &[Arc<Task>], at: NodeId| fits_without(desk, board, (needs, neighbours), gone, at);
+    let with_place = |old: &&Arc<Task>| {
+        let stopped = std::slice::from_ref(*old);
+        old.node.is_some_and(|node| fits(stopped, node))
+    };
+    let stopping = old.iter().filter(|old| !old.is_wanted());
+    if let Some(old) = stopping.clone().find(with_place) {
+        return Waiting::Predecessor(old.id);
+    }
+    let Some(old) = old.iter().filter(|old| old.is_wanted()).find(with_place) else {
+        return waiting;
+    };
+    // Other tasks of the service are stopping. If their capacity is enough, this slot can stay up.
+    let leaving: Vec<Arc<Task>> = desk
+        .tasks()
+        .filter(|other| !other.is_wanted() && other.occupies_node() && !desk.is_lost(other))
+        .cloned()
+        .collect();
+    let nodes = leaving.iter().filter_map(|other| other.node);
+    if nodes.into_iter().any(|node| fits(&leaving, node)) {
+        return waiting;
+    }
+    let old = old.id;
+    desk.set_desired(old, DesiredState::Shutdown);
+    Waiting::Predecessor(old)
+}
+
+/// Returns whether node `at` is eligible once the tasks in `gone` have stopped.
+fn fits_without(
+    desk: &Desk<'_>,
+    board: &Board<'_>,
+    (needs, neighbours): (&Needs<'_>, &Neighbours<'_>),
+    gone: &[Arc<Task>],
+    at: NodeId,
+) -> bool {
+    let Some(node) = desk.state.node(at) else {
+        return false;
+    };
+    let mut usage = board.usage(at).clone();
+    for other in gone.iter().filter(|other| other.node == Some(at)) {
+        usage.remove(&other.reserved, other.claims.as_deref(), other.is_wanted());
+    }
+    let own = own_on(desk, at);
+    needs.reject(node, &usage, own).is_none() && neighbours.reject(node).is_none()
+}

@@ -1,0 +1,38 @@
+//! Compares a task's spec with its service's current spec.
+
+use swarmr_spec::ServiceSpec;
+
+/// How an older spec of a service differs from the current one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Kinship {
+    /// Both produce identical tasks.
+    Same,
+    /// Only the placement differs. A task may stay if its node is eligible under the current spec.
+    Moved,
+    /// The tasks must be replaced.
+    Different,
+}
+
+impl Kinship {
+    pub(crate) fn between(old: &ServiceSpec, wanted: &ServiceSpec) -> Self {
+        if old.networks != wanted.networks
+            || old.endpoint_spec != wanted.endpoint_spec
+            || !old.extends_same_tasks(wanted)
+        {
+            return Self::Different;
+        }
+        if old.task_template == wanted.task_template {
+            return Self::Same;
+        }
+        let (mut moved, wanted) = (
+            old.task_template.without_pins(),
+            wanted.task_template.without_pins(),
+        );
+        moved.placement.clone_from(&wanted.placement);
+        if moved == wanted {
+            Self::Moved
+        } else {
+            Self::Different
+        }
+    }
+}

@@ -1,0 +1,273 @@
+//! An index of one service's tasks during reconciliation, by ID and by slot.
+//!
+//! Unchanged tasks are borrowed from the state, and the derived data is kept in arrays, because a
+//! service with many thousands of tasks is reconciled again for each of its steps.
+
+use std::sync::Arc;
+
+use swarmr_spec::by_id::ById;
+use swarmr_spec::{TaskId, Timestamp};
+use swarmr_state::Task;
+use swarmr_state::objects::task::{DesiredState, Slot};
+
+#[derive(Debug, Default)]
+pub(crate) struct Roster<'a> {
+    /// The state's tasks in ID order, followed by the newly created ones.
+    entries: Vec<Entry<'a>>,
+    /// The IDs of the state's tasks.
+    ids: Vec<TaskId>,
+    /// The index in `entries` of each newly created task.
+    made: ById<TaskId, usize>,
+    /// The slots that have tasks in the state, each with its range in `by_slot`.
+    slots: Vec<Group>,
+    by_slot: Vec<usize>,
+    /// The newly created tasks of each slot, which are its newest: the index of the first, and
+    /// those of the others.
+    made_in: ById<Slot, (usize, Vec<usize>)>,
+    /// The keys of `made_in`.
+    made_slots: Vec<Slot>,
+}
+
+#[derive(Debug)]
+struct Entry<'a> {
+    /// The task in the state.
+    known: Option<&'a Arc<Task>>,
+    /// The modified copy, if this reconciliation has changed or created the task.
+    ours: Option<Arc<Task>>,
+    /// Whether this reconciliation has deleted the task.
+    gone: bool,
+    /// The index of the change that creates it.
+    birth: Option<usize>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Group {
+    slot: Slot,
+    begin: usize,
+    end: usize,
+}
+
+impl<'a> Roster<'a> {
+    /// Builds the index from the state's tasks, which must be ordered by ID.
+    pub(crate) fn of(tasks: impl Iterator<Item = &'a Arc<Task>>) -> Self {
+        let mut roster = Self::default();
+        let mut ages: Vec<(Slot, Timestamp, usize)> = Vec::new();
+        for (place, task) in tasks.enumerate() {
+            roster.ids.push(task.id);
+            ages.push((task.slot, task.meta.created_at, place));
+            roster.entries.push(Entry {
+                known: Some(task),
+                ours: None,
+                gone: false,
+                birth: None,
+            });
+        }
+        // Tasks of the same age are ordered by ID.
+        if !put_in_order(&mut ages) {
+            ages.sort_unstable();
+        }
+        roster.by_slot.reserve(ages.len());
+        for (slot, _, place) in ages {
+            roster.by_slot.push(place);
+            let end = roster.by_slot.len();
+            match roster.slots.last_mut().filter(|last| last.slot == slot) {
+                Some(last) => last.end = end,
+                None => roster.slots.push(Group {
+                    slot,
+                    begin: end - 1,
+                    end,
+                }),
+            }
+        }
+        roster
+    }
+
+    /// All slots that have tasks of any kind, in order.
+    pub(crate) fn slots(&self) -> Vec<Slot> {
+        let mut slots: Vec<Slot> = self.slots.iter().map(|group| group.slot).collect();
+        let known = slots.len();
+        let made = self.made_slots.iter().copied();
+        slots.extend(made.filter(|slot| self.group(*slot).is_none()));
+        if slots.len() > known {
+            slots.sort_unstable();
+        }
+        slots
+    }
+
+    /// Returns the slots that have tasks in the state. Each comes with its single current task,
+    /// provided that all its other tasks are history and that it has at most `most` tasks.
+    pub(crate) fn only(&self, most: usize) -> impl Iterator<Item = (Slot, Option<&Arc<Task>>)> {
+        self.slots.iter().map(move |group| {
+            let mut tasks = self.by_slot[group.begin..group.end]
+                .iter()
+                .filter_map(|place| self.entries[*place].task())
+                .filter(|task| !(task.has_ended() && task.desired == DesiredState::Shutdown));
+            let only = tasks.next().filter(|_| group.end - group.begin <= most);
+            (group.slot, only.filter(|_| tasks.next().is_none()))
+        })
+    }
+
+    /// Whether a slot has, or had, any task.
+    pub(crate) fn has_slot(&self, slot: Slot) -> bool {
+        self.group(slot).is_some() || self.made_in.contains(&slot)
+    }
+
+    /// Returns the index of the change that creates a task, if it is new.
+    pub(crate) fn birth(&self, id: TaskId) -> Option<usize> {
+        self.entries.get(self.place(id)?)?.birth
+    }
+
+    pub(crate) fn tasks(&self) -> impl Iterator<Item = &Arc<Task>> {
+        self.entries.iter().filter_map(Entry::task)
+    }
+
+    /// Returns all tasks, each with its value in the state, if it exists there.
+    pub(crate) fn tasks_before(&self) -> impl Iterator<Item = (&Arc<Task>, Option<&Arc<Task>>)> {
+        self.entries
+            .iter()
+            .filter_map(|entry| Some((entry.task()?, entry.known)))
+    }
+
+    pub(crate) fn get(&self, id: TaskId) -> Option<&Arc<Task>> {
+        self.entries.get(self.place(id)?)?.task()
+    }
+
+    /// The tasks of a slot, oldest first.
+    pub(crate) fn in_slot(&self, slot: Slot) -> impl DoubleEndedIterator<Item = &Arc<Task>> {
+        let known = self
+            .group(slot)
+            .map(|group| &self.by_slot[group.begin..group.end]);
+        let made = self.made_in.get(&slot).into_iter();
+        known
+            .into_iter()
+            .flatten()
+            .chain(made.flat_map(|(first, others)| std::iter::once(first).chain(others)))
+            .filter_map(|place| self.entries[*place].task())
+    }
+
+    /// Returns a mutable working copy of a task.
+    pub(crate) fn change(&mut self, id: TaskId) -> Option<&mut Task> {
+        let place = self.place(id)?;
+        let entry = self.entries.get_mut(place).filter(|entry| !entry.gone)?;
+        if entry.ours.is_none() {
+            entry.ours = entry.known.cloned();
+        }
+        entry.ours.as_mut().map(Arc::make_mut)
+    }
+
+    /// Reserves capacity for `more` new tasks.
+    pub(crate) fn reserve(&mut self, more: usize) {
+        self.entries.reserve(more);
+        self.made.reserve(more);
+        self.made_in.reserve(more);
+        self.made_slots.reserve(more);
+    }
+
+    /// Adds a task that change number `birth` creates. It is the newest of its slot.
+    pub(crate) fn add(&mut self, task: Task, birth: usize) {
+        let place = self.entries.len();
+        self.made.insert(task.id, place);
+        let mut is_first = false;
+        let made = self.made_in.get_or_insert_with(task.slot, || {
+            is_first = true;
+            (place, Vec::new())
+        });
+        if is_first {
+            self.made_slots.push(task.slot);
+        } else {
+            made.1.push(place);
+        }
+        self.entries.push(Entry {
+            known: None,
+            ours: Some(Arc::new(task)),
+            gone: false,
+            birth: Some(birth),
+        });
+    }
+
+    /// Removes a task and returns whether it existed.
+    pub(crate) fn remove(&mut self, id: TaskId) -> bool {
+        let entry = self.place(id).and_then(|place| self.entries.get_mut(place));
+        entry.is_some_and(|entry| !std::mem::replace(&mut entry.gone, true))
+    }
+
+    fn place(&self, id: TaskId) -> Option<usize> {
+        match self.ids.binary_search(&id) {
+            Ok(place) => Some(place),
+            Err(_) => self.made.get(&id).copied(),
+        }
+    }
+
+    fn group(&self, slot: Slot) -> Option<Group> {
+        let place = self.slots.binary_search_by_key(&slot, |group| group.slot);
+        self.slots.get(place.ok()?).copied()
+    }
+}
+
+impl Entry<'_> {
+    fn task(&self) -> Option<&Arc<Task>> {
+        let task = self.ours.as_ref().or(self.known);
+        task.filter(|_| !self.gone)
+    }
+}
+
+/// Sorts tasks by slot with a counting sort. Returns `false` and does nothing unless all slots are
+/// replicas with reasonably small numbers.
+fn put_in_order(ages: &mut Vec<(Slot, Timestamp, usize)>) -> bool {
+    let most = ages.len() * 2 + 16;
+    let number = |slot: Slot| match slot {
+        Slot::Replica(number) => usize::try_from(number).ok().filter(|number| *number < most),
+        _ => None,
+    };
+    // For each slot number, the number of tasks that precede its own.
+    let mut begins = vec![0; most + 1];
+    for (slot, ..) in ages.iter() {
+        let Some(number) = number(*slot) else {
+            return false;
+        };
+        begins[number + 1] += 1;
+    }
+    for place in 1..begins.len() {
+        begins[place] += begins[place - 1];
+    }
+    let mut ordered = ages.clone();
+    for age in ages.drain(..) {
+        // Every slot has a number, as checked above.
+        if let Some(begin) = number(age.0).and_then(|number| begins.get_mut(number)) {
+            ordered[*begin] = age;
+            *begin += 1;
+        }
+    }
+    for of_slot in ordered.chunk_by_mut(|one, other| one.0 == other.0) {
+        of_slot.sort_unstable();
+    }
+    *ages = ordered;
+    true
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tasks_lie_by_slot_and_age() {
+        let rows: [&[(u64, i64)]; 4] = [
+            &[],
+            &[(2, 5), (1, 9), (2, 3), (1, 1), (0, 4)],
+            &[(3, 1), (2, 1), (1, 1)],
+            &[(1_000_000, 1), (2, 1)],
+        ];
+        for (row, fast) in rows.into_iter().zip([true, true, true, false]) {
+            let given = row.iter().enumerate();
+            let mut ages: Vec<_> = given
+                .map(|(place, (slot, at))| (Slot::Replica(*slot), Timestamp(*at), place))
+                .collect();
+            let mut sorted = ages.clone();
+            sorted.sort();
+            assert_eq!(put_in_order(&mut ages), fast);
+            assert!(!fast || ages == sorted, "{ages:?}");
+        }
+        let mut mixed = vec![(Slot::Completion { run: 1, number: 0 }, Timestamp(0), 0)];
+        assert!(!put_in_order(&mut mixed));
+    }
+}

@@ -1,0 +1,32 @@
+//! A simulated cluster: the real state and the real planner, with fake agents and a fake clock.
+//!
+//! `goldens` runs the scripts in this directory and compares their output. `properties` runs random
+//! histories and checks the invariants after every step.
+
+#![expect(
+    clippy::unwrap_used,
+    reason = "a failed unwrap shows where a test failed"
+)]
+
+mod agents;
+mod apart;
+mod autoscale;
+mod disks;
+mod goldens;
+mod history;
+mod jobs;
+mod loads;
+mod managers;
+mod nodes;
+mod placement_properties;
+mod planning;
+mod properties;
+mod retries;
+mod rounds;
+mod runs;
+mod script;
+mod shapes;
+mod show;
+mod specs;
+mod words;
+mod world;

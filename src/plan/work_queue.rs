@@ -1,0 +1,175 @@
+//! The planner's work queue. A pass reconciles only the services that changed since the last pass
+//! or whose timer has expired, so its cost is proportional to the changes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use swarmr_spec::{ServiceId, Timestamp};
+use swarmr_state::{Change, State};
+
+use crate::look;
+use crate::nodes::candidate_cache::Views;
+use crate::nodes::capacity::Board;
+
+/// Number of changes after which a pass defers the remaining services to the next one, which bounds
+/// the size of a command. A single service may exceed it.
+const ENOUGH: usize = 10_000;
+
+/// The services that the next pass must reconcile. There is one per leadership term. It can be
+/// discarded at any time, because a new one only reconciles more.
+///
+/// A leader first applies everything that was in the log when it was elected. It then calls `pass`
+/// in a loop. If there are changes, it proposes them and waits until they are applied. Otherwise it
+/// waits for a state change or for `wake_at`. Only one plan may be in flight, because a second one
+/// from the same state would repeat the same decisions.
+#[derive(Debug, Clone, Default)]
+pub struct Agenda {
+    /// Changes up to this log index have been reconciled.
+    seen: u64,
+    /// The cluster version at the last pass. A change of the cluster's settings affects every
+    /// service.
+    cluster_version: u64,
+    /// Services to reconcile when their timer expires.
+    wakes: BTreeMap<ServiceId, Timestamp>,
+    /// Services that the next pass must reconcile in any case, because their proposed changes may
+    /// be lost or because the last pass reached its limit before their turn.
+    unsettled: BTreeSet<ServiceId>,
+    /// Whether tasks were placed or stopped since the last pass without changes. If so, the reason
+    /// why other tasks wait for a node may have changed.
+    placed: bool,
+    /// Up to this log index, the consequences of node changes have been committed for all services
+    /// except those in `unseen`.
+    settled: Option<u64>,
+    /// Services that this leader has not reconciled yet, or whose last reconciliation evicted tasks
+    /// from ineligible nodes. That decision may have been lost.
+    unseen: BTreeSet<ServiceId>,
+    /// Cached node rankings, which make the cost of placement proportional to the changes on nodes.
+    views: Views,
+}
+
+/// The result of one pass.
+#[derive(Debug, Clone, PartialEq, Default)]
+pub struct Plan {
+    /// Must be applied in this order. They may be split into several commands at any point.
+    pub changes: Vec<Change>,
+    /// When to call again if the state does not change. If there are changes, call again as soon as
+    /// they are applied.
+    pub wake_at: Option<Timestamp>,
+}
+
+impl Agenda {
+    /// Creates the queue of a newly elected leader, whose first pass reconciles every service.
+    pub fn new_leader() -> Self {
+        Self::default()
+    }
+
+    /// Computes the changes to make to `state`.
+    ///
+    /// `now` is the leader's clock, which must be monotonic while it leads. If the state's clock is
+    /// ahead, the pass uses that instead. After a leader with a fast clock, delays are therefore
+    /// longer by the difference, unless the new leader starts its clock from `State::clock`.
+    pub fn pass(&mut self, state: &State, now: Timestamp) -> Plan {
+        let Some(cluster) = state.cluster() else {
+            return Plan::default();
+        };
+        let now = now.max(state.clock());
+        let mut due = self.due(state, now, cluster.meta.version);
+        if self.placed {
+            // Most placements only use up capacity, but services with affinity rules may be waiting
+            // for one.
+            due.extend(state.services_waiting_for_neighbours());
+        }
+        let settled = *self.settled.get_or_insert_with(|| {
+            self.unseen.clone_from(&due);
+            state.index()
+        });
+        let changed = state.touched().nodes_since(settled);
+        let changed = changed.map(Iterator::collect);
+        let mut board = Board::with(state, std::mem::take(&mut self.views), changed);
+        let mut changes = self.look_at(&mut due, state, now, &mut board);
+        if changes.is_empty() && std::mem::take(&mut self.placed) {
+            due.extend(state.services_waiting_for_nodes());
+            due.extend(state.services_leaving_nodes());
+            changes = self.look_at(&mut due, state, now, &mut board);
+        }
+        self.views = board.into_views();
+        // A plan may be lost, and is only recomputed while the node changes behind it are still
+        // tracked.
+        if due.is_empty() && changes.is_empty() {
+            self.settled = Some(state.index());
+        }
+        self.unsettled.extend(due);
+        self.seen = state.index();
+        self.cluster_version = cluster.meta.version;
+        Plan {
+            changes,
+            wake_at: self.wake_at(),
+        }
+    }
+
+    /// Returns when the next pass is due if the state does not change.
+    pub fn wake_at(&self) -> Option<Timestamp> {
+        self.wakes.values().min().copied()
+    }
+
+    /// Reconciles services until the limit of changes is reached, and leaves the rest in `due`.
+    fn look_at(
+        &mut self,
+        due: &mut BTreeSet<ServiceId>,
+        state: &State,
+        now: Timestamp,
+        board: &mut Board<'_>,
+    ) -> Vec<Change> {
+        let mut changes = Vec::new();
+        while changes.len() < ENOUGH
+            && let Some(service) = due.pop_first()
+        {
+            let changed_at = state.service(service).map(|service| service.meta.version);
+            let changed = changed_at.is_none_or(|at| at > self.settled.unwrap_or(0));
+            board.begin_look(self.unseen.contains(&service) || changed);
+            let look = look(state, service, now, board);
+            if !look.changes.iter().any(Change::rejects) {
+                self.unseen.remove(&service);
+            }
+            if !look.changes.is_empty() {
+                self.unsettled.insert(service);
+            }
+            match look.wake_at {
+                Some(wake_at) => self.wakes.insert(service, wake_at),
+                None => self.wakes.remove(&service),
+            };
+            changes.extend(look.changes);
+        }
+        let tells = |change: &Change| {
+            let stops = matches!(
+                change,
+                Change::SetDesired { .. } | Change::ReplaceTask { .. }
+            );
+            stops || change.placed_on().is_some()
+        };
+        self.placed |= changes.iter().any(tells);
+        changes
+    }
+
+    fn due(&mut self, state: &State, now: Timestamp, cluster_version: u64) -> BTreeSet<ServiceId> {
+        let seen = if cluster_version == self.cluster_version {
+            self.seen
+        } else {
+            0
+        };
+        let mut due = std::mem::take(&mut self.unsettled);
+        for id in state.touched().services_since(seen) {
+            due.insert(id);
+            if let Some(service) = state.service(id) {
+                // Its dependents may be waiting for this change.
+                due.extend(state.dependents_of(service.name()));
+            }
+        }
+        due.extend(
+            self.wakes
+                .iter()
+                .filter(|(_, wake_at)| **wake_at <= now)
+                .map(|(service, _)| *service),
+        );
+        due
+    }
+}

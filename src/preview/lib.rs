@@ -1,0 +1,153 @@
+//! Converts the planner's explanations of a service to the API's types.
+
+use swarmr_api_types::planning::{
+    Explanation, NodeVerdict, Obstacle, Rehearsal, Step, StillWaiting, WaitingTasks,
+};
+use swarmr_api_types::service::Settled;
+use swarmr_spec::{Nanos, NodeId, ServiceId, Timestamp};
+use swarmr_state::objects::task::Slot;
+use swarmr_state::{Op, Rejected, Service, State};
+
+/// Explains why a service's tasks are pending, and what would let them run.
+pub fn explain(state: &State, service: &Service, now: Timestamp) -> Explanation {
+    let found = swarmr_plan::explain(state, service.id, now);
+    let waiting = found.waiting.into_iter().map(|tasks| WaitingTasks {
+        tasks: tasks
+            .slots
+            .iter()
+            .map(|slot| task_name(state, service.name(), *slot))
+            .collect(),
+        image: service
+            .spec_at(tasks.spec_version)
+            .map_or_else(String::new, |spec| {
+                spec.task_template.container_spec.image.clone()
+            }),
+        reason: tasks.reason.to_string(),
+        nodes: tasks
+            .nodes
+            .iter()
+            .map(|verdict| node_verdict(state, verdict))
+            .collect(),
+        remedies: tasks
+            .remedies
+            .iter()
+            .map(swarmr_plan::Remedy::text)
+            .collect(),
+    });
+    Explanation {
+        service: service.name().to_owned(),
+        waiting: waiting.collect(),
+        rollout: found.rollout.iter().map(ToString::to_string).collect(),
+        scaling: Vec::new(),
+    }
+}
+
+/// Returns why a service is stable although not all of its tasks are running.
+pub fn settled(state: &State, service: &Service, now: Timestamp) -> Option<Settled> {
+    Some(match swarmr_plan::settled(state, service.id, now)? {
+        swarmr_plan::Settled::Completed => Settled::Completed,
+        swarmr_plan::Settled::Failed => Settled::Failed,
+        swarmr_plan::Settled::Idle => Settled::Idle,
+    })
+}
+
+/// Describes the autoscaler's current evaluation of a service and its recent decisions.
+pub fn scaling(
+    state: &State,
+    service: &Service,
+    measured: &swarmr_plan::Measured,
+    now: Timestamp,
+) -> Vec<String> {
+    let Some(advice) = swarmr_plan::autoscale(state, service.id, measured, now) else {
+        return Vec::new();
+    };
+    let steps = service.scaling.steps.iter().rev().map(|step| {
+        let ago = Nanos::from_secs((now - step.at).0 / 1_000_000_000);
+        format!("{ago} ago: {} to {}, {}", step.from, step.to, step.why)
+    });
+    advice.lines().into_iter().chain(steps).collect()
+}
+
+/// Simulates a change to a service (a dry run).
+pub fn rehearse(
+    state: &State,
+    op: Op,
+    (id, name): (ServiceId, &str),
+    now: Timestamp,
+) -> Result<Rehearsal, Rejected> {
+    let found = swarmr_plan::rehearse(state, op, id, now)?;
+    let task = |slot: Slot| task_name(state, name, slot);
+    let steps = found.steps.into_iter().map(|(after, step)| {
+        let (action, slot, image, node, message) = match step {
+            swarmr_plan::Step::Stop { slot, image, node } => {
+                ("stop", Some(slot), image, node, String::new())
+            }
+            swarmr_plan::Step::Make { slot, image } => {
+                ("make", Some(slot), image, String::new(), String::new())
+            }
+            swarmr_plan::Step::Place { slot, image, node } => {
+                ("place", Some(slot), image, node, String::new())
+            }
+            swarmr_plan::Step::Run { slot, image, node } => {
+                ("run", Some(slot), image, node, String::new())
+            }
+            swarmr_plan::Step::Wait { slot, why } => (
+                "wait",
+                Some(slot),
+                String::new(),
+                String::new(),
+                why.to_string(),
+            ),
+            swarmr_plan::Step::Rollout { message, .. } => {
+                ("rollout", None, String::new(), String::new(), message)
+            }
+        };
+        Step {
+            after,
+            action: action.to_owned(),
+            task: slot.map_or_else(String::new, task),
+            image,
+            node,
+            message,
+        }
+    });
+    Ok(Rehearsal {
+        steps: steps.collect(),
+        cut_short: found.cut_short,
+        waiting: found
+            .waiting
+            .iter()
+            .map(|(slot, why)| StillWaiting {
+                task: task(*slot),
+                reason: why.to_string(),
+            })
+            .collect(),
+        warnings: Vec::new(),
+    })
+}
+
+fn node_verdict(state: &State, verdict: &swarmr_plan::Verdict) -> NodeVerdict {
+    let obstacles = verdict.obstacles.iter().map(|obstacle| Obstacle {
+        filter: obstacle.rejection().to_string(),
+        reason: obstacle.to_string(),
+    });
+    NodeVerdict {
+        id: verdict.node.to_string(),
+        node: node_name(state, verdict.node),
+        obstacles: obstacles.collect(),
+    }
+}
+
+fn task_name(state: &State, service: &str, slot: Slot) -> String {
+    match slot {
+        Slot::Node(node) => format!("{service}.{}", node_name(state, node)),
+        slot => format!("{service}.{slot}"),
+    }
+}
+
+fn node_name(state: &State, node: NodeId) -> String {
+    state.node(node).map_or_else(
+        || node.to_string(),
+        |node| node.description.hostname.clone(),
+    )
+}

@@ -1,0 +1,122 @@
+//! Request-response calls between nodes.
+
+use serde::{Deserialize, Serialize};
+use swarmr_spec::NodeId;
+use swarmr_state::assignment::ManagerAddr;
+use swarmr_state::objects::standalone::{AttachRequest, AttachmentChanges};
+use swarmr_state::{Level, Op, Origin, Reply};
+
+use crate::examination::Examination;
+use crate::image::HeldImage;
+use crate::volume::HeldVolume;
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub enum Ask {
+    /// From a manager to a joining node: a reachability check.
+    Ping,
+    /// From a follower to the leader: propose this operation.
+    Propose(Box<Op>),
+    /// From any node to a manager: issue a certificate for the key in this request, with the role
+    /// that the state records.
+    Renew { csr_pem: String },
+    /// From the leader to a new manager: start Raft with this ID, before being added to a cluster
+    /// of this level.
+    PrepareMember {
+        raft_id: u64,
+        #[serde(default)]
+        level: Level,
+    },
+    /// From a departing manager: check whether it is still in the Raft group. Only the leader can
+    /// answer.
+    IsMember { raft_id: u64 },
+    /// From a node that leaves: demote it if it is a manager, which requires `force`, and mark it
+    /// as having left.
+    Leave { force: bool },
+    /// From the leader to a manager of a group that a recovery replaced in `term`: abandon that
+    /// group and follow these managers.
+    Superseded {
+        term: u64,
+        managers: Vec<ManagerAddr>,
+    },
+    /// From any manager to the leader: transfer leadership to `to`.
+    HandOver { to: NodeId },
+    /// From a manager to any node: report how its networks differ from the desired state, and
+    /// repair them if `mend` is set.
+    Examine { mend: bool },
+    /// From a manager to any node: list the images of its engine.
+    Images,
+    /// From a manager to any node: remove an image or one of its tags.
+    RemoveImage { image: String },
+    /// From a manager to any node: report which of these paths do not exist on its host.
+    Missing { paths: Vec<String> },
+    /// From the leader to a manager: upgrade its disk to the level that the cluster is about to
+    /// adopt. This is irreversible.
+    PrepareLevel { level: Level },
+    /// From a follower to the leader: propose this operation on behalf of a client.
+    ProposeFor { op: Box<Op>, origin: Box<Origin> },
+    /// From any node: return the daemon's start ID, which differs between hosts.
+    Start,
+    /// From a newly started manager: check whether this start ID responds at its recorded address.
+    FindMe { start: u64 },
+    /// From the leader: the host described by `twin` runs with a copy of the recipient's disk.
+    HasTwin { twin: String },
+    /// From any node to a manager: drain this node because its host is shutting down, and return
+    /// the number of tasks left. Repeated until that is zero.
+    ShutDown,
+    /// From any node to a manager: reserve an address for a standalone container of this node.
+    ReserveAttachment(AttachRequest),
+    /// From any node to a manager: changes to the standalone containers of this node.
+    ChangeAttachments(AttachmentChanges),
+    /// From a manager to any node: list the named volumes of its engine.
+    Volumes,
+    /// From a manager to any node: remove a volume, unless a container uses it.
+    RemoveVolume { name: String },
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub enum Answer {
+    Done,
+    /// The reply, and the log index from which the change is visible.
+    Proposed {
+        reply: Reply,
+        index: u64,
+    },
+    /// The manager is already running with this Raft ID.
+    Prepared {
+        raft_id: u64,
+    },
+    Member(bool),
+    Examined(Box<Examination>),
+    Images(Vec<HeldImage>),
+    Renewed {
+        chain_pem: String,
+        roots_pem: String,
+        /// Log index of the latest certificate change that the certificate reflects.
+        #[serde(default)]
+        since: u64,
+    },
+    NotLeader {
+        leader: Option<NodeId>,
+    },
+    /// The request had no effect.
+    Refused(String),
+    /// The request may or may not have taken effect.
+    Unknown(String),
+    Missing(Vec<String>),
+    Start(u64),
+    Found(Found),
+    /// Number of the requesting node's tasks that have not exited.
+    TasksLeft(u64),
+    Volumes(Vec<HeldVolume>),
+}
+
+/// The result of probing a node at its recorded address.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Found {
+    You,
+    /// Another host responded, so the requester is a clone of it.
+    Another {
+        addr: String,
+    },
+    Nobody,
+}

@@ -1,0 +1,41 @@
+//! The drift report, which compares a node's networking with its desired state.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use swarmr_spec::Timestamp;
+
+/// The drift that a node found in its networking, and what remains of it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Examination {
+    /// Differences from the desired state at the start of the check.
+    pub found: Vec<Drift>,
+    /// Differences that remain at the end of the check.
+    pub remaining: Vec<Drift>,
+    /// Recent automatic repairs, oldest first.
+    pub mended: Vec<Mended>,
+    /// Errors that prevented parts of the check.
+    pub problems: Vec<String>,
+    /// How the node encrypts networks: `by the kernel` or `in user space`. Empty if no network is
+    /// encrypted.
+    pub encryption: String,
+}
+
+/// One difference from the desired state.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Drift {
+    /// `overlay`, `tunnel`, `rules`, `firewall`, `port`, `data-plane`, `engine-network`, `container`,
+    /// `host-network` or `probe`.
+    pub part: String,
+    /// The action that repairs it.
+    pub what: String,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Mended {
+    pub at: Timestamp,
+    #[serde(flatten)]
+    pub drift: Drift,
+}

@@ -1,0 +1,109 @@
+//! Request-response calls for copying images between nodes.
+//!
+//! Layers are sent in chunks, so that a node can forward what it has while it is still receiving
+//! the rest.
+
+mod holder;
+mod platform;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+pub use self::holder::{
+    AmbiguousImage, ImageDetails, ImageHolder, ImageOrigin, Provenance, select_holder,
+    without_superseded,
+};
+pub use self::platform::ImagePlatform;
+use swarmr_spec::{Digest, Timestamp};
+
+/// Size of a layer's chunks. The last one may be shorter.
+pub const PIECE_BYTES: u64 = 1 << 20;
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub enum Ask {
+    /// Looks up the image that the node's engine has under this reference.
+    Find { reference: String },
+    /// Returns an image's contents. If the node has to export the image from its engine, the
+    /// response takes that long. `with_layers` requires the layers to be available from the node
+    /// afterwards.
+    Describe {
+        image: Digest,
+        with_layers: bool,
+        /// The platform of the caller, which selects one build of a multi-platform image.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        platform: Option<ImagePlatform>,
+    },
+    /// Returns how much of this layer the node could send.
+    Offer { layer: Digest },
+    /// Returns the layer's chunk that starts at `offset`.
+    Piece { layer: Digest, offset: u64 },
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub enum Answer {
+    Found(Box<Found>),
+    Described(Box<ImageContents>),
+    Offered(LayerOffer),
+    Piece(Bytes),
+    /// Retry later: the chunk has not arrived yet, or the layer is being sent to another node.
+    Later,
+    /// The node does not have it.
+    Nothing,
+    Refused(String),
+}
+
+/// An image that a node has.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Found {
+    pub image: Digest,
+    pub hostname: String,
+    /// `None` from nodes of older releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub details: Option<ImageDetails>,
+}
+
+/// The parts of an image. All are determined by the image's ID, which is the digest of the first
+/// manifest, or of `config` if there is no manifest.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImageContents {
+    /// The image's configuration in JSON, exactly as it was built.
+    pub config: Bytes,
+    /// The layers, from bottom to top.
+    pub layers: Vec<ImageLayer>,
+    /// From the containerd image store: the indexes that lead to the manifest of one platform, and
+    /// then that manifest.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub manifests: Vec<Bytes>,
+}
+
+/// A tar file, which may be compressed if a manifest lists it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImageLayer {
+    pub digest: Digest,
+    pub bytes: u64,
+}
+
+/// The part of a layer that a node can send.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LayerOffer {
+    /// Number of bytes available from the start of the layer.
+    pub bytes: u64,
+    /// Whether that is the complete layer.
+    pub is_whole: bool,
+    /// Whether the layer is being sent to another node.
+    pub is_busy: bool,
+    /// Number of nodes that have fetched the layer from this one.
+    pub served: u32,
+}
+
+/// An image in an engine's list.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct HeldImage {
+    #[serde(rename = "ID")]
+    pub id: String,
+    /// The image's names, including tags.
+    pub names: Vec<String>,
+    pub bytes: u64,
+    pub created_at: Timestamp,
+}

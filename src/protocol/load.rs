@@ -1,0 +1,260 @@
+//! The resource usage of a node and its tasks, which the node reports to managers on request. None
+//! of it is in the replicated state.
+//!
+//! There is no latency metric, because the kernel balances connections and does not see requests.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use swarmr_spec::{NodeId, ServiceId, TaskId, Timestamp};
+
+/// Sampling interval, in seconds.
+pub const WINDOW_S: u64 = 5;
+/// How long nodes keep individual samples, in seconds.
+pub const DETAILED_S: u64 = 3600;
+/// How long nodes keep per-minute averages, in seconds.
+pub const REMEMBERED_S: u64 = 24 * 3600;
+/// Maximum number of steps in one history response.
+pub const STEPS_MAX: u64 = 1_500;
+
+/// Resource usage. Rates are averages over the last few seconds. An unknown value is omitted, never
+/// 0.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Usage {
+    /// CPU use in cores; 0.5 is half of one core.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cores: Option<f64>,
+    /// Memory use without reclaimable page cache, as `docker stats` counts it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub memory_bytes: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub processes: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub received_bytes_per_s: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sent_bytes_per_s: Option<u64>,
+    /// Disk read rate.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub read_bytes_per_s: Option<u64>,
+    /// Disk write rate.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub written_bytes_per_s: Option<u64>,
+    /// Rate of accepted TCP connections, from any source.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub connections_per_s: Option<f64>,
+    /// Open TCP connections, including outgoing ones.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub connections: Option<u64>,
+    /// Incoming connections of any protocol that are open or were closed within the last two
+    /// minutes. Reported only for services that can scale to zero.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub callers: Option<u64>,
+    /// The metrics that the task exports in Prometheus' format and that its service scales by.
+    /// Counters are reported as rates per second. All values are finite.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub custom: BTreeMap<String, f64>,
+}
+
+/// The resource usage of one task. Its limits are in its spec.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct TaskLoad {
+    pub task: TaskId,
+    #[serde(flatten)]
+    pub usage: Usage,
+}
+
+/// The resource usage of one node and of each of its running tasks.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct NodeLoad {
+    /// Time of the sample, by the node's clock.
+    pub at: Timestamp,
+    /// Usage of the whole host. Connections are those of its tasks only.
+    #[serde(flatten)]
+    pub usage: Usage,
+    /// Number of CPU cores, used or not.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cores_total: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub memory_total_bytes: Option<u64>,
+    /// The file system on which the engine stores images and containers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub engine_disk: Option<DiskLoad>,
+    /// The file system of swarmr's state directory, which may be the same one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub state_disk: Option<DiskLoad>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub tasks: Vec<TaskLoad>,
+}
+
+/// The space used on a file system.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct DiskLoad {
+    pub used_bytes: u64,
+    /// Total capacity for users other than root.
+    pub total_bytes: u64,
+}
+
+/// The resource usage of several nodes.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Loads {
+    pub nodes: BTreeMap<NodeId, Arc<NodeLoad>>,
+    /// The nodes that did not report, each with the reason.
+    pub missing: BTreeMap<NodeId, String>,
+}
+
+/// Resource usage over time.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct LoadHistory {
+    /// Start time of the first step.
+    pub since: Timestamp,
+    /// Length of a step, in seconds.
+    pub step_s: u32,
+    /// Averages, oldest first. A step without samples has no values. Only cores, memory, network
+    /// traffic and new connections are recorded.
+    pub steps: Vec<Usage>,
+}
+
+/// A manager's request for a usage history.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct HistoryWant {
+    pub of: Subject,
+    pub since: Timestamp,
+    pub step_s: u32,
+}
+
+/// The subject of a usage history.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Subject {
+    /// The node that receives the request.
+    Node,
+    /// The sum of the service's tasks on that node.
+    Service(ServiceId),
+    Task(TaskId),
+}
+
+impl Usage {
+    /// Adds `other` to this usage. A value that only one side has is kept unchanged.
+    pub fn add(&mut self, other: &Self) {
+        // Values from other nodes are untrusted and could overflow.
+        let whole = u64::saturating_add;
+        join(&mut self.cores, other.cores, finite_sum);
+        join(&mut self.memory_bytes, other.memory_bytes, whole);
+        join(&mut self.processes, other.processes, whole);
+        let theirs = other.received_bytes_per_s;
+        join(&mut self.received_bytes_per_s, theirs, whole);
+        join(&mut self.sent_bytes_per_s, other.sent_bytes_per_s, whole);
+        join(&mut self.read_bytes_per_s, other.read_bytes_per_s, whole);
+        let theirs = other.written_bytes_per_s;
+        join(&mut self.written_bytes_per_s, theirs, whole);
+        let theirs = other.connections_per_s;
+        join(&mut self.connections_per_s, theirs, finite_sum);
+        join(&mut self.connections, other.connections, whole);
+        join(&mut self.callers, other.callers, whole);
+        for (name, figure) in &other.custom {
+            let sum = self.custom.entry(name.clone()).or_default();
+            *sum = finite_sum(*sum, *figure);
+        }
+    }
+}
+
+/// Adds two numbers and clamps the sum. JSON cannot represent infinity, which would make the whole
+/// message unreadable.
+pub fn finite_sum(one: f64, other: f64) -> f64 {
+    (one + other).clamp(f64::MIN, f64::MAX)
+}
+
+fn join<T>(sum: &mut Option<T>, more: Option<T>, add: fn(T, T) -> T) {
+    *sum = match (sum.take(), more) {
+        (Some(sum), Some(more)) => Some(add(sum, more)),
+        (sum, more) => sum.or(more),
+    };
+}
+
+impl NodeLoad {
+    /// Returns the host's usage without that of its tasks.
+    #[must_use]
+    pub fn without_tasks(&self) -> Self {
+        Self {
+            usage: self.usage.clone(),
+            tasks: Vec::new(),
+            ..*self
+        }
+    }
+}
+
+impl LoadHistory {
+    /// Adds another history with the same steps to this one.
+    pub fn add(&mut self, other: &Self) {
+        if self.steps.len() < other.steps.len() {
+            self.steps.resize(other.steps.len(), Usage::default());
+        }
+        for (sum, more) in self.steps.iter_mut().zip(&other.steps) {
+            sum.add(more);
+        }
+    }
+}
+
+impl Loads {
+    /// Returns the usage of all reported tasks.
+    pub fn tasks(&self) -> impl Iterator<Item = &TaskLoad> {
+        self.nodes.values().flat_map(|node| &node.tasks)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn usage(cores: Option<f64>, processes: Option<u64>) -> Usage {
+        Usage {
+            cores,
+            processes,
+            ..Usage::default()
+        }
+    }
+
+    #[test]
+    fn a_sum_misses_only_what_nobody_knows() {
+        let mut sum = usage(Some(0.5), None);
+        sum.custom.insert("queue".to_owned(), 2.0);
+        let mut more = usage(Some(0.25), Some(3));
+        more.custom.insert("queue".to_owned(), 5.0);
+        sum.add(&more);
+        assert_eq!((sum.cores, sum.processes), (Some(0.75), Some(3)));
+        assert_eq!((sum.memory_bytes, sum.custom["queue"]), (None, 7.0));
+        more.custom.insert("queue".to_owned(), f64::MAX);
+        sum.add(&more);
+        sum.add(&more);
+        assert_eq!(sum.custom["queue"], f64::MAX);
+    }
+
+    #[test]
+    fn what_is_missing_is_not_written() {
+        let load = TaskLoad {
+            task: TaskId::from_bits(1),
+            usage: usage(Some(0.5), None),
+        };
+        let json = serde_json::to_string(&load).unwrap();
+        assert_eq!(json, r#"{"Task":"0000000000000000000000001","Cores":0.5}"#);
+        assert_eq!(serde_json::from_str::<TaskLoad>(&json).unwrap(), load);
+    }
+
+    #[test]
+    fn histories_of_several_nodes_are_added_step_by_step() {
+        let history = |steps: &[Option<f64>]| LoadHistory {
+            steps: steps.iter().map(|cores| usage(*cores, None)).collect(),
+            ..LoadHistory::default()
+        };
+        let mut sum = history(&[Some(1.0), None]);
+        sum.add(&history(&[None, None, Some(2.0)]));
+        assert_eq!(sum, history(&[Some(1.0), None, Some(2.0)]));
+    }
+}

@@ -1,0 +1,134 @@
+//! Messages about volumes: a node's list of them, moves, backups and restores.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use swarmr_spec::TaskId;
+use swarmr_state::objects::volume::Pass;
+
+/// The most bytes of an archive in one message.
+pub const ARCHIVE_CHUNK_BYTES: usize = 256 << 10;
+
+/// A named volume in a node's engine.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HeldVolume {
+    pub name: String,
+    pub driver: String,
+    /// Network storage: the data is not on this node.
+    pub shared: bool,
+    pub mountpoint: String,
+    pub labels: BTreeMap<String, String>,
+    /// The bytes in its files. `None` if the node cannot read it, or could not add them up in time.
+    pub size: Option<u64>,
+    /// The containers that mount it, stopped ones included.
+    pub containers: Vec<VolumeUser>,
+}
+
+/// A container that mounts a volume.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VolumeUser {
+    pub id: String,
+    pub name: String,
+    /// `None` for a standalone container.
+    pub task: Option<TaskId>,
+    /// Also while it is paused or restarting.
+    pub running: bool,
+}
+
+/// From the target of a move to its source. It opens a stream for one round of copying.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TransferRequest {
+    pub volume: String,
+    pub id: u64,
+    pub pass: Pass,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TransferReply {
+    /// The volume's settings. The rest of the stream is in the format of the `volume` crate.
+    Accepted {
+        labels: BTreeMap<String, String>,
+        options: BTreeMap<String, String>,
+    },
+    Refused(TransferRefusal),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TransferRefusal {
+    pub reason: String,
+    pub is_permanent: bool,
+}
+
+impl TransferRefusal {
+    pub fn transient(reason: impl ToString) -> Self {
+        Self {
+            reason: reason.to_string(),
+            is_permanent: false,
+        }
+    }
+
+    pub const fn permanent(reason: String) -> Self {
+        Self {
+            reason,
+            is_permanent: true,
+        }
+    }
+}
+
+/// A message of a backup or a restore, between a manager (M) and the volume's node (N).
+///
+/// Backup: M `Backup`, N `Ready`, M `Proceed`, N `Data`..., N `End`.
+///
+/// Restore: M `Restore`, N `Ready`, M `Data`..., M `End`, N `Ready` when it has extracted everything,
+/// M `Proceed`, N `Proceed` when it has replaced the data, N `End` when it has cleaned up.
+///
+/// The manager stops services before its `Proceed`. The node can send `Error` in place of any message.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ArchiveMessage {
+    Backup {
+        volume: String,
+        quiesce: Quiesce,
+    },
+    Restore {
+        volume: String,
+        /// The manager will stop the tasks that use the volume.
+        stop: bool,
+        /// The volume need not be empty.
+        force: bool,
+    },
+    Ready {
+        /// Names of some running containers that mount the volume of a backup.
+        running: Vec<String>,
+    },
+    Proceed,
+    Data(Bytes),
+    End,
+    Error(ArchiveError),
+}
+
+/// How the containers that use a volume are kept from writing during a backup.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Quiesce {
+    No,
+    /// The node pauses them.
+    Pause,
+    /// The manager stops their services.
+    Stop,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ArchiveError {
+    NotFound(String),
+    /// The volume is in use, not empty, or of an unsupported kind.
+    Conflict(String),
+    /// The archive is malformed or truncated.
+    Invalid(String),
+    Failed(String),
+}
+
+impl From<std::io::Error> for ArchiveError {
+    fn from(error: std::io::Error) -> Self {
+        Self::Failed(error.to_string())
+    }
+}

@@ -1,0 +1,359 @@
+//! The `Runtime` implementation for the Docker engine.
+
+use std::collections::HashMap;
+use std::path::PathBuf;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use async_trait::async_trait;
+use bollard::auth::DockerCredentials;
+use bollard::models::NetworkConnectRequest;
+use bollard::query_parameters::{
+    CreateContainerOptionsBuilder, CreateImageOptionsBuilder, EventsOptionsBuilder,
+    InspectContainerOptions, ListContainersOptionsBuilder, RemoveContainerOptionsBuilder,
+    StartContainerOptions, StopContainerOptionsBuilder,
+};
+use futures::stream::BoxStream;
+use futures::{StreamExt as _, TryStreamExt as _};
+use swarmr_io::fetch::fetch;
+use swarmr_net::inside::Inside;
+use swarmr_runtime::confinement::Confinement;
+use swarmr_runtime::container::ContainerWant;
+use swarmr_runtime::counters::Counters;
+use swarmr_runtime::counters::kernel::Kernel;
+use swarmr_runtime::listening::listened_ports;
+use swarmr_runtime::{
+    ContainerView, EngineNetwork, EngineNetworkWant, EngineVolume, ExitRecord, LABEL_CLUSTER,
+    ListedContainer, ListenedPorts, PullPolicy, Runtime, RuntimeError, RuntimeEvent,
+    StandaloneContainer, VolumeUsers,
+};
+use swarmr_spec::ClusterId;
+use swarmr_spec::extension::MetricsEndpoint;
+use swarmr_spec::secret::SecretPayload;
+use swarmr_state::LocalNetwork;
+use swarmr_state::objects::node::NodeDescription;
+use swarmr_state::objects::task::ContainerStatus;
+
+use crate::create_body::create_request;
+use crate::error::{Call, runtime_error};
+use crate::{Client, Docker, exit, observe, standalone, volumes};
+
+/// Deadline for connecting to a container's metrics port.
+const CONNECT_DEADLINE: Duration = Duration::from_secs(1);
+/// Maximum size of a metrics response, enough for thousands of metrics.
+const TOLD_BYTES_MAX: usize = 4 << 20;
+
+#[async_trait]
+impl Runtime for Docker {
+    async fn describe(&self) -> Result<NodeDescription, RuntimeError> {
+        let client = self.client().await?;
+        let info = client.bollard.info().await;
+        let info = info.map_err(|error| runtime_error(Call::Other, error))?;
+        Ok(NodeDescription {
+            engine_dns: client.dns.clone(),
+            ..observe::description(info)
+        })
+    }
+
+    async fn confinement(&self) -> Result<Confinement, RuntimeError> {
+        let client = self.client().await?;
+        client.confinement.clone().map_err(RuntimeError::Refused)
+    }
+
+    async fn list(&self, cluster: ClusterId) -> Result<Vec<ListedContainer>, RuntimeError> {
+        let client = self.client().await?;
+        let options = ListContainersOptionsBuilder::default()
+            .all(true)
+            .filters(&of_cluster(cluster))
+            .build();
+        let containers = client.bollard.list_containers(Some(options)).await;
+        Ok(containers
+            .map_err(|error| runtime_error(Call::Other, error))?
+            .into_iter()
+            .map(observe::listed)
+            .collect())
+    }
+
+    async fn pull(
+        &self,
+        image: &str,
+        policy: PullPolicy,
+        login: Option<&SecretPayload>,
+    ) -> Result<(), RuntimeError> {
+        let client = self.client().await?;
+        if policy == PullPolicy::Missing && client.bollard.inspect_image(image).await.is_ok() {
+            return Ok(());
+        }
+        let options = CreateImageOptionsBuilder::default()
+            .from_image(&with_tag(image))
+            .build();
+        client
+            .bollard
+            .create_image(Some(options), None, login.map(credentials).transpose()?)
+            .try_for_each(|_progress| async { Ok(()) })
+            .await
+            .map_err(|error| runtime_error(Call::Pull, error))
+    }
+
+    async fn create(&self, want: &ContainerWant) -> Result<String, RuntimeError> {
+        let client = self.client().await?;
+        let request = create_request(want, client.minor)?;
+        let options = CreateContainerOptionsBuilder::default()
+            .name(&want.name)
+            .build();
+        let created = client
+            .bollard
+            .create_container(Some(options), request.body)
+            .await
+            .map_err(|error| runtime_error(Call::CreateContainer, error))?;
+        for (network, endpoint) in request.connect {
+            let connect = NetworkConnectRequest {
+                container: created.id.clone(),
+                endpoint_config: Some(endpoint),
+            };
+            if let Err(error) = client.bollard.connect_network(&network, connect).await {
+                discard(&client, &created.id).await;
+                return Err(match runtime_error(Call::CreateContainer, error) {
+                    // A conflict here concerns the network, not the container's name.
+                    RuntimeError::NameInUse(message) => RuntimeError::Refused(message),
+                    error => error,
+                });
+            }
+        }
+        Ok(created.id)
+    }
+
+    async fn start(&self, container: &str) -> Result<(), RuntimeError> {
+        let client = self.client().await?;
+        client
+            .bollard
+            .start_container(container, None::<StartContainerOptions>)
+            .await
+            .map_err(|error| runtime_error(Call::Container, error))
+    }
+
+    async fn stop(&self, container: &str, grace: Duration) -> Result<(), RuntimeError> {
+        let client = self.client().await?;
+        // The engine takes whole seconds.
+        let seconds = grace.as_secs() + u64::from(grace.subsec_nanos() > 0);
+        let options = StopContainerOptionsBuilder::default()
+            .t(i32::try_from(seconds).unwrap_or(i32::MAX))
+            .build();
+        client
+            .bollard
+            .stop_container(container, Some(options))
+            .await
+            .map_err(|error| runtime_error(Call::Container, error))
+    }
+
+    async fn remove(&self, container: &str) -> Result<(), RuntimeError> {
+        let client = self.client().await?;
+        let options = RemoveContainerOptionsBuilder::default().v(true).build();
+        client
+            .bollard
+            .remove_container(container, Some(options))
+            .await
+            .map_err(|error| runtime_error(Call::Container, error))
+    }
+
+    async fn inspect(&self, container: &str) -> Result<Option<ContainerView>, RuntimeError> {
+        let client = self.client().await?;
+        let found = client
+            .bollard
+            .inspect_container(container, None::<InspectContainerOptions>)
+            .await
+            .map_err(|error| runtime_error(Call::Container, error));
+        match found {
+            Ok(found) => Ok(Some(observe::view(found))),
+            Err(RuntimeError::NoSuchContainer(_)) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn exit_record(&self, container: &str) -> Result<ExitRecord, RuntimeError> {
+        exit::record(&*self.client().await?, container).await
+    }
+
+    async fn listened_ports(&self, pid: i64, among: &[u16]) -> Option<ListenedPorts> {
+        let mut ports = listened_ports(pid).await?;
+        ports.all.retain(|port| among.contains(port));
+        ports.ipv6.retain(|port| among.contains(port));
+        ports.udp.retain(|port| among.contains(port));
+        Some(ports)
+    }
+
+    async fn counters(&self, containers: &[ContainerStatus]) -> Vec<Option<Counters>> {
+        Kernel::default().containers(containers.to_vec()).await
+    }
+
+    async fn told(
+        &self,
+        container: &ContainerStatus,
+        from: &MetricsEndpoint,
+    ) -> Result<String, String> {
+        let broken = |error: std::io::Error| error.to_string();
+        let network = Inside::of_process(container.pid).map_err(broken)?;
+        // Check after opening the namespace, because the PID may have been reused.
+        if !Kernel::default().runs(container) {
+            return Err("the container does not run".to_owned());
+        }
+        let stream = network.connect(from.port, CONNECT_DEADLINE).await;
+        let stream = Box::new(stream.map_err(broken)?);
+        let told = fetch(stream, from.path(), TOLD_BYTES_MAX).await?;
+        Ok(String::from_utf8_lossy(&told).into_owned())
+    }
+
+    async fn folder(&self) -> Option<PathBuf> {
+        let info = self.client().await.ok()?.bollard.info().await.ok()?;
+        info.docker_root_dir.map(PathBuf::from)
+    }
+
+    async fn watch(
+        &self,
+        cluster: ClusterId,
+    ) -> Result<BoxStream<'static, RuntimeEvent>, RuntimeError> {
+        // Request events since now, on the host clock that the engine shares. The stream only
+        // starts when it is first polled, and no event may be missed until then.
+        let since = SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default();
+        let client = self.negotiate().await?;
+        let mut filters = of_cluster(cluster);
+        filters.insert("type", vec!["container".to_owned()]);
+        filters.insert(
+            "event",
+            ["start", "kill", "die", "destroy", "health_status"]
+                .map(str::to_owned)
+                .to_vec(),
+        );
+        let options = EventsOptionsBuilder::default()
+            .since(&since.as_secs().to_string())
+            .filters(&filters)
+            .build();
+        Ok(client
+            .bollard
+            .events(Some(options))
+            .take_while(|message| {
+                if let Err(error) = message {
+                    tracing::debug!(%error, "the engine's events end");
+                }
+                std::future::ready(message.is_ok())
+            })
+            .filter_map(|message| std::future::ready(message.ok().and_then(observe::event)))
+            .boxed())
+    }
+
+    async fn ensure_network(&self, want: &EngineNetworkWant) -> Result<(), RuntimeError> {
+        self.make_network(want).await
+    }
+
+    async fn remove_network(&self, name: &str) -> Result<(), RuntimeError> {
+        self.drop_network(name).await
+    }
+
+    async fn disconnect_all(&self, network: &str) -> Result<(), RuntimeError> {
+        standalone::disconnect_all(&*self.client().await?, network).await
+    }
+
+    async fn list_networks(&self, cluster: ClusterId) -> Result<Vec<EngineNetwork>, RuntimeError> {
+        self.networks_of(cluster).await
+    }
+
+    async fn ensure_local_network(&self, network: &LocalNetwork) -> Result<(), RuntimeError> {
+        self.create_local_network(network).await
+    }
+
+    async fn standalone_containers(
+        &self,
+        networks: &[String],
+    ) -> Result<Vec<StandaloneContainer>, RuntimeError> {
+        standalone::list(&*self.client().await?, networks).await
+    }
+
+    async fn watch_standalone(&self) -> Result<BoxStream<'static, ()>, RuntimeError> {
+        Ok(standalone::watch(&*self.client().await?))
+    }
+
+    async fn set_paused(&self, container: &str, paused: bool) -> Result<bool, RuntimeError> {
+        let client = self.client().await?;
+        let failed = |error| runtime_error(Call::Container, error);
+        let found = client
+            .bollard
+            .inspect_container(container, None::<InspectContainerOptions>);
+        let state = match found.await.map_err(failed) {
+            Err(RuntimeError::NoSuchContainer(_)) => return Ok(false),
+            found => found?.state.unwrap_or_default(),
+        };
+        if state.running != Some(true) || state.paused == Some(paused) {
+            return Ok(false);
+        }
+        let changed = match paused {
+            true => client.bollard.pause_container(container).await,
+            false => client.bollard.unpause_container(container).await,
+        };
+        changed.map(|()| true).map_err(failed)
+    }
+
+    async fn list_volumes(&self) -> Result<Vec<EngineVolume>, RuntimeError> {
+        volumes::list(&*self.client().await?, None).await
+    }
+
+    async fn inspect_volume(&self, name: &str) -> Result<Option<EngineVolume>, RuntimeError> {
+        volumes::inspect(&*self.client().await?, name).await
+    }
+
+    async fn create_volume(&self, desired: &EngineVolume) -> Result<EngineVolume, RuntimeError> {
+        volumes::create(&*self.client().await?, desired).await
+    }
+
+    async fn remove_volume(&self, name: &str) -> Result<(), RuntimeError> {
+        volumes::remove(&*self.client().await?, name).await
+    }
+
+    async fn volume_users(&self, name: Option<&str>) -> Result<VolumeUsers, RuntimeError> {
+        volumes::users(&*self.client().await?, name).await
+    }
+
+    async fn watch_volumes(&self) -> Result<BoxStream<'static, ()>, RuntimeError> {
+        Ok(volumes::watch(&*self.client().await?))
+    }
+}
+
+fn of_cluster(cluster: ClusterId) -> HashMap<&'static str, Vec<String>> {
+    HashMap::from([("label", vec![format!("{LABEL_CLUSTER}={cluster}")])])
+}
+
+pub(crate) fn credentials(login: &SecretPayload) -> Result<DockerCredentials, RuntimeError> {
+    // Discard the parse error, which could reveal the credentials.
+    serde_json::from_slice(login.expose()).map_err(|_| {
+        RuntimeError::Refused(
+            "the login for the image's registry cannot be read: update the service with \
+             --with-registry-auth"
+                .to_owned(),
+        )
+    })
+}
+
+/// Appends `:latest` if there is no tag or digest. Otherwise the engine would pull every tag.
+fn with_tag(image: &str) -> String {
+    let last = image.rsplit('/').next().unwrap_or(image);
+    if last.contains([':', '@']) {
+        image.to_owned()
+    } else {
+        format!("{image}:latest")
+    }
+}
+
+/// Removes a container that could not be connected to its networks, so that a retry recreates it.
+async fn discard(client: &Client, container: &str) {
+    let options = RemoveContainerOptionsBuilder::default()
+        .v(true)
+        .force(true)
+        .build();
+    if let Err(error) = client
+        .bollard
+        .remove_container(container, Some(options))
+        .await
+    {
+        tracing::warn!(%error, %container, "a container that was not connected stays");
+    }
+}

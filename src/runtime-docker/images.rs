@@ -1,0 +1,284 @@
+//! The `ImageEngine` implementation for the Docker engine.
+
+use std::collections::HashMap;
+
+use async_trait::async_trait;
+use bollard::errors::Error;
+use bollard::models::{ImageInspect, ImageSummary};
+use bollard::query_parameters::{
+    ImportImageOptionsBuilder, ListImagesOptionsBuilder, RemoveImageOptions, TagImageOptionsBuilder,
+};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use serde_json::{Map, Value};
+use swarmr_io::fetch::fetch;
+use swarmr_protocol::image::{HeldImage, ImagePlatform};
+use swarmr_runtime::RuntimeError;
+use swarmr_runtime::images::{Archive, ImageEngine, ImageView};
+use swarmr_spec::image::{self, check_reference};
+use swarmr_spec::secret::SecretPayload;
+use swarmr_spec::{Digest, Timestamp};
+
+use crate::Docker;
+use crate::calls::credentials;
+use crate::error::{Call, runtime_error};
+
+/// The placeholder that the engine lists for an untagged image.
+const NAMELESS: &str = "<none>:<none>";
+
+#[async_trait]
+impl ImageEngine for Docker {
+    async fn find(&self, reference: &str) -> Result<Option<ImageView>, RuntimeError> {
+        // Validate the reference, because it becomes part of a URL path and may come from another
+        // node.
+        if check_reference(reference).is_err() {
+            return Ok(None);
+        }
+        let client = self.client().await?;
+        let found = match client.bollard.inspect_image(reference).await {
+            Err(Error::JsonDataError { .. }) => {
+                return self.find_incomplete(reference).await.map(Some);
+            }
+            found => found,
+        };
+        match found.map_err(|error| runtime_error(Call::Image, error)) {
+            Ok(found) => view(found).map(Some),
+            Err(RuntimeError::NoSuchImage(_)) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn images(&self) -> Result<Vec<HeldImage>, RuntimeError> {
+        let client = self.client().await?;
+        let options = ListImagesOptionsBuilder::default().build();
+        let images = client.bollard.list_images(Some(options)).await;
+        let images = images.map_err(|error| runtime_error(Call::Image, error))?;
+        Ok(images.into_iter().map(held).collect())
+    }
+
+    fn save(&self, image: Digest) -> Archive {
+        let socket = self.clone();
+        let archive = async move {
+            let client = socket.client().await?;
+            let archive = client.bollard.export_image(&image.to_string());
+            Ok(archive
+                .map_err(|error| runtime_error(Call::Image, error))
+                .boxed())
+        };
+        stream::once(archive).try_flatten().boxed()
+    }
+
+    async fn load(&self, archive: Archive) -> Result<(), RuntimeError> {
+        let client = self.client().await?;
+        let options = ImportImageOptionsBuilder::default().quiet(true).build();
+        let loading = client.bollard.import_image_stream(options, archive, None);
+        loading
+            .try_for_each(|_progress| async { Ok(()) })
+            .await
+            .map_err(|error| runtime_error(Call::Image, error))
+    }
+
+    async fn tag(&self, image: Digest, name: &str) -> Result<(), RuntimeError> {
+        let client = self.client().await?;
+        let (repository, tag) = name.rsplit_once(':').unwrap_or((name, "latest"));
+        let options = TagImageOptionsBuilder::default()
+            .repo(repository)
+            .tag(tag)
+            .build();
+        let tagged = client
+            .bollard
+            .tag_image(&image.to_string(), Some(options))
+            .await;
+        tagged.map_err(|error| runtime_error(Call::Image, error))
+    }
+
+    async fn remove(&self, reference: &str) -> Result<(), RuntimeError> {
+        let client = self.client().await?;
+        let none = None::<RemoveImageOptions>;
+        let removed = client.bollard.remove_image(reference, none, None).await;
+        removed
+            .map(drop)
+            .map_err(|error| runtime_error(Call::Image, error))
+    }
+
+    async fn platform(&self) -> Result<ImagePlatform, RuntimeError> {
+        let client = self.client().await?;
+        let (version, info) = tokio::try_join!(client.bollard.version(), client.bollard.info())
+            .map_err(|error| runtime_error(Call::Other, error))?;
+        // The engine's own architecture counts: a 64-bit kernel may run a 32-bit system.
+        let kernel = info.architecture.unwrap_or_default();
+        let variant = kernel.strip_prefix("arm").and_then(|rest| rest.get(..2));
+        Ok(ImagePlatform {
+            architecture: version.arch.unwrap_or_default(),
+            os: version.os.unwrap_or_default(),
+            variant: variant.unwrap_or_default().to_owned(),
+        })
+    }
+
+    async fn platforms_of(&self, image: &ImageView) -> Result<Vec<ImagePlatform>, RuntimeError> {
+        let mut platforms = Vec::new();
+        // Only the list shows all manifests, and it can be filtered only by name.
+        if let Some(tag) = image.tags.first().filter(|_| image.is_manifest) {
+            let filters = HashMap::from([("reference", vec![tag.as_str()])]);
+            let options = ListImagesOptionsBuilder::default()
+                .filters(&filters)
+                .manifests(true);
+            let client = self.client().await?;
+            let listed = client.bollard.list_images(Some(options.build())).await;
+            let listed = listed.map_err(|error| runtime_error(Call::Image, error))?;
+            let id = image.id.to_string();
+            platforms.extend(
+                listed
+                    .into_iter()
+                    .find(|summary| summary.id == id)
+                    .and_then(|summary| summary.manifests)
+                    .into_iter()
+                    .flatten()
+                    // Not `available`, which is false for an image that runs but is incomplete.
+                    .filter(|manifest| manifest.size.content > 0)
+                    .filter_map(|manifest| manifest.image_data)
+                    .map(|data| ImagePlatform {
+                        architecture: data.platform.architecture.unwrap_or_default(),
+                        os: data.platform.os.unwrap_or_default(),
+                        variant: data.platform.variant.unwrap_or_default(),
+                    }),
+            );
+        }
+        if platforms.is_empty() {
+            platforms.push(image.platform.clone());
+        }
+        Ok(platforms)
+    }
+
+    async fn find_in_registry(
+        &self,
+        reference: &str,
+        login: Option<&SecretPayload>,
+    ) -> Result<(), RuntimeError> {
+        let client = self.client().await?;
+        let login = login.map(credentials).transpose()?;
+        let found = client.bollard.inspect_registry_image(reference, login);
+        let found = found.await.map(drop);
+        found.map_err(|error| runtime_error(Call::Pull, error))
+    }
+}
+
+impl Docker {
+    /// A pull into the containerd store skips layers that are unpacked already. Such an image runs, but
+    /// the engine describes it without a platform and with an empty `RootFS`, which bollard rejects.
+    async fn find_incomplete(&self, reference: &str) -> Result<ImageView, RuntimeError> {
+        const BYTES_MAX: usize = 16 << 20;
+        let inspect = async {
+            let stream = tokio::net::UnixStream::connect(&self.socket).await;
+            let stream = stream.map_err(|error| error.to_string())?;
+            let target = format!("/images/{reference}/json");
+            let body = fetch(Box::new(stream), &target, BYTES_MAX).await?;
+            serde_json::from_slice(&body).map_err(|error| error.to_string())
+        };
+        incomplete_view(inspect.await.map_err(RuntimeError::Refused)?)
+    }
+}
+
+fn incomplete_view(mut inspected: Map<String, Value>) -> Result<ImageView, RuntimeError> {
+    inspected.remove("RootFS");
+    view(serde_json::from_value(inspected.into()).map_err(|error| {
+        RuntimeError::Refused(format!(
+            "cannot read the engine's description of an image: {error}"
+        ))
+    })?)
+}
+
+fn view(image: ImageInspect) -> Result<ImageView, RuntimeError> {
+    let unclear = |what: &str| RuntimeError::Refused(format!("the engine names no {what}"));
+    let id = image.id.and_then(|id| id.parse().ok());
+    let layers = image.root_fs.and_then(|files| files.layers);
+    let layers = layers.unwrap_or_default();
+    let layers: Option<Vec<Digest>> = layers.iter().map(|layer| layer.parse().ok()).collect();
+    let id: Digest = id.ok_or_else(|| unclear("image's id"))?;
+    let mut tags = image.repo_tags.unwrap_or_default();
+    tags.retain(|tag| !tag.contains('@'));
+    let mut references = image.repo_digests.unwrap_or_default();
+    // Engines before 28 return no descriptor.
+    let is_manifest =
+        image.descriptor.is_some() || references.iter().any(|it| image::digest(it) == Some(id));
+    if is_manifest {
+        // This store synthesizes `REPOSITORY@DIGEST` for every tag, even of a local build.
+        let made_up: Vec<String> = tags
+            .iter()
+            .map(|tag| format!("{}@{id}", image::repository(tag)))
+            .collect();
+        references.retain(|reference| !made_up.contains(reference));
+    }
+    // The engine represents "never" as the year 1.
+    let time = |text: Option<String>| {
+        let time: Timestamp = text?.parse().ok()?;
+        Some(time).filter(|time| time.0 > 0)
+    };
+    Ok(ImageView {
+        id,
+        layers: layers.ok_or_else(|| unclear("image's layers"))?,
+        platform: ImagePlatform {
+            architecture: image.architecture.unwrap_or_default(),
+            os: image.os.unwrap_or_default(),
+            variant: image.variant.unwrap_or_default(),
+        },
+        is_manifest,
+        tags,
+        registry_references: references,
+        bytes: u64::try_from(image.size.unwrap_or_default()).unwrap_or_default(),
+        created_at: time(image.created).unwrap_or_default(),
+        tagged_at: time(image.metadata.and_then(|metadata| metadata.last_tag_time)),
+    })
+}
+
+fn held(image: ImageSummary) -> HeldImage {
+    let mut names = image.repo_tags;
+    names.retain(|name| name != NAMELESS);
+    HeldImage {
+        id: image.id,
+        names,
+        bytes: u64::try_from(image.size).unwrap_or_default(),
+        created_at: Timestamp(image.created.saturating_mul(1_000_000_000)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn an_incomplete_image_of_the_containerd_store_is_found() {
+        let id = Digest::from_bytes([1; 32]);
+        let inspected = json!({"Id": id, "RepoTags": ["app:1"], "Architecture": "", "Os": "",
+            "RootFS": {}, "Descriptor": {"digest": id}});
+        let view = incomplete_view(serde_json::from_value(inspected).unwrap()).unwrap();
+        assert_eq!((view.id, view.is_manifest), (id, true));
+        assert_eq!(view.platform, ImagePlatform::default());
+    }
+
+    #[test]
+    fn only_real_pulls_count_as_registry_references() {
+        let [id, other] = [1, 2].map(|byte| Digest::from_bytes([byte; 32]));
+        let references = |tags: &[&str], digests: &[&str]| {
+            let inspected = json!({"Id": id, "RepoTags": tags, "RepoDigests": digests,
+                "Metadata": {"LastTagTime": "0001-01-01T00:00:00Z"}});
+            let view = view(serde_json::from_value(inspected).unwrap()).unwrap();
+            assert_eq!(view.tagged_at, None);
+            (view.is_manifest, view.registry_references)
+        };
+        let pulled = format!("app@{other}");
+        assert_eq!(references(&["app:1"], &[]), (false, vec![]));
+        assert_eq!(
+            references(&["app:1"], &[&pulled]),
+            (false, vec![pulled.clone()])
+        );
+        // The containerd image store.
+        let (made_up, by_digest) = (format!("app@{id}"), format!("app:1@{id}"));
+        assert_eq!(references(&["app:1"], &[&made_up]), (true, vec![]));
+        assert_eq!(
+            references(&["app:1", &by_digest], &[&made_up, &by_digest]),
+            (true, vec![by_digest.clone()])
+        );
+    }
+}

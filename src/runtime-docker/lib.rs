@@ -1,0 +1,126 @@
+//! The Docker engine as a container runtime, accessed over its Unix socket.
+//!
+//! The client uses the newest API version that both sides support, and at least 1.41 (engine
+//! 20.10). It negotiates again each time the engine returns, because the engine may have been
+//! upgraded. Pure functions in `create_body` and `network_body` build the request bodies.
+
+mod calls;
+mod create_body;
+mod dns_setting;
+mod error;
+mod exit;
+mod images;
+mod mounts;
+mod network;
+mod network_body;
+mod observe;
+mod standalone;
+mod volumes;
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use arc_swap::ArcSwapOption;
+use bollard::API_DEFAULT_VERSION;
+use swarmr_runtime::RuntimeError;
+use swarmr_runtime::confinement::Confinement;
+
+use error::Call;
+
+/// bollard's own timeout in seconds, set longer than any of the agent's deadlines.
+const NEVER_S: u64 = 7 * 24 * 3600;
+/// The oldest supported minor version of API 1.
+const OLDEST_MINOR: usize = 41;
+
+/// A Docker engine on this host. Clones share the connection.
+#[derive(Debug, Clone)]
+pub struct Docker {
+    /// The socket path, without `unix://`.
+    socket: String,
+    client: Arc<ArcSwapOption<Client>>,
+}
+
+/// A connection and its negotiated API version.
+#[derive(Debug)]
+struct Client {
+    bollard: bollard::Docker,
+    /// Minor version of API 1.
+    minor: usize,
+    /// Whether the engine uses its own nftables tables, which drop traffic that it did not publish.
+    is_fenced: bool,
+    /// The engine's `dns` setting.
+    dns: Vec<IpAddr>,
+    confinement: Result<Confinement, String>,
+}
+
+impl Docker {
+    /// Creates a client for a socket path, with or without `unix://`. Does not connect yet.
+    pub fn new(socket: &str) -> Self {
+        Self {
+            socket: socket.strip_prefix("unix://").unwrap_or(socket).to_owned(),
+            client: Arc::default(),
+        }
+    }
+
+    /// Returns the cached client, or negotiates a version if there is none.
+    async fn client(&self) -> Result<Arc<Client>, RuntimeError> {
+        match self.client.load_full() {
+            Some(client) => Ok(client),
+            None => self.negotiate().await,
+        }
+    }
+
+    /// Negotiates the API version and replaces the cached client.
+    async fn negotiate(&self) -> Result<Arc<Client>, RuntimeError> {
+        let failed = |error| error::runtime_error(Call::Other, error);
+        let bollard =
+            bollard::Docker::connect_with_unix(&self.socket, NEVER_S, API_DEFAULT_VERSION)
+                .map_err(failed)?
+                .negotiate_version()
+                .await
+                .map_err(failed)?;
+        let version = bollard.client_version();
+        if version.major_version == 1 && version.minor_version < OLDEST_MINOR {
+            return Err(RuntimeError::Refused(format!(
+                "the engine at {} speaks API {}.{}, at least 1.{OLDEST_MINOR} (Docker 20.10) is \
+                 needed",
+                self.socket, version.major_version, version.minor_version
+            )));
+        }
+        let bollard = with_version_prefix(bollard);
+        let info = bollard.info().await.map_err(failed)?;
+        let driver = info.firewall_backend.and_then(|backend| backend.driver);
+        let dns = tokio::task::spawn_blocking(dns_setting::find).await;
+        let client = Arc::new(Client {
+            bollard,
+            minor: version.minor_version,
+            is_fenced: driver.is_some_and(|driver| driver.starts_with("nftables")),
+            dns: dns.unwrap_or_default(),
+            confinement: Confinement::of_engine(
+                &info.security_options.unwrap_or_default(),
+                &info.docker_root_dir.unwrap_or_default(),
+            ),
+        });
+        self.client.store(Some(client.clone()));
+        Ok(client)
+    }
+}
+
+/// Adds the negotiated version to request paths, which bollard omits. Without it the engine assumes
+/// its newest version, whose defaults and fields may differ.
+fn with_version_prefix(bollard: bollard::Docker) -> bollard::Docker {
+    let prefix = format!("/v{}/", bollard.client_version());
+    bollard.with_request_modifier(move |mut request| {
+        let mut uri = request.uri().clone().into_parts();
+        let target = uri.path_and_query.as_ref().map_or("/", |it| it.as_str());
+        if !target.starts_with(&prefix) {
+            uri.path_and_query = format!("{prefix}{}", target.trim_start_matches('/'))
+                .parse()
+                .ok();
+        }
+        if let Ok(uri) = hyper::Uri::from_parts(uri) {
+            *request.uri_mut() = uri;
+        }
+        request
+    })
+}

@@ -1,0 +1,112 @@
+//! Converts mounts to the engine's format.
+//!
+//! An engine silently ignores options that it is too old for, so these are rejected here by name.
+
+use bollard::models::Mount as ApiMount;
+use serde_json::Value;
+use swarmr_runtime::RuntimeError;
+use swarmr_spec::container::Mount;
+
+/// Mount options that need a newer API: (group, field, user-facing name, minor API version, engine
+/// version). `ReadOnlyNonRecursive` is absent because older engines always behave that way.
+const NEWER: [(&str, &str, &str, usize, &str); 4] = [
+    (
+        "BindOptions",
+        "CreateMountpoint",
+        "bind-create-src",
+        42,
+        "23",
+    ),
+    (
+        "BindOptions",
+        "ReadOnlyForceRecursive",
+        "bind-recursive=readonly",
+        44,
+        "25",
+    ),
+    ("VolumeOptions", "Subpath", "volume-subpath", 45, "26"),
+    ("TmpfsOptions", "Options", "options of a tmpfs", 46, "27"),
+];
+/// First minor API version that supports image mounts.
+const IMAGES: usize = 48;
+
+/// Converts mounts for an engine with API version 1.`minor`. Type-specific options pass through
+/// unchanged.
+pub(crate) fn mounts(
+    mounts: &[Mount],
+    minor: usize,
+) -> Result<Option<Vec<ApiMount>>, RuntimeError> {
+    let rendered = mounts.iter().map(|mount| render(mount, minor));
+    let rendered: Vec<ApiMount> = rendered.collect::<Result<_, _>>()?;
+    Ok((!rendered.is_empty()).then_some(rendered))
+}
+
+fn render(mount: &Mount, minor: usize) -> Result<ApiMount, RuntimeError> {
+    let too_old = |what: &str, engine: &str| {
+        RuntimeError::Refused(format!(
+            "the mount at {} cannot be made: {what} needs Docker {engine} on this node, which speaks API 1.{minor}",
+            mount.target
+        ))
+    };
+    if mount.kind.as_deref() == Some("image") && minor < IMAGES {
+        return Err(too_old("type=image", "28"));
+    }
+    for (group, name, option, since, engine) in NEWER {
+        let value = mount.options.get(group).and_then(|group| group.get(name));
+        let is_set = !matches!(value, None | Some(Value::Null | Value::Bool(false)));
+        if is_set && value != Some(&Value::from("")) && minor < since {
+            return Err(too_old(option, engine));
+        }
+    }
+    let rendered = serde_json::to_value(mount).and_then(|mut value| {
+        if mount.kind.is_none()
+            && let Some(fields) = value.as_object_mut()
+        {
+            fields.insert("Type".to_owned(), "volume".into());
+        }
+        serde_json::from_value(value)
+    });
+    rendered.map_err(|error| {
+        RuntimeError::Refused(format!("a mount is not as the engine knows them: {error}"))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use swarmr_spec::parse;
+
+    use super::*;
+
+    #[test]
+    fn what_an_engine_would_leave_out_is_refused_by_name() {
+        let refused = |text: &str, minor| {
+            let mount = parse::mount(text).unwrap();
+            mounts(&[mount], minor).err().map(|error| error.to_string())
+        };
+        for (text, option, since) in [
+            (
+                "type=bind,src=/a,dst=/b,bind-create-src",
+                "bind-create-src",
+                42,
+            ),
+            (
+                "type=bind,src=/a,dst=/b,ro,bind-recursive=readonly",
+                "bind-recursive=readonly",
+                44,
+            ),
+            ("src=a,dst=/b,volume-subpath=c", "volume-subpath", 45),
+            ("type=image,src=web:1,dst=/b", "type=image", 48),
+        ] {
+            let said = refused(text, since - 1).unwrap();
+            assert!(said.contains(option) && said.contains("/b"), "{said}");
+            assert_eq!(refused(text, since), None, "{text}");
+        }
+        for text in [
+            "src=a,dst=/b,volume-nocopy,volume-driver=local,volume-opt=type=nfs,volume-label=a=b",
+            "type=tmpfs,dst=/b,tmpfs-size=1m,tmpfs-mode=1770",
+            "type=bind,src=/a,dst=/b,bind-propagation=rslave,bind-recursive=disabled",
+        ] {
+            assert_eq!(refused(text, 41), None, "{text}");
+        }
+    }
+}

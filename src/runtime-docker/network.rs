@@ -1,0 +1,155 @@
+//! Creates, lists and removes engine networks, and recreates those with outdated settings.
+
+use bollard::query_parameters::{InspectNetworkOptions, ListNetworksOptions};
+use swarmr_net::overlay::prepare_ipv6;
+use swarmr_runtime::{
+    EngineNetwork, EngineNetworkWant, LABEL_CLUSTER, LABEL_NETWORK, RuntimeError,
+};
+use swarmr_spec::ClusterId;
+use swarmr_spec::engine_network::local_network_id;
+use swarmr_spec::network::Subnet;
+use swarmr_state::LocalNetwork;
+
+use crate::error::{Call, runtime_error};
+use crate::network_body::{Likeness, likeness, local_network_request, network_request};
+use crate::{Client, Docker};
+
+impl Docker {
+    pub(crate) async fn make_network(&self, want: &EngineNetworkWant) -> Result<(), RuntimeError> {
+        let client = self.client().await?;
+        // Engines allow duplicate network names, so check first.
+        let found = client
+            .bollard
+            .inspect_network(&want.name, None::<InspectNetworkOptions>)
+            .await
+            .map_err(|error| runtime_error(Call::Network, error));
+        match found {
+            Err(RuntimeError::NoSuchNetwork(_)) => {}
+            Err(error) => return Err(error),
+            Ok(found) => match likeness(&found, want, client.is_fenced) {
+                Likeness::Same => return Ok(()),
+                Likeness::Foreign => {
+                    return Err(RuntimeError::NetworkConflict(format!(
+                        "the engine has a network {} that is not of this cluster: remove it",
+                        want.name
+                    )));
+                }
+                Likeness::Outdated => self.drop_network(&want.name).await?,
+            },
+        }
+        if want.ipv6.is_some() {
+            // Some engines enable IPv6 forwarding without preserving the routes that the host
+            // learns from router advertisements.
+            for problem in prepare_ipv6() {
+                tracing::warn!(%problem, "the host is not made ready for IPv6");
+            }
+        }
+        let created = client
+            .bollard
+            .create_network(network_request(want, client.is_fenced))
+            .await
+            .map_err(|error| runtime_error(Call::CreateNetwork, error));
+        match created {
+            Ok(_) => Ok(()),
+            Err(RuntimeError::NetworkConflict(message)) => {
+                Err(self.explain_conflict(&client, want, message).await)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    pub(crate) async fn create_local_network(
+        &self,
+        network: &LocalNetwork,
+    ) -> Result<(), RuntimeError> {
+        let (client, name) = (self.client().await?, network.engine_name());
+        let options = None::<InspectNetworkOptions>;
+        let found = client.bollard.inspect_network(&name, options).await;
+        match found.map_err(|error| runtime_error(Call::Network, error)) {
+            Err(RuntimeError::NoSuchNetwork(_)) => {}
+            found => return found.map(drop),
+        }
+        let created = client
+            .bollard
+            .create_network(local_network_request(network));
+        let created = created.await.map(drop);
+        created.map_err(|error| match runtime_error(Call::CreateNetwork, error) {
+            error if error.is_passing() => error,
+            error => RuntimeError::NetworkConflict(format!(
+                "cannot create network {} on this node: {error}",
+                network.name()
+            )),
+        })
+    }
+
+    /// Finds the network whose subnet overlaps, because the engine's error does not name it.
+    async fn explain_conflict(
+        &self,
+        client: &Client,
+        want: &EngineNetworkWant,
+        message: String,
+    ) -> RuntimeError {
+        let networks = client
+            .bollard
+            .list_networks(None::<ListNetworksOptions>)
+            .await
+            .unwrap_or_default();
+        let taken = networks.into_iter().find_map(|network| {
+            let configs = network.ipam?.config?;
+            let subnet = configs
+                .iter()
+                .filter_map(|config| config.subnet.as_deref()?.parse::<Subnet>().ok())
+                .find(|subnet| subnet.overlaps(&want.subnet))?;
+            Some((network.name?, subnet))
+        });
+        RuntimeError::NetworkConflict(match taken {
+            Some((name, subnet)) => format!(
+                "network {} cannot be made on this node: its subnet {} overlaps {subnet} of the \
+                 local network {name}: remove that one or choose another --subnet",
+                want.name, want.subnet
+            ),
+            None => format!(
+                "network {} cannot be made on this node: {message}",
+                want.name
+            ),
+        })
+    }
+
+    pub(crate) async fn drop_network(&self, name: &str) -> Result<(), RuntimeError> {
+        let client = self.client().await?;
+        match client.bollard.remove_network(name).await {
+            Ok(()) => Ok(()),
+            Err(error) => match runtime_error(Call::Network, error) {
+                RuntimeError::NoSuchNetwork(_) => Ok(()),
+                error => Err(error),
+            },
+        }
+    }
+
+    pub(crate) async fn networks_of(
+        &self,
+        cluster: ClusterId,
+    ) -> Result<Vec<EngineNetwork>, RuntimeError> {
+        let client = self.client().await?;
+        let networks = client
+            .bollard
+            .list_networks(None::<ListNetworksOptions>)
+            .await
+            .map_err(|error| runtime_error(Call::Other, error))?;
+        let cluster = cluster.to_string();
+        let ours = networks.into_iter().filter_map(|network| {
+            let (name, labels) = (network.name?, network.labels.unwrap_or_default());
+            let implements = match labels.get(LABEL_CLUSTER) {
+                Some(owner) if *owner != cluster => return None,
+                Some(_) => labels.get(LABEL_NETWORK).and_then(|id| id.parse().ok()),
+                None => Some(local_network_id(&name)?),
+            };
+            Some(EngineNetwork {
+                id: network.id.unwrap_or_default(),
+                name,
+                network: implements,
+            })
+        });
+        Ok(ours.collect())
+    }
+}

@@ -1,0 +1,287 @@
+//! Builds the request for the engine network that carries an overlay. Pure.
+//!
+//! The network is a plain bridge. The engine attaches containers to it, and the data path connects
+//! the bridges of all nodes.
+//!
+//! Internal overlays are not created with `--internal`, because the engine's isolation would drop
+//! what the data path forwards, and newer engines do not forward DNS queries on such networks. They
+//! get no source NAT instead, and the data path blocks traffic into and out of them.
+//!
+//! The managers allocate all addresses. The engine's own range contains only the gateway address,
+//! which is taken. A request for an automatic address therefore fails, instead of taking an address
+//! that a task will need.
+//!
+//! An engine with the nftables backend drops traffic at its bridges that it did not publish itself,
+//! and offers no chain for other rules. It is configured to leave filtering to the data path, whose
+//! table only admits load-balanced and published traffic.
+
+use std::collections::{BTreeSet, HashMap};
+use std::fmt;
+use std::net::IpAddr;
+
+use bollard::models::{ConfigReference, Ipam, IpamConfig, NetworkCreateRequest, NetworkInspect};
+use swarmr_runtime::{EngineNetworkWant, LABEL_CLUSTER, LABEL_NETWORK};
+use swarmr_spec::service::Labels;
+use swarmr_state::LocalNetwork;
+
+const BRIDGE: &str = "com.docker.network.bridge.name";
+const MTU: &str = "com.docker.network.driver.mtu";
+const MASQUERADE: &str = "com.docker.network.bridge.enable_ip_masquerade";
+const GATEWAY_MODES: [&str; 2] = [
+    "com.docker.network.bridge.gateway_mode_ipv4",
+    "com.docker.network.bridge.gateway_mode_ipv6",
+];
+/// The gateway mode that masquerades outgoing traffic and does not filter incoming traffic.
+const UNFENCED: &str = "nat-unprotected";
+
+/// Builds the create request. `is_fenced` is set if the engine drops traffic that it did not
+/// publish.
+pub(crate) fn network_request(want: &EngineNetworkWant, is_fenced: bool) -> NetworkCreateRequest {
+    NetworkCreateRequest {
+        name: want.name.clone(),
+        driver: Some("bridge".to_owned()),
+        enable_ipv6: want.ipv6.map(|_| true),
+        ipam: Some(Ipam {
+            driver: Some("default".to_owned()),
+            config: Some(configs(want)),
+            options: None,
+        }),
+        options: Some(options(want, is_fenced)),
+        labels: Some(HashMap::from([
+            (LABEL_CLUSTER.to_owned(), want.cluster.to_string()),
+            (LABEL_NETWORK.to_owned(), want.network.to_string()),
+        ])),
+        ..NetworkCreateRequest::default()
+    }
+}
+
+/// Builds the request for this node's instance of a node-local network.
+pub(crate) fn local_network_request(network: &LocalNetwork) -> NetworkCreateRequest {
+    let spec = &network.spec;
+    let text = |text: &String| (!text.is_empty()).then(|| text.clone());
+    let map = |map: &Labels| (!map.is_empty()).then(|| map.clone().into_iter().collect());
+    let request = NetworkCreateRequest {
+        name: network.engine_name(),
+        driver: Some(spec.driver.clone()),
+        internal: Some(spec.internal),
+        ..NetworkCreateRequest::default()
+    };
+    // With `ConfigFrom`, the engine refuses every other setting.
+    if let Some(config) = text(&spec.config_from) {
+        return NetworkCreateRequest {
+            config_from: Some(ConfigReference {
+                network: Some(config),
+            }),
+            ..request
+        };
+    }
+    let pools = spec.pools.iter().map(|pool| IpamConfig {
+        subnet: text(&pool.subnet),
+        gateway: text(&pool.gateway),
+        ip_range: text(&pool.ip_range),
+        auxiliary_addresses: map(&pool.auxiliary_addresses),
+    });
+    NetworkCreateRequest {
+        enable_ipv6: Some(spec.enable_ipv6),
+        ipam: Some(Ipam {
+            driver: text(&spec.ipam_driver),
+            config: Some(pools.collect()),
+            options: map(&spec.ipam_options),
+        }),
+        options: map(&spec.options),
+        ..request
+    }
+}
+
+fn configs(want: &EngineNetworkWant) -> Vec<IpamConfig> {
+    let config = |subnet: &dyn fmt::Display, gateway: IpAddr| {
+        let whole = if gateway.is_ipv4() { 32 } else { 128 };
+        IpamConfig {
+            subnet: Some(subnet.to_string()),
+            gateway: Some(gateway.to_string()),
+            ip_range: Some(format!("{gateway}/{whole}")),
+            ..IpamConfig::default()
+        }
+    };
+    let six = want.ipv6.as_ref();
+    let six = six.map(|(subnet, gateway)| config(subnet, (*gateway).into()));
+    let four = config(&want.subnet, want.gateway.into());
+    std::iter::once(four).chain(six).collect()
+}
+
+fn options(want: &EngineNetworkWant, is_fenced: bool) -> HashMap<String, String> {
+    let mut options = HashMap::from([
+        (BRIDGE.to_owned(), want.bridge.clone()),
+        (MTU.to_owned(), want.mtu.to_string()),
+        (MASQUERADE.to_owned(), (!want.internal).to_string()),
+    ]);
+    let families = if want.ipv6.is_some() { 2 } else { 1 };
+    if is_fenced {
+        let modes = GATEWAY_MODES.iter().take(families);
+        options.extend(modes.map(|mode| ((*mode).to_owned(), UNFENCED.to_owned())));
+    }
+    options
+}
+
+/// The result of comparing an existing engine network with the desired one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Likeness {
+    Same,
+    /// The network belongs to this cluster, but has different settings.
+    Outdated,
+    /// The network has the same name, but does not belong to this cluster.
+    Foreign,
+}
+
+pub(crate) fn likeness(
+    found: &NetworkInspect,
+    want: &EngineNetworkWant,
+    is_fenced: bool,
+) -> Likeness {
+    let label = |name: &str| found.labels.as_ref().and_then(|labels| labels.get(name));
+    if label(LABEL_CLUSTER) != Some(&want.cluster.to_string()) {
+        return Likeness::Foreign;
+    }
+    let request = network_request(want, is_fenced);
+    let addresses = |ipam: &Option<Ipam>| {
+        let configs = ipam.as_ref().and_then(|ipam| ipam.config.clone());
+        let configs = configs.unwrap_or_default().into_iter();
+        let addresses = configs.map(|it| (it.subnet, it.gateway, it.ip_range));
+        // Engines list them in arbitrary order.
+        addresses.collect::<BTreeSet<_>>()
+    };
+    let same_options = options(want, is_fenced).iter().all(|(name, value)| {
+        let options = found.options.as_ref();
+        // The path MTU to other nodes may change. The bridge is adjusted in place, so that
+        // containers keep running.
+        name == MTU || options.and_then(|options| options.get(name)) == Some(value)
+    });
+    if same_options && addresses(&found.ipam) == addresses(&request.ipam) {
+        Likeness::Same
+    } else {
+        Likeness::Outdated
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::Ipv4Addr;
+
+    use serde_json::json;
+    use swarmr_spec::{ClusterId, NetworkId};
+
+    use super::*;
+
+    fn want() -> EngineNetworkWant {
+        EngineNetworkWant {
+            name: "swarmr-app-0".to_owned(),
+            bridge: "swr-0".to_owned(),
+            cluster: ClusterId::from_bits(1),
+            network: NetworkId::from_bits(2),
+            subnet: "10.0.1.0/24".parse().unwrap(),
+            gateway: Ipv4Addr::new(10, 0, 1, 3),
+            ipv6: None,
+            mtu: 1450,
+            internal: false,
+        }
+    }
+
+    fn found(want: &EngineNetworkWant) -> NetworkInspect {
+        let mut body = serde_json::to_value(network_request(want, false)).unwrap();
+        body["Id"] = json!("0123");
+        serde_json::from_value(body).unwrap()
+    }
+
+    #[test]
+    fn a_network_is_a_bridge_with_our_gateway() {
+        assert_eq!(
+            serde_json::to_value(network_request(&want(), false)).unwrap(),
+            json!({
+                "Name": "swarmr-app-0",
+                "Driver": "bridge",
+                "IPAM": {
+                    "Driver": "default",
+                    "Config": [{
+                        "Subnet": "10.0.1.0/24",
+                        "Gateway": "10.0.1.3",
+                        "IPRange": "10.0.1.3/32",
+                    }],
+                },
+                "Options": {
+                    "com.docker.network.bridge.name": "swr-0",
+                    "com.docker.network.driver.mtu": "1450",
+                    "com.docker.network.bridge.enable_ip_masquerade": "true",
+                },
+                "Labels": {
+                    "io.swarmr.cluster": ClusterId::from_bits(1).to_string(),
+                    "io.swarmr.network": NetworkId::from_bits(2).to_string(),
+                },
+            })
+        );
+    }
+
+    #[test]
+    fn an_engine_that_fences_its_bridges_is_told_not_to() {
+        let modes = |want: &EngineNetworkWant, is_fenced| {
+            let options = network_request(want, is_fenced).options.unwrap();
+            let modes = GATEWAY_MODES.iter().filter_map(|mode| options.get(*mode));
+            modes.cloned().collect::<Vec<_>>()
+        };
+        assert_eq!(modes(&want(), false), [""; 0]);
+        assert_eq!(modes(&want(), true), ["nat-unprotected"]);
+        let want = EngineNetworkWant {
+            ipv6: Some(("fd00:1::/64".parse().unwrap(), "fd00:1::3".parse().unwrap())),
+            ..want()
+        };
+        assert_eq!(modes(&want, true), ["nat-unprotected", "nat-unprotected"]);
+    }
+
+    #[test]
+    fn a_network_with_ipv6_has_two_subnets_in_any_order() {
+        let want = EngineNetworkWant {
+            ipv6: Some(("fd00:1::/64".parse().unwrap(), "fd00:1::3".parse().unwrap())),
+            ..want()
+        };
+        let mut body = serde_json::to_value(network_request(&want, false)).unwrap();
+        assert_eq!(body["EnableIPv6"], true);
+        let configs = body["IPAM"]["Config"].as_array_mut().unwrap();
+        let six = json!({
+            "Subnet": "fd00:1::/64", "Gateway": "fd00:1::3", "IPRange": "fd00:1::3/128",
+        });
+        assert_eq!(configs[1], six);
+        configs.reverse();
+        let found: NetworkInspect = serde_json::from_value(body).unwrap();
+        assert_eq!(likeness(&found, &want, false), Likeness::Same);
+        let plain = EngineNetworkWant { ipv6: None, ..want };
+        assert_eq!(likeness(&found, &plain, false), Likeness::Outdated);
+    }
+
+    #[test]
+    fn a_network_made_for_other_settings_is_told_from_a_foreign_one() {
+        assert_eq!(likeness(&found(&want()), &want(), false), Likeness::Same);
+        // The engine has switched to nftables.
+        assert_eq!(likeness(&found(&want()), &want(), true), Likeness::Outdated);
+        for other in [
+            EngineNetworkWant {
+                gateway: Ipv4Addr::new(10, 0, 1, 4),
+                ..want()
+            },
+            EngineNetworkWant {
+                internal: true,
+                ..want()
+            },
+        ] {
+            assert_eq!(likeness(&found(&want()), &other, false), Likeness::Outdated);
+        }
+        let narrow = EngineNetworkWant {
+            mtu: 1400,
+            ..want()
+        };
+        assert_eq!(likeness(&found(&want()), &narrow, false), Likeness::Same);
+        let other = EngineNetworkWant {
+            cluster: ClusterId::from_bits(9),
+            ..want()
+        };
+        assert_eq!(likeness(&found(&want()), &other, false), Likeness::Foreign);
+    }
+}

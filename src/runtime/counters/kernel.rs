@@ -1,0 +1,367 @@
+//! Reads the resource counters of containers and the host from `/proc` and `/sys`.
+//!
+//! Each container takes about ten small files, none of which is kept open.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use swarmr_state::objects::task::ContainerStatus;
+use tokio::task::spawn_blocking;
+
+use super::cgroups::Groups;
+use super::{Counters, parse};
+
+/// Length of a `USER_HZ` tick, the unit in which `/proc` reports CPU time.
+const NS_PER_TICK: u64 = 10_000_000;
+
+/// The mount points of procfs and sysfs.
+#[derive(Debug, Clone)]
+pub struct Kernel {
+    proc: PathBuf,
+    sys: PathBuf,
+}
+
+/// The counters and capacity of the host.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Machine {
+    pub counters: Counters,
+    pub cores: Option<u64>,
+    pub memory_bytes: Option<u64>,
+}
+
+impl Default for Kernel {
+    fn default() -> Self {
+        Self {
+            proc: PathBuf::from("/proc"),
+            sys: PathBuf::from("/sys"),
+        }
+    }
+}
+
+impl Kernel {
+    /// Returns a container's counters, or `None` if its main process has exited or is not on this
+    /// host.
+    pub fn container(&self, container: &ContainerStatus) -> Option<Counters> {
+        let process = self.proc.join(container.pid.to_string());
+        let network = self.network(&process);
+        // Check the cgroup after reading the network counters, because the PID may have been
+        // reused.
+        let groups = fs::read_to_string(process.join("cgroup")).ok()?;
+        let groups = Groups::find(&groups, &container.id.to_string())?;
+        let root = self.sys.join("fs/cgroup");
+        Some(match groups {
+            Groups::Unified(path) => unified(&root.join(path), network),
+            Groups::Separate(paths) => {
+                let file = |controller: &str, name: &str| {
+                    let path = paths.get(controller)?;
+                    read(&root.join(controller).join(path).join(name))
+                };
+                separate(file, network)
+            }
+        })
+    }
+
+    /// Returns the counters of several containers in order, reading on a blocking thread.
+    pub async fn containers(self, containers: Vec<ContainerStatus>) -> Vec<Option<Counters>> {
+        let reading = spawn_blocking(move || {
+            let counted = containers.iter().map(|it| self.container(it));
+            counted.collect()
+        });
+        reading.await.unwrap_or_default()
+    }
+
+    /// Returns whether the container's PID exists and still belongs to the container.
+    pub fn runs(&self, container: &ContainerStatus) -> bool {
+        let process = self.proc.join(container.pid.to_string());
+        let groups = read(&process.join("cgroup"));
+        groups.is_some_and(|it| Groups::find(&it, &container.id.to_string()).is_some())
+    }
+
+    /// Returns the counters of a process's network namespace, unless that is the host's.
+    fn network(&self, process: &Path) -> Counters {
+        let network_of = |process: &Path| fs::read_link(process.join("ns/net")).ok();
+        let own = network_of(&self.proc.join("self"));
+        if network_of(process).is_none_or(|it| Some(it) == own) {
+            return Counters::default();
+        }
+        let interfaces = read(&process.join("net/dev"));
+        let interfaces = interfaces.map(|text| parse::interfaces(&text));
+        let connections = read(&process.join("net/snmp"));
+        let connections = connections.and_then(|text| parse::connections(&text));
+        Counters {
+            received_bytes: interfaces.map(|(received, _)| received),
+            sent_bytes: interfaces.map(|(_, sent)| sent),
+            accepted: connections.map(|(accepted, _)| accepted),
+            connections: connections.map(|(_, standing)| standing),
+            ..Counters::default()
+        }
+    }
+
+    /// Returns the host's counters. Network traffic is summed over the interfaces in `ways_out`.
+    pub fn machine(&self, ways_out: &[String]) -> Machine {
+        let cores = read(&self.proc.join("stat")).and_then(|text| parse::cores(&text));
+        let memory = read(&self.proc.join("meminfo")).unwrap_or_default();
+        let bytes = |name| parse::named(&memory, name).map(|kib| kib.saturating_mul(1024));
+        let (there, available) = (bytes("MemTotal:"), bytes("MemAvailable:"));
+        let passed = |counter: &str| {
+            let folder = self.sys.join("class/net");
+            let counts = ways_out.iter().map(|name| {
+                let text = read(&folder.join(name).join("statistics").join(counter))?;
+                parse::number(&text)
+            });
+            let counts: Vec<u64> = counts.collect::<Option<_>>()?;
+            (!counts.is_empty()).then(|| counts.into_iter().fold(0, u64::saturating_add))
+        };
+        Machine {
+            counters: Counters {
+                cpu_ns: cores.map(|(worked, _)| worked.saturating_mul(NS_PER_TICK)),
+                memory_bytes: there.and_then(|there| Some(there.saturating_sub(available?))),
+                received_bytes: passed("rx_bytes"),
+                sent_bytes: passed("tx_bytes"),
+                ..Counters::default()
+            },
+            cores: cores.map(|(_, count)| count),
+            memory_bytes: there,
+        }
+    }
+
+    /// Returns the host's uplinks: its physical interfaces, or else those with a default route.
+    /// Bridges, tunnels and veth devices are excluded, so that no traffic is counted twice.
+    pub fn ways_out(&self) -> Vec<String> {
+        let folder = self.sys.join("class/net");
+        let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+        let hardware = entries.filter(|entry| entry.path().join("device").exists());
+        let mut names: Vec<String> = hardware
+            .filter_map(|entry| entry.file_name().into_string().ok())
+            .collect();
+        if names.is_empty() {
+            let routes = read(&self.proc.join("self/net/route")).unwrap_or_default();
+            names = parse::default_routes(&routes).map(str::to_owned).collect();
+        }
+        names.sort_unstable();
+        names.dedup();
+        names
+    }
+}
+
+/// Reads the counters of cgroup v2.
+fn unified(folder: &Path, network: Counters) -> Counters {
+    let file = |name: &str| read(&folder.join(name));
+    let cpu = file("cpu.stat").and_then(|text| parse::named(&text, "usage_usec"));
+    let disks = file("io.stat").map(|text| parse::disks(&text));
+    Counters {
+        cpu_ns: cpu.map(|us| us.saturating_mul(1_000)),
+        memory_bytes: memory(file("memory.current"), file("memory.stat"), "inactive_file"),
+        processes: file("pids.current").and_then(|text| parse::number(&text)),
+        read_bytes: disks.map(|(read, _)| read),
+        written_bytes: disks.map(|(_, written)| written),
+        ..network
+    }
+}
+
+/// Reads the counters of cgroup v1. `file` reads a file of a controller.
+fn separate(file: impl Fn(&str, &str) -> Option<String>, network: Counters) -> Counters {
+    let number = |controller, name| file(controller, name).and_then(|text| parse::number(&text));
+    let disks = file("blkio", "blkio.throttle.io_service_bytes_recursive");
+    let disks = disks.map(|text| parse::disks(&text));
+    Counters {
+        cpu_ns: number("cpuacct", "cpuacct.usage"),
+        memory_bytes: memory(
+            file("memory", "memory.usage_in_bytes"),
+            file("memory", "memory.stat"),
+            "total_inactive_file",
+        ),
+        processes: number("pids", "pids.current"),
+        read_bytes: disks.map(|(read, _)| read),
+        written_bytes: disks.map(|(_, written)| written),
+        ..network
+    }
+}
+
+/// Returns memory usage minus the inactive page cache, which the kernel reclaims first.
+fn memory(all: Option<String>, parts: Option<String>, given_back: &str) -> Option<u64> {
+    let all = parse::number(&all?)?;
+    let given_back = parts.and_then(|text| parse::named(&text, given_back));
+    Some(all.saturating_sub(given_back.unwrap_or(0)))
+}
+
+fn read(path: &Path) -> Option<String> {
+    fs::read_to_string(path).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::symlink;
+
+    use tempfile::TempDir;
+
+    use super::*;
+
+    const PID: i64 = 42;
+
+    fn id() -> String {
+        "a1".repeat(32)
+    }
+
+    /// Creates a fake `/proc` and `/sys` with these files. The container and the host have separate
+    /// network namespaces.
+    fn kernel(files: &[(&str, &str)]) -> (TempDir, Kernel) {
+        let root = tempfile::tempdir().unwrap();
+        for (path, text) in files {
+            let path = root.path().join(path.replace("ID", &id()));
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, text.replace("ID", &id())).unwrap();
+        }
+        for (process, network) in [("self", "net:[1]"), ("42", "net:[2]")] {
+            let folder = root.path().join("proc").join(process).join("ns");
+            fs::create_dir_all(&folder).unwrap();
+            symlink(network, folder.join("net")).unwrap();
+        }
+        let kernel = Kernel {
+            proc: root.path().join("proc"),
+            sys: root.path().join("sys"),
+        };
+        (root, kernel)
+    }
+
+    fn container(id: &str) -> ContainerStatus {
+        ContainerStatus {
+            id: id.into(),
+            pid: PID,
+            exit_code: 0,
+            takes_ipv6: false,
+            open_ports: Vec::new(),
+        }
+    }
+
+    const NETWORK: [(&str, &str); 2] = [
+        (
+            "proc/42/net/dev",
+            "  lo: 9 0 0 0 0 0 0 0 9\neth0: 100 0 0 0 0 0 0 0 50\n",
+        ),
+        (
+            "proc/42/net/snmp",
+            "Tcp: PassiveOpens CurrEstab\nTcp: 6 3\n",
+        ),
+    ];
+
+    fn expected() -> Counters {
+        Counters {
+            cpu_ns: Some(5_000_000),
+            memory_bytes: Some(700),
+            processes: Some(4),
+            received_bytes: Some(100),
+            sent_bytes: Some(50),
+            read_bytes: Some(11),
+            written_bytes: Some(12),
+            accepted: Some(6),
+            connections: Some(3),
+        }
+    }
+
+    #[test]
+    fn a_container_is_read_in_version_2() {
+        let group = [
+            ("proc/42/cgroup", "0::/system.slice/docker-ID.scope\n"),
+            (
+                "sys/fs/cgroup/system.slice/docker-ID.scope/cpu.stat",
+                "usage_usec 5000\nuser_usec 1\n",
+            ),
+            (
+                "sys/fs/cgroup/system.slice/docker-ID.scope/memory.current",
+                "1000\n",
+            ),
+            (
+                "sys/fs/cgroup/system.slice/docker-ID.scope/memory.stat",
+                "anon 600\nfile 400\ninactive_file 300\nactive_file 100\n",
+            ),
+            (
+                "sys/fs/cgroup/system.slice/docker-ID.scope/io.stat",
+                "8:0 rbytes=11 wbytes=12 rios=1 wios=1 dbytes=0 dios=0\n",
+            ),
+            (
+                "sys/fs/cgroup/system.slice/docker-ID.scope/pids.current",
+                "4\n",
+            ),
+        ];
+        let (_root, kernel) = kernel(&[&group[..], &NETWORK].concat());
+        assert_eq!(kernel.container(&container(&id())), Some(expected()));
+        // The main process has exited, and its PID was reused.
+        let gone = container(&"b2".repeat(32));
+        assert_eq!(kernel.container(&gone), None);
+        assert!(kernel.runs(&container(&id())) && !kernel.runs(&gone));
+    }
+
+    #[test]
+    fn a_container_is_read_in_version_1() {
+        let group = [
+            (
+                "proc/42/cgroup",
+                "5:pids:/docker/ID\n4:memory:/docker/ID\n3:blkio:/docker/ID\n2:cpu,cpuacct:/docker/ID\n",
+            ),
+            ("sys/fs/cgroup/cpuacct/docker/ID/cpuacct.usage", "5000000\n"),
+            (
+                "sys/fs/cgroup/memory/docker/ID/memory.usage_in_bytes",
+                "1000\n",
+            ),
+            (
+                "sys/fs/cgroup/memory/docker/ID/memory.stat",
+                "inactive_file 1\ntotal_inactive_file 300\n",
+            ),
+            (
+                "sys/fs/cgroup/blkio/docker/ID/blkio.throttle.io_service_bytes_recursive",
+                "8:0 Read 11\n8:0 Write 12\n8:0 Total 23\nTotal 23\n",
+            ),
+            ("sys/fs/cgroup/pids/docker/ID/pids.current", "4\n"),
+        ];
+        let (_root, kernel) = kernel(&[&group[..], &NETWORK].concat());
+        assert_eq!(kernel.container(&container(&id())), Some(expected()));
+    }
+
+    #[test]
+    fn what_is_missing_is_not_known_and_the_machines_network_is_no_containers() {
+        let files = [("proc/42/cgroup", "0::/docker/ID\n")];
+        let (root, kernel) = kernel(&[&files[..], &NETWORK].concat());
+        let network = root.path().join("proc/42/ns/net");
+        fs::remove_file(&network).unwrap();
+        symlink("net:[1]", &network).unwrap();
+        let found = kernel.container(&container(&id()));
+        assert_eq!(found, Some(Counters::default()));
+    }
+
+    #[test]
+    fn a_machine_is_read_with_the_interfaces_that_lead_out_of_it() {
+        let (root, kernel) = kernel(&[
+            ("proc/stat", "cpu  100 0 0 900 0 0 0 0\ncpu0 100 0 0 900\n"),
+            (
+                "proc/meminfo",
+                "MemTotal:  10 kB\nMemFree: 1 kB\nMemAvailable:  4 kB\n",
+            ),
+            (
+                "proc/self/net/route",
+                "Iface Destination\neth0 00000000 0100000A\n",
+            ),
+            ("sys/class/net/eth0/statistics/rx_bytes", "7\n"),
+            ("sys/class/net/eth0/statistics/tx_bytes", "8\n"),
+            ("sys/class/net/docker0/statistics/rx_bytes", "1000\n"),
+        ]);
+        let ways_out = kernel.ways_out();
+        assert_eq!(ways_out, ["eth0"]);
+        let machine = kernel.machine(&ways_out);
+        let counters = Counters {
+            cpu_ns: Some(1_000_000_000),
+            memory_bytes: Some(6 * 1024),
+            received_bytes: Some(7),
+            sent_bytes: Some(8),
+            ..Counters::default()
+        };
+        assert_eq!(machine.counters, counters);
+        assert_eq!(
+            (machine.cores, machine.memory_bytes),
+            (Some(1), Some(10 * 1024))
+        );
+        assert_eq!(kernel.machine(&[]).counters.received_bytes, None);
+        fs::create_dir_all(root.path().join("sys/class/net/eno1/device")).unwrap();
+        assert_eq!(kernel.ways_out(), ["eno1"]);
+    }
+}

@@ -1,0 +1,284 @@
+//! Applies a deadline to every engine call.
+//!
+//! The agent wraps whichever runtime it is given, so that no implementation can omit a deadline.
+
+use std::future::Future;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use futures::stream::BoxStream;
+use swarmr_spec::ClusterId;
+use swarmr_spec::extension::MetricsEndpoint;
+use swarmr_spec::secret::SecretPayload;
+use swarmr_state::LocalNetwork;
+use swarmr_state::objects::node::NodeDescription;
+use swarmr_state::objects::task::ContainerStatus;
+use tokio::time::timeout;
+
+use crate::container::ContainerWant;
+use crate::counters::Counters;
+use crate::{
+    ContainerView, EngineNetwork, EngineNetworkWant, EngineVolume, ExitRecord, ListedContainer,
+    ListenedPorts, PullPolicy, Runtime, RuntimeError, RuntimeEvent, StandaloneContainer,
+    VolumeUsers,
+};
+
+/// Deadline for scraping a container's metrics. It is short because other scrapes are waiting.
+const TOLD_WITHIN: Duration = Duration::from_secs(3);
+
+/// The deadline for each kind of engine call.
+#[derive(Debug, Clone, Copy)]
+pub struct Deadlines {
+    /// Inspecting one object.
+    pub look: Duration,
+    /// Listing objects.
+    pub list: Duration,
+    /// Creating, starting or removing a container or a network.
+    pub change: Duration,
+    /// Pulling an image.
+    pub pull: Duration,
+    /// Added to the grace period when stopping a container.
+    pub stop_slack: Duration,
+    /// How long a started application may take to listen on its published ports. After that the
+    /// task counts as running anyway. Stricter readiness requires a health check.
+    pub listen: Duration,
+}
+
+impl Default for Deadlines {
+    fn default() -> Self {
+        Self {
+            look: Duration::from_secs(15),
+            list: Duration::from_secs(60),
+            change: Duration::from_secs(120),
+            pull: Duration::from_secs(3600),
+            stop_slack: Duration::from_secs(30),
+            listen: Duration::from_secs(10),
+        }
+    }
+}
+
+/// A runtime whose calls time out.
+#[derive(Debug)]
+pub struct Bounded {
+    inner: Arc<dyn Runtime>,
+    deadlines: Deadlines,
+}
+
+impl Bounded {
+    pub fn new(inner: Arc<dyn Runtime>, deadlines: Deadlines) -> Self {
+        Self { inner, deadlines }
+    }
+}
+
+/// Runs `work` with a timeout. The timeout error names `call`.
+pub(crate) async fn within<T>(
+    call: &'static str,
+    after: Duration,
+    work: impl Future<Output = Result<T, RuntimeError>> + Send,
+) -> Result<T, RuntimeError> {
+    timeout(after, work)
+        .await
+        .unwrap_or(Err(RuntimeError::Deadline { call, after }))
+}
+
+#[async_trait]
+impl Runtime for Bounded {
+    async fn describe(&self) -> Result<NodeDescription, RuntimeError> {
+        within("describe", self.deadlines.look, self.inner.describe()).await
+    }
+
+    async fn confinement(&self) -> Result<crate::confinement::Confinement, RuntimeError> {
+        within("describe", self.deadlines.look, self.inner.confinement()).await
+    }
+
+    async fn list(&self, cluster: ClusterId) -> Result<Vec<ListedContainer>, RuntimeError> {
+        within(
+            "list containers",
+            self.deadlines.list,
+            self.inner.list(cluster),
+        )
+        .await
+    }
+
+    async fn pull(
+        &self,
+        image: &str,
+        policy: PullPolicy,
+        login: Option<&SecretPayload>,
+    ) -> Result<(), RuntimeError> {
+        let pulling = self.inner.pull(image, policy, login);
+        within("pull", self.deadlines.pull, pulling).await
+    }
+
+    async fn create(&self, want: &ContainerWant) -> Result<String, RuntimeError> {
+        within(
+            "create container",
+            self.deadlines.change,
+            self.inner.create(want),
+        )
+        .await
+    }
+
+    async fn start(&self, container: &str) -> Result<(), RuntimeError> {
+        within(
+            "start container",
+            self.deadlines.change,
+            self.inner.start(container),
+        )
+        .await
+    }
+
+    async fn stop(&self, container: &str, grace: Duration) -> Result<(), RuntimeError> {
+        within(
+            "stop container",
+            grace.saturating_add(self.deadlines.stop_slack),
+            self.inner.stop(container, grace),
+        )
+        .await
+    }
+
+    async fn remove(&self, container: &str) -> Result<(), RuntimeError> {
+        within(
+            "remove container",
+            self.deadlines.change,
+            self.inner.remove(container),
+        )
+        .await
+    }
+
+    async fn inspect(&self, container: &str) -> Result<Option<ContainerView>, RuntimeError> {
+        within(
+            "inspect container",
+            self.deadlines.look,
+            self.inner.inspect(container),
+        )
+        .await
+    }
+
+    async fn exit_record(&self, container: &str) -> Result<ExitRecord, RuntimeError> {
+        let call = self.inner.exit_record(container);
+        within("read events", self.deadlines.look, call).await
+    }
+
+    async fn listened_ports(&self, pid: i64, among: &[u16]) -> Option<ListenedPorts> {
+        let looking = self.inner.listened_ports(pid, among);
+        timeout(self.deadlines.look, looking).await.ok().flatten()
+    }
+
+    async fn counters(&self, containers: &[ContainerStatus]) -> Vec<Option<Counters>> {
+        // No timeout here, because each abandoned call would leak a thread.
+        self.inner.counters(containers).await
+    }
+
+    async fn told(
+        &self,
+        container: &ContainerStatus,
+        from: &MetricsEndpoint,
+    ) -> Result<String, String> {
+        let telling = self.inner.told(container, from);
+        let told = timeout(TOLD_WITHIN, telling).await;
+        told.unwrap_or_else(|_| Err(format!("no answer within {TOLD_WITHIN:?}")))
+    }
+
+    async fn folder(&self) -> Option<PathBuf> {
+        let looking = self.inner.folder();
+        timeout(self.deadlines.look, looking).await.ok().flatten()
+    }
+
+    async fn watch(
+        &self,
+        cluster: ClusterId,
+    ) -> Result<BoxStream<'static, RuntimeEvent>, RuntimeError> {
+        within("watch", self.deadlines.look, self.inner.watch(cluster)).await
+    }
+
+    async fn ensure_network(&self, want: &EngineNetworkWant) -> Result<(), RuntimeError> {
+        within(
+            "create network",
+            self.deadlines.change,
+            self.inner.ensure_network(want),
+        )
+        .await
+    }
+
+    async fn remove_network(&self, name: &str) -> Result<(), RuntimeError> {
+        within(
+            "remove network",
+            self.deadlines.change,
+            self.inner.remove_network(name),
+        )
+        .await
+    }
+
+    async fn disconnect_all(&self, name: &str) -> Result<(), RuntimeError> {
+        within(
+            "remove network",
+            self.deadlines.change,
+            self.inner.disconnect_all(name),
+        )
+        .await
+    }
+
+    async fn list_networks(&self, cluster: ClusterId) -> Result<Vec<EngineNetwork>, RuntimeError> {
+        within(
+            "list networks",
+            self.deadlines.list,
+            self.inner.list_networks(cluster),
+        )
+        .await
+    }
+
+    async fn ensure_local_network(&self, network: &LocalNetwork) -> Result<(), RuntimeError> {
+        let call = self.inner.ensure_local_network(network);
+        within("create network", self.deadlines.change, call).await
+    }
+
+    async fn standalone_containers(
+        &self,
+        networks: &[String],
+    ) -> Result<Vec<StandaloneContainer>, RuntimeError> {
+        let call = self.inner.standalone_containers(networks);
+        within("list containers", self.deadlines.list, call).await
+    }
+
+    async fn watch_standalone(&self) -> Result<BoxStream<'static, ()>, RuntimeError> {
+        within("watch", self.deadlines.look, self.inner.watch_standalone()).await
+    }
+
+    async fn set_paused(&self, container: &str, paused: bool) -> Result<bool, RuntimeError> {
+        let call = self.inner.set_paused(container, paused);
+        within("pause container", self.deadlines.change, call).await
+    }
+
+    async fn list_volumes(&self) -> Result<Vec<EngineVolume>, RuntimeError> {
+        let call = self.inner.list_volumes();
+        within("list volumes", self.deadlines.list, call).await
+    }
+
+    async fn inspect_volume(&self, name: &str) -> Result<Option<EngineVolume>, RuntimeError> {
+        let call = self.inner.inspect_volume(name);
+        within("inspect volume", self.deadlines.look, call).await
+    }
+
+    async fn create_volume(&self, desired: &EngineVolume) -> Result<EngineVolume, RuntimeError> {
+        let call = self.inner.create_volume(desired);
+        within("create volume", self.deadlines.change, call).await
+    }
+
+    async fn remove_volume(&self, name: &str) -> Result<(), RuntimeError> {
+        let call = self.inner.remove_volume(name);
+        within("remove volume", self.deadlines.change, call).await
+    }
+
+    async fn volume_users(&self, name: Option<&str>) -> Result<VolumeUsers, RuntimeError> {
+        let call = self.inner.volume_users(name);
+        within("list containers", self.deadlines.list, call).await
+    }
+
+    async fn watch_volumes(&self) -> Result<BoxStream<'static, ()>, RuntimeError> {
+        let call = self.inner.watch_volumes();
+        within("watch", self.deadlines.look, call).await
+    }
+}

@@ -1,0 +1,389 @@
+//! The `Runtime` implementation for the fake engine.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use futures::StreamExt as _;
+use futures::stream::{self, BoxStream};
+use swarmr_protocol::volume::VolumeUser;
+use swarmr_spec::ClusterId;
+use swarmr_spec::extension::MetricsEndpoint;
+use swarmr_spec::secret::SecretPayload;
+use swarmr_state::LocalNetwork;
+use swarmr_state::objects::condition::Condition;
+use swarmr_state::objects::level::Release;
+use swarmr_state::objects::node::NodeDescription;
+use swarmr_state::objects::task::ContainerStatus;
+use tokio::sync::broadcast;
+
+use super::state::FakeContainer;
+use super::{FakeRuntime, Listened, exited, lock, no_such, volumes};
+use crate::container::ContainerWant;
+use crate::counters::Counters;
+use crate::counters::kernel::Kernel;
+use crate::{
+    ContainerView, EngineNetwork, EngineNetworkWant, EngineVolume, EventKind, ExitRecord,
+    LABEL_CLUSTER, ListedContainer, ListenedPorts, PullPolicy, Runtime, RuntimeError, RuntimeEvent,
+    VolumeUsers,
+};
+
+/// How often the directory of the volumes is checked for changes.
+const POLL_VOLUMES: Duration = Duration::from_millis(200);
+
+#[async_trait]
+impl Runtime for FakeRuntime {
+    async fn describe(&self) -> Result<NodeDescription, RuntimeError> {
+        self.check_up()?;
+        Ok(NodeDescription {
+            hostname: String::new(),
+            architecture: "x86_64".to_owned(),
+            os: "linux".to_owned(),
+            nano_cpus: 4_000_000_000,
+            memory_bytes: 8 << 30,
+            engine_version: "fake".to_owned(),
+            engine_labels: BTreeMap::new(),
+            plugins: vec![("Network".to_owned(), "bridge".to_owned())],
+            generic_resources: Vec::new(),
+            tunnel: None,
+            certificate: None,
+            release: Some(Release::of_this_program()),
+            start: 0,
+            condition: Condition::default(),
+            devices: Vec::new(),
+            ..NodeDescription::default()
+        })
+    }
+
+    async fn list(&self, cluster: ClusterId) -> Result<Vec<ListedContainer>, RuntimeError> {
+        self.check_up()?;
+        let state = lock(&self.inner.state);
+        let cluster = cluster.to_string();
+        Ok(state
+            .containers
+            .values()
+            .filter(|container| container.labels.get(LABEL_CLUSTER) == Some(&cluster))
+            .map(|container| ListedContainer {
+                id: container.id.clone(),
+                name: container.name.clone(),
+                task: container.task(),
+                running: container.is_running(),
+            })
+            .collect())
+    }
+
+    async fn pull(
+        &self,
+        image: &str,
+        _policy: PullPolicy,
+        login: Option<&SecretPayload>,
+    ) -> Result<(), RuntimeError> {
+        self.check_up()?;
+        if !is_let_in(image, login) {
+            return Err(RuntimeError::NoSuchImage(format!(
+                "pull access denied for {image}"
+            )));
+        }
+        if image.contains("missing") {
+            return Err(RuntimeError::NoSuchImage(format!(
+                "manifest for {image} not found"
+            )));
+        }
+        self.change(|state| state.pulled.insert(image.to_owned()));
+        Ok(())
+    }
+
+    async fn create(&self, want: &ContainerWant) -> Result<String, RuntimeError> {
+        self.check_up()?;
+        if want.spec.image.contains("hang-create") {
+            std::future::pending::<()>().await;
+        }
+        tokio::time::sleep(self.inner.delays.create).await;
+        self.check_up()?;
+        for mount in want.spec.mounts.iter().filter(|it| it.is_named_volume()) {
+            self.inner.volumes.create(&volumes::of_mount(mount))?;
+        }
+        self.change(|state| state.create(want))
+    }
+
+    async fn start(&self, container: &str) -> Result<(), RuntimeError> {
+        self.check_up()?;
+        let image = lock(&self.inner.state)
+            .find(container)
+            .map(|found| found.image.clone())
+            .ok_or_else(|| no_such(container))?;
+        if image.contains("hang-start") {
+            std::future::pending::<()>().await;
+        }
+        tokio::time::sleep(self.inner.delays.start).await;
+        self.check_up()?;
+        let (id, task, runs) = self.change(|state| state.start(container))?;
+        self.tell(&id, task, EventKind::Started);
+        if !runs {
+            self.tell(&id, task, EventKind::Exited);
+        } else if image.contains("fleeting") {
+            tokio::spawn(self.clone().end_soon(id, task));
+        }
+        Ok(())
+    }
+
+    async fn stop(&self, container: &str, grace: Duration) -> Result<(), RuntimeError> {
+        self.check_up()?;
+        let found = lock(&self.inner.state)
+            .find(container)
+            .cloned()
+            .ok_or_else(|| no_such(container))?;
+        if !found.is_running() {
+            return Ok(());
+        }
+        if found.image.contains("hang-stop") {
+            std::future::pending::<()>().await;
+        }
+        self.tell(&found.id, found.task(), EventKind::Signalled);
+        let stubborn = found.image.contains("stubborn");
+        if stubborn {
+            tokio::time::sleep(grace).await;
+            self.check_up()?;
+        }
+        let code = if stubborn { 137 } else { 143 };
+        self.change(|state| {
+            if let Some(container) = state.containers.get_mut(&found.id)
+                && container.is_running()
+            {
+                container.phase = exited(code);
+            }
+        });
+        self.tell(&found.id, found.task(), EventKind::Exited);
+        Ok(())
+    }
+
+    async fn remove(&self, container: &str) -> Result<(), RuntimeError> {
+        self.check_up()?;
+        let found = lock(&self.inner.state)
+            .find(container)
+            .cloned()
+            .ok_or_else(|| no_such(container))?;
+        if found.is_running() {
+            return Err(RuntimeError::Refused(format!(
+                "cannot remove container {container}: it is running"
+            )));
+        }
+        self.change(|state| state.containers.remove(&found.id));
+        self.tell(&found.id, found.task(), EventKind::Removed);
+        Ok(())
+    }
+
+    async fn inspect(&self, container: &str) -> Result<Option<ContainerView>, RuntimeError> {
+        self.check_up()?;
+        Ok(lock(&self.inner.state)
+            .find(container)
+            .map(FakeContainer::view))
+    }
+
+    async fn exit_record(&self, container: &str) -> Result<ExitRecord, RuntimeError> {
+        self.check_up()?;
+        let record = lock(&self.inner.state).find(container).map(|it| it.exit);
+        record.ok_or_else(|| no_such(container))
+    }
+
+    async fn listened_ports(&self, _pid: i64, among: &[u16]) -> Option<ListenedPorts> {
+        let listened = lock(&self.inner.listened).clone();
+        match listened {
+            Listened::Everything => Some(both(among.iter().copied().collect())),
+            Listened::Ports(ports) => Some(both(ports)),
+            Listened::OverIpv4(ports) => Some(ListenedPorts {
+                all: ports,
+                ..ListenedPorts::default()
+            }),
+            Listened::TooLate(task) => {
+                // A real engine learns of an exit after a delay.
+                let engine = self.clone();
+                tokio::spawn(async move {
+                    tokio::time::sleep(Duration::from_millis(50)).await;
+                    engine.exit(task, 1);
+                });
+                None
+            }
+        }
+    }
+
+    async fn counters(&self, containers: &[ContainerStatus]) -> Vec<Option<Counters>> {
+        let pretended: Vec<Option<Counters>> = {
+            let (state, since) = (lock(&self.inner.state), self.inner.since.elapsed());
+            let counted = containers.iter().map(|container| {
+                let found = state.find(&container.id.to_string())?;
+                let pretends = found.is_running() && found.process().is_none();
+                pretends.then(|| found.counters(since))
+            });
+            counted.collect()
+        };
+        if pretended.iter().all(Option::is_some) {
+            return pretended;
+        }
+        // Fall back to the kernel, which returns `None` for containers that have exited.
+        let seen = Kernel::default().containers(containers.to_vec()).await;
+        let both = pretended.into_iter().zip(seen);
+        both.map(|(pretended, seen)| pretended.or(seen)).collect()
+    }
+
+    async fn told(
+        &self,
+        container: &ContainerStatus,
+        _from: &MetricsEndpoint,
+    ) -> Result<String, String> {
+        let state = lock(&self.inner.state);
+        let found = state.find(&container.id.to_string());
+        let length = found.and_then(|it| it.number_after("queue-"));
+        let length = length.ok_or("connection refused")?;
+        Ok(format!("queue {length}\n"))
+    }
+
+    async fn folder(&self) -> Option<PathBuf> {
+        None
+    }
+
+    async fn watch(
+        &self,
+        cluster: ClusterId,
+    ) -> Result<BoxStream<'static, RuntimeEvent>, RuntimeError> {
+        let events = lock(&self.inner.events)
+            .as_ref()
+            .map(broadcast::Sender::subscribe)
+            .ok_or_else(|| RuntimeError::Unavailable("connection refused".to_owned()))?;
+        // All containers of a fake engine belong to its node's cluster, so no filter is needed.
+        let _ = cluster;
+        let news = stream::unfold(events, |mut events| async move {
+            // A lagging watcher is disconnected, which makes it resync.
+            events.recv().await.ok().map(|event| (event, events))
+        });
+        Ok(news.boxed())
+    }
+
+    async fn ensure_network(&self, want: &EngineNetworkWant) -> Result<(), RuntimeError> {
+        self.check_up()?;
+        self.change(|state| state.ensure_network(want))
+    }
+
+    async fn remove_network(&self, name: &str) -> Result<(), RuntimeError> {
+        self.check_up()?;
+        self.change(|state| state.remove_network(name))
+    }
+
+    /// Fake containers have no interfaces, so there is nothing to create.
+    async fn ensure_local_network(&self, _network: &LocalNetwork) -> Result<(), RuntimeError> {
+        Ok(())
+    }
+
+    async fn list_networks(&self, cluster: ClusterId) -> Result<Vec<EngineNetwork>, RuntimeError> {
+        self.check_up()?;
+        let state = lock(&self.inner.state);
+        Ok(state
+            .networks
+            .iter()
+            .filter(|(_, network)| network.cluster == cluster)
+            .map(|(name, network)| EngineNetwork {
+                id: name.clone(),
+                name: name.clone(),
+                network: Some(network.network),
+            })
+            .collect())
+    }
+
+    async fn set_paused(&self, container: &str, paused: bool) -> Result<bool, RuntimeError> {
+        self.check_up()?;
+        Ok(self.change(|state| {
+            let running = state
+                .containers
+                .get_mut(container)
+                .filter(|it| it.is_running());
+            running.is_some_and(|it| std::mem::replace(&mut it.paused, paused) != paused)
+        }))
+    }
+
+    async fn list_volumes(&self) -> Result<Vec<EngineVolume>, RuntimeError> {
+        self.check_up()?;
+        let names = self.inner.volumes.names().into_iter();
+        Ok(names
+            .filter_map(|name| self.inner.volumes.find(&name))
+            .collect())
+    }
+
+    async fn inspect_volume(&self, name: &str) -> Result<Option<EngineVolume>, RuntimeError> {
+        self.check_up()?;
+        Ok(self.inner.volumes.find(name))
+    }
+
+    async fn create_volume(&self, desired: &EngineVolume) -> Result<EngineVolume, RuntimeError> {
+        self.check_up()?;
+        self.inner.volumes.create(desired)
+    }
+
+    async fn remove_volume(&self, name: &str) -> Result<(), RuntimeError> {
+        if self.volume_users(Some(name)).await?.contains_key(name) {
+            return Err(RuntimeError::Refused(format!(
+                "remove {name}: volume is in use"
+            )));
+        }
+        self.inner.volumes.remove(name)
+    }
+
+    async fn volume_users(&self, name: Option<&str>) -> Result<VolumeUsers, RuntimeError> {
+        self.check_up()?;
+        let mut users = VolumeUsers::new();
+        for container in lock(&self.inner.state).containers.values() {
+            let volumes = container.volumes.iter();
+            for volume in volumes.filter(|volume| name.is_none_or(|name| name == *volume)) {
+                users.entry(volume.clone()).or_default().push(VolumeUser {
+                    id: container.id.clone(),
+                    name: container.name.clone(),
+                    task: container.task(),
+                    running: container.is_running(),
+                });
+            }
+        }
+        Ok(users)
+    }
+
+    async fn watch_volumes(&self) -> Result<BoxStream<'static, ()>, RuntimeError> {
+        self.check_up()?;
+        let start = (self.clone(), self.inner.volumes.names());
+        let changes = stream::unfold(start, |(engine, known)| async move {
+            loop {
+                tokio::time::sleep(POLL_VOLUMES).await;
+                engine.check_up().ok()?;
+                let names = engine.inner.volumes.names();
+                if names != known {
+                    return Some(((), (engine, names)));
+                }
+            }
+        });
+        Ok(changes.boxed())
+    }
+}
+
+fn both(ports: BTreeSet<u16>) -> ListenedPorts {
+    ListenedPorts {
+        ipv6: ports.clone(),
+        all: ports,
+        ..ListenedPorts::default()
+    }
+}
+
+/// Returns whether the image's registry accepts these credentials.
+fn is_let_in(image: &str, login: Option<&SecretPayload>) -> bool {
+    let Some((_, rest)) = image.split_once("private") else {
+        return true;
+    };
+    let password = login.and_then(|login| {
+        let login: serde_json::Value = serde_json::from_slice(login.expose()).ok()?;
+        Some(login["password"].as_str()?.to_owned())
+    });
+    let wanted = rest
+        .strip_prefix('-')
+        .and_then(|rest| rest.split([':', '@']).next());
+    match wanted {
+        None => login.is_some(),
+        Some(wanted) => password.as_deref() == Some(wanted),
+    }
+}

@@ -1,0 +1,313 @@
+//! A fake container engine, for tests and for `--engine fake`.
+//!
+//! It honours the same contract as a real engine, and the conformance suite runs against both.
+//! Clones share one engine, so it outlives an agent. Backed by a file, it also outlives the
+//! process. A container's behaviour depends on its image name:
+//!
+//! | name contains | the container |
+//! |---|---|
+//! | `broken` | exits with 1 as soon as it is started |
+//! | `once` | exits with 0 as soon as it is started |
+//! | `fleeting` | exits with 1 after three seconds |
+//! | `unstartable` | cannot be started |
+//! | `unhealthy`, `starting` | has that health, if its spec has a health check |
+//! | `stubborn` | ignores its stop signal |
+//! | `missing` | uses an image that no registry has |
+//! | `private` | uses an image whose registry requires credentials |
+//! | `private-WORD` | uses an image whose registry requires that password |
+//! | `hang-create`, `hang-start`, `hang-stop` | blocks that call forever |
+//! | `busy-PERCENT` | uses that percentage of one CPU |
+//! | `queue-LENGTH` | exposes a `queue` metric with that value |
+//! | `process-PID` | has the real resource usage of that process; 0 is not measured |
+//!
+//! Any other container is healthy and runs until it is stopped.
+//!
+//! Volumes are real directories: `fake-volumes/NAME/_data`, next to the engine's file.
+
+mod calls;
+mod state;
+mod volumes;
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::{Duration, Instant};
+
+use swarmr_io::clock::{Clock as _, SystemClock};
+use swarmr_spec::TaskId;
+use swarmr_spec::network::Subnet;
+use tokio::sync::broadcast;
+
+use crate::{ContainerView, EventKind, Health, LABEL_TASK, Phase, RuntimeError, RuntimeEvent};
+use state::{FakeContainer, FakeState};
+use volumes::FakeVolumes;
+
+/// How long a `fleeting` container runs.
+const FLEETING: Duration = Duration::from_secs(3);
+/// Number of events that a slow watcher may lag by before it must resync.
+const EVENTS: usize = 1024;
+
+/// A handle to a fake engine.
+#[derive(Debug, Clone)]
+pub struct FakeRuntime {
+    inner: Arc<Inner>,
+}
+
+#[derive(Debug)]
+struct Inner {
+    state: Mutex<FakeState>,
+    /// `None` while the engine is down.
+    events: Mutex<Option<broadcast::Sender<RuntimeEvent>>>,
+    file: Option<PathBuf>,
+    volumes: FakeVolumes,
+    delays: Delays,
+    listened: Mutex<Listened>,
+    /// The time from which containers' resource counters accumulate.
+    since: Instant,
+}
+
+/// The ports that containers appear to listen on.
+#[derive(Debug, Clone, Default)]
+enum Listened {
+    #[default]
+    Everything,
+    Ports(BTreeSet<u16>),
+    OverIpv4(BTreeSet<u16>),
+    /// This task exits just before its ports are checked, and the engine notices shortly after.
+    TooLate(TaskId),
+}
+
+/// Simulated latencies of engine calls.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Delays {
+    pub create: Duration,
+    pub start: Duration,
+}
+
+impl Default for FakeRuntime {
+    fn default() -> Self {
+        Self::new(Delays::default())
+    }
+}
+
+impl FakeRuntime {
+    /// Creates an empty engine that exists only in memory.
+    pub fn new(delays: Delays) -> Self {
+        Self::with(FakeState::default(), None, delays)
+    }
+
+    /// Opens an engine whose state is stored in a file, so that its containers survive `kill -9` of
+    /// the process as real ones do. A missing file gives an empty engine.
+    pub fn open(file: PathBuf, delays: Delays) -> std::io::Result<Self> {
+        let state = FakeState::read(&file)?;
+        Ok(Self::with(state, Some(file), delays))
+    }
+
+    fn with(state: FakeState, file: Option<PathBuf>, delays: Delays) -> Self {
+        Self {
+            inner: Arc::new(Inner {
+                state: Mutex::new(state),
+                events: Mutex::new(Some(broadcast::Sender::new(EVENTS))),
+                volumes: match &file {
+                    Some(file) => FakeVolumes::Persistent(file.with_file_name("fake-volumes")),
+                    None => FakeVolumes::Temporary(OnceLock::new()),
+                },
+                file,
+                delays,
+                listened: Mutex::default(),
+                since: Instant::now(),
+            }),
+        }
+    }
+
+    /// Makes the engine unavailable. Its containers keep running with `live_restore`, and are
+    /// killed otherwise.
+    pub fn go_down(&self, live_restore: bool) {
+        lock(&self.inner.events).take();
+        if !live_restore {
+            self.change(|state| {
+                for container in state.containers.values_mut().filter(|it| it.is_running()) {
+                    container.phase = exited(137);
+                }
+            });
+        }
+    }
+
+    /// Shuts the engine down gracefully. It signals its containers, which exit with 0.
+    pub fn shut_down(&self) {
+        let events = lock(&self.inner.events).take();
+        self.change(|state| {
+            for container in state.containers.values_mut() {
+                container.exit.precedes_engine = true;
+                if !container.is_running() {
+                    continue;
+                }
+                container.phase = exited(0);
+                container.exit.finished_at = SystemClock.now();
+                if let Some(events) = &events {
+                    // There may be no subscriber.
+                    let _ = events.send(RuntimeEvent {
+                        container: container.id.clone(),
+                        task: container.task(),
+                        kind: EventKind::Signalled,
+                    });
+                }
+            }
+        });
+    }
+
+    /// Makes the engine available again.
+    pub fn come_back(&self) {
+        lock(&self.inner.events).get_or_insert_with(|| broadcast::Sender::new(EVENTS));
+    }
+
+    /// Makes a task's container exit with `code`.
+    pub fn exit(&self, task: TaskId, code: i64) {
+        self.set_phase(task, exited(code), EventKind::Exited);
+    }
+
+    /// Sets the health status of a task's container.
+    pub fn set_health(&self, task: TaskId, health: Health) {
+        self.set_phase(task, Phase::Running(health), EventKind::HealthChanged);
+    }
+
+    /// Sets the ports that all containers listen on. By default they listen on every port.
+    pub fn listen(&self, ports: impl IntoIterator<Item = u16>) {
+        *lock(&self.inner.listened) = Listened::Ports(ports.into_iter().collect());
+    }
+
+    /// Like `listen`, but over IPv4 only.
+    pub fn listen_over_ipv4(&self, ports: impl IntoIterator<Item = u16>) {
+        *lock(&self.inner.listened) = Listened::OverIpv4(ports.into_iter().collect());
+    }
+
+    /// Makes a task's container exit just before its listening ports are checked.
+    pub fn end_before_listening(&self, task: TaskId) {
+        *lock(&self.inner.listened) = Listened::TooLate(task);
+    }
+
+    /// Removes a task's container without the agent's involvement, as a user might.
+    pub fn remove_behind_our_back(&self, task: TaskId) {
+        let ids = self.ids_of(task);
+        self.change(|state| state.containers.retain(|id, _| !ids.contains(id)));
+        for id in ids {
+            self.tell(&id, Some(task), EventKind::Removed);
+        }
+    }
+
+    /// Simulates an unrelated local network that uses `subnet`.
+    pub fn occupy(&self, subnet: Subnet) {
+        self.change(|state| state.foreign_subnets.push(subnet));
+    }
+
+    /// Returns all containers in creation order.
+    pub fn containers(&self) -> Vec<ContainerView> {
+        let state = lock(&self.inner.state);
+        state.containers.values().map(FakeContainer::view).collect()
+    }
+
+    /// Returns the number of running containers.
+    pub fn running(&self) -> usize {
+        let state = lock(&self.inner.state);
+        state
+            .containers
+            .values()
+            .filter(|it| it.is_running())
+            .count()
+    }
+
+    /// Returns the names of all networks.
+    pub fn networks(&self) -> Vec<String> {
+        lock(&self.inner.state).networks.keys().cloned().collect()
+    }
+
+    /// Returns the total number of containers ever created.
+    pub fn created(&self) -> u64 {
+        lock(&self.inner.state).created
+    }
+
+    fn ids_of(&self, task: TaskId) -> Vec<String> {
+        let state = lock(&self.inner.state);
+        state
+            .containers
+            .values()
+            .filter(|container| container.task() == Some(task))
+            .map(|container| container.id.clone())
+            .collect()
+    }
+
+    fn set_phase(&self, task: TaskId, phase: Phase, kind: EventKind) {
+        for id in self.ids_of(task) {
+            self.change(|state| {
+                if let Some(container) = state.containers.get_mut(&id) {
+                    container.phase = phase.clone();
+                }
+            });
+            self.tell(&id, Some(task), kind);
+        }
+    }
+
+    async fn end_soon(self, container: String, task: Option<TaskId>) {
+        tokio::time::sleep(FLEETING).await;
+        let ended = self.change(|state| {
+            let found = state.containers.get_mut(&container);
+            let running = found.filter(|it| it.is_running());
+            running.map(|it| it.phase = exited(1)).is_some()
+        });
+        if ended {
+            self.tell(&container, task, EventKind::Exited);
+        }
+    }
+
+    fn tell(&self, container: &str, task: Option<TaskId>, kind: EventKind) {
+        if let Some(events) = &*lock(&self.inner.events) {
+            // There may be no subscriber.
+            let _ = events.send(RuntimeEvent {
+                container: container.to_owned(),
+                task,
+                kind,
+            });
+        }
+    }
+
+    fn check_up(&self) -> Result<(), RuntimeError> {
+        match &*lock(&self.inner.events) {
+            Some(_) => Ok(()),
+            None => Err(RuntimeError::Unavailable("connection refused".to_owned())),
+        }
+    }
+
+    fn change<T>(&self, change: impl FnOnce(&mut FakeState) -> T) -> T {
+        let mut state = lock(&self.inner.state);
+        let result = change(&mut state);
+        if let Some(file) = &self.inner.file
+            && let Err(error) = state.write(file)
+        {
+            tracing::error!(%error, path = %file.display(), "cannot be written");
+        }
+        result
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    // Every critical section leaves the tables consistent, so poisoning can be ignored.
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+const fn exited(code: i64) -> Phase {
+    Phase::Exited {
+        code,
+        out_of_memory: false,
+        error: String::new(),
+    }
+}
+
+fn no_such(container: &str) -> RuntimeError {
+    RuntimeError::NoSuchContainer(format!("No such container: {container}"))
+}
+
+impl FakeContainer {
+    fn task(&self) -> Option<TaskId> {
+        self.labels.get(LABEL_TASK)?.parse().ok()
+    }
+}

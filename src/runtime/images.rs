@@ -1,0 +1,141 @@
+//! The [`ImageEngine`] trait, which abstracts the engine operations that image transfers need, and
+//! its data types. Implemented by `docker` and by a test engine.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures::stream::BoxStream;
+use swarmr_protocol::image::{HeldImage, ImagePlatform};
+use swarmr_spec::secret::SecretPayload;
+use swarmr_spec::{Digest, Timestamp};
+
+use crate::RuntimeError;
+use crate::deadlines::within;
+
+/// An image archive as a stream of bytes.
+pub type Archive = BoxStream<'static, Result<Bytes, RuntimeError>>;
+
+/// The images of a container engine.
+#[async_trait]
+pub trait ImageEngine: Send + Sync + fmt::Debug {
+    /// Finds an image by name or ID. Returns `None` if there is none.
+    async fn find(&self, reference: &str) -> Result<Option<ImageView>, RuntimeError>;
+
+    /// Lists all images that are tagged or were built here.
+    async fn images(&self) -> Result<Vec<HeldImage>, RuntimeError>;
+
+    /// Exports an image in the format that [`Self::load`] accepts. The first byte may take a long
+    /// time.
+    fn save(&self, image: Digest) -> Archive;
+
+    /// Loads an image. The archive may omit layers that the engine already has.
+    async fn load(&self, archive: Archive) -> Result<(), RuntimeError>;
+
+    /// Tags an image, moving the tag from any other image that has it.
+    async fn tag(&self, image: Digest, name: &str) -> Result<(), RuntimeError>;
+
+    /// Removes a tag, and the image if that was its last tag. Fails while a container uses the
+    /// image.
+    async fn remove(&self, reference: &str) -> Result<(), RuntimeError>;
+
+    /// The platform that the engine pulls images for.
+    async fn platform(&self) -> Result<ImagePlatform, RuntimeError> {
+        Ok(ImagePlatform::default())
+    }
+
+    /// All platforms that the engine has this image for.
+    async fn platforms_of(&self, image: &ImageView) -> Result<Vec<ImagePlatform>, RuntimeError> {
+        Ok(vec![image.platform.clone()])
+    }
+
+    /// Succeeds if the registry has a manifest of that reference. Nothing is pulled.
+    async fn find_in_registry(
+        &self,
+        reference: &str,
+        _login: Option<&SecretPayload>,
+    ) -> Result<(), RuntimeError> {
+        Err(RuntimeError::NoSuchImage(format!(
+            "this engine cannot look up {reference} in a registry"
+        )))
+    }
+}
+
+/// An image as its engine sees it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ImageView {
+    pub id: Digest,
+    /// Digests of its uncompressed layers, from bottom to top.
+    pub layers: Vec<Digest>,
+    /// For a multi-platform image, the engine's own platform if those layers are present. It may be
+    /// unknown.
+    pub platform: ImagePlatform,
+    /// `id` is the digest of a manifest or an index (containerd image store), not of the config.
+    pub is_manifest: bool,
+    /// `REPOSITORY:TAG`
+    pub tags: Vec<String>,
+    /// `REPOSITORY@DIGEST`, for each pull or push that the engine remembers.
+    pub registry_references: Vec<String>,
+    pub bytes: u64,
+    pub created_at: Timestamp,
+    /// When it was last tagged, other than by a pull or a load.
+    pub tagged_at: Option<Timestamp>,
+}
+
+/// Deadline for inspecting, listing, tagging or removing images.
+const LOOK: Duration = Duration::from_secs(30);
+/// Deadline for a registry lookup, which delays a task that already has an image.
+const REGISTRY: Duration = Duration::from_secs(15);
+/// Deadline for loading an image. Unpacking a large one is slow.
+const LOAD: Duration = Duration::from_secs(30 * 60);
+
+/// An engine whose calls time out.
+#[derive(Debug)]
+pub struct Bounded(pub Arc<dyn ImageEngine>);
+
+#[async_trait]
+impl ImageEngine for Bounded {
+    async fn find(&self, reference: &str) -> Result<Option<ImageView>, RuntimeError> {
+        within("look at image", LOOK, self.0.find(reference)).await
+    }
+
+    async fn images(&self) -> Result<Vec<HeldImage>, RuntimeError> {
+        within("list images", LOOK, self.0.images()).await
+    }
+
+    fn save(&self, image: Digest) -> Archive {
+        // The reader of the stream applies its own idle timeout.
+        self.0.save(image)
+    }
+
+    async fn load(&self, archive: Archive) -> Result<(), RuntimeError> {
+        within("load image", LOAD, self.0.load(archive)).await
+    }
+
+    async fn tag(&self, image: Digest, name: &str) -> Result<(), RuntimeError> {
+        within("tag image", LOOK, self.0.tag(image, name)).await
+    }
+
+    async fn remove(&self, reference: &str) -> Result<(), RuntimeError> {
+        within("remove image", LOOK, self.0.remove(reference)).await
+    }
+
+    async fn platform(&self) -> Result<ImagePlatform, RuntimeError> {
+        within("query the engine's platform", LOOK, self.0.platform()).await
+    }
+
+    async fn platforms_of(&self, image: &ImageView) -> Result<Vec<ImagePlatform>, RuntimeError> {
+        within("list platforms", LOOK, self.0.platforms_of(image)).await
+    }
+
+    async fn find_in_registry(
+        &self,
+        reference: &str,
+        login: Option<&SecretPayload>,
+    ) -> Result<(), RuntimeError> {
+        let lookup = self.0.find_in_registry(reference, login);
+        within("query the registry", REGISTRY, lookup).await
+    }
+}

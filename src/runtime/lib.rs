@@ -1,0 +1,424 @@
+//! The [`Runtime`] trait, the agent's interface to a container engine, and its data types.
+//!
+//! It is implemented by `docker` (a real engine), `fake` (in memory) and `bounded` (which adds
+//! deadlines to either). Task workers call it, and it knows nothing of assignments.
+//!
+//! Every call is safe to retry. A call whose effect is already in place succeeds, except that
+//! creating an existing container fails with `NameInUse`, and acting on a removed one fails with
+//! `NoSuchContainer`.
+
+pub mod confinement;
+pub mod container;
+pub mod counters;
+pub mod deadlines;
+pub mod fake;
+pub mod images;
+pub mod listening;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::net::{Ipv4Addr, Ipv6Addr};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use futures::stream::BoxStream;
+use serde::{Deserialize, Serialize};
+use swarmr_protocol::volume::VolumeUser;
+use swarmr_spec::extension::MetricsEndpoint;
+use swarmr_spec::network::Subnet;
+use swarmr_spec::secret::SecretPayload;
+use swarmr_spec::subnet6::Subnet6;
+use swarmr_spec::{ClusterId, NetworkId, TaskId, Timestamp};
+use swarmr_state::LocalNetwork;
+use swarmr_state::objects::node::NodeDescription;
+use swarmr_state::objects::task::ContainerStatus;
+
+use self::container::ContainerWant;
+use self::counters::Counters;
+
+/// Label with the cluster that owns a container or an engine network. Objects without it are never
+/// touched.
+pub const LABEL_CLUSTER: &str = "io.swarmr.cluster";
+/// Label with the overlay that an engine network carries.
+pub const LABEL_NETWORK: &str = "io.swarmr.network";
+/// Docker's label with the task that a container runs.
+pub const LABEL_TASK: &str = "com.docker.swarm.task.id";
+/// Marks a volume that the engine named itself. Engines before Docker 23 do not set it.
+const LABEL_ANONYMOUS: &str = "com.docker.volume.anonymous";
+
+/// A container engine on this host.
+#[async_trait]
+pub trait Runtime: Send + Sync + fmt::Debug {
+    /// Returns the engine's description of itself and the host. `hostname` is left empty.
+    async fn describe(&self) -> Result<NodeDescription, RuntimeError>;
+
+    /// Returns whether the engine remaps users and uses SELinux.
+    async fn confinement(&self) -> Result<confinement::Confinement, RuntimeError> {
+        Ok(confinement::Confinement::default())
+    }
+
+    /// Lists all containers with the cluster's label, including stopped ones.
+    async fn list(&self, cluster: ClusterId) -> Result<Vec<ListedContainer>, RuntimeError>;
+
+    /// Makes the image available. `login` holds the registry credentials: Docker's `AuthConfig`, as
+    /// JSON.
+    async fn pull(
+        &self,
+        image: &str,
+        policy: PullPolicy,
+        login: Option<&SecretPayload>,
+    ) -> Result<(), RuntimeError>;
+
+    /// Creates the container and connects it to its networks, without starting it. Fails with
+    /// [`RuntimeError::NameInUse`] if a container of that name exists.
+    async fn create(&self, want: &ContainerWant) -> Result<String, RuntimeError>;
+
+    /// Starts a created container. Succeeds if it is already running.
+    async fn start(&self, container: &str) -> Result<(), RuntimeError>;
+
+    /// Sends the container's stop signal, kills it after `grace`, and returns once it has exited.
+    async fn stop(&self, container: &str, grace: Duration) -> Result<(), RuntimeError>;
+
+    /// Removes a stopped container with its anonymous volumes.
+    async fn remove(&self, container: &str) -> Result<(), RuntimeError>;
+
+    /// Inspects a container by ID or name. Returns `None` if it does not exist.
+    async fn inspect(&self, container: &str) -> Result<Option<ContainerView>, RuntimeError>;
+
+    /// Returns the engine's record of how a container exited. The default is for engines that keep
+    /// no history.
+    async fn exit_record(&self, _container: &str) -> Result<ExitRecord, RuntimeError> {
+        Ok(ExitRecord::default())
+    }
+
+    /// Returns which of these ports the container of process `pid` listens on, ignoring loopback,
+    /// or `None` if that cannot be observed. Reads from the kernel, not the engine.
+    async fn listened_ports(&self, pid: i64, among: &[u16]) -> Option<ListenedPorts>;
+
+    /// Returns the resource counters of these containers in order, with `None` where they are
+    /// unavailable. Reads from the kernel, not the engine.
+    async fn counters(&self, containers: &[ContainerStatus]) -> Vec<Option<Counters>>;
+
+    /// Scrapes the container's Prometheus endpoint and returns the response body.
+    async fn told(
+        &self,
+        container: &ContainerStatus,
+        from: &MetricsEndpoint,
+    ) -> Result<String, String>;
+
+    /// Returns the engine's data directory on this host, if it is known.
+    async fn folder(&self) -> Option<PathBuf>;
+
+    /// Subscribes to future events of the cluster's containers. The stream ends when the engine
+    /// goes away.
+    async fn watch(
+        &self,
+        cluster: ClusterId,
+    ) -> Result<BoxStream<'static, RuntimeEvent>, RuntimeError>;
+
+    /// Creates the engine network that carries an overlay, unless it exists.
+    async fn ensure_network(&self, want: &EngineNetworkWant) -> Result<(), RuntimeError>;
+
+    /// Removes an engine network. Fails with [`RuntimeError::NetworkInUse`] while a container is
+    /// connected.
+    async fn remove_network(&self, name: &str) -> Result<(), RuntimeError>;
+
+    /// Disconnects all running containers from an engine network.
+    async fn disconnect_all(&self, _network: &str) -> Result<(), RuntimeError> {
+        Ok(())
+    }
+
+    /// Every engine network with the cluster's label, and every instance of a node-local network.
+    async fn list_networks(&self, cluster: ClusterId) -> Result<Vec<EngineNetwork>, RuntimeError>;
+
+    /// Creates this node's instance of a node-local network, unless it exists.
+    async fn ensure_local_network(&self, network: &LocalNetwork) -> Result<(), RuntimeError> {
+        Err(RuntimeError::Refused(format!(
+            "this engine cannot create the node-local network {}",
+            network.name()
+        )))
+    }
+
+    /// The containers that are not tasks and are connected to any of these engine networks,
+    /// including stopped ones. The default is for engines that run only tasks.
+    async fn standalone_containers(
+        &self,
+        _networks: &[String],
+    ) -> Result<Vec<StandaloneContainer>, RuntimeError> {
+        Ok(Vec::new())
+    }
+
+    /// Yields whenever the result of [`standalone_containers`](Self::standalone_containers) may
+    /// have changed. Ends when the engine goes away.
+    async fn watch_standalone(&self) -> Result<BoxStream<'static, ()>, RuntimeError> {
+        Ok(Box::pin(futures::stream::pending()))
+    }
+
+    /// Freezes or resumes a container's processes. Returns whether that changed anything, which it does
+    /// not for a container that is gone or does not run.
+    async fn set_paused(&self, container: &str, _paused: bool) -> Result<bool, RuntimeError> {
+        Err(RuntimeError::Refused(format!(
+            "this engine cannot pause {container}"
+        )))
+    }
+
+    /// All volumes, anonymous ones included. The defaults are for engines without volumes.
+    async fn list_volumes(&self) -> Result<Vec<EngineVolume>, RuntimeError> {
+        Ok(Vec::new())
+    }
+
+    async fn inspect_volume(&self, _name: &str) -> Result<Option<EngineVolume>, RuntimeError> {
+        Ok(None)
+    }
+
+    /// Creates a volume, or returns the existing one of that name as it is.
+    async fn create_volume(&self, desired: &EngineVolume) -> Result<EngineVolume, RuntimeError> {
+        Err(RuntimeError::Refused(format!(
+            "this engine cannot create the volume {}",
+            desired.name
+        )))
+    }
+
+    /// Removes a volume with its data. Fails while any container mounts it, even a stopped one.
+    async fn remove_volume(&self, _name: &str) -> Result<(), RuntimeError> {
+        Ok(())
+    }
+
+    /// The containers that mount any volume, or at least the one of that name. Includes stopped and
+    /// standalone containers.
+    async fn volume_users(&self, _name: Option<&str>) -> Result<VolumeUsers, RuntimeError> {
+        Ok(VolumeUsers::new())
+    }
+
+    /// Yields whenever a volume may have been created or removed. Ends when the engine goes away.
+    async fn watch_volumes(&self) -> Result<BoxStream<'static, ()>, RuntimeError> {
+        Ok(Box::pin(futures::stream::pending()))
+    }
+}
+
+/// The containers that mount each volume, by volume name.
+pub type VolumeUsers = BTreeMap<String, Vec<VolumeUser>>;
+
+/// A volume of an engine.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct EngineVolume {
+    pub name: String,
+    pub driver: String,
+    /// The mount point, which the engine chooses.
+    pub mountpoint: PathBuf,
+    pub labels: BTreeMap<String, String>,
+    /// The driver's options.
+    pub options: BTreeMap<String, String>,
+}
+
+impl EngineVolume {
+    /// A volume of the `local` driver, without labels and options.
+    pub fn local(name: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            driver: "local".to_owned(),
+            mountpoint: PathBuf::new(),
+            labels: BTreeMap::new(),
+            options: BTreeMap::new(),
+        }
+    }
+
+    pub fn is_anonymous(&self) -> bool {
+        let is_hex = self.name.bytes().all(|byte| byte.is_ascii_hexdigit());
+        self.labels.contains_key(LABEL_ANONYMOUS) || (self.name.len() == 64 && is_hex)
+    }
+
+    /// Whether its data is in the directory at its mount point. With any option other than a quota,
+    /// the engine mounts something there only while a container runs.
+    pub fn is_plain(&self) -> bool {
+        self.driver == "local" && self.options.keys().all(|key| key == "size")
+    }
+}
+
+/// Determines when an image is pulled from its registry.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PullPolicy {
+    /// Only if the engine has no image of that name.
+    Missing,
+    Always,
+}
+
+/// A container in a listing.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ListedContainer {
+    pub id: String,
+    pub name: String,
+    /// `None` if its label is not a task ID.
+    pub task: Option<TaskId>,
+    pub running: bool,
+}
+
+/// The observed state of a container.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ContainerView {
+    pub id: String,
+    pub name: String,
+    pub labels: BTreeMap<String, String>,
+    pub phase: Phase,
+    /// The PID of its main process, or 0 if it is not running.
+    pub pid: i64,
+    /// Its addresses, by network name.
+    pub addresses: BTreeMap<String, Ipv4Addr>,
+}
+
+/// The circumstances of a container's exit.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ExitRecord {
+    pub finished_at: Timestamp,
+    /// When the running engine last sent it a signal.
+    pub signalled_at: Option<Timestamp>,
+    /// It exited before the running engine started, so an earlier one may have stopped it.
+    pub precedes_engine: bool,
+}
+
+/// A container that is not a task.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct StandaloneContainer {
+    pub id: String,
+    pub name: String,
+    pub hostname: String,
+    /// The PID of its main process, or `None` if it is not running.
+    pub pid: Option<i64>,
+    /// The name servers in its configuration.
+    pub name_servers: Vec<String>,
+    /// The name servers that its user requested, or `None` if swarmr did not set `name_servers`.
+    pub requested_name_servers: Option<Vec<String>>,
+    /// By the name of the engine network.
+    pub endpoints: BTreeMap<String, StandaloneEndpoint>,
+}
+
+/// A standalone container's connection to one engine network.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct StandaloneEndpoint {
+    pub address: Option<Ipv4Addr>,
+    pub mac: Option<[u8; 6]>,
+    pub aliases: Vec<String>,
+}
+
+/// Ports that a container listens on. All but `udp` are about TCP.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ListenedPorts {
+    pub all: BTreeSet<u16>,
+    /// The ports that accept connections over IPv6.
+    pub ipv6: BTreeSet<u16>,
+    /// Number of connections waiting to be accepted, on any port.
+    pub unaccepted: usize,
+    pub udp: BTreeSet<u16>,
+}
+
+/// The lifecycle state of a container.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Phase {
+    /// Never started, or its start failed.
+    Created,
+    Running(Health),
+    Exited {
+        code: i64,
+        out_of_memory: bool,
+        /// The engine's error message, which is usually empty.
+        error: String,
+    },
+}
+
+/// The status of a container's health check.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Health {
+    /// There is no health check.
+    Unchecked,
+    Starting,
+    Healthy,
+    Unhealthy,
+}
+
+/// An engine event, which means that the container should be inspected again.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RuntimeEvent {
+    pub container: String,
+    pub task: Option<TaskId>,
+    pub kind: EventKind,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum EventKind {
+    Started,
+    /// The engine sent it a signal.
+    Signalled,
+    Exited,
+    HealthChanged,
+    Removed,
+}
+
+/// The engine network that carries one overlay on this node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct EngineNetworkWant {
+    pub name: String,
+    /// The bridge's interface name.
+    pub bridge: String,
+    pub cluster: ClusterId,
+    pub network: NetworkId,
+    pub subnet: Subnet,
+    pub gateway: Ipv4Addr,
+    /// The IPv6 subnet and this node's address in it, if the overlay has IPv6.
+    pub ipv6: Option<(Subnet6, Ipv6Addr)>,
+    pub mtu: u32,
+    /// Whether containers are denied external access.
+    pub internal: bool,
+}
+
+/// An engine network in a listing.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct EngineNetwork {
+    pub id: String,
+    pub name: String,
+    pub network: Option<NetworkId>,
+}
+
+/// The error of an engine call.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum RuntimeError {
+    /// The engine does not respond. Running containers are unaffected.
+    #[error("the container engine does not answer: {0}")]
+    Unavailable(String),
+    /// The call timed out, but may still take effect.
+    #[error("{call} took longer than {after:?}")]
+    Deadline { call: &'static str, after: Duration },
+    #[error("{0}")]
+    NoSuchImage(String),
+    #[error("{0}")]
+    NoSuchContainer(String),
+    #[error("{0}")]
+    NoSuchNetwork(String),
+    #[error("{0}")]
+    NameInUse(String),
+    #[error("{0}")]
+    NetworkInUse(String),
+    /// The subnet is in use on this host, or an existing network conflicts with the desired one.
+    #[error("{0}")]
+    NetworkConflict(String),
+    /// The container could not be registered for fencing, so nothing would stop it if this node
+    /// were partitioned.
+    #[error("it must not run twice, and cannot be guarded: {0}")]
+    Unguarded(String),
+    /// The engine rejected the request, and a retry will not help.
+    #[error("{0}")]
+    Refused(String),
+}
+
+impl From<RuntimeError> for swarmr_protocol::volume::ArchiveError {
+    fn from(error: RuntimeError) -> Self {
+        Self::Failed(error.to_string())
+    }
+}
+
+impl RuntimeError {
+    /// Returns whether the error is transient, so that the same call may succeed later.
+    pub const fn is_passing(&self) -> bool {
+        matches!(self, Self::Unavailable(_) | Self::Deadline { .. })
+    }
+}

@@ -1,0 +1,128 @@
+//! Reads the ports that a container listens on from `/proc`.
+
+use std::io;
+
+use crate::ListenedPorts;
+
+/// Socket states in the kernel's table: `TCP_LISTEN`, and `TCP_SYN_RECV` for an incoming
+/// connection.
+const LISTEN: &str = "0A";
+const ASKED: &str = "03";
+/// The state of a UDP socket that is bound but not connected.
+const UNCONNECTED: &str = "07";
+
+/// Returns the non-loopback listening ports in the network namespace of process `pid`, or `None` if
+/// the process has exited or is not on this host.
+pub async fn listened_ports(pid: i64) -> Option<ListenedPorts> {
+    let mut ports = ListenedPorts::default();
+    for table in ["tcp", "tcp6"] {
+        match tokio::fs::read_to_string(format!("/proc/{pid}/net/{table}")).await {
+            Ok(text) => {
+                for (port, ipv6) in parse(&text, LISTEN) {
+                    ports.all.insert(port);
+                    ports.ipv6.extend(ipv6.then_some(port));
+                }
+                ports.unaccepted += unaccepted(&text);
+            }
+            // A kernel without IPv6.
+            Err(error) if table == "tcp6" && error.kind() == io::ErrorKind::NotFound => {}
+            Err(_) => return None,
+        }
+    }
+    for table in ["udp", "udp6"] {
+        let text = tokio::fs::read_to_string(format!("/proc/{pid}/net/{table}")).await;
+        let text = text.unwrap_or_default();
+        ports
+            .udp
+            .extend(parse(&text, UNCONNECTED).map(|(port, _)| port));
+    }
+    Some(ports)
+}
+
+/// Returns the non-loopback ports in state `wanted`, each with whether it is IPv6. Lines follow
+/// proc(5): `sl local_address rem_address st …`, with addresses as `HEX:PORT`.
+fn parse<'a>(table: &'a str, wanted: &'a str) -> impl Iterator<Item = (u16, bool)> + 'a {
+    table.lines().skip(1).filter_map(move |line| {
+        let mut words = line.split_whitespace().skip(1);
+        let (address, port) = words.next()?.split_once(':')?;
+        let state = words.nth(1)?;
+        let listens = state == wanted && !is_loopback(address);
+        let port = u16::from_str_radix(port, 16).ok().filter(|_| listens)?;
+        Some((port, is_ipv6(address)))
+    })
+}
+
+/// Counts the connections waiting to be accepted. For a listening socket, `rx_queue` is that count.
+fn unaccepted(table: &str) -> usize {
+    let waiting = table.lines().skip(1).filter_map(|line| {
+        let mut words = line.split_whitespace().skip(3);
+        match words.next()? {
+            ASKED => Some(1),
+            LISTEN => usize::from_str_radix(words.next()?.split_once(':')?.1, 16).ok(),
+            _ => None,
+        }
+    });
+    waiting.sum()
+}
+
+/// Addresses are 32-bit words in host byte order, which is assumed to be little-endian.
+fn is_loopback(address: &str) -> bool {
+    match address.len() {
+        8 => address.ends_with("7F"),
+        _ => address == "00000000000000000000000001000000",
+    }
+}
+
+/// An IPv4-mapped address on an IPv6 socket does not count as IPv6.
+fn is_ipv6(address: &str) -> bool {
+    address.len() > 8 && !address.starts_with("0000000000000000FFFF0000")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TABLE: &str = "\
+  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode
+   0: 00000000:0050 00000000:0000 0A 00000000:00000000 00:00000000 00000000     0        0 31 1
+   1: 0100007F:1F90 00000000:0000 0A 00000000:00000000 00:00000000 00000000     0        0 32 1
+   2: 0B01000A:01BB 0500000A:C350 01 00000000:00000000 00:00000000 00000000     0        0 33 1
+   3: 0B01000A:0050 0500000A:C351 03 00000000:00000000 00:00000000 00000000     0        0 34 1
+   4: 00000000:0051 00000000:0000 0A 00000000:0000000C 00:00000000 00000000     0        0 35 1
+   5: garbage
+";
+    const TABLE_6: &str = "\
+  sl  local_address                         remote_address                        st tx_queue
+   0: 00000000000000000000000000000000:2382 00000000000000000000000000000000:0000 0A 00000000:00000000
+   1: 00000000000000000000000001000000:0050 00000000000000000000000000000000:0000 0A 00000000:00000000
+   2: 0000000000000000FFFF00000B01000A:0051 00000000000000000000000000000000:0000 0A 00000000:00000000
+";
+
+    #[test]
+    fn only_what_others_can_connect_to_counts() {
+        assert_eq!(
+            parse(TABLE, LISTEN).collect::<Vec<_>>(),
+            [(80, false), (81, false)]
+        );
+        let six: Vec<_> = parse(TABLE_6, LISTEN).collect();
+        assert_eq!(six, [(9090, true), (81, false)]);
+        assert_eq!(parse("", LISTEN).count(), 0);
+    }
+
+    #[test]
+    fn connections_wait_in_the_queue_and_before_it() {
+        assert_eq!((unaccepted(TABLE), unaccepted(TABLE_6)), (13, 0));
+    }
+
+    #[tokio::test]
+    async fn this_process_is_seen_to_listen_and_one_that_is_gone_is_not_seen() {
+        let listener = std::net::TcpListener::bind("0.0.0.0:0").unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let own = i64::from(std::process::id());
+        let listened = listened_ports(own).await.unwrap();
+        assert!(listened.all.contains(&port) && !listened.ipv6.contains(&port));
+        let _waits = std::net::TcpStream::connect(("127.0.0.1", port)).unwrap();
+        assert!(listened_ports(own).await.unwrap().unaccepted > 0);
+        assert_eq!(listened_ports(i64::MAX).await, None);
+    }
+}

@@ -1,0 +1,64 @@
+//! User-written data: specs, IDs and durations. Layer: pure.
+//!
+//! The structs serialize to the JSON of Docker's Engine API, field for field. One type therefore
+//! serves the request, the replicated state and the response, and a client reads back what it sent.
+//! Defaults are supplied by accessor methods (`ServiceSpec::update_policy`, …) and are never
+//! written into the stored spec.
+
+pub mod autopilot;
+pub mod by_id;
+pub mod cluster;
+pub mod config;
+pub mod constraint;
+pub mod container;
+pub mod device;
+pub mod difference;
+pub mod digest;
+pub mod engine_network;
+pub mod engine_socket;
+pub mod extension;
+pub mod file;
+pub mod generic;
+pub mod id;
+pub mod image;
+pub mod local_network;
+pub mod network;
+pub mod node;
+pub mod nullable;
+pub mod operation;
+pub mod parse;
+pub mod policy;
+mod publishing;
+pub mod remote;
+pub mod retry_after;
+pub mod schedule;
+mod schema;
+pub mod secret;
+pub mod service;
+pub mod subnet6;
+pub mod template;
+pub mod text_file;
+pub mod time;
+pub mod topology;
+pub mod unlock_key;
+pub mod validate;
+pub mod volume;
+
+pub use autopilot::Autopilot;
+pub use cluster::ClusterSpec;
+pub use config::ConfigSpec;
+pub use constraint::Constraint;
+pub use container::ContainerSpec;
+pub use digest::Digest;
+pub use id::{
+    ClientId, ClusterId, ConfigId, NetworkId, NodeId, OperationId, RequestId, SecretId, ServiceId,
+    TaskId, TokenId,
+};
+pub use network::NetworkSpec;
+pub use node::{Availability, NodeSpec, Role};
+pub use policy::{FailureAction, RestartPolicy, UpdateOrder, UpdatePolicy};
+pub use schedule::Schedule;
+pub use secret::SecretSpec;
+pub use service::{Mode, ServiceSpec, TaskSpec};
+pub use time::{Nanos, Timestamp};
+pub use unlock_key::UnlockKey;

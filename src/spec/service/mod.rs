@@ -1,0 +1,232 @@
+//! Service specs.
+
+mod endpoint;
+mod mode;
+mod task;
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::extension::{
+    Backoff, Connections, Extension, PortBinding, PortExtension, ReplaceAfter, Step, StepSize,
+};
+use crate::network::{DEFAULT_BRIDGE, is_nodes_own};
+use crate::nullable::{is_default, nullable};
+use crate::policy::{RestartPolicy, UpdateConfig, UpdatePolicy};
+use crate::schedule::Schedule;
+
+pub use endpoint::{EndpointMode, EndpointSpec, PortConfig, Protocol, PublishMode};
+pub use mode::{GlobalMode, Mode, Replicated, ReplicatedJob};
+pub use task::{
+    LogDriver, NetworkAttachmentConfig, Placement, PlacementPreference, Platform,
+    ResourceRequirements, Resources, SpreadOver, TaskSpec,
+};
+
+/// The label that names the stack of an object.
+pub const STACK_LABEL: &str = "com.docker.stack.namespace";
+
+/// Labels: names and values, in a fixed order.
+pub type Labels = BTreeMap<String, String>;
+
+/// `ServiceSpec` of the Engine API.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ServiceSpec {
+    #[serde(deserialize_with = "nullable")]
+    pub name: String,
+    #[serde(deserialize_with = "nullable")]
+    pub labels: Labels,
+    #[serde(deserialize_with = "nullable")]
+    pub task_template: TaskSpec,
+    #[serde(deserialize_with = "nullable")]
+    pub mode: Mode,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub update_config: Option<UpdateConfig>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rollback_config: Option<UpdateConfig>,
+    /// Where clients of API 1.24 put networks; read only when the task template names none.
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
+    pub networks: Vec<NetworkAttachmentConfig>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub endpoint_spec: Option<EndpointSpec>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub swarmr: Option<Extension>,
+}
+
+impl ServiceSpec {
+    /// Returns the desired number of replicas, or `None` for global services and jobs.
+    pub const fn replicas(&self) -> Option<u64> {
+        match &self.mode {
+            Mode::Replicated(replicated) => match replicated.replicas {
+                Some(replicas) => Some(replicas),
+                None => Some(1),
+            },
+            Mode::ReplicatedJob(_) | Mode::Global(_) | Mode::GlobalJob(_) => None,
+        }
+    }
+
+    /// Returns the schedule, if the service is a scheduled job.
+    pub fn schedule(&self) -> Option<&Schedule> {
+        self.swarmr.as_ref()?.schedule.as_ref()
+    }
+
+    /// Returns the load-balancing policy, if one is set.
+    pub fn connections(&self) -> Option<&Connections> {
+        self.swarmr.as_ref()?.connections.as_ref()
+    }
+
+    /// Returns swarmr's additional settings, or their defaults if none are set.
+    pub fn extension(&self) -> Extension {
+        self.swarmr.clone().unwrap_or_default()
+    }
+
+    /// Returns whether two tasks of a slot must never run at once.
+    pub fn is_strict_single(&self) -> bool {
+        self.swarmr.as_ref().is_some_and(|it| it.strict_single)
+    }
+
+    /// Whether it has at most one task, or a job at most one completion.
+    pub fn is_single(&self) -> bool {
+        match &self.mode {
+            Mode::Replicated(_) => self.replicas().is_some_and(|replicas| replicas <= 1),
+            Mode::ReplicatedJob(job) => job.total_completions() <= 1,
+            Mode::Global(_) | Mode::GlobalJob(_) => false,
+        }
+    }
+
+    /// Whether it has a task on every eligible node.
+    pub const fn is_global(&self) -> bool {
+        matches!(self.mode, Mode::Global(_) | Mode::GlobalJob(_))
+    }
+
+    /// The `--replace-after` setting, if the default was overridden.
+    pub fn replace_after(&self) -> Option<ReplaceAfter> {
+        self.swarmr.as_ref()?.replace_after
+    }
+
+    /// Returns whether the extensions of both specs produce identical tasks.
+    pub fn extends_same_tasks(&self, other: &Self) -> bool {
+        self.swarmr == other.swarmr || self.extension().makes_same_tasks(&other.extension())
+    }
+
+    /// The networks its tasks are on, as named by the user (an id or a name).
+    pub fn networks(&self) -> &[NetworkAttachmentConfig] {
+        if self.task_template.networks.is_empty() {
+            &self.networks
+        } else {
+            &self.task_template.networks
+        }
+    }
+
+    /// Whether it names `host`, `bridge` or `none`, the networks that every engine has.
+    pub fn uses_nodes_network(&self) -> bool {
+        let mut networks = self.networks().iter();
+        networks.any(|network| is_nodes_own(&network.target))
+    }
+
+    /// Whether its tasks are on the engine's default bridge and also on a network of the cluster.
+    pub fn combines_default_bridge(&self) -> bool {
+        let networks = self.networks();
+        networks.iter().any(|it| it.target == DEFAULT_BRIDGE)
+            && (networks.len() > 1 || self.publishes_in_mesh())
+    }
+
+    /// Whether it publishes a port through the routing mesh.
+    pub fn publishes_in_mesh(&self) -> bool {
+        let mut ports = self.ports().iter();
+        ports.any(|port| port.publish_mode == PublishMode::Ingress)
+    }
+
+    /// The stack that it belongs to.
+    pub fn stack(&self) -> Option<&str> {
+        self.labels.get(STACK_LABEL).map(String::as_str)
+    }
+
+    /// Returns the update policy, with Docker's defaults filled in.
+    pub fn update_policy(&self) -> UpdatePolicy {
+        let extension = self.swarmr.as_ref();
+        UpdatePolicy::new(
+            self.update_config.as_ref(),
+            extension.and_then(|extension| extension.update.as_ref()),
+        )
+    }
+
+    /// Returns the rollback policy, with Docker's defaults filled in.
+    pub fn rollback_policy(&self) -> UpdatePolicy {
+        let extension = self.swarmr.as_ref();
+        UpdatePolicy::new(
+            self.rollback_config.as_ref(),
+            extension.and_then(|extension| extension.rollback.as_ref()),
+        )
+    }
+
+    /// Returns the steps after which an update waits for promotion, each with its effective delay.
+    /// The remaining slots follow the last step.
+    pub fn update_steps(&self) -> Vec<Step> {
+        let update = self.swarmr.as_ref().and_then(|it| it.update.as_ref());
+        let Some(update) = update else {
+            return Vec::new();
+        };
+        let steps = update.steps.iter();
+        steps
+            .filter(|step| step.size != StepSize::Percent(100))
+            .map(|step| Step {
+                delay: step.delay.or(update.step_delay),
+                ..*step
+            })
+            .collect()
+    }
+
+    /// Returns the restart backoff of the service's tasks.
+    pub fn backoff(&self) -> Backoff {
+        let policy = self.task_template.restart_policy.as_ref();
+        let extension = self.swarmr.as_ref().and_then(|it| it.restart.as_ref());
+        Backoff::new(policy.unwrap_or(&RestartPolicy::default()), extension)
+    }
+
+    /// Whether the service has a virtual IP on its networks (not `dnsrr`).
+    pub fn wants_vip(&self) -> bool {
+        self.endpoint_spec
+            .as_ref()
+            .is_none_or(|endpoint| endpoint.mode.unwrap_or_default() == EndpointMode::Vip)
+    }
+
+    /// Returns the ports as the user requested them.
+    pub fn ports(&self) -> &[PortConfig] {
+        self.endpoint_spec
+            .as_ref()
+            .map_or(&[], |endpoint| endpoint.ports.as_slice())
+    }
+
+    /// Whether it publishes through the routing mesh and is on no network of its own.
+    pub fn needs_ingress(&self) -> bool {
+        self.networks().is_empty() && self.publishes_in_mesh()
+    }
+
+    /// Returns swarmr's additional settings for `port`, if any.
+    pub fn port_extension(&self, port: &PortConfig) -> Option<&PortExtension> {
+        let mut said = self.swarmr.iter().flat_map(|it| &it.ports);
+        said.find(|said| said.is_about(port))
+    }
+
+    /// Returns the node addresses on which `port` is published. An empty slice means all addresses.
+    pub fn host_ips(&self, port: &PortConfig) -> &[IpAddr] {
+        self.port_extension(port).map_or(&[], |it| &it.host_ips)
+    }
+
+    /// Returns the bindings on which nodes accept connections for `port`.
+    pub fn bindings(&self, port: &PortConfig) -> Vec<PortBinding> {
+        let at = |host_ip| PortBinding {
+            protocol: port.protocol,
+            port: port.published_port,
+            host_ip,
+        };
+        match self.host_ips(port) {
+            [] => vec![at(None)],
+            ips => ips.iter().map(|ip| at(Some(*ip))).collect(),
+        }
+    }
+}

@@ -1,0 +1,229 @@
+//! The format level that each operation needs, and when the cluster may raise its level.
+
+use std::sync::Arc;
+
+use swarmr_spec::{ClusterSpec, Role, ServiceSpec};
+
+use crate::State;
+use crate::command::{Change, Op, ServiceChange, Steer};
+use crate::objects::level::{Level, NotUnderstood};
+use crate::objects::node::{Node, NodeState};
+use crate::objects::rejected::Rejected;
+use crate::store::find::Named as _;
+
+impl State {
+    /// Returns the cluster's level, which all managers support.
+    pub fn level(&self) -> Level {
+        let cluster = self.cluster.as_ref();
+        cluster.map_or(Level::FIRST, |cluster| cluster.level)
+    }
+
+    /// Checks that this build supports the state's level.
+    pub fn check_level(&self) -> Result<(), NotUnderstood> {
+        match self.level() {
+            level if level > Level::NEWEST => Err(NotUnderstood(level)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the nodes that have the manager role or are Raft members.
+    pub fn managers(&self) -> impl Iterator<Item = &Arc<Node>> {
+        self.nodes()
+            .filter(|node| node.is_manager() || node.member.is_some())
+    }
+
+    /// Returns the level to which the cluster can be raised now, if any.
+    pub fn next_level(&self) -> Option<Level> {
+        // Return early, because this is called on every state change.
+        if self.level() >= Level::NEWEST {
+            return None;
+        }
+        let known = self.managers().map(|node| node.description.level()).min()?;
+        let known = known.min(Level::NEWEST);
+        let is_held = self.cluster()?.spec.holds_level();
+        (known > self.level() && !is_held && self.managers().all(|it| is_ready(it)))
+            .then_some(known)
+    }
+
+    /// Rejects operations that need a higher level, and new managers that do not support the
+    /// current one.
+    pub fn permits(&self, op: &Op) -> Result<(), Rejected> {
+        let (needs, level) = (op.needs(), self.level());
+        if needs > level {
+            return Err(Rejected::LevelTooLow {
+                needs,
+                level,
+                why: self.why_below(needs),
+            });
+        }
+        let (name, known) = match op {
+            Op::AddNode(node) | Op::AddNodeByToken { node, .. } if node.role == Role::Manager => {
+                let description = &node.description;
+                (description.hostname.as_str(), description.level())
+            }
+            Op::UpdateNode { id, spec, .. } if spec.role == Role::Manager => match self.node(*id) {
+                Some(node) if !node.is_manager() => (node.name_text(), node.description.level()),
+                _ => return Ok(()),
+            },
+            _ => return Ok(()),
+        };
+        match known < level {
+            true => Err(Rejected::ManagerTooOld {
+                name: name.to_owned(),
+                known,
+                level,
+            }),
+            false => Ok(()),
+        }
+    }
+
+    /// Describes what keeps the cluster below `needs`, and how to fix it.
+    fn why_below(&self, needs: Level) -> String {
+        let named = |is_meant: fn(&Node, Level) -> bool| {
+            let managers = self.managers().filter(|node| is_meant(node, needs));
+            let names: Vec<&str> = managers.map(|node| node.name_text()).collect();
+            names.join(", ")
+        };
+        let older = named(|node, needs| node.description.level() < needs);
+        let missing = named(|node, _| !is_ready(node));
+        if !older.is_empty() {
+            format!("an older swarmr runs on manager {older}; upgrade it there, then try again")
+        } else if !missing.is_empty() {
+            format!("manager {missing} is not ready; start or demote it, then try again")
+        } else if self.cluster().is_some_and(|it| it.spec.holds_level()) {
+            "it is held; \"swarmr update --hold-level=false\" lets it rise".to_owned()
+        } else {
+            "it is about to rise; try again in a moment".to_owned()
+        }
+    }
+}
+
+pub(crate) fn is_ready(node: &Node) -> bool {
+    node.status.state == NodeState::Ready
+}
+
+/// The level at which all managers treat a service with this spec alike.
+pub(crate) fn needs_of(spec: &ServiceSpec) -> Level {
+    let pins_a_volume = spec.named_volumes().any(|mount| mount.pin() == Some(true));
+    match spec.autoscale() {
+        _ if spec.combines_default_bridge() || spec.replace_after().is_some() || pins_a_volume => {
+            Level::THIRD
+        }
+        Some(_) => Level::SECOND,
+        None => Level::FIRST,
+    }
+}
+
+impl Op {
+    /// Returns the lowest level at which all managers apply this operation identically. The matches
+    /// here and below have no wildcard arm, so that every new operation must be classified.
+    pub fn needs(&self) -> Level {
+        match self {
+            Self::UpdateCluster { spec, .. } | Self::ChangeRoot { spec, .. }
+                if spec.denies_task_host_access() || spec.daemon_timeout() != ClusterSpec::DAEMON_TIMEOUT =>
+            {
+                Level::THIRD
+            }
+            Self::UpdateCluster {
+                spec, unlock_key, ..
+            } if unlock_key.is_some() || spec.locks_managers() || spec.autopilot().is_some() => {
+                Level::SECOND
+            }
+            Self::SteerService { steer, .. } => steer.needs(),
+            Self::CreateService { spec, .. } => needs_of(spec),
+            Self::UpdateService { change, .. } => match &**change {
+                ServiceChange::Spec(spec) => needs_of(spec),
+                ServiceChange::RollBack => Level::FIRST,
+            },
+            Self::Plan(changes) => {
+                let needs = changes.iter().map(Change::needs);
+                needs.max().unwrap_or_default()
+            }
+            Self::InitCluster(_)
+            | Self::UpdateCluster { .. }
+            | Self::AddNode(_)
+            | Self::UpdateNode { .. }
+            | Self::RemoveNode { .. }
+            | Self::ObserveNodes(_)
+            | Self::NodeFenced { .. }
+            | Self::SetMember { .. }
+            | Self::RemoveService { .. }
+            | Self::RunJob { .. }
+            | Self::CreateNetwork { .. }
+            | Self::RemoveNetwork { .. }
+            | Self::CreateConfig { .. }
+            | Self::UpdateConfig { .. }
+            | Self::RemoveConfig { .. }
+            | Self::RenewConfig { .. }
+            | Self::CreateSecret { .. }
+            | Self::UpdateSecret { .. }
+            | Self::RemoveSecret { .. }
+            | Self::RenewSecret { .. }
+            | Self::CreateClient { .. }
+            | Self::RemoveClient { .. }
+            | Self::Rebalance { .. }
+            | Self::Report(_)
+            // Proposed only after all managers have confirmed that they support it.
+            | Self::RaiseLevel(_) => Level::FIRST,
+            Self::Recover(_)
+            | Self::FormerManagerTold { .. }
+            | Self::ChangeRoot { .. }
+            | Self::EndRotation { .. }
+            | Self::CreateToken(_)
+            | Self::RemoveToken { .. }
+            | Self::AddNodeByToken { .. }
+            | Self::SetRegistry { .. }
+            | Self::RemoveRegistry { .. }
+            | Self::NoteRefusals(_)
+            | Self::ScaleServices(_)
+            | Self::ChangeAlerts { .. }
+            | Self::NoteBackup
+            | Self::CreateWebhook { .. }
+            | Self::RemoveWebhook { .. }
+            | Self::NoteDeliveries(_)
+            | Self::NodeShutsDown { .. } => Level::SECOND,
+            Self::CreateLocalNetwork { .. }
+            | Self::ReserveAttachment { .. }
+            | Self::ChangeAttachments { .. }
+            | Self::ChangeVolume { .. }
+            | Self::ReportTransfer { .. }
+            | Self::NoteSilences(_) => Level::THIRD,
+        }
+    }
+}
+
+impl Change {
+    /// Like [`Op::needs`]. The planner emits no change that exceeds the state's level.
+    const fn needs(&self) -> Level {
+        match self {
+            Self::CreateTask(_)
+            | Self::ReplaceTask { .. }
+            | Self::Assign { .. }
+            | Self::SetDesired { .. }
+            | Self::SetState { .. }
+            | Self::SetWaiting { .. }
+            | Self::DeleteTask { .. }
+            | Self::SetRollout { .. }
+            | Self::SetJob { .. }
+            | Self::EndRebalance { .. }
+            | Self::RollBack { .. } => Level::FIRST,
+            Self::BindVolumes { .. } | Self::SetDisplaced { .. } | Self::Reinstate { .. } => {
+                Level::THIRD
+            }
+        }
+    }
+}
+
+impl Steer {
+    const fn needs(self) -> Level {
+        match self {
+            Self::Promote { .. }
+            | Self::Pause
+            | Self::Resume
+            | Self::RollBackTo { .. }
+            | Self::Restart { .. }
+            | Self::Stop
+            | Self::Start => Level::FIRST,
+        }
+    }
+}

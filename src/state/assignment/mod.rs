@@ -1,0 +1,257 @@
+//! The complete desired state of one node: its tasks, its networks and the backends of services.
+//!
+//! An assignment is a pure view of the state, stamped with (term, revision). An agent ignores
+//! assignments that are older than its current one. A lost assignment needs no recovery, because
+//! the next one is complete again.
+
+mod files;
+mod logins;
+mod networks;
+mod published;
+mod tasks;
+
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use swarmr_spec::nullable::is_default;
+use swarmr_spec::{ClusterId, NodeId, Role, ServiceId, TaskId};
+
+use crate::State;
+use crate::objects::certificate::AssignedTrust;
+use crate::objects::level::Level;
+use crate::objects::local_network::LocalNetwork;
+use crate::objects::members::ClusterMembers;
+use crate::objects::node::Node;
+use crate::objects::standalone::NodeAttachments;
+use crate::objects::task::Task;
+use crate::objects::tunnel::{AssignedTunnel, TunnelPeer};
+use crate::objects::volume::AssignedTransfer;
+use tasks::{assigned_task, is_over};
+
+pub use files::AssignedFile;
+pub use logins::AssignedLogin;
+pub use networks::{AssignedNetwork, NetworkEndpoint, NetworkService, Peer, SHORT_ID, ServicePort};
+pub use published::PublishedPort;
+pub use tasks::{AssignedDevice, AssignedSpec, AssignedTask, Want};
+
+/// Orders assignments by the leader's term, then by revision.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
+pub struct Stamp {
+    pub term: u64,
+    pub revision: u64,
+}
+
+/// The desired state of one node.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Assignment {
+    pub stamp: Stamp,
+    pub cluster: ClusterId,
+    pub node: NodeId,
+    /// The node's role. A node whose certificate has another role requests a new certificate.
+    pub role: Role,
+    /// The addresses of the managers.
+    pub managers: Vec<ManagerAddr>,
+    /// The specs that `tasks` refer to.
+    pub specs: Vec<AssignedSpec>,
+    /// The secrets and configs of tasks whose containers have not been created yet.
+    #[serde(default)]
+    pub files: Vec<AssignedFile>,
+    /// Registry credentials for the images of those tasks.
+    #[serde(default)]
+    pub logins: Vec<AssignedLogin>,
+    pub tasks: Vec<AssignedTask>,
+    pub networks: Vec<AssignedNetwork>,
+    /// The ports that this node serves for the routing mesh.
+    pub published: Vec<PublishedPort>,
+    pub data_path_port: u16,
+    /// This node's tunnel endpoint.
+    pub data_path_addr: Ipv4Addr,
+    pub hostname: String,
+    /// `None` where no network of this node is encrypted.
+    #[serde(default)]
+    pub tunnel: Option<AssignedTunnel>,
+    /// All nodes of the cluster, which form the gossip membership.
+    #[serde(default)]
+    pub members: ClusterMembers,
+    #[serde(default)]
+    pub trust: AssignedTrust,
+    /// The cluster's format level, which determines the node's on-disk format.
+    #[serde(default)]
+    pub level: Level,
+    /// Whether tasks may connect to the node's own addresses.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub host_access: bool,
+    /// The known IPv4 addresses of all nodes. Their tunnel ports are closed to containers.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub node_addresses: Vec<Ipv4Addr>,
+    /// The node-local networks of this node's tasks and standalone containers.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub local_networks: Vec<Arc<LocalNetwork>>,
+    /// This node's own standalone containers and reservations.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub attachments: Option<Arc<NodeAttachments>>,
+    /// The volumes that this node sends or receives.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub volume_transfers: Vec<AssignedTransfer>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ManagerAddr {
+    pub node: NodeId,
+    pub addr: String,
+}
+
+impl Assignment {
+    /// Returns the tasks of strict services.
+    pub fn strict_tasks(&self) -> impl Iterator<Item = TaskId> + '_ {
+        let strict = self.specs.iter().filter(|it| it.spec.is_strict_single());
+        let strict: BTreeSet<_> = strict.map(|it| (it.service, it.spec_version)).collect();
+        let tasks = self.tasks.iter();
+        tasks
+            .filter(move |task| strict.contains(&(task.service, task.spec_version)))
+            .map(|task| task.id)
+    }
+
+    /// Returns the services whose virtual IPs are among `addresses`.
+    pub fn services_at(&self, addresses: &BTreeSet<Ipv4Addr>) -> BTreeSet<ServiceId> {
+        let services = self.networks.iter().flat_map(|network| &network.services);
+        let called = services.filter(|service| {
+            let address = service.virtual_address;
+            address.is_some_and(|address| addresses.contains(&address))
+        });
+        called.map(|service| service.service).collect()
+    }
+}
+
+impl State {
+    /// Computes the assignment of `node`, or `None` if it is not in the cluster. `drained` lists
+    /// the tasks that every node has confirmed to have removed from load balancing.
+    pub fn assignment(
+        &self,
+        node: NodeId,
+        stamp: Stamp,
+        drained: &BTreeSet<TaskId>,
+    ) -> Option<Assignment> {
+        let cluster = self.cluster()?;
+        let this = self.node(node)?;
+        let tasks: Vec<&Arc<Task>> = self.tasks_on(node).filter(|task| !is_over(task)).collect();
+        let is_recent = cluster.level >= Level::THIRD;
+        Some(Assignment {
+            // Closed while managers can still be downgraded: the setting that closes it needs
+            // this level too.
+            host_access: is_recent && !cluster.spec.denies_task_host_access(),
+            node_addresses: match is_recent {
+                true => self.node_addresses(),
+                false => Vec::new(),
+            },
+            local_networks: self.assigned_local_networks(node, &tasks),
+            attachments: self.attachments.get(&node).cloned(),
+            volume_transfers: self.assigned_transfers(node),
+            stamp,
+            cluster: cluster.id,
+            node,
+            role: this.spec.role,
+            managers: self.manager_addrs(),
+            specs: self.assigned_specs(&tasks),
+            files: self.assigned_files(&tasks),
+            logins: self.assigned_logins(&tasks),
+            tasks: tasks
+                .iter()
+                .map(|task| assigned_task(task, this, drained))
+                .collect(),
+            networks: self
+                .networks()
+                .filter_map(|network| self.assigned_network(network, node))
+                .collect(),
+            published: self.published_ports(),
+            data_path_port: cluster.data_path_port,
+            data_path_addr: this.data_path_addr,
+            hostname: this.description.hostname.clone(),
+            tunnel: self.assigned_tunnel(this),
+            members: ClusterMembers::of(self.nodes().map(Arc::as_ref)),
+            trust: cluster.trust(self),
+            level: cluster.level,
+        })
+    }
+
+    /// Returns the addresses of the managers.
+    pub fn manager_addrs(&self) -> Vec<ManagerAddr> {
+        self.nodes()
+            .filter(|node| node.member.is_some())
+            .map(|node| ManagerAddr {
+                node: node.id,
+                addr: node.addr.clone(),
+            })
+            .collect()
+    }
+
+    /// Returns whether a task accepts new connections: it is running as desired, and its node is
+    /// not down.
+    pub fn is_serving(&self, task: &Task) -> bool {
+        task.is_serving() && self.is_on_live_node(task)
+    }
+
+    /// Whether a task has a node that is not down.
+    pub fn is_on_live_node(&self, task: &Task) -> bool {
+        let node = task.node.and_then(|node| self.node(node));
+        node.is_some_and(|node| !node.is_down())
+    }
+
+    fn node_addresses(&self) -> Vec<Ipv4Addr> {
+        let addresses = self.nodes().flat_map(|node| {
+            let reported = node.description.host_network.external_addresses();
+            reported.chain([node.data_path_addr])
+        });
+        let addresses: BTreeSet<Ipv4Addr> = addresses.collect();
+        addresses.into_iter().collect()
+    }
+
+    fn assigned_local_networks(
+        &self,
+        node: NodeId,
+        tasks: &[&Arc<Task>],
+    ) -> Vec<Arc<LocalNetwork>> {
+        let is_used = |network: &&Arc<LocalNetwork>| {
+            let live = tasks.iter().filter(|task| !task.has_ended());
+            let specs = live.filter_map(|task| self.spec_of(task));
+            let mut used = specs.flat_map(|spec| self.local_networks_of(spec));
+            self.is_attached(node, network.id) || used.any(|it| it.id == network.id)
+        };
+        self.local_networks().filter(is_used).cloned().collect()
+    }
+
+    fn assigned_tunnel(&self, this: &Node) -> Option<AssignedTunnel> {
+        let encrypted = self.networks().filter(|it| it.spec.is_encrypted());
+        let shared: Vec<_> = encrypted
+            .filter(|network| network.gateway(this.id).is_some())
+            .collect();
+        if shared.is_empty() {
+            return None;
+        }
+        let peers: BTreeSet<NodeId> = shared
+            .iter()
+            .flat_map(|network| network.gateways())
+            .map(|(node, _)| node)
+            .filter(|node| *node != this.id)
+            .collect();
+        let end = this.description.tunnel.as_ref();
+        Some(AssignedTunnel {
+            addr: this.tunnel_addr,
+            keys: end.map_or_else(Vec::new, |end| end.keys.clone()),
+            peers: peers
+                .into_iter()
+                .filter_map(|peer| {
+                    let node = self.node(peer)?;
+                    Some(TunnelPeer {
+                        node: peer,
+                        addr: node.tunnel_addr,
+                        data_path_addr: node.data_path_addr,
+                        end: node.description.tunnel.clone(),
+                    })
+                })
+                .collect(),
+        })
+    }
+}

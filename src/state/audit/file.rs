@@ -1,0 +1,121 @@
+//! The on-disk format of the audit log, and its verification against the replicated state. Each
+//! line holds one record: its hash, a space and its JSON.
+
+use swarmr_spec::Digest;
+
+use super::log::{Entry, Trail};
+use super::record::{Link, Record};
+
+/// Maximum number of problems that are reported individually.
+const MOST_PROBLEMS: usize = 20;
+
+/// Formats an entry as a line, without the newline.
+pub fn line(entry: &Entry) -> String {
+    format!("{} {}", entry.hash.hex(), entry.json)
+}
+
+/// The number of the last record among these lines.
+pub fn last_number(written: &str) -> Option<u64> {
+    let mut lines = written.lines().rev();
+    lines.find_map(|line| Some(read(line)?.1.number))
+}
+
+/// Parses a line into its hash, its record and the JSON that was hashed.
+fn read(line: &str) -> Option<(Digest, Record, &str)> {
+    let (hash, json) = line.split_once(' ')?;
+    let hash = format!("sha256:{hash}").parse().ok()?;
+    Some((hash, serde_json::from_str(json).ok()?, json))
+}
+
+/// Returns all records, oldest first: those on disk, then those in the state that have not been
+/// written yet. Unreadable lines are skipped.
+pub fn records(written: &str, trail: &Trail) -> Vec<Record> {
+    let mut records: Vec<Record> = written
+        .lines()
+        .filter_map(|line| Some(read(line)?.1))
+        .collect();
+    let last = records.last().map_or(0, |record| record.number);
+    records.extend(trail.after(last).map(|entry| entry.record.clone()));
+    records
+}
+
+/// The result of verifying the whole audit log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Examination {
+    /// The number of the oldest available record.
+    pub first: u64,
+    /// The head of the chain in the replicated state.
+    pub head: Link,
+    /// Records that are modified, missing or unreadable.
+    pub problems: Vec<String>,
+}
+
+/// Verifies the hash chain from the lines on disk up to the replicated head. An attacker who edits
+/// a record can recompute the later hashes on disk, but not those in the replicated state.
+pub fn examine(written: &str, trail: &Trail) -> Examination {
+    let mut walk = Walk::default();
+    for (place, line) in written.lines().enumerate() {
+        match read(line) {
+            Some((hash, record, json)) => walk.step(trail, record.number, hash, json),
+            None => walk.problem(format!("line {} cannot be read", place + 1)),
+        }
+    }
+    for entry in trail.after(walk.former.map_or(0, |former| former.number)) {
+        walk.step(trail, entry.record.number, entry.hash, &entry.json);
+    }
+    Examination {
+        first: walk.first.unwrap_or(0),
+        head: trail.head(),
+        problems: walk.problems,
+    }
+}
+
+#[derive(Debug, Default)]
+struct Walk {
+    first: Option<u64>,
+    former: Option<Link>,
+    problems: Vec<String>,
+}
+
+impl Walk {
+    fn step(&mut self, trail: &Trail, number: u64, hash: Digest, json: &str) {
+        let here = Link { number, hash };
+        self.first.get_or_insert(number);
+        // Records before the first one may have been deleted to free space.
+        let former = self.former.or((number == 1).then_some(Link::START));
+        let wanted = former.map(|former| former.next(json));
+        match wanted {
+            Some(wanted) if number > wanted.number => {
+                self.problem(missing(wanted.number, number - 1));
+            }
+            Some(wanted) if number < wanted.number => {
+                self.problem(format!("record {number} is not in its place"));
+            }
+            Some(wanted) if here != wanted => {
+                self.problem(format!("record {number} is not as it was written"));
+            }
+            _ if trail.link(number).is_some_and(|agreed| agreed != here) => {
+                self.problem(format!(
+                    "record {number} is not what the managers agreed on: it was changed, or one before it"
+                ));
+            }
+            _ => {}
+        }
+        self.former = Some(here);
+    }
+
+    fn problem(&mut self, problem: String) {
+        match self.problems.len() {
+            MOST_PROBLEMS => self.problems.push("and more".to_owned()),
+            more if more > MOST_PROBLEMS => {}
+            _ => self.problems.push(problem),
+        }
+    }
+}
+
+fn missing(first: u64, last: u64) -> String {
+    match first == last {
+        true => format!("record {first} is missing"),
+        false => format!("records {first} to {last} are missing"),
+    }
+}

@@ -1,0 +1,217 @@
+//! Records of recent client operations and their outcomes. They deduplicate retries and form the
+//! tail of the audit log.
+
+use std::sync::Arc;
+
+use imbl::{OrdMap, Vector};
+use serde::{Deserialize, Serialize};
+use swarmr_spec::{Digest, OperationId, Timestamp};
+
+use super::record::{Link, Record};
+use super::subject::Subject;
+use crate::command::Reply;
+use crate::command::origin::{Origin, Refusal};
+use crate::objects::rejected::Rejected;
+
+/// The most recent audit records.
+#[derive(Debug, Clone, Default)]
+pub struct Trail {
+    /// Oldest first.
+    entries: Vector<Arc<Entry>>,
+    /// Index: the number of each operation's record.
+    numbers: OrdMap<OperationId, u64>,
+    /// The link that precedes the oldest entry.
+    base: Link,
+    /// The time of the newest record that has been evicted.
+    forgotten: Option<Timestamp>,
+}
+
+/// A record with its hash in the chain.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Entry {
+    pub record: Record,
+    /// The record as it is written to disk.
+    pub json: Box<str>,
+    pub hash: Digest,
+    /// The request's digest, as in [`Origin`]. It is not part of the audit log, because the request
+    /// may contain a secret.
+    digest: u64,
+}
+
+/// The snapshot format. Hashes are recomputed on load.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Stored {
+    base: Link,
+    forgotten: Option<Timestamp>,
+    records: Vec<(Record, u64)>,
+}
+
+impl Trail {
+    /// Number of records kept in the state. Managers write all records to disk.
+    pub const LENGTH: usize = 2_048;
+
+    /// Returns the entries, oldest first.
+    pub fn entries(&self) -> impl DoubleEndedIterator<Item = &Arc<Entry>> {
+        self.entries.iter()
+    }
+
+    /// Returns the entries after record `number`.
+    pub fn after(&self, number: u64) -> impl Iterator<Item = &Arc<Entry>> {
+        let known = number.saturating_sub(self.base.number);
+        let known = usize::try_from(known).unwrap_or(usize::MAX);
+        self.entries.iter().skip(known)
+    }
+
+    pub fn find(&self, operation: OperationId) -> Option<&Arc<Entry>> {
+        self.entry(*self.numbers.get(&operation)?)
+    }
+
+    /// Returns the time up to which records of operations may have been evicted.
+    pub const fn forgotten(&self) -> Option<Timestamp> {
+        self.forgotten
+    }
+
+    /// Returns the head of the chain.
+    pub fn head(&self) -> Link {
+        let last = self.entries.last();
+        last.map_or(self.base, |entry| entry.link())
+    }
+
+    /// Returns the link of a record, unless it has been evicted.
+    pub fn link(&self, number: u64) -> Option<Link> {
+        match number == self.base.number {
+            true => Some(self.base),
+            false => self.entry(number).map(|entry| entry.link()),
+        }
+    }
+
+    fn entry(&self, number: u64) -> Option<&Arc<Entry>> {
+        let place = number.checked_sub(self.base.number)?.checked_sub(1)?;
+        self.entries.get(usize::try_from(place).ok()?)
+    }
+
+    /// Returns the reply to a retry of an operation, or `None` if the operation is new.
+    pub fn answered(&self, origin: &Origin, subject: &Subject) -> Option<Reply> {
+        let operation = origin.operation;
+        let entry = self.find(operation)?;
+        let record = &entry.record;
+        Some(match &record.refused {
+            _ if !entry.is_of(origin.digest) => Reply::Rejected(Rejected::KeyInUse { operation }),
+            Some(refused) => Reply::Rejected(refused.clone()),
+            // An internal re-proposal has the same object ID. A client's retry has generated a new
+            // one, which must not be returned to the client.
+            None if record.object != subject.id => {
+                Reply::Rejected(Rejected::DoneBefore { operation })
+            }
+            None => match record.version {
+                Some(version) => Reply::Written { version },
+                None => Reply::Done,
+            },
+        })
+    }
+
+    pub fn add(&mut self, at: Timestamp, origin: Origin, subject: Subject, reply: &Reply) {
+        let (version, refused) = match reply {
+            Reply::Written { version } => (Some(*version), None),
+            Reply::Rejected(refused) => (None, Some(refused.clone())),
+            Reply::Done | Reply::Planned { .. } => (None, None),
+        };
+        let digest = origin.digest;
+        let record = Record {
+            number: self.head().number.saturating_add(1),
+            at,
+            operation: origin.operation,
+            by: origin.by,
+            from: origin.from,
+            manager: origin.manager,
+            action: subject.action,
+            object: subject.id,
+            name: subject.name,
+            version,
+            refused,
+        };
+        self.push(record, digest);
+    }
+
+    pub(crate) fn add_refusal(&mut self, at: Timestamp, refusal: Refusal) {
+        // A retry whose first reply was lost.
+        if self.numbers.contains_key(&refusal.origin.operation) {
+            return;
+        }
+        let subject = Subject {
+            action: refusal.request.into(),
+            id: String::new(),
+            name: String::new(),
+        };
+        let why = refusal.why;
+        let reply = Reply::Rejected(Rejected::Denied { why });
+        self.add(at, refusal.origin, subject, &reply);
+    }
+
+    fn push(&mut self, record: Record, digest: u64) {
+        let json = record.json().into_boxed_str();
+        let Link { number, hash } = self.head().next(&json);
+        self.numbers.insert(record.operation, number);
+        self.entries.push_back(Arc::new(Entry {
+            record,
+            json,
+            hash,
+            digest,
+        }));
+        if self.entries.len() > Self::LENGTH
+            && let Some(oldest) = self.entries.pop_front()
+        {
+            self.base = oldest.link();
+            self.forgotten = Some(oldest.record.at);
+            self.numbers.remove(&oldest.record.operation);
+        }
+    }
+
+    /// Returns whether the index matches the entries.
+    pub(crate) fn is_indexed(&self) -> bool {
+        let mut entries = self.entries.iter();
+        self.numbers.len() == self.entries.len()
+            && entries.all(|entry| {
+                let found = self.find(entry.record.operation);
+                found.is_some_and(|found| Arc::ptr_eq(found, entry))
+            })
+    }
+
+    pub(crate) fn to_stored(&self) -> Stored {
+        let entries = self.entries.iter();
+        Stored {
+            base: self.base,
+            forgotten: self.forgotten,
+            records: entries
+                .map(|entry| (entry.record.clone(), entry.digest))
+                .collect(),
+        }
+    }
+
+    pub(crate) fn from_stored(stored: Stored) -> Self {
+        let mut trail = Self {
+            base: stored.base,
+            forgotten: stored.forgotten,
+            ..Self::default()
+        };
+        for (record, digest) in stored.records {
+            trail.push(record, digest);
+        }
+        trail
+    }
+}
+
+impl Entry {
+    /// Returns whether the entry matches a request with this digest. Only requests with a client's
+    /// key have a digest; the others always match.
+    pub const fn is_of(&self, digest: u64) -> bool {
+        self.digest == 0 || self.digest == digest
+    }
+
+    pub const fn link(&self) -> Link {
+        Link {
+            number: self.record.number,
+            hash: self.hash,
+        }
+    }
+}

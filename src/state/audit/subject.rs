@@ -1,0 +1,188 @@
+//! Describes an operation for the audit log, as a CLI command and its target. It uses only names
+//! and IDs, never the content of secrets, tokens or credentials.
+
+use std::borrow::Cow;
+
+use swarmr_spec::{Availability, NodeId, NodeSpec, Role, ServiceId};
+
+use crate::State;
+use crate::command::{Op, ServiceChange, Steer};
+use crate::objects::rotation::RootChange;
+use crate::objects::volume::VolumeAction;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Subject {
+    pub action: Cow<'static, str>,
+    /// The object's ID. For a new object, the proposer generated it.
+    pub id: String,
+    pub name: String,
+}
+
+impl Subject {
+    fn new(action: &'static str, id: &impl ToString, name: impl Into<String>) -> Self {
+        Self {
+            action: action.into(),
+            id: id.to_string(),
+            name: name.into(),
+        }
+    }
+}
+
+impl State {
+    /// Describes the action and target of `op` in this state.
+    pub fn subject(&self, op: &Op) -> Subject {
+        match op {
+            Op::InitCluster(init) => Subject::new("init", &init.id, ""),
+            Op::UpdateCluster {
+                worker_token,
+                manager_token,
+                ..
+            } => {
+                let rotates = worker_token.is_some() || manager_token.is_some();
+                self.about_cluster(match rotates {
+                    true => "join-token --rotate",
+                    false => "swarm update",
+                })
+            }
+            Op::ChangeRoot { change, .. } => self.about_cluster(match **change {
+                RootChange::Replace(_) => "ca --rotate",
+                RootChange::Supplant { .. } => "ca --rotate --emergency",
+                RootChange::Keep => "ca --abort",
+            }),
+            Op::EndRotation { .. } => self.about_cluster("ca"),
+            Op::AddNode(node) | Op::AddNodeByToken { node, .. } => {
+                Subject::new("join", &node.id, &*node.description.hostname)
+            }
+            Op::Recover(recovery) => {
+                let node = &recovery.node;
+                Subject::new("recover", &node.id, &*node.description.hostname)
+            }
+            Op::UpdateNode { id, spec, .. } => self.about_node(self.verb_of(*id, spec), *id),
+            Op::RemoveNode { id, .. } => self.about_node("node rm", *id),
+            Op::SetMember { node, .. }
+            | Op::NodeFenced { node, .. }
+            | Op::NodeShutsDown { node, .. }
+            | Op::ReserveAttachment { node, .. }
+            | Op::ChangeAttachments { node, .. }
+            | Op::FormerManagerTold { node } => self.about_node("node", *node),
+
+            Op::CreateService { id, spec, .. } => Subject::new("service create", id, &*spec.name),
+            Op::UpdateService { id, change, .. } => {
+                let action = match **change {
+                    ServiceChange::Spec(_) => "service update",
+                    ServiceChange::RollBack => "service rollback",
+                };
+                self.about_service(action, *id)
+            }
+            Op::RemoveService { id } => self.about_service("service rm", *id),
+            Op::RunJob { id, .. } => self.about_service("service run-now", *id),
+            Op::Rebalance { service } => self.about_service("service rebalance", *service),
+            Op::SteerService { id, steer } => {
+                let action = match steer {
+                    Steer::Promote { .. } => "service promote",
+                    Steer::Pause => "service pause",
+                    Steer::Resume => "service resume",
+                    Steer::RollBackTo { .. } => "service rollback",
+                    Steer::Restart { .. } => "service restart",
+                    Steer::Stop => "service stop",
+                    Steer::Start => "service start",
+                };
+                self.about_service(action, *id)
+            }
+
+            Op::CreateNetwork { id, spec } => Subject::new("network create", id, &*spec.name),
+            Op::CreateLocalNetwork { id, spec } => Subject::new("network create", id, &*spec.name),
+            Op::RemoveNetwork { id } => {
+                let network = self.any_network(*id);
+                let name = network.as_ref().map_or("", |network| network.name());
+                Subject::new("network rm", id, name)
+            }
+            Op::CreateConfig { id, spec } => Subject::new("config create", id, &*spec.name),
+            Op::RenewConfig { id, spec, .. } => Subject::new("config update", id, &*spec.name),
+            Op::UpdateConfig { id, spec, .. } => Subject::new("config update", id, &*spec.name),
+            Op::RemoveConfig { id } => {
+                let name = self.config(*id).map_or("", |config| &*config.spec.name);
+                Subject::new("config rm", id, name)
+            }
+            Op::CreateSecret { id, spec } => Subject::new("secret create", id, &*spec.name),
+            Op::RenewSecret { id, spec, .. } => Subject::new("secret update", id, &*spec.name),
+            Op::UpdateSecret { id, spec, .. } => Subject::new("secret update", id, &*spec.name),
+            Op::RemoveSecret { id } => {
+                let name = self.secret(*id).map_or("", |secret| &*secret.spec.name);
+                Subject::new("secret rm", id, name)
+            }
+
+            Op::CreateClient { id, name, .. } => Subject::new("client create", id, &**name),
+            Op::RemoveClient { id } => {
+                let name = self.client(*id).map_or("", |client| &*client.name);
+                Subject::new("client rm", id, name)
+            }
+            Op::CreateToken(token) => Subject::new("token create", &token.id, &*token.label),
+            Op::RemoveToken { id } => {
+                let label = self.token(*id).map_or("", |token| &*token.label);
+                Subject::new("token rm", id, label)
+            }
+            Op::SetRegistry { name, .. } => Subject::new("registry login", &"", &**name),
+            Op::RemoveRegistry { name } => Subject::new("registry logout", &"", &**name),
+
+            Op::CreateWebhook { name, .. } => Subject::new("webhook create", &"", &**name),
+            Op::RemoveWebhook { name } => Subject::new("webhook rm", &"", &**name),
+
+            Op::ChangeVolume { name, action } => {
+                let action = match action {
+                    VolumeAction::Bind { .. } => "volume bind",
+                    VolumeAction::Release => "volume release",
+                    VolumeAction::Move { .. } => "volume move",
+                    VolumeAction::Backup { .. } => "volume backup",
+                    VolumeAction::Restore { .. } => "volume restore",
+                    VolumeAction::CancelMove => "volume move --cancel",
+                    VolumeAction::Remove { .. } => "volume rm",
+                };
+                Subject::new(action, &"", &**name)
+            }
+
+            // Internal operations, which no client requests.
+            Op::ObserveNodes(_)
+            | Op::Report(_)
+            | Op::Plan(_)
+            | Op::RaiseLevel(_)
+            | Op::NoteRefusals(_)
+            | Op::ScaleServices(_)
+            | Op::ChangeAlerts { .. }
+            | Op::NoteBackup
+            | Op::ReportTransfer { .. }
+            | Op::NoteSilences(_)
+            | Op::NoteDeliveries(_) => Subject::new("manage", &"", ""),
+        }
+    }
+
+    fn about_cluster(&self, action: &'static str) -> Subject {
+        let id = self.cluster().map(|cluster| cluster.id.to_string());
+        Subject::new(action, &id.unwrap_or_default(), "")
+    }
+
+    fn about_node(&self, action: &'static str, id: NodeId) -> Subject {
+        let hostname = self.node(id).map(|node| &*node.description.hostname);
+        Subject::new(action, &id, hostname.unwrap_or_default())
+    }
+
+    fn about_service(&self, action: &'static str, id: ServiceId) -> Subject {
+        let name = self.service(id).map(|service| service.name());
+        Subject::new(action, &id, name.unwrap_or_default())
+    }
+
+    /// Returns the CLI command that changes the node's spec to `spec`.
+    fn verb_of(&self, id: NodeId, spec: &NodeSpec) -> &'static str {
+        let Some(node) = self.node(id) else {
+            return "node update";
+        };
+        match (node.spec.role != spec.role, spec.availability) {
+            (true, _) if spec.role == Role::Manager => "node promote",
+            (true, _) => "node demote",
+            (false, same) if same == node.spec.availability => "node update",
+            (false, Availability::Active) => "node activate",
+            (false, Availability::Pause) => "node pause",
+            (false, Availability::Drain) => "node drain",
+        }
+    }
+}

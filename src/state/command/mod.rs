@@ -1,0 +1,428 @@
+//! The complete list of operations that can change the cluster.
+//!
+//! A released variant is frozen, because nodes of two versions replay one log. New behaviour needs
+//! a new variant or a field with a default.
+
+mod change;
+pub mod origin;
+
+use std::net::Ipv4Addr;
+
+use serde::{Deserialize, Serialize};
+use swarmr_spec::local_network::LocalNetworkSpec;
+use swarmr_spec::network::Subnet;
+use swarmr_spec::remote::ClientRole;
+use swarmr_spec::{
+    ClientId, ClusterId, ClusterSpec, ConfigId, ConfigSpec, Nanos, NetworkId, NetworkSpec, NodeId,
+    NodeSpec, RequestId, Role, SecretId, SecretSpec, ServiceId, ServiceSpec, TaskId, Timestamp,
+    TokenId, UnlockKey,
+};
+
+use self::origin::{Origin, Refusal};
+use crate::objects::alert::{Alert, AlertKey};
+use crate::objects::cluster::{Authority, JoinTokens};
+use crate::objects::level::Level;
+use crate::objects::node::{NodeDescription, NodeState};
+use crate::objects::registry::Credential;
+use crate::objects::registry_auth::Login;
+use crate::objects::rejected::Rejected;
+use crate::objects::rotation::RootChange;
+use crate::objects::scaling::Peak;
+use crate::objects::standalone::{AttachRequest, AttachmentChanges};
+use crate::objects::task::{ContainerStatus, TaskState};
+use crate::objects::token::JoinToken;
+use crate::objects::volume::{TransferReport, VolumeAction};
+use crate::objects::webhook::{Delivered, WebhookWant};
+
+pub use change::{Change, NewTask};
+
+/// One replicated log entry.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Command {
+    /// The leader's time when it proposed the command. `apply` ensures that it is later than that
+    /// of earlier commands.
+    pub at: Timestamp,
+    pub op: Op,
+    /// The client request behind the command. `None` for the managers' internal commands.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<Box<Origin>>,
+}
+
+impl Command {
+    /// Creates an internal command, which has no origin.
+    pub const fn new(at: Timestamp, op: Op) -> Self {
+        Self {
+            at,
+            op,
+            origin: None,
+        }
+    }
+}
+
+/// A user's request, a node's report or the planner's changes. The proposer generates any new IDs.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub enum Op {
+    InitCluster(Box<InitCluster>),
+    UpdateCluster {
+        version: u64,
+        spec: Box<ClusterSpec>,
+        /// The new worker token, if it is being rotated.
+        worker_token: Option<String>,
+        manager_token: Option<String>,
+        /// The new unlock key, if the spec enables autolock. `None` keeps the existing key.
+        #[serde(default)]
+        unlock_key: Option<UnlockKey>,
+    },
+    /// Adds a node that has presented a valid token and is reachable at its address.
+    AddNode(Box<AddNode>),
+    UpdateNode {
+        id: NodeId,
+        version: u64,
+        spec: NodeSpec,
+        /// How long tasks may take to leave a drained node before the rest are stopped. Zero stops
+        /// them immediately, and `None` keeps the existing deadline.
+        #[serde(default)]
+        drain_limit: Option<Nanos>,
+    },
+    RemoveNode {
+        id: NodeId,
+        force: bool,
+    },
+    /// The leader's observations of nodes.
+    ObserveNodes(Vec<NodeObservation>),
+    /// Records that a node has been down since `since` for long enough to have stopped its strict
+    /// tasks. Ignored if the node has responded in the meantime.
+    NodeFenced {
+        node: NodeId,
+        since: Timestamp,
+    },
+    /// Records that a manager has joined or left the Raft group.
+    SetMember {
+        node: NodeId,
+        raft_id: Option<u64>,
+    },
+
+    CreateService {
+        id: ServiceId,
+        spec: Box<ServiceSpec>,
+        /// Credentials for the registry of its image.
+        #[serde(default)]
+        login: Option<Login>,
+    },
+    UpdateService {
+        id: ServiceId,
+        version: u64,
+        change: Box<ServiceChange>,
+        /// Replaces the stored credentials for that registry.
+        #[serde(default)]
+        login: Option<Login>,
+    },
+    RemoveService {
+        id: ServiceId,
+    },
+    /// Runs a job now.
+    RunJob {
+        id: ServiceId,
+        request: RequestId,
+    },
+
+    CreateNetwork {
+        id: NetworkId,
+        spec: Box<NetworkSpec>,
+    },
+    RemoveNetwork {
+        id: NetworkId,
+    },
+
+    CreateConfig {
+        id: ConfigId,
+        spec: Box<ConfigSpec>,
+    },
+    UpdateConfig {
+        id: ConfigId,
+        version: u64,
+        spec: Box<ConfigSpec>,
+    },
+    RemoveConfig {
+        id: ConfigId,
+    },
+    /// Creates a version with a new payload and its own ID, and moves the services of the previous
+    /// version to it.
+    RenewConfig {
+        former: ConfigId,
+        version: u64,
+        id: ConfigId,
+        spec: Box<ConfigSpec>,
+    },
+
+    CreateSecret {
+        id: SecretId,
+        spec: Box<SecretSpec>,
+    },
+    UpdateSecret {
+        id: SecretId,
+        version: u64,
+        spec: Box<SecretSpec>,
+    },
+    RemoveSecret {
+        id: SecretId,
+    },
+    RenewSecret {
+        former: SecretId,
+        version: u64,
+        id: SecretId,
+        spec: Box<SecretSpec>,
+    },
+
+    /// Grants access to the holder of a certificate until `expires_at`.
+    CreateClient {
+        id: ClientId,
+        name: String,
+        role: ClientRole,
+        expires_at: Timestamp,
+    },
+    /// Revokes a client's access.
+    RemoveClient {
+        id: ClientId,
+    },
+
+    /// Performs a service action that leaves the spec unchanged.
+    SteerService {
+        id: ServiceId,
+        steer: Steer,
+    },
+    /// Rebalances a service's tasks across the nodes once.
+    Rebalance {
+        service: ServiceId,
+    },
+
+    /// A batch of task status reports from agents.
+    Report(Vec<TaskReport>),
+    /// The planner's changes.
+    Plan(Vec<Change>),
+
+    /// The first entry after a permanent loss of quorum: one manager continues alone.
+    Recover(Box<Recovery>),
+    /// Records that a manager of the lost group has been notified of the recovery.
+    FormerManagerTold {
+        node: NodeId,
+    },
+
+    /// Updates the cluster's settings and changes its root CA.
+    ChangeRoot {
+        version: u64,
+        spec: Box<ClusterSpec>,
+        change: Box<RootChange>,
+    },
+    /// Ends a root rotation once every node has a certificate under the new root. `since`
+    /// identifies the rotation, and `digest` is the new root's, as used in join tokens.
+    EndRotation {
+        since: u64,
+        digest: String,
+    },
+    CreateToken(Box<JoinToken>),
+    RemoveToken {
+        id: TokenId,
+    },
+    /// Adds a node that presented a token from `CreateToken`.
+    AddNodeByToken {
+        token: TokenId,
+        node: Box<AddNode>,
+    },
+
+    /// Sets or replaces the cluster's credentials for a registry.
+    SetRegistry {
+        name: String,
+        credential: Credential,
+    },
+    RemoveRegistry {
+        name: String,
+    },
+
+    /// Raises the format level once all managers support a newer one.
+    RaiseLevel(Box<RaiseLevel>),
+    /// Records requests that a client's role denied, for the audit log.
+    NoteRefusals(Vec<Refusal>),
+    /// The leader's autoscaling decisions.
+    ScaleServices(Vec<ServiceScaling>),
+
+    /// The alerts that the leader has raised and resolved.
+    ChangeAlerts {
+        raised: Vec<Alert>,
+        ended: Vec<AlertKey>,
+    },
+    /// Records that everything written so far has been backed up.
+    NoteBackup,
+    CreateWebhook {
+        name: String,
+        want: WebhookWant,
+    },
+    RemoveWebhook {
+        name: String,
+    },
+    /// Delivery progress, by webhook name.
+    NoteDeliveries(Vec<(String, Delivered)>),
+
+    /// A node's report that its host is shutting down. Its tasks have `limit` to move to other
+    /// nodes in turn, and any that remain then are stopped immediately.
+    NodeShutsDown {
+        node: NodeId,
+        limit: Nanos,
+    },
+    CreateLocalNetwork {
+        id: NetworkId,
+        spec: Box<LocalNetworkSpec>,
+    },
+    /// Reserves an address for a standalone container that a node is about to attach.
+    ReserveAttachment {
+        node: NodeId,
+        request: Box<AttachRequest>,
+    },
+    /// A node's report of its standalone containers.
+    ChangeAttachments {
+        node: NodeId,
+        changes: Box<AttachmentChanges>,
+    },
+    ChangeVolume {
+        name: String,
+        action: VolumeAction,
+    },
+    /// The progress of a volume move, from its target.
+    ReportTransfer {
+        node: NodeId,
+        report: Box<TransferReport>,
+    },
+    /// How long nodes had been unresponsive when they were declared down.
+    NoteSilences(Vec<(NodeId, Nanos)>),
+}
+
+/// How a user changes a service.
+#[expect(clippy::large_enum_variant, reason = "always behind a box")]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub enum ServiceChange {
+    Spec(ServiceSpec),
+    /// Back to the previous spec, by the rollback policy.
+    RollBack,
+}
+
+/// An action on a service's rollout or tasks. None needs a version, because each is idempotent and
+/// is rejected where it does not apply.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Steer {
+    /// Promotes an update that is waiting at step `from`, to the next step or to the end.
+    Promote {
+        from: u64,
+        to_the_end: bool,
+    },
+    /// Pauses a rollout.
+    Pause,
+    /// Resumes a paused rollout and resets its failure count.
+    Resume,
+    /// Back to an earlier spec, by the rollback policy.
+    RollBackTo {
+        revision: u64,
+    },
+    /// Replaces all tasks according to the update policy. `seen` is the index at which the client
+    /// read the service. If a restart has begun since then, this one does nothing.
+    Restart {
+        seen: u64,
+    },
+    Stop,
+    Start,
+}
+
+/// An update of a service's autoscaling state. Skipped if that state has changed since `seen`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServiceScaling {
+    pub service: ServiceId,
+    /// The value of `Scaling::written` on which the decision was based.
+    pub seen: u64,
+    pub peaks: Vec<Peak>,
+    /// The new number of replicas, and the reason.
+    pub scale: Option<(u64, String)>,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct InitCluster {
+    pub id: ClusterId,
+    pub spec: ClusterSpec,
+    pub authority: Authority,
+    pub join_tokens: JoinTokens,
+    #[serde(default)]
+    pub unlock_key: Option<UnlockKey>,
+    pub address_pools: Vec<Subnet>,
+    pub subnet_prefix: u8,
+    pub data_path_port: u16,
+    pub seed: u64,
+    pub ingress: NetworkId,
+    pub first_node: AddNode,
+    pub first_raft_id: u64,
+}
+
+/// A new format level for the cluster. Rejected if a node has changed since the leader queried the
+/// managers.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct RaiseLevel {
+    pub level: Level,
+    /// The log index at which the leader queried them.
+    pub seen: u64,
+    /// The leader's descriptions of all nodes. Managers at the previous level have dropped the
+    /// fields that they did not know.
+    pub nodes: Vec<(NodeId, NodeDescription)>,
+}
+
+/// The manager with which a cluster continues after recovery. It is added if it is not a known
+/// node.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Recovery {
+    pub node: AddNode,
+    pub raft_id: u64,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct AddNode {
+    pub id: NodeId,
+    pub role: Role,
+    pub availability: swarmr_spec::Availability,
+    pub addr: String,
+    pub data_path_addr: Ipv4Addr,
+    pub description: NodeDescription,
+}
+
+/// An update about one node. Fields that are `None` have not changed.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct NodeObservation {
+    pub node: NodeId,
+    pub state: Option<(NodeState, String)>,
+    pub description: Option<NodeDescription>,
+    pub addr: Option<String>,
+}
+
+/// A task's status, as reported by the node that runs it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TaskReport {
+    /// The reporting node. A report about another node's task is ignored.
+    pub node: NodeId,
+    pub task: TaskId,
+    pub state: TaskState,
+    pub at: Timestamp,
+    pub message: String,
+    pub err: String,
+    pub container: Option<ContainerStatus>,
+}
+
+/// The result of a command.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Reply {
+    Done,
+    /// The object's version after the write.
+    Written {
+        version: u64,
+    },
+    /// How many of a plan's changes were applied and skipped.
+    Planned {
+        taken: u64,
+        skipped: u64,
+    },
+    Rejected(Rejected),
+}

@@ -1,0 +1,37 @@
+//! The origin of a change: the client that requested it, and its operation ID.
+
+use serde::{Deserialize, Serialize};
+use swarmr_spec::{NodeId, OperationId};
+
+use crate::objects::level::Level;
+
+/// A client's request to a manager. Internal operations have no origin.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Origin {
+    pub operation: OperationId,
+    /// A digest of the request if the client chose the key, to detect reuse of that key for a
+    /// different request. Otherwise 0.
+    pub digest: u64,
+    /// The name in the client's certificate, `uid:0` for a client of the manager's Unix socket, or
+    /// `token:worker` for a joining node.
+    pub by: String,
+    /// An address, or `socket`.
+    pub from: String,
+    /// The manager that received the request.
+    pub manager: NodeId,
+}
+
+impl Origin {
+    /// The level from which commands carry an origin. Older managers would neither record it nor
+    /// detect retries.
+    pub const LEVEL: Level = Level::SECOND;
+}
+
+/// A request that the client's role denied, and that therefore changed nothing.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Refusal {
+    pub origin: Origin,
+    /// `POST /services/create`
+    pub request: String,
+    pub why: String,
+}

@@ -1,0 +1,315 @@
+//! The replicated objects and the one function that changes them. Layer: pure.
+//!
+//! Every manager builds an identical `State` by passing the log's commands to `State::apply` in
+//! order. The tables are persistent maps that share structure, so readers, the planner and
+//! snapshots work on cheap clones and take no locks.
+
+mod allocate;
+mod apply;
+pub mod assignment;
+pub mod audit;
+pub mod backup;
+pub mod command;
+pub mod encoding;
+pub mod objects;
+pub mod store;
+#[doc(hidden)]
+pub mod testing;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use imbl::{OrdMap, OrdSet};
+use swarmr_spec::{
+    Autopilot, ClientId, ConfigId, ConfigSpec, NetworkId, NodeId, SecretId, SecretSpec, ServiceId,
+    ServiceSpec, TaskId, Timestamp,
+};
+
+use self::objects::alert::AlertKey;
+use self::objects::standalone::NodeAttachments;
+use self::objects::volume::{Volume, VolumeMove};
+
+pub use audit::log::Trail;
+pub use audit::record::Record;
+pub use command::origin::Origin;
+pub use command::{Change, Command, Op, Reply};
+pub use objects::alert::Alert;
+pub use objects::client::Client;
+pub use objects::cluster::Cluster;
+use objects::files::Files;
+pub use objects::files::{Config, File, FileSpec, Secret};
+pub use objects::job::Job;
+pub use objects::level::Level;
+pub use objects::local_network::LocalNetwork;
+pub use objects::meta::Meta;
+pub use objects::network::Network;
+pub use objects::node::Node;
+pub use objects::registry::Registry;
+pub use objects::registry_auth::Login;
+pub use objects::rejected::Rejected;
+pub use objects::service::Service;
+pub use objects::task::Task;
+pub use objects::usage::Usage;
+pub use objects::webhook::Webhook;
+pub use store::difference::Difference;
+pub use store::find::{AnyNetwork, FindError, Named};
+use store::tasks::Tasks;
+pub use store::touched::Touched;
+
+/// A table of the state. Clones are cheap and share their contents.
+pub type Table<K, V> = OrdMap<K, Arc<V>>;
+
+/// Everything the managers agree on, as of one log entry.
+#[derive(Debug, Clone, Default)]
+pub struct State {
+    /// The log index of the last command applied.
+    index: u64,
+    /// The time of the last command that was accepted or left an audit record.
+    clock: Timestamp,
+    cluster: Option<Arc<Cluster>>,
+    nodes: Table<NodeId, Node>,
+    services: Table<ServiceId, Service>,
+    /// Removed services that still have tasks. Their specs define how those tasks are stopped.
+    departed: Table<ServiceId, Service>,
+    tasks: Tasks,
+    networks: Table<NetworkId, Network>,
+    local_networks: Table<NetworkId, LocalNetwork>,
+    /// Standalone containers on attachable networks.
+    attachments: Table<NodeId, NodeAttachments>,
+    secrets: Files<SecretSpec>,
+    configs: Files<ConfigSpec>,
+    clients: Table<ClientId, Client>,
+    /// Keyed by name.
+    registries: Table<String, Registry>,
+    alerts: Table<AlertKey, Alert>,
+    /// Keyed by name.
+    webhooks: Table<String, Webhook>,
+    /// Keyed by name.
+    volumes: Table<String, Volume>,
+    volume_moves: Table<u64, VolumeMove>,
+    backed_up_at: Option<Timestamp>,
+    trail: Trail,
+    /// Nodes that are drained. This and the following fields are indexes, which are rebuilt from
+    /// the tables above and never stored.
+    drained: OrdSet<NodeId>,
+    /// Nodes that are down or unreachable.
+    down: OrdSet<NodeId>,
+    /// Nodes that cannot install some network.
+    blocked: OrdSet<NodeId>,
+    /// Services with anti-affinity rules.
+    keeping_apart: OrdSet<ServiceId>,
+    /// Services with affinity rules.
+    keeping_near: OrdSet<ServiceId>,
+    service_names: OrdMap<String, ServiceId>,
+    /// Services whose tasks are to be rebalanced across the nodes.
+    balanced: OrdSet<ServiceId>,
+    /// Pairs of a service name and a service that depends on it.
+    dependents: OrdSet<(String, ServiceId)>,
+    network_names: OrdMap<String, NetworkId>,
+    /// The nodes that list a volume of each name, and whether it is network storage there.
+    volume_copies: OrdMap<String, OrdMap<NodeId, bool>>,
+    touched: Touched,
+}
+
+impl State {
+    /// The log index of the last command applied.
+    pub const fn index(&self) -> u64 {
+        self.index
+    }
+
+    /// Returns the time of the last command that was accepted or left an audit record. Each command
+    /// is at least a nanosecond later than the previous one, so timestamps in the state also define
+    /// an order.
+    pub const fn clock(&self) -> Timestamp {
+        self.clock
+    }
+
+    /// Returns the cluster, once `init` has created it.
+    pub fn cluster(&self) -> Option<&Arc<Cluster>> {
+        self.cluster.as_ref()
+    }
+
+    /// Returns the host paths that operators may mount.
+    pub fn operator_mounts(&self) -> &[String] {
+        let cluster = self.cluster.as_ref();
+        cluster.map_or(&[], |cluster| cluster.spec.operator_mounts())
+    }
+
+    /// Returns the autopilot settings, if managers are chosen automatically.
+    pub fn autopilot(&self) -> Option<&Autopilot> {
+        self.cluster.as_ref()?.spec.autopilot()
+    }
+
+    pub fn node(&self, id: NodeId) -> Option<&Arc<Node>> {
+        self.nodes.get(&id)
+    }
+
+    /// All nodes, by id.
+    pub fn nodes(&self) -> impl ExactSizeIterator<Item = &Arc<Node>> {
+        self.nodes.values()
+    }
+
+    pub fn service(&self, id: ServiceId) -> Option<&Arc<Service>> {
+        self.services.get(&id)
+    }
+
+    /// All services, by id.
+    pub fn services(&self) -> impl Iterator<Item = &Arc<Service>> {
+        self.services.values()
+    }
+
+    pub fn task(&self, id: TaskId) -> Option<&Arc<Task>> {
+        self.tasks.get(id)
+    }
+
+    /// All tasks, by service and id.
+    pub fn tasks(&self) -> impl Iterator<Item = &Arc<Task>> {
+        self.tasks.iter()
+    }
+
+    pub fn task_count(&self) -> usize {
+        self.tasks.len()
+    }
+
+    /// Returns the tasks of a service, including finished ones.
+    pub fn tasks_of(&self, service: ServiceId) -> impl Iterator<Item = &Arc<Task>> {
+        self.tasks.of(service)
+    }
+
+    /// Returns the tasks assigned to a node, including finished ones.
+    pub fn tasks_on(&self, node: NodeId) -> impl Iterator<Item = &Arc<Task>> {
+        self.tasks.on(node)
+    }
+
+    /// Returns the tasks that wait for a node.
+    pub fn unassigned(&self) -> impl Iterator<Item = &Arc<Task>> {
+        self.services_waiting_for_nodes()
+            .flat_map(|service| self.tasks_of(service))
+            .filter(|task| task.is_unplaced())
+    }
+
+    /// Returns the services with tasks that wait for a node, each once.
+    pub fn services_waiting_for_nodes(&self) -> impl Iterator<Item = ServiceId> {
+        self.tasks.services_waiting()
+    }
+
+    /// The services that have tasks on drained nodes, or tasks that were kept on nodes that are down.
+    pub fn services_leaving_nodes(&self) -> BTreeSet<ServiceId> {
+        let kept = self.down.iter().flat_map(|node| self.tasks_on(*node));
+        let kept = kept.filter(|task| task.is_wanted() && task.slot.node().is_none());
+        self.drained
+            .iter()
+            .flat_map(|node| self.tasks_on(*node))
+            .chain(kept)
+            .filter(|task| !task.has_ended())
+            .map(|task| task.service)
+            .collect()
+    }
+
+    /// Returns whether a node is neither drained nor down, so that its tasks stay.
+    pub fn is_steady(&self, node: NodeId) -> bool {
+        !self.drained.contains(&node) && !self.down.contains(&node)
+    }
+
+    /// Returns the services with affinity rules that have tasks waiting for a node.
+    pub fn services_waiting_for_neighbours(&self) -> impl Iterator<Item = ServiceId> {
+        let some = !self.keeping_near.is_empty();
+        let waiting = some.then(|| self.services_waiting_for_nodes());
+        let waiting = waiting.into_iter().flatten();
+        waiting.filter(|service| self.keeping_near.contains(service))
+    }
+
+    /// Returns the services with anti-affinity rules.
+    pub fn services_keeping_apart(&self) -> impl Iterator<Item = &Service> {
+        self.keeping_apart
+            .iter()
+            .filter_map(|id| self.services.get(id).map(|service| service.as_ref()))
+    }
+
+    /// Returns the resources that tasks occupy on a node.
+    pub fn usage(&self, node: NodeId) -> &Usage {
+        self.tasks.usage(node)
+    }
+
+    pub fn network(&self, id: NetworkId) -> Option<&Arc<Network>> {
+        self.networks.get(&id)
+    }
+
+    /// All networks of the cluster, by id.
+    pub fn networks(&self) -> impl Iterator<Item = &Arc<Network>> {
+        self.networks.values()
+    }
+
+    /// All node-local networks, by id.
+    pub fn local_networks(&self) -> impl Iterator<Item = &Arc<LocalNetwork>> {
+        self.local_networks.values()
+    }
+
+    /// Whether any node cannot install some network.
+    pub fn has_blocked_networks(&self) -> bool {
+        !self.blocked.is_empty()
+    }
+
+    /// The spec that a task runs, also after its service was removed.
+    pub fn spec_of(&self, task: &Task) -> Option<&Arc<ServiceSpec>> {
+        let service = self.services.get(&task.service);
+        let service = service.or_else(|| self.departed.get(&task.service))?;
+        service.spec_at(task.spec_version)
+    }
+
+    /// Any version of a config.
+    pub fn config(&self, id: ConfigId) -> Option<&Arc<Config>> {
+        self.configs.all.get(&id)
+    }
+
+    /// The newest version of each config, by id.
+    pub fn configs(&self) -> impl Iterator<Item = &Arc<Config>> {
+        self.configs.newest()
+    }
+
+    /// Any version of a secret.
+    pub fn secret(&self, id: SecretId) -> Option<&Arc<Secret>> {
+        self.secrets.all.get(&id)
+    }
+
+    /// The newest version of each secret, by id.
+    pub fn secrets(&self) -> impl Iterator<Item = &Arc<Secret>> {
+        self.secrets.newest()
+    }
+
+    /// Returns a remote client, unless it has been revoked.
+    pub fn client(&self, id: ClientId) -> Option<&Arc<Client>> {
+        self.clients.get(&id)
+    }
+
+    /// Returns all remote clients, ordered by ID.
+    pub fn clients(&self) -> impl Iterator<Item = &Arc<Client>> {
+        self.clients.values()
+    }
+
+    /// Returns the registries for which the cluster has credentials, ordered by name.
+    pub fn registries(&self) -> impl Iterator<Item = &Arc<Registry>> {
+        self.registries.values()
+    }
+
+    /// Returns all webhooks, ordered by name.
+    pub fn webhooks(&self) -> impl Iterator<Item = &Arc<Webhook>> {
+        self.webhooks.values()
+    }
+
+    pub fn webhook(&self, name: &str) -> Option<&Arc<Webhook>> {
+        self.webhooks.get(name)
+    }
+
+    /// Returns the recent records of the audit log.
+    pub const fn trail(&self) -> &Trail {
+        &self.trail
+    }
+
+    /// Returns the index of recent changes, for incremental consumers.
+    pub const fn touched(&self) -> &Touched {
+        &self.touched
+    }
+}

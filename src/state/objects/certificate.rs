@@ -1,0 +1,96 @@
+//! Node certificates: their required properties, their reported status and revocation.
+
+use serde::{Deserialize, Serialize};
+use swarmr_spec::{Nanos, NodeId, Timestamp};
+
+use super::cluster::Cluster;
+use super::node::Node;
+use crate::State;
+
+/// Docker's default: 90 days.
+pub const USUAL_LIFE: Nanos = Nanos::from_secs(2_160 * 3_600);
+/// How long after its certificate has expired a node can still renew it with the same key.
+pub const RETURN_WITHIN: Nanos = Nanos::from_secs(30 * 24 * 3_600);
+/// Maximum number of revoked nodes in an assignment. Managers know all of them.
+const MOST_TOLD: usize = 4_096;
+
+/// The certificate status that a node reports.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct NodeCertificate {
+    /// The value of [`Cluster::certificates_since`] when the certificate was issued.
+    pub since: u64,
+    pub expires_at: Timestamp,
+    /// SHA-256 of the node's public key, in hexadecimal digits.
+    pub key: String,
+    /// Why an overdue renewal fails. Empty if there is no problem.
+    pub trouble: String,
+}
+
+/// The trust settings that every node receives: when its certificate is outdated, and which peers
+/// to reject.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct AssignedTrust {
+    /// A node whose certificate was issued before this log index renews it immediately.
+    pub since: u64,
+    /// Nodes that were removed and may still have a valid certificate.
+    pub revoked: Vec<NodeId>,
+    /// The previous root's key may be compromised, so connections that were authenticated under
+    /// that root are closed.
+    #[serde(default)]
+    pub former_is_lost: bool,
+    /// The current managers, regardless of the roles in certificates. Empty if the leader runs an
+    /// older release.
+    #[serde(default)]
+    pub managers: Vec<NodeId>,
+    /// The log index at which `managers` was read.
+    #[serde(default)]
+    pub as_of: u64,
+}
+
+/// A node that was removed while its certificate was still valid.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Revocation {
+    pub node: NodeId,
+    pub removed_at: Timestamp,
+    /// When the certificate becomes invalid anyway, so that the revocation can be dropped.
+    pub until: Timestamp,
+}
+
+impl Node {
+    /// Returns whether `key`, in the form of [`NodeCertificate::key`], can be this node's. A node
+    /// keeps its key for life, so a peer with another key is not this node, whatever its
+    /// certificate claims.
+    pub fn is_known_by(&self, key: &str) -> bool {
+        let known = self.description.certificate.as_ref();
+        known.is_none_or(|known| known.key.is_empty() || known.key == key)
+    }
+}
+
+impl Cluster {
+    /// How long certificates of nodes are valid.
+    pub fn certificate_life(&self) -> Nanos {
+        let said = self.spec.ca_config.node_cert_expiry;
+        said.filter(|life| *life > Nanos::ZERO)
+            .unwrap_or(USUAL_LIFE)
+    }
+
+    /// Returns the removed nodes, newest first, which are rejected whatever certificate they
+    /// present. Managers of a lost group are exempt until they have been notified, because two of
+    /// them could otherwise continue on their own.
+    pub fn turned_away(&self) -> impl Iterator<Item = NodeId> {
+        let is_to_be_told = |id| self.former_managers.iter().any(|it| it.node == id);
+        let removed = self.revoked.iter().rev().map(|it| it.node);
+        removed.filter(move |id| !is_to_be_told(*id))
+    }
+
+    pub fn trust(&self, state: &State) -> AssignedTrust {
+        let managers = state.nodes().filter(|node| node.is_manager());
+        AssignedTrust {
+            since: self.certificates_since,
+            revoked: self.turned_away().take(MOST_TOLD).collect(),
+            former_is_lost: self.lost_before > 0 && self.former.is_none(),
+            managers: managers.map(|node| node.id).collect(),
+            as_of: state.index(),
+        }
+    }
+}

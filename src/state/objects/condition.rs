@@ -1,0 +1,163 @@
+//! Host problems that a node detects and reports to its operator.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use swarmr_spec::Nanos;
+
+/// The problems of a node's host. Empty if there are none.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Condition {
+    /// How far its clock is ahead of the leader's; negative where it is behind.
+    pub clock_ahead: Option<Nanos>,
+    /// Set if a manager is running out of disk space for its log.
+    pub shortage: Option<Shortage>,
+    /// Key files that are stored next to the data that they protect.
+    pub exposed_keys: Vec<String>,
+    /// Lasting faults of its data path, including failed probes of other nodes.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub network_faults: Vec<String>,
+}
+
+/// A file system that is nearly full.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Shortage {
+    /// The directory on that file system.
+    pub path: String,
+    pub of: Scarce,
+    pub free: u64,
+    pub wanted: u64,
+}
+
+/// The resource that is running out.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Scarce {
+    Bytes,
+    /// Free inodes.
+    Files,
+}
+
+/// The free capacity of a file system.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Room {
+    pub bytes: u64,
+    /// Free inodes, or `None` if the file system does not count them.
+    pub files: Option<u64>,
+}
+
+/// Minimum free space for a manager's log. Growth is bounded: a segment is closed at 16 MiB and
+/// deleted once a snapshot covers it. This reserve covers several minutes of the managers' own
+/// writes, plus working space.
+const BYTES_MIN: u64 = 256 << 20;
+/// Minimum number of free inodes. Segments and temporary files need only a few.
+const FILES_MIN: u64 = 1_000;
+
+impl Shortage {
+    /// Checks whether the log in `path` is running out of space. `snapshot_bytes` is the size of
+    /// the newest snapshot, and `before` is the previous result. A shortage persists until the free
+    /// space exceeds the requirement by an eighth.
+    pub fn find(
+        path: &str,
+        room: Room,
+        snapshot_bytes: u64,
+        segment_bytes: u64,
+        before: Option<&Self>,
+    ) -> Option<Self> {
+        // The next snapshot is written beside this one, and may be twice as large.
+        let bytes = BYTES_MIN.max(2 * segment_bytes + snapshot_bytes.saturating_mul(2));
+        let judge = |of: Scarce, free: u64, wanted: u64| {
+            let before = before.filter(|it| it.of == of);
+            let enough = wanted + before.map_or(0, |_| wanted / 8);
+            // Every reported change is written by all managers, so ignore small differences.
+            let known =
+                before.filter(|it| it.wanted == wanted && it.free.abs_diff(free) < wanted / 8);
+            let found = || Self {
+                path: path.to_owned(),
+                of,
+                free,
+                wanted,
+            };
+            (free < enough).then(|| known.cloned().unwrap_or_else(found))
+        };
+        let files = room
+            .files
+            .and_then(|free| judge(Scarce::Files, free, FILES_MIN));
+        judge(Scarce::Bytes, room.bytes, bytes).or(files)
+    }
+}
+
+impl fmt::Display for Shortage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self {
+            path, free, wanted, ..
+        } = self;
+        let mib = |bytes: &u64| bytes >> 20;
+        match self.of {
+            Scarce::Bytes => write!(
+                f,
+                "{} MiB free for the log in {path}, {} MiB wanted",
+                mib(free),
+                mib(wanted)
+            ),
+            Scarce::Files => write!(
+                f,
+                "{free} more files possible for the log in {path}, {wanted} wanted"
+            ),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+    const SEGMENT: u64 = 16 * MIB;
+
+    fn find(
+        mib: u64,
+        files: Option<u64>,
+        snapshot: u64,
+        before: Option<&Shortage>,
+    ) -> Option<Shortage> {
+        let room = Room {
+            bytes: mib * MIB,
+            files,
+        };
+        Shortage::find("/log", room, snapshot, SEGMENT, before)
+    }
+
+    #[test]
+    fn a_disk_is_nearly_full_before_the_next_snapshot_has_no_room() {
+        assert_eq!(find(256, None, 0, None), None);
+        let short = find(255, None, 0, None).unwrap();
+        assert_eq!(
+            short.to_string(),
+            "255 MiB free for the log in /log, 256 MiB wanted"
+        );
+        // A state of 300 MiB needs more.
+        assert_eq!(find(632, None, 300 * MIB, None), None);
+        assert_eq!(find(631, None, 300 * MIB, None).unwrap().wanted, 632 * MIB);
+    }
+
+    #[test]
+    fn files_run_out_too_where_they_are_counted() {
+        assert_eq!(find(9_000, Some(1_000), 0, None), None);
+        let short = find(9_000, Some(999), 0, None).unwrap();
+        assert_eq!(short.of, Scarce::Files);
+        assert_eq!(find(100, Some(999), 0, None).unwrap().of, Scarce::Bytes);
+    }
+
+    #[test]
+    fn what_is_short_stays_so_until_there_is_some_more_and_is_told_again_when_it_differs() {
+        let short = find(200, None, 0, None).unwrap();
+        assert_eq!(find(180, None, 0, Some(&short)).as_ref(), Some(&short));
+        assert_eq!(find(100, None, 0, Some(&short)).unwrap().free, 100 * MIB);
+        assert!(find(287, None, 0, Some(&short)).is_some());
+        assert_eq!(find(288, None, 0, Some(&short)), None);
+        // A shortage of inodes does not raise the threshold for bytes.
+        let files = find(9_000, Some(1), 0, None).unwrap();
+        assert_eq!(find(260, None, 0, Some(&files)), None);
+    }
+}

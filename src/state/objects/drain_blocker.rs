@@ -1,0 +1,49 @@
+//! Reasons why a task has not yet left a draining node.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use swarmr_spec::{TaskId, Timestamp};
+
+use super::task::{Slot, Waiting};
+
+/// What a running task waits for before it leaves its node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Stay {
+    /// No other node can run it, for the given reason. It keeps running until one can, or until the
+    /// drain's deadline.
+    NowhereElse(Box<Waiting>),
+    /// Its service has reached the limit of slots in flight, or a rollout will replace it.
+    Turn,
+    /// This slot of its service is not serving, and no more slots may be down at once.
+    Down(Slot),
+    /// The service's delay between steps, or after a failed move, lasts until this time.
+    Delay(Timestamp),
+    /// Its replacement is not running yet.
+    Successor(TaskId),
+    /// It is tied to its node, and stops after the tasks that can move.
+    Last,
+}
+
+impl Stay {
+    /// Whether the task will not leave unless something else changes.
+    pub const fn is_blocked(&self) -> bool {
+        matches!(self, Self::NowhereElse(_))
+    }
+}
+
+impl fmt::Display for Stay {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NowhereElse(why) => write!(f, "cannot leave its node: {why}"),
+            Self::Turn => f.write_str("waits for its turn to leave its node"),
+            Self::Down(slot) => write!(
+                f,
+                "waits to leave its node: slot {slot} of its service does not run"
+            ),
+            Self::Delay(until) => write!(f, "leaves its node at {until} at the earliest"),
+            Self::Successor(task) => write!(f, "leaves its node once task {task} runs"),
+            Self::Last => f.write_str("stops once the other tasks have left its node"),
+        }
+    }
+}

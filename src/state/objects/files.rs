@@ -1,0 +1,151 @@
+//! Secrets and configs. Their content is immutable: a new payload is a new version with its own ID,
+//! which takes over the name.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::sync::Arc;
+
+use imbl::{OrdMap, OrdSet};
+use serde::{Deserialize, Serialize};
+use swarmr_spec::file::FileId;
+use swarmr_spec::service::Labels;
+use swarmr_spec::{ConfigId, ConfigSpec, SecretId, SecretSpec};
+
+use super::meta::Meta;
+use crate::Table;
+use crate::objects::rejected::Kind;
+
+pub type Config = File<ConfigSpec>;
+pub type Secret = File<SecretSpec>;
+
+/// The spec of a secret or a config.
+pub trait FileSpec: Clone + Eq + fmt::Debug {
+    type Id: Copy + Ord + fmt::Debug + fmt::Display + Into<FileId>;
+    const KIND: Kind;
+    fn name(&self) -> &str;
+    fn labels(&self) -> &Labels;
+    /// Returns a copy with the labels of `by`, or `None` if `by` also changes anything else.
+    fn relabelled(&self, by: Self) -> Option<Self>;
+}
+
+/// One version of a secret or config.
+///
+/// It implements `Eq` so that two `Arc`s of the same file compare equal by pointer. States are
+/// compared very often.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(bound(
+    serialize = "S: Serialize, S::Id: Serialize",
+    deserialize = "S: Deserialize<'de>, S::Id: Deserialize<'de>"
+))]
+pub struct File<S: FileSpec> {
+    pub id: S::Id,
+    pub meta: Meta,
+    pub spec: S,
+    /// The version number, starting at 1.
+    #[serde(default = "first")]
+    pub number: u64,
+    /// Whether a newer version exists. This one is kept as long as a service can roll back to it.
+    #[serde(default)]
+    pub superseded: bool,
+}
+
+const fn first() -> u64 {
+    1
+}
+
+/// All secrets, or all configs.
+#[derive(Debug, Clone)]
+pub struct Files<S: FileSpec> {
+    pub all: Table<S::Id, File<S>>,
+    /// Indexes: the newest version by name, and all other versions. Names are reference-counted,
+    /// because every change clones some of them.
+    pub names: OrdMap<Arc<str>, S::Id>,
+    pub(crate) superseded: OrdSet<S::Id>,
+}
+
+impl<S: FileSpec> Default for Files<S> {
+    fn default() -> Self {
+        Self {
+            all: Table::new(),
+            names: OrdMap::new(),
+            superseded: OrdSet::new(),
+        }
+    }
+}
+
+impl<S: FileSpec> FromIterator<Arc<File<S>>> for Files<S> {
+    fn from_iter<T: IntoIterator<Item = Arc<File<S>>>>(files: T) -> Self {
+        let mut made = Self::default();
+        for file in files {
+            if file.superseded {
+                made.superseded.insert(file.id);
+            } else {
+                made.names.insert(file.spec.name().into(), file.id);
+            }
+            made.all.insert(file.id, file);
+        }
+        made
+    }
+}
+
+impl<S: FileSpec> Files<S> {
+    /// The newest version of each, by id.
+    pub fn newest(&self) -> impl Iterator<Item = &Arc<File<S>>> {
+        self.all.values().filter(|file| !file.superseded)
+    }
+
+    /// Every version that has that name.
+    pub fn versions(&self, name: &str) -> BTreeSet<S::Id> {
+        let older = self.superseded.iter().filter(|id| {
+            let file = self.all.get(*id);
+            file.is_some_and(|file| file.spec.name() == name)
+        });
+        older.chain(self.names.get(name)).copied().collect()
+    }
+
+    /// Returns whether the indexes match the table.
+    pub(crate) fn is_indexed(&self) -> bool {
+        let fresh: Self = self.all.values().cloned().collect();
+        fresh.names == self.names && fresh.superseded == self.superseded
+    }
+}
+
+impl FileSpec for ConfigSpec {
+    type Id = ConfigId;
+    const KIND: Kind = Kind::Config;
+    fn name(&self) -> &str {
+        &self.name
+    }
+    fn labels(&self) -> &Labels {
+        &self.labels
+    }
+    fn relabelled(&self, by: Self) -> Option<Self> {
+        let same = by.name == self.name
+            && by.templating == self.templating
+            && (by.data.0.is_empty() || by.data == self.data);
+        same.then(|| Self {
+            labels: by.labels,
+            ..self.clone()
+        })
+    }
+}
+
+impl FileSpec for SecretSpec {
+    type Id = SecretId;
+    const KIND: Kind = Kind::Secret;
+    fn name(&self) -> &str {
+        &self.name
+    }
+    fn labels(&self) -> &Labels {
+        &self.labels
+    }
+    fn relabelled(&self, by: Self) -> Option<Self> {
+        let same = by.name == self.name
+            && by.templating == self.templating
+            && (by.data.expose().is_empty() || by.data == self.data);
+        same.then(|| Self {
+            labels: by.labels,
+            ..self.clone()
+        })
+    }
+}

@@ -1,0 +1,229 @@
+//! A node's own network configuration, and its conflicts with overlay subnets.
+
+use std::fmt;
+use std::net::{IpAddr, Ipv4Addr};
+
+use serde::{Deserialize, Serialize};
+use swarmr_spec::network::Subnet;
+use swarmr_spec::subnet6::Subnet6;
+
+/// The addresses, routes and resolvers of a host, without those of swarmr's own devices.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct HostNetwork {
+    pub addresses: Vec<HostAddress>,
+    /// Default routes are left out: every subnet overlaps them.
+    pub routes: Vec<HostRoute>,
+    /// The next hops of all routes, including default routes.
+    pub gateways: Vec<IpAddr>,
+    /// The name servers in `resolv.conf`, in order.
+    pub resolvers: Vec<IpAddr>,
+    /// The address that the node advertises for overlay traffic, which can change after it joined.
+    pub data_path_addr: Option<Ipv4Addr>,
+}
+
+/// An address of one of the host's interfaces.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct HostAddress {
+    pub address: IpAddr,
+    pub device: String,
+}
+
+/// A route of the host.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct HostRoute {
+    pub destination: Prefix,
+    pub device: String,
+}
+
+/// An address range of either family and any length.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Prefix {
+    pub length: u8,
+    pub address: IpAddr,
+}
+
+/// An address that a node would lose if it installed an overlay.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AddressConflict {
+    pub subnet: Prefix,
+    pub address: IpAddr,
+    pub role: AddressRole,
+}
+
+/// What an address is to a node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AddressRole {
+    Own,
+    Gateway,
+    Resolver,
+    /// The advertised address of a cluster node.
+    Peer,
+}
+
+/// A network that a node cannot run tasks on.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BlockedNetwork {
+    pub name: String,
+    /// `None` for a node-local network on a node whose release does not support them.
+    pub conflict: Option<AddressConflict>,
+}
+
+impl Prefix {
+    /// Whether the two ranges have an address in common.
+    pub fn overlaps(self, other: Self) -> bool {
+        let left_aligned = |address| match address {
+            IpAddr::V4(address) => u128::from(address.to_bits()) << 96,
+            IpAddr::V6(address) => address.to_bits(),
+        };
+        let common = (left_aligned(self.address) ^ left_aligned(other.address)).leading_zeros();
+        self.address.is_ipv4() == other.address.is_ipv4()
+            && common >= u32::from(self.length.min(other.length))
+    }
+
+    pub fn contains(self, address: IpAddr) -> bool {
+        let length = if address.is_ipv4() { 32 } else { 128 };
+        self.overlaps(Self { length, address })
+    }
+
+    /// The ranges of a network.
+    pub fn of_network(subnet: Subnet, subnet6: Option<Subnet6>) -> impl Iterator<Item = Self> {
+        std::iter::once(subnet.into()).chain(subnet6.map(Self::from))
+    }
+}
+
+impl From<Subnet> for Prefix {
+    fn from(subnet: Subnet) -> Self {
+        Self {
+            length: subnet.prefix(),
+            address: subnet.base().into(),
+        }
+    }
+}
+
+impl From<Subnet6> for Prefix {
+    fn from(subnet: Subnet6) -> Self {
+        Self {
+            length: subnet.prefix(),
+            address: subnet.base().into(),
+        }
+    }
+}
+
+impl HostNetwork {
+    /// The first address in `subnet` that this host depends on. `peers` are the advertised
+    /// addresses of the cluster's nodes, and `engine_dns` the name servers of its engine.
+    pub fn conflict(
+        &self,
+        subnet: Prefix,
+        engine_dns: &[IpAddr],
+        peers: &[IpAddr],
+    ) -> Option<AddressConflict> {
+        let with = |role| move |address: &IpAddr| (*address, role);
+        let own = self.addresses.iter().map(|it| &it.address);
+        let resolvers = self.resolvers.iter().chain(engine_dns);
+        own.map(with(AddressRole::Own))
+            .chain(self.gateways.iter().map(with(AddressRole::Gateway)))
+            .chain(resolvers.map(with(AddressRole::Resolver)))
+            .chain(peers.iter().map(with(AddressRole::Peer)))
+            .find(|(address, _)| subnet.contains(*address))
+            .map(|(address, role)| AddressConflict {
+                subnet,
+                address,
+                role,
+            })
+    }
+
+    /// The IPv4 addresses that other hosts may reach. The engine's bridges are left out, because
+    /// every host has the same addresses there.
+    pub fn external_addresses(&self) -> impl Iterator<Item = Ipv4Addr> {
+        let external = self.addresses.iter();
+        let external = external.filter(|it| !is_engine_bridge(&it.device));
+        external.filter_map(|it| match it.address {
+            IpAddr::V4(address) => Some(address),
+            IpAddr::V6(_) => None,
+        })
+    }
+
+    /// Whether `address` is known not to be on any interface, as behind a 1:1 NAT.
+    pub fn lacks(&self, address: Ipv4Addr) -> bool {
+        let is_known = !self.addresses.is_empty() && !address.is_loopback();
+        is_known && self.addresses.iter().all(|it| it.address != address)
+    }
+}
+
+fn is_engine_bridge(device: &str) -> bool {
+    let is_id = |id: &str| id.len() == 12 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
+    device.starts_with("docker") || device.strip_prefix("br-").is_some_and(is_id)
+}
+
+impl fmt::Display for Prefix {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.address, self.length)
+    }
+}
+
+impl fmt::Display for AddressRole {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Own => "address",
+            Self::Gateway => "gateway",
+            Self::Resolver => "DNS server",
+            Self::Peer => "cluster peer",
+        })
+    }
+}
+
+impl fmt::Display for BlockedNetwork {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let name = &self.name;
+        match self.conflict {
+            Some(AddressConflict {
+                subnet,
+                address,
+                role,
+            }) => write!(
+                f,
+                "subnet {subnet} of network {name} contains the node's {role} {address}"
+            ),
+            None => write!(f, "network {name} needs a newer swarmr on the node"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn prefix(text: &str) -> Prefix {
+        let (address, length) = text.split_once('/').unwrap();
+        Prefix {
+            length: length.parse().unwrap(),
+            address: address.parse().unwrap(),
+        }
+    }
+
+    #[test]
+    fn ranges_overlap_when_one_contains_the_other() {
+        for (one, other, overlap) in [
+            ("10.0.0.0/8", "10.57.0.0/20", true),
+            ("10.57.15.255/32", "10.57.0.0/20", true),
+            ("10.57.16.0/32", "10.57.0.0/20", false),
+            ("10.0.0.0/24", "10.0.1.0/24", false),
+            ("fd00::/8", "fd12:1::/64", true),
+            ("fd12:1::/64", "fd12:2::/64", false),
+            ("a00::/8", "10.0.0.0/8", false),
+        ] {
+            assert_eq!(
+                prefix(one).overlaps(prefix(other)),
+                overlap,
+                "{one} {other}"
+            );
+            assert_eq!(
+                prefix(other).overlaps(prefix(one)),
+                overlap,
+                "{other} {one}"
+            );
+        }
+    }
+}

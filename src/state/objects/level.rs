@@ -1,0 +1,92 @@
+//! The cluster's format level, which keeps managers of different releases from diverging.
+//!
+//! A manager that replays an entry that it does not understand diverges from the others
+//! permanently. The state therefore has a level, and operations that need a higher one are not
+//! proposed. The leader raises the level as soon as all managers support the next one. It never
+//! decreases, because the managers' disks have been converted to it.
+
+use std::fmt;
+use std::num::ParseIntError;
+use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+
+use super::node::NodeDescription;
+
+/// A format level. A release needs a new one if it writes anything that the previous release cannot
+/// read, or would interpret differently.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Level(u32);
+
+impl Level {
+    /// The level of releases that predate format levels.
+    pub const FIRST: Self = Self(1);
+    /// Encryption at rest and autolock, root rotation, certificate revocation, expiring join
+    /// tokens, cluster-wide registry credentials, quorum recovery, the audit log, autoscaling,
+    /// alerts, webhooks and graceful host shutdown.
+    pub const SECOND: Self = Self(2);
+    /// Subnets that avoid the hosts' networks, node-local networks, standalone containers on
+    /// overlays, changing node addresses, access of tasks to their host, volume bindings and moves, and
+    /// tasks that are kept when their node returns.
+    pub const THIRD: Self = Self(3);
+    /// The newest level that this build supports.
+    pub const NEWEST: Self = Self::THIRD;
+
+    pub const fn number(self) -> u32 {
+        self.0
+    }
+}
+
+impl Default for Level {
+    fn default() -> Self {
+        Self::FIRST
+    }
+}
+
+impl fmt::Display for Level {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl FromStr for Level {
+    type Err = ParseIntError;
+
+    fn from_str(text: &str) -> Result<Self, ParseIntError> {
+        text.parse().map(Self)
+    }
+}
+
+/// The swarmr release that a node reports.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Release {
+    /// The newest level that it supports.
+    pub level: Level,
+    pub version: String,
+}
+
+impl Release {
+    pub fn of_this_program() -> Self {
+        Self {
+            level: Level::NEWEST,
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+        }
+    }
+}
+
+/// The cluster's level is newer than this build supports.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the cluster is at level {0}, and this swarmr understands none above {newest}: upgrade swarmr on this node",
+    newest = Level::NEWEST
+)]
+pub struct NotUnderstood(pub Level);
+
+impl NodeDescription {
+    /// Returns the newest level that the node supports.
+    pub fn level(&self) -> Level {
+        let release = self.release.as_ref();
+        release.map_or(Level::FIRST, |release| release.level)
+    }
+}

@@ -1,0 +1,35 @@
+//! The replicated objects and their parts.
+
+pub mod alert;
+pub mod certificate;
+pub mod claims;
+pub mod client;
+pub mod cluster;
+pub mod condition;
+pub mod container;
+pub mod dependency;
+pub mod drain_blocker;
+pub mod fence;
+pub mod files;
+pub mod host_network;
+pub mod job;
+pub mod level;
+pub mod local_network;
+pub mod members;
+pub mod meta;
+pub mod network;
+pub mod node;
+pub mod registry;
+pub mod registry_auth;
+pub mod rejected;
+pub mod revision;
+pub mod rotation;
+pub mod scaling;
+pub mod service;
+pub mod standalone;
+pub mod task;
+pub mod token;
+pub mod tunnel;
+pub mod usage;
+pub mod volume;
+pub mod webhook;

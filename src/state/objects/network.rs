@@ -1,0 +1,208 @@
+//! An overlay network and who holds which of its addresses.
+
+use std::net::{Ipv4Addr, Ipv6Addr};
+use std::ops::{Deref, Range};
+
+use imbl::OrdMap;
+use serde::{Deserialize, Serialize};
+use swarmr_spec::network::Subnet;
+use swarmr_spec::subnet6::Subnet6;
+use swarmr_spec::{NetworkId, NetworkSpec, NodeId, ServiceId, TaskId};
+
+use super::host_network::Prefix;
+use super::meta::Meta;
+
+/// One overlay network.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Network {
+    pub id: NetworkId,
+    pub meta: Meta,
+    pub spec: NetworkSpec,
+    pub subnet: Subnet,
+    /// Where it speaks IPv6: every address has its twin there, with the same offset.
+    #[serde(default)]
+    pub subnet6: Option<Subnet6>,
+    /// VXLAN network identifier.
+    pub vni: u32,
+    /// Addresses in use, by their offset in the subnet.
+    pub held: Held,
+    /// Where the search for a free address goes on, so that one just freed is not used again
+    /// while somebody may still remember its last holder.
+    pub next_offset: u32,
+    /// Set if its spec has a range or a gateway, and the cluster's level honours them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub layout: Option<Layout>,
+}
+
+/// The parts of a subnet that `--ip-range` and `--gateway` chose.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Layout {
+    /// Addresses are allocated only from it.
+    pub range: Option<Subnet>,
+    /// The offset of the address that is reserved as the gateway.
+    pub gateway: u32,
+}
+
+impl Layout {
+    /// The offset of the gateway if none was chosen. Listings show it, so it is kept free.
+    pub(crate) const GATEWAY: u32 = 1;
+
+    /// `None` if the spec leaves both to the defaults.
+    pub fn of(spec: &NetworkSpec, subnet: Subnet) -> Option<Self> {
+        let config = spec.ipam.config.iter().find(|it| !it.is_ipv6())?;
+        let range = config.ip_range.parse::<Subnet>().ok();
+        let range = range.filter(|it| it.overlaps(&subnet) && it.prefix() >= subnet.prefix());
+        let gateway = config.gateway.parse().ok().and_then(|it| subnet.offset(it));
+        let gateway = gateway.filter(|offset| *offset > 0 && subnet.host(*offset).is_some());
+        let gateway = gateway.unwrap_or(Self::GATEWAY);
+        (range.is_some() || gateway != Self::GATEWAY).then_some(Self { range, gateway })
+    }
+}
+
+/// Who holds an address.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Holder {
+    /// A node's own address on its bridge: the gateway of the containers there.
+    Gateway(NodeId),
+    /// A service's virtual address.
+    Service(ServiceId),
+    Task(TaskId),
+    /// The address that Docker's listings show as the gateway. No node holds it.
+    Reserved,
+    /// Standalone containers of that node.
+    Container(NodeId),
+}
+
+/// A network's addresses in use, by their offset in the subnet.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+#[serde(from = "OrdMap<u32, Holder>", into = "OrdMap<u32, Holder>")]
+pub struct Held {
+    holders: OrdMap<u32, Holder>,
+    /// The offset of each node's own address: found without a search through all.
+    gateways: OrdMap<NodeId, u32>,
+}
+
+impl Held {
+    pub fn insert(&mut self, offset: u32, holder: Holder) {
+        self.remove(offset);
+        if let Holder::Gateway(node) = holder {
+            self.gateways.insert(node, offset);
+        }
+        self.holders.insert(offset, holder);
+    }
+
+    pub fn remove(&mut self, offset: u32) {
+        if let Some(Holder::Gateway(node)) = self.holders.remove(&offset) {
+            self.gateways.remove(&node);
+        }
+    }
+}
+
+impl Deref for Held {
+    type Target = OrdMap<u32, Holder>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.holders
+    }
+}
+
+impl From<OrdMap<u32, Holder>> for Held {
+    fn from(holders: OrdMap<u32, Holder>) -> Self {
+        holders.into_iter().collect()
+    }
+}
+
+impl From<Held> for OrdMap<u32, Holder> {
+    fn from(held: Held) -> Self {
+        held.holders
+    }
+}
+
+impl FromIterator<(u32, Holder)> for Held {
+    fn from_iter<I: IntoIterator<Item = (u32, Holder)>>(holders: I) -> Self {
+        let mut held = Self::default();
+        for (offset, holder) in holders {
+            held.insert(offset, holder);
+        }
+        held
+    }
+}
+
+impl<'a> IntoIterator for &'a Held {
+    type Item = (&'a u32, &'a Holder);
+    type IntoIter = imbl::ordmap::Iter<'a, u32, Holder, imbl::shared_ptr::DefaultSharedPtr>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.holders.iter()
+    }
+}
+
+impl Network {
+    pub fn name(&self) -> &str {
+        &self.spec.name
+    }
+
+    /// Its IPv4 subnet and, if it has one, its IPv6 subnet.
+    pub fn ranges(&self) -> impl Iterator<Item = Prefix> {
+        Prefix::of_network(self.subnet, self.subnet6)
+    }
+
+    /// The IPv6 address beside an address of this network.
+    pub fn twin(&self, address: Ipv4Addr) -> Option<Ipv6Addr> {
+        Some(self.subnet6?.host(self.subnet.offset(address)?))
+    }
+
+    /// The address of that node on this network.
+    pub fn gateway(&self, node: NodeId) -> Option<Ipv4Addr> {
+        self.subnet.host(*self.held.gateways.get(&node)?)
+    }
+
+    /// The nodes that take part, with their addresses.
+    pub fn gateways(&self) -> impl Iterator<Item = (NodeId, Ipv4Addr)> {
+        let gateways = self.held.gateways.iter();
+        gateways.filter_map(|(node, offset)| Some((*node, self.subnet.host(*offset)?)))
+    }
+
+    /// Addresses that a task more on that node takes: its own, and the node's where it has none.
+    pub fn needed_by(&self, node: NodeId) -> u64 {
+        1 + u64::from(self.gateway(node).is_none())
+    }
+
+    /// The part of its subnet that addresses are allocated from, if that is restricted.
+    pub fn range(&self) -> Option<Subnet> {
+        self.layout?.range
+    }
+
+    /// The offset of the address that listings show as its gateway.
+    pub fn gateway_offset(&self) -> u32 {
+        self.layout.map_or(Layout::GATEWAY, |it| it.gateway)
+    }
+
+    /// The offsets that addresses are allocated from.
+    pub fn pool(&self) -> Range<u32> {
+        let size = |subnet: Subnet| u32::try_from(subnet.size()).unwrap_or(u32::MAX);
+        let range = self.range().unwrap_or(self.subnet);
+        let first = self.subnet.offset(range.base()).unwrap_or(0);
+        let end = first.saturating_add(size(range));
+        first.max(1)..end.min(size(self.subnet).saturating_sub(1))
+    }
+
+    /// Addresses that nobody holds.
+    pub fn free(&self) -> u64 {
+        let held = match self.range() {
+            Some(_) => self.held.range(self.pool()).count(),
+            None => self.held.len(),
+        };
+        self.usable().saturating_sub(held as u64)
+    }
+
+    /// Addresses that can be allocated.
+    pub fn usable(&self) -> u64 {
+        self.pool().len() as u64
+    }
+
+    /// Whether a fifth of the addresses or less is left.
+    pub fn is_nearly_full(&self) -> bool {
+        self.free() * 5 <= self.usable()
+    }
+}

@@ -1,0 +1,323 @@
+//! Nodes: the operator's spec, the node's own description and its liveness.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::ops::RangeInclusive;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use swarmr_spec::constraint::{Constraint, NodeFacts};
+use swarmr_spec::device::Device;
+use swarmr_spec::generic::GenericResource;
+use swarmr_spec::nullable::is_default;
+use swarmr_spec::service::Labels;
+use swarmr_spec::{Availability, Nanos, NetworkId, NodeId, NodeSpec, Role, ServiceSpec, Timestamp};
+
+use super::certificate::NodeCertificate;
+use super::condition::Condition;
+use super::host_network::{BlockedNetwork, HostNetwork};
+use super::level::Release;
+use super::meta::Meta;
+use super::tunnel::TunnelEnd;
+use super::volume::NodeVolume;
+
+/// How long a reboot may take. Servers with a lot of memory need minutes before they load a kernel.
+const RESTARTED_WITHIN: Nanos = Nanos::from_secs(10 * 60);
+
+/// One node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Node {
+    pub id: NodeId,
+    pub meta: Meta,
+    pub spec: NodeSpec,
+    /// The version at which its operator last changed the spec; 0 where an older swarmr wrote it.
+    #[serde(default)]
+    pub spec_written: u64,
+    pub description: NodeDescription,
+    pub status: NodeStatus,
+    /// `HOST:PORT` of its QUIC port, as other nodes dial it.
+    pub addr: String,
+    /// Where other nodes send its overlay traffic.
+    pub data_path_addr: Ipv4Addr,
+    /// Its unique address inside the encrypted tunnels.
+    #[serde(default = "nowhere")]
+    pub tunnel_addr: Ipv4Addr,
+    /// Its Raft membership. Only managers have one.
+    pub member: Option<RaftMember>,
+    /// When the remaining tasks of a drain are stopped. `None` waits indefinitely.
+    #[serde(default)]
+    pub drain_deadline: Option<Timestamp>,
+    /// When its availability last changed.
+    #[serde(default)]
+    pub availability_since: Timestamp,
+    /// The last host shutdown that it reported; see [`Node::goes_down`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shutdown: Option<Shutdown>,
+    /// The networks that it cannot run tasks on. Derived from the descriptions of all nodes.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub blocked_networks: BTreeMap<NetworkId, BlockedNetwork>,
+}
+
+/// A graceful shutdown or reboot of a host.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Shutdown {
+    /// The daemon start that reported the shutdown. A different start shows that the host is back.
+    pub start: u64,
+    /// When the node's remaining tasks are stopped.
+    pub deadline: Timestamp,
+}
+
+impl Node {
+    /// Returns the range of versions that have the current spec, and so are accepted in an update.
+    pub fn current_versions(&self) -> RangeInclusive<u64> {
+        let current = self.meta.version;
+        match self.spec_written {
+            0 => current..=current,
+            written => written..=current,
+        }
+    }
+
+    /// Returns whether the node accepts new tasks.
+    pub fn takes_tasks(&self) -> bool {
+        self.status.state == NodeState::Ready
+            && self.spec.availability == Availability::Active
+            && !self.goes_down()
+    }
+
+    /// Returns the attributes that constraints refer to.
+    pub fn facts(&self) -> NodeFacts<'_> {
+        NodeFacts {
+            id: self.id,
+            hostname: &self.description.hostname,
+            ip: Some(self.ip()),
+            role: self.spec.role,
+            os: &self.description.os,
+            architecture: &self.description.architecture,
+            labels: &self.spec.labels,
+            engine_labels: &self.description.engine_labels,
+        }
+    }
+
+    /// The address that other nodes dial, or, where that is a name, the one for the overlay's traffic.
+    fn ip(&self) -> IpAddr {
+        let dialled: Option<SocketAddr> = self.addr.parse().ok();
+        dialled.map_or(IpAddr::V4(self.data_path_addr), |dialled| dialled.ip())
+    }
+
+    /// The addresses at which other nodes reach its control port and its overlays.
+    pub fn advertised_addresses(&self) -> [IpAddr; 2] {
+        [self.ip(), self.data_path_addr.into()]
+    }
+
+    /// Returns since when the node has accepted tasks. Meaningful only if it does.
+    pub fn takes_tasks_since(&self) -> Timestamp {
+        self.status.since.max(self.availability_since)
+    }
+
+    /// Returns whether its tasks may keep running, at least until they have moved.
+    pub fn keeps_tasks(&self, now: Timestamp) -> bool {
+        !self.is_down() && (!self.is_drained() || self.is_draining(now))
+    }
+
+    /// Returns whether all tasks must leave, because the node is set to drain or its host is
+    /// shutting down.
+    pub fn is_drained(&self) -> bool {
+        self.spec.availability == Availability::Drain || self.goes_down()
+    }
+
+    /// Returns when the remaining tasks of a drain are stopped. `None` waits indefinitely.
+    pub fn drained_by(&self) -> Option<Timestamp> {
+        let shutdown = self.last_shutdown().map(|it| it.deadline);
+        self.drain_deadline.into_iter().chain(shutdown).min()
+    }
+
+    /// Returns whether its host is shutting down, which first moves its tasks away.
+    pub fn goes_down(&self) -> bool {
+        !self.is_down() && self.last_shutdown().is_some()
+    }
+
+    /// Returns whether the node is down because its host was shut down.
+    pub fn was_shut_down(&self) -> bool {
+        self.is_down() && self.last_shutdown().is_some() && !self.status.has_left()
+    }
+
+    /// Returns whether the host was shut down deliberately, and could still be rebooting.
+    pub fn is_expected_back(&self, now: Timestamp) -> bool {
+        let back_by = self
+            .last_shutdown()
+            .map(|it| it.deadline + RESTARTED_WITHIN);
+        !self.status.has_left() && back_by.is_some_and(|by| by > now)
+    }
+
+    /// Returns the current shutdown, or `None` once the host is back.
+    fn last_shutdown(&self) -> Option<Shutdown> {
+        self.shutdown
+            .filter(|shutdown| shutdown.start == self.description.start)
+    }
+
+    /// Returns the reason for the node's state, which may be empty.
+    pub fn reason(&self) -> &str {
+        match (self.goes_down(), self.was_shut_down()) {
+            (true, _) => "its machine is being shut down",
+            (_, true) => "its machine was shut down",
+            _ => &self.status.message,
+        }
+    }
+
+    /// Returns whether the node's tasks are being moved away in turn.
+    pub fn is_draining(&self, now: Timestamp) -> bool {
+        !self.is_down()
+            && self.is_drained()
+            && self.drained_by().is_none_or(|deadline| deadline > now)
+    }
+
+    pub const fn is_down(&self) -> bool {
+        matches!(self.status.state, NodeState::Down)
+    }
+
+    /// Whether its daemon has stopped responding on a live host. It keeps its tasks and their traffic,
+    /// but takes no new ones.
+    pub fn is_unreachable(&self) -> bool {
+        self.status.state == NodeState::Unknown && self.status.message == NodeStatus::UNREACHABLE
+    }
+
+    /// Whether a call to its daemon is worth trying.
+    pub fn responds(&self) -> bool {
+        !self.is_down() && !self.is_unreachable()
+    }
+
+    /// When a node that is down or unreachable stopped responding, at the latest.
+    pub fn silent_since(&self) -> Timestamp {
+        self.status.silent_since.unwrap_or(self.status.since)
+    }
+
+    /// Returns the first of a spec's constraints that the node does not satisfy.
+    pub fn unmet_constraint<'a>(&self, spec: &'a ServiceSpec) -> Option<&'a str> {
+        let facts = self.facts();
+        let mut constraints = spec.task_template.constraints().iter().map(String::as_str);
+        constraints.find(|text| !text.parse::<Constraint>().is_ok_and(|it| it.holds(&facts)))
+    }
+
+    /// Whether the spec's image supports its architecture and operating system.
+    pub fn runs_platform_of(&self, spec: &ServiceSpec) -> bool {
+        let placement = spec.task_template.placement.as_ref();
+        let platforms = placement.map_or(&[][..], |placement| &placement.platforms);
+        let NodeDescription {
+            architecture, os, ..
+        } = &self.description;
+        platforms.is_empty() || platforms.iter().any(|it| it.runs_on(architecture, os))
+    }
+
+    pub fn is_manager(&self) -> bool {
+        self.spec.role == Role::Manager
+    }
+}
+
+/// A manager's membership in the Raft group.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RaftMember {
+    /// Never used again, even by the same node.
+    pub raft_id: u64,
+}
+
+/// The description that a node reports about itself.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct NodeDescription {
+    pub hostname: String,
+    /// As the kernel names it: `x86_64`, `aarch64`.
+    pub architecture: String,
+    /// `linux`.
+    pub os: String,
+    pub nano_cpus: i64,
+    pub memory_bytes: i64,
+    pub engine_version: String,
+    pub engine_labels: Labels,
+    /// Kind and name: `("Network", "bridge")`.
+    pub plugins: Vec<(String, String)>,
+    /// The opaque resources that it advertises.
+    #[serde(default)]
+    pub generic_resources: Vec<GenericResource>,
+    #[serde(default)]
+    pub devices: Vec<Device>,
+    /// Its endpoint of the encrypted tunnels. `None` until it has been reported.
+    #[serde(default)]
+    pub tunnel: Option<TunnelEnd>,
+    /// `None` until it has been reported.
+    #[serde(default)]
+    pub certificate: Option<NodeCertificate>,
+    /// `None` for releases that do not report it.
+    #[serde(default)]
+    pub release: Option<Release>,
+    /// A random number generated at each daemon start, which distinguishes hosts with a cloned
+    /// disk. 0 for older releases.
+    #[serde(default)]
+    pub start: u64,
+    #[serde(default)]
+    pub condition: Condition,
+    /// Empty if the node's release does not report it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub host_network: HostNetwork,
+    /// The name servers that its engine is configured to give containers.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub engine_dns: Vec<IpAddr>,
+    /// The named volumes of its engine, sorted by name. `None` if it has not reported them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub volumes: Option<Vec<NodeVolume>>,
+}
+
+/// The default tunnel address of nodes that were stored before tunnels existed.
+const fn nowhere() -> Ipv4Addr {
+    Ipv4Addr::UNSPECIFIED
+}
+
+impl NodeDescription {
+    /// Returns the node's total amount of a counted generic resource.
+    pub fn count_of(&self, kind: &str) -> i64 {
+        let counts = self
+            .generic_resources
+            .iter()
+            .map(|resource| match resource {
+                GenericResource::Discrete(discrete) if discrete.kind == kind => discrete.value,
+                _ => 0,
+            });
+        counts.sum()
+    }
+}
+
+/// The liveness of a node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeStatus {
+    pub state: NodeState,
+    /// The reason for the state. May be empty.
+    pub message: String,
+    pub since: Timestamp,
+    /// Whether it has been down long enough to have stopped its strict tasks itself.
+    #[serde(default)]
+    pub fenced: bool,
+    /// When a node that is down last responded, if the leader recorded that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub silent_since: Option<Timestamp>,
+}
+
+impl NodeStatus {
+    /// The message of a node that left the cluster. Its ID is never reused: a host that joins again
+    /// gets a new one.
+    pub const LEFT: &'static str = "the node left";
+    /// The message of a node in the state `Unknown` whose host responds although its daemon does not.
+    pub const UNREACHABLE: &'static str =
+        "its daemon does not respond; its containers keep running";
+
+    pub fn has_left(&self) -> bool {
+        self.state == NodeState::Down && self.message == Self::LEFT
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum NodeState {
+    /// It has not connected yet, or its daemon does not respond on a live host.
+    Unknown,
+    Ready,
+    /// It has been unresponsive for too long, and its tasks are replaced.
+    Down,
+}

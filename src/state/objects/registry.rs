@@ -1,0 +1,27 @@
+//! Cluster-wide registry credentials, used for services that have none of their own.
+
+use serde::{Deserialize, Serialize};
+use swarmr_spec::secret::SecretPayload;
+
+use super::meta::Meta;
+
+/// One registry.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Registry {
+    /// The registry's host, with its port if one is given.
+    pub name: String,
+    pub meta: Meta,
+    pub credential: Credential,
+}
+
+/// How nodes log in.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Credential {
+    Login {
+        username: String,
+        /// Docker's `AuthConfig`, as JSON.
+        auth: SecretPayload,
+    },
+    /// The pulling node runs its own `docker-credential-NAME`. This suits short-lived passwords.
+    Helper(String),
+}

@@ -1,0 +1,33 @@
+//! Registry credentials that are stored with a service.
+//!
+//! Docker stores credentials in each spec. Here a service keeps the newest for each registry, so a
+//! rollback finds the ones that it needs, and new credentials take effect without replacing any
+//! task.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use swarmr_spec::secret::SecretPayload;
+use swarmr_spec::{ServiceSpec, image};
+
+/// The credentials that a client sends with a service.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Login {
+    /// The registry's host, with its port if one is given.
+    pub registry: String,
+    /// Docker's `AuthConfig`, as JSON.
+    pub auth: SecretPayload,
+}
+
+/// Credentials by registry.
+pub type Logins = BTreeMap<String, SecretPayload>;
+
+/// Returns the registries of a spec's images, including those of its init containers.
+pub fn registries(spec: &ServiceSpec) -> BTreeSet<&str> {
+    let inits = spec.swarmr.iter().flat_map(|it| &it.init_containers);
+    let images = inits.map(|init| init.image.as_str());
+    images
+        .chain([spec.task_template.container_spec.image.as_str()])
+        .map(image::registry)
+        .collect()
+}

@@ -1,0 +1,209 @@
+//! Why a command was refused. A refusal is part of the reply and leaves the state untouched.
+
+use serde::{Deserialize, Serialize};
+use swarmr_spec::network::Subnet;
+use swarmr_spec::subnet6::Subnet6;
+use swarmr_spec::{OperationId, TaskId};
+
+use super::level::Level;
+
+/// A refusal: what, got, allowed, and what to do next, as far as the state knows.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum Rejected {
+    #[error("this node is not part of a swarm: run swarmr init or swarmr join")]
+    NoCluster,
+    #[error("this cluster exists already")]
+    ClusterExists,
+    #[error("{kind} {name} not found")]
+    NotFound { kind: Kind, name: String },
+    #[error("name conflicts with an existing object: {kind} {name} already exists")]
+    NameTaken { kind: Kind, name: String },
+    #[error(
+        "update out of sequence: {kind} {name} is at version {current}, got {sent}; read it again and retry"
+    )]
+    Stale {
+        kind: Kind,
+        name: String,
+        current: u64,
+        sent: u64,
+    },
+    #[error("{kind} {name} is in use by {by}; remove that first")]
+    InUse {
+        kind: Kind,
+        name: String,
+        by: String,
+    },
+    #[error("{kind} '{name}' is in use by the following {}", users(.services))]
+    FileInUse {
+        kind: Kind,
+        name: String,
+        services: Vec<String>,
+    },
+    #[error(
+        "port {port} is already in use by service {by}; choose another published port, or another \
+         host-ip for each"
+    )]
+    PortTaken { port: String, by: String },
+    #[error("no free port between 30000 and 32767 for protocol {protocol}")]
+    PortsExhausted { protocol: String },
+    #[error("subnet {subnet} overlaps network {by} ({taken}); choose another subnet")]
+    SubnetOverlaps {
+        subnet: Subnet,
+        by: String,
+        taken: Subnet,
+    },
+    #[error("subnet {subnet} overlaps network {by} ({taken}); choose another subnet")]
+    Subnet6Overlaps {
+        subnet: Subnet6,
+        by: String,
+        taken: Subnet6,
+    },
+    #[error(
+        "no free subnet of length {prefix} in the address pools ({pools}); remove a network, or give --subnet"
+    )]
+    PoolExhausted { prefix: u8, pools: String },
+    #[error("no free address in network {network} ({subnet})")]
+    AddressesExhausted { network: String, subnet: Subnet },
+    #[error(
+        "attempting to demote the last manager of the swarm, or to remove it: node {name} is a cluster manager, \
+         and the only one; promote another node first"
+    )]
+    LastManager { name: String },
+    #[error("node {name} is a cluster manager: demote it first, or use --force")]
+    StillManager { name: String },
+    #[error("node {name} is not down and can't be removed: stop it first, or use --force")]
+    NodeNotDown { name: String },
+    #[error(
+        "node {name} may still run task {task} of service {service}, which must never run twice: \
+         drain the node, or stop it and wait until it has been down for 15 s"
+    )]
+    NodeNotFenced {
+        name: String,
+        task: TaskId,
+        service: String,
+    },
+    #[error("service {name} does not have a previous spec to roll back to")]
+    NoPreviousSpec { name: String },
+    #[error("service {name}: {problem}")]
+    NotNow { name: String, problem: String },
+    #[error("service {name} has no revision {revision}; swarmr service history {name} lists them")]
+    NoSuchRevision { name: String, revision: u64 },
+    #[error(
+        "service {name} is no job, so it cannot be run; \
+         \"swarmr service update --force {name}\" replaces its tasks"
+    )]
+    NotAJob { name: String },
+    #[error(
+        "run {run} of {name} goes on, and its schedule allows no other beside it: \
+         wait until it has ended, or update the job with another --concurrency"
+    )]
+    RunGoesOn { name: String, run: u64 },
+    #[error(
+        "{}service {name}: {what} cannot be changed by an update; remove the service and create it again",
+        docker_phrase(.what)
+    )]
+    Unchangeable { name: String, what: String },
+    #[error(
+        "only updates to Labels are allowed: {kind} {name} is immutable; \"swarmr {kind} update {name} FILE\" puts \
+         another one in its place"
+    )]
+    Immutable { kind: Kind, name: String },
+    #[error("invalid {field}: {problem}")]
+    Invalid { field: String, problem: String },
+    #[error("service {name} would wait for itself: {circle}: remove one of these dependencies")]
+    DependencyCircle { name: String, circle: String },
+    #[error("this leader's term {term} is over")]
+    OldTerm { term: u64 },
+    #[error("ingress network ({name}) is already present: remove it first")]
+    IngressPresent { name: String },
+    #[error("the join token is not valid any more: {problem}; swarmr token create makes another")]
+    TokenSpent { problem: String },
+    #[error("this needs level {needs}, and the cluster is at level {level}: {why}")]
+    LevelTooLow {
+        needs: Level,
+        level: Level,
+        why: String,
+    },
+    #[error(
+        "the swarmr on node {name} is too old for a manager of this cluster: it understands level {known}, \
+         and the cluster is at level {level}; upgrade it there, then try again"
+    )]
+    ManagerTooOld {
+        name: String,
+        known: Level,
+        level: Level,
+    },
+    #[error(
+        "the Idempotency-Key came before, with another request (swarmr op {operation} shows it): nothing was done; \
+         use a new key for each change"
+    )]
+    KeyInUse { operation: OperationId },
+    #[error("operation {operation} was carried out before: nothing was done now")]
+    DoneBefore { operation: OperationId },
+    #[error("{why}")]
+    Denied { why: String },
+    #[error(
+        "no free subnet in the address pools ({pools}): they overlap {with}. Give --subnet, or create the cluster \
+         with another --default-addr-pool"
+    )]
+    PoolOverlapsHosts { pools: String, with: String },
+    #[error("volume {name}: {problem}")]
+    Volume { name: String, problem: String },
+}
+
+/// Docker's words for the same refusal, which clients match.
+fn docker_phrase(unchangeable: &str) -> &'static str {
+    match unchangeable {
+        "the name" => "renaming services is not supported: ",
+        "the mode" => "service mode change is not allowed: ",
+        _ => "",
+    }
+}
+
+fn users(services: &[String]) -> String {
+    let plural = if services.len() == 1 { "" } else { "s" };
+    format!("service{plural}: {}", services.join(", "))
+}
+
+/// The kinds of replicated objects, as messages name them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Kind {
+    Cluster,
+    Node,
+    Service,
+    Task,
+    Network,
+    Config,
+    Secret,
+    Client,
+    Token,
+    Registry,
+    Webhook,
+    Volume,
+}
+
+impl Kind {
+    /// As Docker's messages and events name it.
+    pub const fn word(self) -> &'static str {
+        match self {
+            Self::Cluster => "swarm",
+            Self::Node => "node",
+            Self::Service => "service",
+            Self::Task => "task",
+            Self::Network => "network",
+            Self::Config => "config",
+            Self::Secret => "secret",
+            Self::Client => "client",
+            Self::Token => "token",
+            Self::Registry => "registry",
+            Self::Webhook => "webhook",
+            Self::Volume => "volume",
+        }
+    }
+}
+
+impl std::fmt::Display for Kind {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(self.word())
+    }
+}

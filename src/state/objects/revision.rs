@@ -1,0 +1,123 @@
+//! The history of a service's specs.
+
+use std::fmt;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use swarmr_spec::{ServiceSpec, Timestamp};
+
+use super::service::Service;
+
+/// One spec in a service's history. Scaling alone creates no revision, because a rollback should
+/// restore the image and settings but keep the current number of replicas.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Revision {
+    /// Starts at 1 and is never reused.
+    pub number: u64,
+    pub at: Timestamp,
+    pub cause: RevisionCause,
+    pub spec: Arc<ServiceSpec>,
+    /// The spec version of its tasks, so that a rollback recognizes tasks that were never replaced.
+    pub spec_version: u64,
+}
+
+/// The reason why a revision was created.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RevisionCause {
+    Created,
+    Updated,
+    /// A user rolled back to revision `to`.
+    RolledBack {
+        to: Option<u64>,
+    },
+    /// A failed update was rolled back automatically.
+    RolledBackByItself {
+        to: Option<u64>,
+    },
+}
+
+impl fmt::Display for RevisionCause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (words, to) = match self {
+            Self::Created => ("created", None),
+            Self::Updated => ("updated", None),
+            Self::RolledBack { to } => ("rolled back", *to),
+            Self::RolledBackByItself { to } => ("rolled back by itself", *to),
+        };
+        f.write_str(words)?;
+        to.map_or(Ok(()), |to| write!(f, " to {to}"))
+    }
+}
+
+impl Service {
+    /// Returns the number of the current revision, or 0 for a service that predates revisions.
+    pub fn revision(&self) -> u64 {
+        self.revisions.last().map_or(0, |newest| newest.number)
+    }
+
+    pub fn revision_at(&self, number: u64) -> Option<&Revision> {
+        self.revisions
+            .iter()
+            .find(|revision| revision.number == number)
+    }
+
+    /// Returns whether the current revision was created by a rollback to revision `number`.
+    pub(crate) fn has_returned_to(&self, number: u64) -> bool {
+        let to = Some(number);
+        self.revisions
+            .last()
+            .is_some_and(|newest| newest.cause == RevisionCause::RolledBack { to })
+    }
+
+    /// Returns the newest revision with this spec version.
+    pub(crate) fn revision_of(&self, version: u64) -> Option<u64> {
+        self.revisions
+            .iter()
+            .rev()
+            .find(|revision| revision.spec_version == version)
+            .map(|revision| revision.number)
+    }
+
+    /// Records the current spec as the first revision of a service that predates revisions.
+    pub(crate) fn remember_what_it_is(&mut self) {
+        if self.revisions.is_empty() {
+            self.record_revision(self.meta.created_at, RevisionCause::Created);
+        }
+    }
+
+    /// Records the current spec. A change of scale alone is merged into the newest revision.
+    pub(crate) fn record_revision(&mut self, at: Timestamp, cause: RevisionCause) {
+        if let Some(newest) = self.revisions.last_mut()
+            && differs_in_scale_only(&newest.spec, &self.spec)
+        {
+            newest.spec = self.spec.clone();
+            newest.spec_version = self.spec_version;
+            return;
+        }
+        self.revisions.push(Revision {
+            number: self.revision() + 1,
+            at,
+            cause,
+            spec: self.spec.clone(),
+            spec_version: self.spec_version,
+        });
+        let limit = self.spec.swarmr.as_ref().map_or(
+            swarmr_spec::extension::Extension::REVISIONS,
+            swarmr_spec::extension::Extension::revisions_limit,
+        );
+        let surplus = (self.revisions.len() as u64).saturating_sub(limit.max(1));
+        // `surplus` is at most the vector's length, so it fits in a usize.
+        self.revisions
+            .drain(..usize::try_from(surplus).unwrap_or(0));
+    }
+}
+
+fn differs_in_scale_only(former: &ServiceSpec, spec: &ServiceSpec) -> bool {
+    if former.mode == spec.mode {
+        return former == spec;
+    }
+    let mut scaled = former.clone();
+    scaled.mode = spec.mode.clone();
+    scaled == *spec
+}

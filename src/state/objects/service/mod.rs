@@ -1,0 +1,251 @@
+//! Services: the current spec, the older specs that tasks still run, the endpoint and the rollout.
+
+mod stored;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use swarmr_spec::service::PortConfig;
+use swarmr_spec::{NetworkId, ServiceId, ServiceSpec, TaskId, Timestamp};
+
+use super::job::Job;
+use super::meta::Meta;
+use super::registry_auth::Logins;
+use super::revision::Revision;
+use super::scaling::Scaling;
+use super::task::Slot;
+use stored::Stored;
+
+/// One service.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(into = "Stored", try_from = "Stored")]
+pub struct Service {
+    pub id: ServiceId,
+    pub meta: Meta,
+    pub spec: Arc<ServiceSpec>,
+    /// Changes only with the spec's task template or endpoint; tasks are compared with it.
+    pub spec_version: u64,
+    /// The version at which the spec was last written. A client that read this version or a later
+    /// one has seen the current spec, whatever happened to the tasks since.
+    pub spec_written: u64,
+    /// The spec before the last update: what a rollback returns to.
+    pub previous: Option<Previous>,
+    /// Specs that tasks still refer to, by version; the current one is among them.
+    pub specs: BTreeMap<u64, Arc<ServiceSpec>>,
+    /// The spec history, oldest first. The last entry is the current spec.
+    pub revisions: Vec<Revision>,
+    pub endpoint: Endpoint,
+    pub rollout: Option<Rollout>,
+    /// Has no tasks until it is started again; keeps its spec, ports and addresses.
+    pub stopped: bool,
+    /// When it was last started after a stop. Earlier tasks no longer affect their slots.
+    pub started_at: Option<Timestamp>,
+    /// The spec version of the last requested restart. Tasks of earlier versions are replaced even
+    /// if their specs are equivalent.
+    pub renewed: u64,
+    /// The run history. Only jobs have one.
+    pub job: Option<Job>,
+    /// Whether a rebalance has been requested and has not finished.
+    #[serde(default)]
+    pub rebalance: bool,
+    /// Credentials for the registries of its images.
+    #[serde(default)]
+    pub logins: Logins,
+    /// The autoscaling history.
+    #[serde(default)]
+    pub scaling: Scaling,
+}
+
+impl Service {
+    pub fn name(&self) -> &str {
+        &self.spec.name
+    }
+
+    /// Returns the range of versions that have the current spec, and so are accepted in an update.
+    pub const fn current_versions(&self) -> RangeInclusive<u64> {
+        self.spec_written..=self.meta.version
+    }
+
+    /// Returns whether the service has anti-affinity rules.
+    pub fn keeps_apart(&self) -> bool {
+        let extension = self.spec.swarmr.as_ref();
+        extension.is_some_and(|extension| !extension.anti_affinities.is_empty())
+    }
+
+    /// Returns whether the service has affinity rules.
+    pub fn keeps_near(&self) -> bool {
+        let extension = self.spec.swarmr.as_ref();
+        extension.is_some_and(|extension| !extension.affinities.is_empty())
+    }
+
+    /// Returns the current spec, the specs of existing tasks and all rollback targets, possibly
+    /// with duplicates.
+    pub fn all_specs(&self) -> impl Iterator<Item = &Arc<ServiceSpec>> {
+        let previous = self.previous.iter().map(|previous| &previous.spec);
+        let revisions = self.revisions.iter().map(|revision| &revision.spec);
+        self.specs.values().chain(previous).chain(revisions)
+    }
+
+    /// The spec that a task of that version runs.
+    pub fn spec_at(&self, version: u64) -> Option<&Arc<ServiceSpec>> {
+        self.specs.get(&version)
+    }
+}
+
+/// What a rollback returns to.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Previous {
+    pub spec: Arc<ServiceSpec>,
+    /// The spec version of its tasks. A rollback restores this version, so that tasks that were
+    /// never replaced are left alone.
+    pub spec_version: u64,
+}
+
+/// The ports and virtual IPs allocated to a service.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Endpoint {
+    /// The requested ports, with the published ports filled in.
+    pub ports: Vec<PortConfig>,
+    pub virtual_addresses: BTreeMap<NetworkId, Ipv4Addr>,
+}
+
+/// An update or rollback in progress, or the outcome of the last one. All of its state is here, so
+/// that a new leader continues where the old one stopped.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rollout {
+    pub state: RolloutState,
+    /// The target spec version.
+    pub target: u64,
+    pub started_at: Timestamp,
+    pub completed_at: Option<Timestamp>,
+    pub message: String,
+    /// Number of slots that needed replacement at the start: the denominator of the failure ratio.
+    pub slots: u64,
+    /// New tasks that failed before they had run for the monitor time.
+    pub failures: u64,
+    /// Tasks that failed before this time are already counted in `failures`.
+    pub counted_until: Timestamp,
+    /// Since when all slots of the current step have run the target spec. The monitor time starts
+    /// here.
+    pub settled_at: Option<Timestamp>,
+    /// The reason why it is not progressing.
+    #[serde(default)]
+    pub hold: Option<Hold>,
+    /// Number of update steps that it has passed.
+    #[serde(default)]
+    pub step: u64,
+    /// Slots whose new task did not run before the progress deadline: they count as failed and
+    /// are not waited for any more.
+    #[serde(default)]
+    pub overdue: BTreeSet<Slot>,
+    /// Progress deadlines run from here at the earliest.
+    #[serde(default)]
+    pub resumed_at: Option<Timestamp>,
+    /// Whether it is a restart, which replaces tasks with equivalent ones.
+    #[serde(default)]
+    pub restart: bool,
+}
+
+/// The reason why a rollout is not progressing.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Hold {
+    /// A step is complete, and the next one waits for promotion. The rollout is still active, so
+    /// failures are counted.
+    Promotion,
+    /// A user paused it.
+    User,
+    /// Too many new tasks failed. Holds the last of them, if that failure was recent.
+    Failure(Option<TaskId>),
+    /// A new task missed the progress deadline, which exceeded the failure limit.
+    Deadline(TaskId),
+}
+
+/// Docker's states of an update.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum RolloutState {
+    Updating,
+    Paused,
+    Completed,
+    RollbackStarted,
+    RollbackPaused,
+    RollbackCompleted,
+}
+
+impl RolloutState {
+    pub const fn is_active(self) -> bool {
+        matches!(self, Self::Updating | Self::RollbackStarted)
+    }
+
+    pub const fn is_rollback(self) -> bool {
+        matches!(
+            self,
+            Self::RollbackStarted | Self::RollbackPaused | Self::RollbackCompleted
+        )
+    }
+
+    pub const fn is_paused(self) -> bool {
+        matches!(self, Self::Paused | Self::RollbackPaused)
+    }
+}
+
+impl Rollout {
+    /// A rollout that has just begun.
+    pub fn started(state: RolloutState, target: u64, at: Timestamp, message: &str) -> Self {
+        Self {
+            state,
+            target,
+            started_at: at,
+            completed_at: None,
+            message: message.to_owned(),
+            slots: 0,
+            failures: 0,
+            counted_until: at,
+            settled_at: None,
+            hold: None,
+            step: 0,
+            overdue: BTreeSet::new(),
+            resumed_at: None,
+            restart: false,
+        }
+    }
+
+    /// Carries over the overdue slots of the previous rollout, so that they are updated like any
+    /// other slot instead of counting as in flight.
+    pub fn follows(self, former: Option<&Self>) -> Self {
+        Self {
+            overdue: former.map_or_else(BTreeSet::new, |former| former.overdue.clone()),
+            ..self
+        }
+    }
+
+    /// Returns the state that Docker's clients see, in which waiting for promotion is shown as
+    /// paused.
+    pub fn shown_state(&self) -> RolloutState {
+        match (self.hold, self.state) {
+            (Some(Hold::Promotion), RolloutState::Updating) => RolloutState::Paused,
+            (_, state) => state,
+        }
+    }
+
+    /// Returns whether the rollout is active or paused.
+    pub fn is_unfinished(&self) -> bool {
+        self.state.is_active() || self.state.is_paused()
+    }
+
+    /// Returns the kind of rollout, for messages.
+    pub const fn noun(&self) -> &'static str {
+        if self.restart {
+            "restart"
+        } else if self.state.is_rollback() {
+            "rollback"
+        } else {
+            "update"
+        }
+    }
+}

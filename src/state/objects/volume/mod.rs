@@ -1,0 +1,213 @@
+//! Named volumes: the copies that nodes report, and the bindings that keep tasks with their data.
+
+mod transfer;
+mod usage;
+mod wait;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use swarmr_spec::NodeId;
+
+use super::meta::Meta;
+use super::node::NodeDescription;
+use crate::State;
+
+pub use transfer::{
+    AssignedTransfer, MoveResult, Pass, TransferReport, TransferStatus, VolumeMove,
+};
+pub use usage::{Affinity, VolumeUse};
+pub use wait::{VolumeProblem, VolumeWait};
+
+/// The most volumes that a node lists in its description.
+pub const NODE_VOLUMES_MAX: usize = 2_000;
+
+/// A named volume in a node's engine.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct NodeVolume {
+    pub name: String,
+    pub driver: String,
+    /// Network storage: the data is not on this node.
+    pub shared: bool,
+}
+
+/// The binding of a volume name to the node that holds its data. It outlives the services that mount it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Volume {
+    pub name: String,
+    pub meta: Meta,
+    /// `None` after a release, while outdated copies remain.
+    pub binding: Option<Binding>,
+    /// Nodes with a copy that must not be used: the source of a move, the target of an unfinished
+    /// one, or a node whose data was released.
+    pub outdated: BTreeSet<NodeId>,
+    /// Services that already kept their own data under this name on other nodes when it was bound,
+    /// by service name. Each is bound to its own node, or to none if it has several copies.
+    pub separate: BTreeMap<String, Option<NodeId>>,
+    pub last_move: Option<MoveResult>,
+}
+
+/// The node of a volume's data.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Binding {
+    pub node: NodeId,
+    /// Kept so that messages can name a node that was removed.
+    pub hostname: String,
+    pub cause: BindCause,
+    /// The log index at which it was bound.
+    pub since: u64,
+    pub progress: BindProgress,
+}
+
+/// How a volume came to be bound to its node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum BindCause {
+    /// A task that mounts it was placed there.
+    Task,
+    /// A task was using it there when the cluster was upgraded.
+    Upgrade,
+    Move,
+    User,
+}
+
+/// The evidence that a bound volume exists.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum BindProgress {
+    /// A task was placed but has no container yet. The binding ends if the task does.
+    Reserved,
+    /// It may hold data, but the node has not listed it yet.
+    Used,
+    /// The node has listed it, so its absence from the list means that it is gone.
+    Listed,
+}
+
+/// A user's change to a volume.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum VolumeAction {
+    /// Uses the copy on that node, or a new empty one, without copying anything.
+    Bind {
+        node: NodeId,
+    },
+    /// Gives up the data, so that tasks can start on an empty volume.
+    Release,
+    /// Copies it to that node, with the volumes that are mounted together with it.
+    Move {
+        to: NodeId,
+    },
+    CancelMove,
+    /// Checks and records the deletion of one copy, or of all. The nodes delete the data afterwards.
+    Remove {
+        node: Option<NodeId>,
+    },
+    /// Records a backup in the audit log. It changes nothing.
+    Backup {
+        node: NodeId,
+    },
+    /// Records a restore in the audit log. It is refused during a move.
+    Restore {
+        node: NodeId,
+    },
+}
+
+impl NodeDescription {
+    pub fn volume(&self, name: &str) -> Option<&NodeVolume> {
+        self.volumes.iter().flatten().find(|it| it.name == name)
+    }
+
+    /// Whether the node has listed all of its volumes, and this one is not among them.
+    pub fn lacks_volume(&self, name: &str) -> bool {
+        let is_complete = |volumes: &Vec<_>| volumes.len() < NODE_VOLUMES_MAX;
+        self.volumes.as_ref().is_some_and(is_complete) && self.volume(name).is_none()
+    }
+}
+
+impl State {
+    pub fn volume(&self, name: &str) -> Option<&Arc<Volume>> {
+        self.volumes.get(name)
+    }
+
+    /// The volumes that are bound or have outdated copies, by name.
+    pub fn volumes(&self) -> impl Iterator<Item = &Arc<Volume>> {
+        self.volumes.values()
+    }
+
+    pub fn volume_binding(&self, name: &str) -> Option<&Binding> {
+        self.volumes.get(name)?.binding.as_ref()
+    }
+
+    /// The node that a volume is bound to. That node may have been removed.
+    pub fn volume_node(&self, name: &str) -> Option<NodeId> {
+        self.volume_binding(name).map(|binding| binding.node)
+    }
+
+    /// The names of all volumes that are bound or that a node lists.
+    pub fn volume_names(&self) -> BTreeSet<&str> {
+        let names = self.volumes.keys().chain(self.volume_copies.keys());
+        names.map(String::as_str).collect()
+    }
+
+    /// The nodes that list a volume of this name, outdated copies included.
+    pub fn volume_copies(&self, name: &str) -> impl Iterator<Item = NodeId> + use<'_> {
+        let copies = self.volume_copies.get(name).into_iter();
+        copies.flat_map(|copies| copies.keys().copied())
+    }
+
+    /// The nodes with a copy that tasks may use.
+    pub fn volume_holders(&self, name: &str) -> Vec<NodeId> {
+        let copies = self.volume_copies(name);
+        copies
+            .filter(|node| !self.is_outdated_copy(name, *node))
+            .collect()
+    }
+
+    pub fn is_outdated_copy(&self, name: &str, node: NodeId) -> bool {
+        self.volume(name)
+            .is_some_and(|it| it.outdated.contains(&node))
+    }
+
+    /// Whether a node reports it as network storage. A mount of an existing volume need not repeat its options.
+    pub fn is_network_volume(&self, name: &str) -> bool {
+        let copies = self.volume_copies.get(name);
+        // Local data stays bound, whatever another node calls by the same name.
+        match self
+            .volume_binding(name)
+            .filter(|it| it.progress == BindProgress::Listed)
+        {
+            Some(binding) => copies.is_some_and(|copies| copies.get(&binding.node) == Some(&true)),
+            None => copies.is_some_and(|copies| copies.values().any(|shared| *shared)),
+        }
+    }
+
+    /// Whether a bound volume has disappeared from its node.
+    pub fn is_volume_missing(&self, name: &str) -> bool {
+        self.volume_binding(name).is_some_and(|binding| {
+            binding.progress == BindProgress::Listed
+                && !self.volume_copies(name).any(|node| node == binding.node)
+                && self
+                    .node(binding.node)
+                    .is_some_and(|it| it.description.lacks_volume(name))
+        })
+    }
+
+    /// The names of the volumes whose data is bound to a node.
+    pub fn volumes_bound_to(&self, node: NodeId) -> impl Iterator<Item = &str> {
+        let is_there = move |volume: &&Arc<Volume>| {
+            volume.binding.as_ref().is_some_and(|it| it.node == node)
+                || volume.separate.values().any(|it| *it == Some(node))
+        };
+        self.volumes().filter(is_there).map(|it| it.name.as_str())
+    }
+
+    /// The host name of a node that holds a volume, also after the node was removed.
+    pub fn volume_host(&self, name: &str, node: NodeId) -> String {
+        let binding = self.volume_binding(name).filter(|it| it.node == node);
+        match (self.node(node), binding) {
+            (Some(node), _) => node.description.hostname.clone(),
+            (None, Some(binding)) => binding.hostname.clone(),
+            (None, None) => node.to_string(),
+        }
+    }
+}

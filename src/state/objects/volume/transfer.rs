@@ -1,0 +1,127 @@
+//! Moves of volumes between nodes: their replicated progress, and each node's part in them.
+//!
+//! The binding changes in the one log entry that records the last verified copy. Until then the source
+//! is the only copy in use and is never modified, so a move can fail at any point without loss.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use swarmr_spec::{NodeId, Timestamp};
+
+use crate::State;
+
+/// A move in progress. Volumes that a task mounts together move together.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VolumeMove {
+    /// The log index at which it began.
+    pub id: u64,
+    /// Changes whenever tasks are allowed to run again, which invalidates earlier reports.
+    pub attempt: u64,
+    pub from: NodeId,
+    pub to: NodeId,
+    pub started_at: Timestamp,
+    /// Set once the live copy is complete. From then on no task may mount the volumes.
+    pub stopping_since: Option<Timestamp>,
+    /// The latest report of the current pass, by volume.
+    pub volumes: BTreeMap<String, Option<TransferStatus>>,
+}
+
+/// The outcome of a move.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MoveResult {
+    pub id: u64,
+    pub at: Timestamp,
+    /// `None` if the volume moved.
+    pub error: Option<String>,
+}
+
+/// One volume that this node sends or receives.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AssignedTransfer {
+    pub volume: String,
+    /// [`VolumeMove::attempt`].
+    pub id: u64,
+    pub source: NodeId,
+    pub source_addr: String,
+    pub target: NodeId,
+    /// `None` while the tasks are stopping.
+    pub pass: Option<Pass>,
+}
+
+/// One round of copying.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Pass {
+    /// The tasks still run.
+    Live,
+    /// The tasks have stopped. The target copies what changed, verifies it and makes it durable.
+    Final,
+}
+
+/// The target's report on one volume.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TransferReport {
+    pub volume: String,
+    pub id: u64,
+    pub pass: Pass,
+    pub status: TransferStatus,
+}
+
+/// The state of one pass.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TransferStatus {
+    /// In bytes.
+    Progress {
+        copied: u64,
+        total: u64,
+    },
+    /// A transient error.
+    Retrying(String),
+    /// A permanent error, which ends the move.
+    Failed(String),
+    Done,
+}
+
+impl State {
+    pub fn volume_moves(&self) -> impl Iterator<Item = &Arc<VolumeMove>> {
+        self.volume_moves.values()
+    }
+
+    /// The move in progress that includes a volume.
+    pub fn volume_move(&self, name: &str) -> Option<&Arc<VolumeMove>> {
+        self.volume_moves().find(|it| it.volumes.contains_key(name))
+    }
+
+    /// The pass that the target should perform now; `None` while the tasks are stopping.
+    pub fn move_pass(&self, moving: &VolumeMove) -> Option<Pass> {
+        if moving.stopping_since.is_none() {
+            return Some(Pass::Live);
+        }
+        let mut names = moving.volumes.keys();
+        let is_in_use = names.any(|name| {
+            self.is_volume_mounted_on(name, moving.from)
+                || self.is_volume_mounted_on(name, moving.to)
+        });
+        (!is_in_use).then_some(Pass::Final)
+    }
+
+    pub(crate) fn assigned_transfers(&self, node: NodeId) -> Vec<AssignedTransfer> {
+        let mut transfers = Vec::new();
+        for moving in self.volume_moves() {
+            let takes_part = node == moving.from || node == moving.to;
+            let Some(source) = self.node(moving.from).filter(|_| takes_part) else {
+                continue;
+            };
+            let pass = self.move_pass(moving);
+            transfers.extend(moving.volumes.keys().map(|volume| AssignedTransfer {
+                volume: volume.clone(),
+                id: moving.attempt,
+                source: moving.from,
+                source_addr: source.addr.clone(),
+                target: moving.to,
+                pass,
+            }));
+        }
+        transfers
+    }
+}

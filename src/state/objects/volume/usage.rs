@@ -1,0 +1,253 @@
+//! The volumes that a slot mounts, and how each restricts the slot's node.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use swarmr_spec::container::Mount;
+use swarmr_spec::template::{TemplateFields, expand};
+use swarmr_spec::volume::NameScope;
+use swarmr_spec::{Mode, NodeId, ServiceId, ServiceSpec};
+
+use crate::State;
+use crate::objects::level::Level;
+use crate::objects::service::Service;
+use crate::objects::task::{Slot, Task};
+
+/// Slots of one service whose volumes are examined before they have tasks.
+const SLOTS_MAX: u64 = 10_000;
+
+/// One named volume that a slot mounts.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct VolumeUse {
+    /// With placeholders expanded, except those that depend on the node.
+    pub name: String,
+    pub writable: bool,
+    pub affinity: Affinity,
+}
+
+/// How a volume restricts the node of a task.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Affinity {
+    /// Not at all: it is network storage, or the mount has `pin=false`.
+    None,
+    /// Each node has its own copy, and tasks prefer nodes that have one.
+    Preferred,
+    /// Not bound yet. The task binds it to its node.
+    Binds,
+    Bound(NodeId),
+}
+
+impl VolumeUse {
+    pub const fn bound_node(&self) -> Option<NodeId> {
+        match self.affinity {
+            Affinity::Bound(node) => Some(node),
+            Affinity::None | Affinity::Preferred | Affinity::Binds => None,
+        }
+    }
+
+    pub const fn is_local(&self) -> bool {
+        !matches!(self.affinity, Affinity::None)
+    }
+}
+
+impl State {
+    /// The volumes of a slot that runs `spec`. The number of replicas and the `pin` options come from
+    /// `current`, the service's newest spec, because changing them replaces no task.
+    pub fn volume_uses(
+        &self,
+        service: ServiceId,
+        current: &ServiceSpec,
+        spec: &ServiceSpec,
+        slot: Slot,
+    ) -> Vec<VolumeUse> {
+        let used = spec.named_volumes().filter_map(|mount| {
+            let name = volume_name(mount, service, spec, slot)?;
+            let mut newer = current.named_volumes();
+            let newer = newer.find(|it| it.source == mount.source && it.target == mount.target);
+            let pin = newer.unwrap_or(mount).pin();
+            Some(VolumeUse {
+                affinity: self.affinity(&name, mount, pin, current),
+                writable: !mount.read_only,
+                name,
+            })
+        });
+        used.collect()
+    }
+
+    /// The volumes of a task, also after its service was removed.
+    pub fn task_volumes(&self, task: &Task) -> Vec<VolumeUse> {
+        let service = self.services.get(&task.service);
+        let Some(service) = service.or_else(|| self.departed.get(&task.service)) else {
+            return Vec::new();
+        };
+        let spec = service.spec_at(task.spec_version).unwrap_or(&service.spec);
+        self.volume_uses(service.id, &service.spec, spec, task.slot)
+    }
+
+    /// The distinct sets of volumes that the slots of a service would mount with this spec.
+    pub fn slot_volumes(&self, service: ServiceId, spec: &ServiceSpec) -> Vec<Vec<VolumeUse>> {
+        let uses = |slot| self.volume_uses(service, spec, spec, slot);
+        self.volume_slots(service, spec)
+            .into_iter()
+            .map(uses)
+            .collect()
+    }
+
+    /// One slot for each distinct set of volumes.
+    fn volume_slots(&self, service: ServiceId, spec: &ServiceSpec) -> BTreeSet<Slot> {
+        let mut mounts = spec.named_volumes();
+        if mounts.any(|it| it.name_scope() == NameScope::Slot) {
+            let numbers = match &spec.mode {
+                Mode::ReplicatedJob(job) => 0..job.total_completions().min(SLOTS_MAX),
+                _ => 1..spec.replicas().unwrap_or(0).clamp(1, SLOTS_MAX) + 1,
+            };
+            let wanted = self.tasks_of(service).filter(|task| task.is_wanted());
+            let numbers = numbers.chain(wanted.filter_map(|task| task.slot.number()));
+            numbers.map(Slot::Replica).collect()
+        } else if spec.has_named_volumes() {
+            [Slot::Replica(1)].into()
+        } else {
+            BTreeSet::new()
+        }
+    }
+
+    /// The services whose newest spec mounts a volume, with how they use it.
+    pub fn volume_users(&self, name: &str) -> Vec<(&Arc<Service>, VolumeUse)> {
+        let users = self.services_that_may_mount(name).filter_map(|service| {
+            let spec = &service.spec;
+            let slots = self
+                .volume_slots(service.id, spec)
+                .into_iter()
+                .filter(slot_filter(service, name));
+            let mut uses = slots.flat_map(|slot| self.volume_uses(service.id, spec, spec, slot));
+            Some((service, uses.find(|used| used.name == name)?))
+        });
+        users.collect()
+    }
+
+    /// The tasks that were placed with a volume, ended ones included, with how they use it.
+    pub fn volume_tasks<'a>(
+        &'a self,
+        name: &'a str,
+    ) -> impl Iterator<Item = (&'a Arc<Task>, VolumeUse)> {
+        let departed = self.departed.values().filter(move |it| may_mount(it, name));
+        let services = self.services_that_may_mount(name).chain(departed);
+        services.flat_map(move |service| self.tasks_mounting(service, name))
+    }
+
+    pub(crate) fn tasks_mounting<'a>(
+        &'a self,
+        service: &Service,
+        name: &'a str,
+    ) -> impl Iterator<Item = (&'a Arc<Task>, VolumeUse)> + use<'a> {
+        let may_have = slot_filter(service, name);
+        let placed = self
+            .tasks_of(service.id)
+            .filter(move |task| task.node.is_some() && may_have(&task.slot));
+        placed.filter_map(move |task| {
+            let mut uses = self.task_volumes(task).into_iter();
+            Some((task, uses.find(|used| used.name == name)?))
+        })
+    }
+
+    /// Whether a task on that node mounts the volume and has not ended.
+    pub fn is_volume_mounted_on(&self, name: &str, node: NodeId) -> bool {
+        let mut live = self.tasks_on(node).filter(|task| !task.has_ended());
+        live.any(|task| self.task_volumes(task).iter().any(|it| it.name == name))
+    }
+
+    /// Whether a task with these volumes may be on that node now.
+    pub fn volumes_allow(&self, uses: &[VolumeUse], node: NodeId) -> bool {
+        uses.iter().all(|used| {
+            let is_frozen = self.volume_move(&used.name).is_some_and(|moving| {
+                moving.stopping_since.is_some() && (node == moving.from || node == moving.to)
+            });
+            !is_frozen && used.bound_node().is_none_or(|bound| bound == node)
+        })
+    }
+
+    /// A superset of the services with a task or a spec that mounts the volume, which is cheap to compute.
+    pub(crate) fn services_that_may_mount<'a, 'n>(
+        &'a self,
+        name: &'n str,
+    ) -> impl Iterator<Item = &'a Arc<Service>> + use<'a, 'n> {
+        self.services().filter(move |it| may_mount(it, name))
+    }
+
+    fn affinity(
+        &self,
+        name: &str,
+        mount: &Mount,
+        pin: Option<bool>,
+        current: &ServiceSpec,
+    ) -> Affinity {
+        let is_remote = || mount.keeps_no_local_data() || self.is_network_volume(name);
+        if pin == Some(false) || (pin.is_none() && is_remote()) {
+            return Affinity::None;
+        }
+        let scope = mount.name_scope();
+        if scope == NameScope::Node || self.level() < Level::THIRD {
+            return Affinity::Preferred;
+        }
+        let by_default = !mount.read_only && (current.is_single() || scope == NameScope::Slot);
+        let binds = !current.is_global() && pin.unwrap_or(by_default);
+        let separate = self
+            .volume(name)
+            .and_then(|it| it.separate.get(&current.name));
+        match separate.copied().unwrap_or_else(|| self.volume_node(name)) {
+            Some(node) => Affinity::Bound(node),
+            None if binds => Affinity::Binds,
+            None => Affinity::Preferred,
+        }
+    }
+}
+
+fn may_mount(service: &Service, name: &str) -> bool {
+    matching_mounts(service, name).next().is_some()
+}
+
+/// The mounts of any spec of the service whose source can expand to that name.
+fn matching_mounts<'a>(service: &'a Service, name: &'a str) -> impl Iterator<Item = &'a Mount> {
+    let mounts = service.specs.values().flat_map(|spec| spec.named_volumes());
+    mounts.filter(move |mount| match mount.source.split_once("{{") {
+        Some((prefix, _)) => name.starts_with(prefix.trim_end()),
+        None => mount.source == name,
+    })
+}
+
+/// Rules out most slots of a service with a volume per slot without expanding its templates: the name
+/// must contain the slot's number.
+fn slot_filter(service: &Service, name: &str) -> impl Fn(&Slot) -> bool + use<> {
+    let is_per_slot = matching_mounts(service, name).all(Mount::name_contains_slot);
+    let mut numbers = BTreeSet::new();
+    for start in (0..name.len()).filter(|_| is_per_slot) {
+        let prefixes =
+            (start + 1..=name.len()).map_while(|end| name.get(start..end)?.parse::<u64>().ok());
+        numbers.extend(prefixes);
+    }
+    move |slot| !is_per_slot || slot.number().is_none_or(|number| numbers.contains(&number))
+}
+
+/// `None` if each task gets a new volume, or if the template is invalid, which fails the task on its node.
+fn volume_name(
+    mount: &Mount,
+    service: ServiceId,
+    spec: &ServiceSpec,
+    slot: Slot,
+) -> Option<String> {
+    match mount.name_scope() {
+        NameScope::Task => None,
+        NameScope::Node => Some(mount.source.clone()),
+        _ if !mount.source.contains("{{") => Some(mount.source.clone()),
+        NameScope::Service | NameScope::Slot => {
+            let fields = TemplateFields {
+                service_id: service.to_string(),
+                service_name: spec.name.clone(),
+                service_labels: spec.labels.clone(),
+                task_slot: slot.to_string(),
+                ..TemplateFields::default()
+            };
+            expand(&mount.source, &fields).ok()
+        }
+    }
+}

@@ -1,0 +1,135 @@
+//! The reason for which a volume keeps a task from running or from leaving its node.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use swarmr_spec::{Availability, NodeId};
+
+use crate::State;
+use crate::objects::task::NodeRejection;
+
+/// A volume that a task waits for.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VolumeWait {
+    pub volume: String,
+    pub node: NodeId,
+    pub hostname: String,
+    pub problem: VolumeProblem,
+}
+
+/// Why the node of a volume cannot run the task.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum VolumeProblem {
+    Down,
+    Drained,
+    Paused,
+    /// The node was removed, or has left the cluster.
+    Removed,
+    /// The node's engine no longer has the volume.
+    Missing,
+    Moving {
+        to: String,
+    },
+    /// Another volume of the task is on a different node.
+    Conflict {
+        volume: String,
+        hostname: String,
+    },
+    Rejected(NodeRejection),
+    /// The volume is not bound, and every eligible node has a copy that the task must not use.
+    Outdated,
+}
+
+impl State {
+    pub fn volume_wait(&self, name: &str, node: NodeId, problem: VolumeProblem) -> VolumeWait {
+        VolumeWait {
+            volume: name.to_owned(),
+            node,
+            hostname: self.volume_host(name, node),
+            problem,
+        }
+    }
+
+    /// Why the node of a volume takes no new tasks; `None` if it does.
+    pub fn volume_node_problem(&self, node: NodeId) -> Option<VolumeProblem> {
+        let Some(node) = self.node(node).filter(|node| !node.status.has_left()) else {
+            return Some(VolumeProblem::Removed);
+        };
+        match node.spec.availability {
+            _ if node.takes_tasks() => None,
+            _ if !node.responds() => Some(VolumeProblem::Down),
+            Availability::Drain => Some(VolumeProblem::Drained),
+            Availability::Pause => Some(VolumeProblem::Paused),
+            Availability::Active => Some(VolumeProblem::Down),
+        }
+    }
+}
+
+impl VolumeWait {
+    /// The facts, without advice.
+    pub fn summary(&self) -> String {
+        let Self {
+            volume, hostname, ..
+        } = self;
+        let place = format!("volume {volume} is on node {hostname}");
+        match &self.problem {
+            VolumeProblem::Down => format!("{place}, which is down"),
+            VolumeProblem::Drained => format!("{place}, which is drained"),
+            VolumeProblem::Paused => format!("{place}, which is paused"),
+            VolumeProblem::Removed => format!("{place}, which is no longer in the cluster"),
+            VolumeProblem::Missing => {
+                format!("volume {volume} has disappeared from node {hostname}")
+            }
+            VolumeProblem::Moving { to } => {
+                format!("volume {volume} is moving from node {hostname} to {to}")
+            }
+            VolumeProblem::Conflict { volume, hostname } => {
+                format!("{place}, but volume {volume} is on node {hostname}")
+            }
+            VolumeProblem::Outdated => {
+                format!(
+                    "volume {volume} was released, and node {hostname} has a copy that may be outdated or incomplete"
+                )
+            }
+            VolumeProblem::Rejected(why) => format!("{place}, which cannot run the task ({why})"),
+        }
+    }
+
+    /// The commands that help.
+    pub fn advice(&self) -> String {
+        let Self {
+            volume, hostname, ..
+        } = self;
+        let release = format!("give up the data with `swarmr volume release {volume}`");
+        let moving = format!("move the data with `swarmr volume move {volume} NODE`");
+        match &self.problem {
+            VolumeProblem::Down => format!("bring the node back, or {release}"),
+            VolumeProblem::Drained | VolumeProblem::Paused => {
+                format!("{moving}, or run `swarmr node activate {hostname}`")
+            }
+            VolumeProblem::Removed => format!(
+                "select a node that has the data with `swarmr volume bind {volume} NODE`, or {release}"
+            ),
+            VolumeProblem::Missing => {
+                format!("restore it with `swarmr volume restore {volume}`, or {release}")
+            }
+            VolumeProblem::Moving { .. } => {
+                format!("wait, or run `swarmr volume move --cancel {volume}`")
+            }
+            VolumeProblem::Conflict { hostname, .. } => {
+                format!("run `swarmr volume move {volume} {hostname}`")
+            }
+            VolumeProblem::Outdated => format!(
+                "use that copy with `swarmr volume bind {volume} {hostname}`, or delete it with \
+                 `swarmr volume rm --node {hostname} {volume}`"
+            ),
+            VolumeProblem::Rejected(_) => format!("change the service or the node, or {moving}"),
+        }
+    }
+}
+
+impl fmt::Display for VolumeWait {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.summary(), self.advice())
+    }
+}

@@ -1,0 +1,305 @@
+//! Invariants of the state. Tests and simulations check them after every command, and the daemon
+//! checks them to detect a corrupt state before using it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use swarmr_spec::extension::PortBinding;
+use swarmr_spec::service::{Protocol, PublishMode};
+use swarmr_spec::{NetworkId, ServiceId};
+
+use crate::State;
+use crate::objects::network::{Holder, Network};
+use crate::objects::service::Service;
+use crate::objects::task::{DesiredState, Slot, Task};
+
+/// A violated invariant.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Violation {
+    /// A human-readable name of the object.
+    pub object: String,
+    pub problem: String,
+}
+
+impl fmt::Display for Violation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.object, self.problem)
+    }
+}
+
+/// Checks the invariants that `apply` must preserve for any command. The result is empty for a
+/// valid state.
+pub fn check(state: &State) -> Vec<Violation> {
+    let mut found = Found::default();
+    indexes(state, &mut found);
+    for service in state.services.values() {
+        specs(service, &mut found);
+    }
+    for (id, service) in &state.departed {
+        let leaving = !state.services.contains_key(id) && state.tasks_of(*id).next().is_some();
+        found.unless(leaving, format!("service {}", service.name()), || {
+            "is kept for tasks that are gone".to_owned()
+        });
+    }
+    for task in state.tasks.iter() {
+        task_is_sound(state, task, &mut found);
+    }
+    ports(state, &mut found);
+    let networks: Vec<_> = state.networks.values().collect();
+    for (place, network) in networks.iter().enumerate() {
+        addresses(state, network, &mut found);
+        for other in &networks[..place] {
+            let apart = !network.subnet.overlaps(&other.subnet) && network.vni != other.vni;
+            found.unless(apart, named(network), || {
+                format!("shares its subnet or VNI with {}", other.name())
+            });
+        }
+    }
+    attachments(state, &mut found);
+    members(state, &mut found);
+    found.violations
+}
+
+/// Checks the planner's invariants. Once it has converged, each slot has one task whose desired
+/// state is running, or two during a replacement: either with different specs, or as part of a
+/// move.
+pub fn check_slots(state: &State) -> Vec<Violation> {
+    let mut found = Found::default();
+    let mut slots: BTreeMap<(ServiceId, Slot), Vec<&Task>> = BTreeMap::new();
+    for task in state.tasks.iter() {
+        if task.desired == DesiredState::Running && !task.has_ended() {
+            slots
+                .entry((task.service, task.slot))
+                .or_default()
+                .push(task);
+        }
+        if let Some(node) = task.node {
+            let known = state.nodes.contains_key(&node) || task.has_ended();
+            found.unless(known, Object("task", task.id), || {
+                format!("is on node {node}, which does not exist")
+            });
+        }
+    }
+    for ((service, slot), tasks) in slots {
+        let versions: BTreeSet<u64> = tasks.iter().map(|task| task.spec_version).collect();
+        let moves = tasks.iter().any(|task| task.in_move);
+        let sound = tasks.len() <= 2 && (moves || versions.len() == tasks.len());
+        found.unless(sound, Object("service", service), || {
+            format!("slot {slot} has {} running tasks", tasks.len())
+        });
+    }
+    found.violations
+}
+
+#[derive(Debug, Default)]
+struct Found {
+    violations: Vec<Violation>,
+}
+
+impl Found {
+    fn unless(&mut self, holds: bool, object: impl fmt::Display, problem: impl FnOnce() -> String) {
+        if !holds {
+            self.violations.push(Violation {
+                object: object.to_string(),
+                problem: problem(),
+            });
+        }
+    }
+}
+
+/// An object's kind and name, formatted only if a violation is found.
+#[derive(Debug, Clone, Copy)]
+struct Object<T>(&'static str, T);
+
+impl<T: fmt::Display> fmt::Display for Object<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.0, self.1)
+    }
+}
+
+fn named(network: &Network) -> Object<&str> {
+    Object("network", network.name())
+}
+
+/// Checks that the indexes match the tables.
+fn indexes(state: &State, found: &mut Found) {
+    let mut fresh = state.clone();
+    fresh.rebuild_indexes();
+    let mut same = |holds: bool, index: &str| {
+        found.unless(holds, "the state", || format!("index {index} is wrong"));
+    };
+    same(fresh.tasks == state.tasks, "tasks");
+    same(fresh.drained == state.drained, "drained");
+    same(fresh.down == state.down, "down");
+    same(fresh.blocked == state.blocked, "blocked");
+    same(fresh.volume_copies == state.volume_copies, "volume_copies");
+    same(fresh.keeping_near == state.keeping_near, "keeping_near");
+    same(fresh.keeping_apart == state.keeping_apart, "keeping_apart");
+    same(fresh.service_names == state.service_names, "service_names");
+    same(fresh.balanced == state.balanced, "balanced");
+    same(fresh.dependents == state.dependents, "dependents");
+    same(fresh.network_names == state.network_names, "network_names");
+    same(state.configs.is_indexed(), "configs");
+    same(state.secrets.is_indexed(), "secrets");
+    same(state.trail.is_indexed(), "trail");
+}
+
+fn specs(service: &Service, found: &mut Found) {
+    let current = service.spec_at(service.spec_version);
+    found.unless(
+        current == Some(&service.spec),
+        Object("service", service.name()),
+        || "its current spec is not among its specs".to_owned(),
+    );
+}
+
+fn task_is_sound(state: &State, task: &Task, found: &mut Found) {
+    let object = Object("task", task.id);
+    let is_family = task.id.family() == task.service.family();
+    found.unless(is_family, object, || {
+        format!("has an id as no task of service {} has", task.service)
+    });
+    match state.service(task.service) {
+        Some(service) => found.unless(service.spec_at(task.spec_version).is_some(), object, || {
+            format!("runs version {}, which is forgotten", task.spec_version)
+        }),
+        None => found.unless(task.desired == DesiredState::Remove, object, || {
+            "is wanted, but its service is gone".to_owned()
+        }),
+    }
+    found.unless(
+        task.node.is_some() || task.attachments.is_empty(),
+        object,
+        || "has addresses but no node".to_owned(),
+    );
+    if task.has_ended() {
+        return;
+    }
+    for attachment in &task.attachments {
+        let network = state.network(attachment.network);
+        let holder = network.and_then(|network| {
+            let offset = network.subnet.offset(attachment.address)?;
+            network.held.get(&offset).copied()
+        });
+        found.unless(holder == Some(Holder::Task(task.id)), object, || {
+            format!("has address {}, which is not its own", attachment.address)
+        });
+        let reached = task.node.is_some_and(|node| {
+            !state.nodes.contains_key(&node)
+                || network.is_some_and(|network| network.gateway(node).is_some())
+        });
+        found.unless(reached, object, || {
+            format!("its node takes no part in network {}", attachment.network)
+        });
+    }
+}
+
+/// Checks that the holder of each address exists and records that address.
+fn addresses(state: &State, network: &Network, found: &mut Found) {
+    for (offset, holder) in &network.held {
+        let Some(address) = network.subnet.host(*offset) else {
+            found.unless(false, named(network), || {
+                format!("offset {offset} is outside of {}", network.subnet)
+            });
+            continue;
+        };
+        let known = match holder {
+            Holder::Gateway(node) => state.nodes.contains_key(node),
+            Holder::Service(service) => state.service(*service).is_some_and(|service| {
+                service.endpoint.virtual_addresses.get(&network.id) == Some(&address)
+            }),
+            Holder::Task(task) => state.task(*task).is_some_and(|task| {
+                !task.has_ended() && attached(task, network.id) == Some(address)
+            }),
+            Holder::Reserved => true,
+            Holder::Container(node) => state.attachments.get(node).is_some_and(|attachments| {
+                attachments.addresses().contains(&(network.id, address))
+                    && network.gateway(*node).is_some()
+            }),
+        };
+        found.unless(known, named(network), || {
+            format!("{address} is held by {holder:?}, which does not know of it")
+        });
+    }
+    for service in state.services.values() {
+        let Some(address) = service.endpoint.virtual_addresses.get(&network.id) else {
+            continue;
+        };
+        let holder = network
+            .subnet
+            .offset(*address)
+            .and_then(|offset| network.held.get(&offset));
+        found.unless(
+            holder == Some(&Holder::Service(service.id)),
+            Object("service", service.name()),
+            || format!("has virtual address {address}, which is not its own"),
+        );
+    }
+}
+
+/// Every standalone container is on an existing network and holds its address there.
+fn attachments(state: &State, found: &mut Found) {
+    for (node, attachments) in &state.attachments {
+        let object = Object("node", node);
+        for network in attachments.networks() {
+            found.unless(state.any_network(network).is_some(), object, || {
+                format!("has a container on network {network}, which does not exist")
+            });
+        }
+        for (network, address) in attachments.addresses() {
+            let network = state.network(network);
+            let holder = network.and_then(|it| it.held.get(&it.subnet.offset(address)?));
+            found.unless(holder == Some(&Holder::Container(*node)), object, || {
+                format!("has a container at {address}, which is not allocated to it")
+            });
+        }
+    }
+}
+
+fn attached(task: &Task, network: NetworkId) -> Option<std::net::Ipv4Addr> {
+    task.attachments
+        .iter()
+        .find(|attachment| attachment.network == network)
+        .map(|attachment| attachment.address)
+}
+
+/// No port of the routing mesh is published twice at one address, in whatever mode.
+fn ports(state: &State, found: &mut Found) {
+    let mut taken: BTreeMap<(Protocol, u16), Vec<(PortBinding, bool)>> = BTreeMap::new();
+    for service in state.services.values() {
+        for port in &service.endpoint.ports {
+            let meshed = port.publish_mode == PublishMode::Ingress;
+            let object = Object("service", service.name());
+            found.unless(!meshed || port.published_port != 0, object, || {
+                "publishes no port in the mesh".to_owned()
+            });
+            if port.published_port == 0 {
+                continue;
+            }
+            let others = taken.entry((port.protocol, port.published_port));
+            let others = others.or_default();
+            for binding in service.spec.bindings(port) {
+                let clashes = |(other, theirs): &(PortBinding, bool)| {
+                    (meshed || *theirs) && other.overlaps(&binding)
+                };
+                found.unless(!others.iter().any(clashes), object, || {
+                    format!("published port {binding} is not its own")
+                });
+                others.push((binding, meshed));
+            }
+        }
+    }
+}
+
+fn members(state: &State, found: &mut Found) {
+    let mut raft_ids = BTreeSet::new();
+    for node in state.nodes.values() {
+        if let Some(member) = node.member {
+            found.unless(
+                raft_ids.insert(member.raft_id),
+                Object("node", node.id),
+                || format!("shares Raft id {}", member.raft_id),
+            );
+        }
+    }
+}

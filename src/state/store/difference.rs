@@ -1,0 +1,89 @@
+//! Differences between two states. The cost is proportional to the changes, not to the size of the
+//! state.
+
+use std::sync::Arc;
+
+use imbl::ordmap::DiffItem;
+
+use crate::objects::files::{Config, FileSpec, Files, Secret};
+use crate::objects::local_network::LocalNetwork;
+use crate::objects::network::Network;
+use crate::objects::node::Node;
+use crate::objects::service::Service;
+use crate::objects::task::Task;
+use crate::{State, Table};
+
+/// An object's old and new value. Each is `None` if the object did not exist in that state.
+pub type Difference<'a, T> = (Option<&'a Arc<T>>, Option<&'a Arc<T>>);
+
+/// The objects that changed since `former`, ordered by ID. Only the newest version of a secret or
+/// config is considered.
+impl State {
+    pub fn changed_nodes<'a>(
+        &'a self,
+        former: &'a Self,
+    ) -> impl Iterator<Item = Difference<'a, Node>> {
+        between(&former.nodes, &self.nodes)
+    }
+
+    pub fn changed_services<'a>(
+        &'a self,
+        former: &'a Self,
+    ) -> impl Iterator<Item = Difference<'a, Service>> {
+        between(&former.services, &self.services)
+    }
+
+    pub fn changed_networks<'a>(
+        &'a self,
+        former: &'a Self,
+    ) -> impl Iterator<Item = Difference<'a, Network>> {
+        between(&former.networks, &self.networks)
+    }
+
+    pub fn changed_local_networks<'a>(
+        &'a self,
+        previous: &'a Self,
+    ) -> impl Iterator<Item = Difference<'a, LocalNetwork>> {
+        between(&previous.local_networks, &self.local_networks)
+    }
+
+    pub fn changed_secrets<'a>(
+        &'a self,
+        former: &'a Self,
+    ) -> impl Iterator<Item = Difference<'a, Secret>> {
+        between_files(&former.secrets, &self.secrets)
+    }
+
+    pub fn changed_configs<'a>(
+        &'a self,
+        former: &'a Self,
+    ) -> impl Iterator<Item = Difference<'a, Config>> {
+        between_files(&former.configs, &self.configs)
+    }
+
+    /// Returns the changed tasks, ordered by service and ID.
+    pub fn changed_tasks<'a>(&'a self, former: &'a Self) -> Vec<Difference<'a, Task>> {
+        self.tasks.changes(&former.tasks)
+    }
+}
+
+pub(crate) fn between<'a, K: Ord, T: PartialEq>(
+    former: &'a Table<K, T>,
+    now: &'a Table<K, T>,
+) -> impl Iterator<Item = Difference<'a, T>> {
+    former.diff(now).map(|item| match item {
+        DiffItem::Add(_, new) => (None, Some(new)),
+        DiffItem::Remove(_, old) => (Some(old), None),
+        DiffItem::Update { old, new } => (Some(old.1), Some(new.1)),
+    })
+}
+
+fn between_files<'a, S: FileSpec>(
+    former: &'a Files<S>,
+    now: &'a Files<S>,
+) -> impl Iterator<Item = Difference<'a, crate::objects::files::File<S>>> {
+    let newest = |file: &&Arc<crate::objects::files::File<S>>| !file.superseded;
+    between(&former.all, &now.all)
+        .map(move |(old, new)| (old.filter(newest), new.filter(newest)))
+        .filter(|(old, new)| old.is_some() || new.is_some())
+}

@@ -1,0 +1,127 @@
+//! Disk pressure: refuses non-essential writes when managers' disks are nearly full, so that no log
+//! write fails.
+
+use std::fmt;
+use std::sync::Arc;
+
+use swarmr_spec::NodeId;
+
+use super::find::Named as _;
+use crate::State;
+use crate::command::{Op, Steer};
+use crate::objects::condition::Shortage;
+use crate::objects::node::{Node, NodeState};
+
+/// Too few managers have free disk space. Every change is written by a majority, so a majority must
+/// be ready and have space.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NoRoom(Vec<(String, Shortage)>);
+
+impl fmt::Display for NoRoom {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(
+            "the disks of too many managers are nearly full, so nothing is written that can wait: ",
+        )?;
+        for (place, (name, shortage)) in self.0.iter().enumerate() {
+            let separator = if place == 0 { "" } else { "; " };
+            write!(f, "{separator}{name} has {shortage}")?;
+        }
+        f.write_str(
+            ". Free some there, and it goes on by itself. What is there can be read, stopped and removed meanwhile",
+        )
+    }
+}
+
+impl State {
+    /// Returns the reason for refusing writes that need disk space, if there is one.
+    pub fn no_room(&self) -> Option<NoRoom> {
+        let managers: Vec<_> = self.nodes().filter(|it| it.member.is_some()).collect();
+        let with_room = managers.iter().filter(|it| has_room(it)).count();
+        let short = managers.iter().filter_map(|it| {
+            let shortage = it.description.condition.shortage.clone()?;
+            Some((it.name_text().to_owned(), shortage))
+        });
+        let short: Vec<_> = short.collect();
+        let is_majority = 2 * with_room > managers.len();
+        (!is_majority && !short.is_empty()).then_some(NoRoom(short))
+    }
+
+    /// Returns a manager with free disk space that can take over from `leader`, if the leader's
+    /// disk is nearly full.
+    pub fn roomier_than(&self, leader: NodeId) -> Option<NodeId> {
+        // Return early, because this is called on every state change.
+        self.node(leader)?.description.condition.shortage.as_ref()?;
+        let mut others = self.nodes();
+        let heir = others.find(|it| it.member.is_some() && has_room(it));
+        heir.map(|it| it.id)
+    }
+}
+
+/// Returns whether the node is ready and has free disk space.
+fn has_room(node: &Arc<Node>) -> bool {
+    node.status.state == NodeState::Ready && node.description.condition.shortage.is_none()
+}
+
+impl Op {
+    /// Returns whether the operation is refused under disk pressure.
+    ///
+    /// Operations that free space, revoke access or change the managers are always allowed. So are
+    /// the managers' internal operations, because containers and their DNS names must keep working.
+    /// Those entries are small, and the next snapshot removes them from the disk.
+    pub const fn takes_room(&self) -> bool {
+        match self {
+            Self::CreateService { .. }
+            | Self::UpdateService { .. }
+            | Self::RunJob { .. }
+            | Self::Rebalance { .. }
+            | Self::CreateNetwork { .. }
+            | Self::CreateLocalNetwork { .. }
+            | Self::ReserveAttachment { .. }
+            | Self::CreateConfig { .. }
+            | Self::UpdateConfig { .. }
+            | Self::RenewConfig { .. }
+            | Self::CreateSecret { .. }
+            | Self::UpdateSecret { .. }
+            | Self::RenewSecret { .. }
+            | Self::CreateClient { .. }
+            | Self::CreateToken(_)
+            | Self::SetRegistry { .. }
+            | Self::CreateWebhook { .. } => true,
+            Self::SteerService { steer, .. } => !matches!(steer, Steer::Pause | Steer::Stop),
+            Self::InitCluster(_)
+            | Self::UpdateCluster { .. }
+            | Self::AddNode(_)
+            | Self::UpdateNode { .. }
+            | Self::RemoveNode { .. }
+            | Self::ObserveNodes(_)
+            | Self::NodeFenced { .. }
+            | Self::NodeShutsDown { .. }
+            | Self::SetMember { .. }
+            | Self::RemoveService { .. }
+            | Self::RemoveNetwork { .. }
+            | Self::ChangeAttachments { .. }
+            | Self::ChangeVolume { .. }
+            | Self::ReportTransfer { .. }
+            | Self::NoteSilences(_)
+            | Self::RemoveConfig { .. }
+            | Self::RemoveSecret { .. }
+            | Self::RemoveClient { .. }
+            | Self::Report(_)
+            | Self::Plan(_)
+            | Self::Recover(_)
+            | Self::FormerManagerTold { .. }
+            | Self::ChangeRoot { .. }
+            | Self::EndRotation { .. }
+            | Self::RemoveToken { .. }
+            | Self::AddNodeByToken { .. }
+            | Self::RemoveRegistry { .. }
+            | Self::RaiseLevel(_)
+            | Self::NoteRefusals(_)
+            | Self::ScaleServices(_)
+            | Self::ChangeAlerts { .. }
+            | Self::NoteBackup
+            | Self::RemoveWebhook { .. }
+            | Self::NoteDeliveries(_) => false,
+        }
+    }
+}

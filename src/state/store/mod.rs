@@ -1,0 +1,9 @@
+//! The tables of the state: indexes, lookups, change tracking, snapshots and invariants.
+
+pub mod check;
+pub(crate) mod difference;
+pub mod disk_pressure;
+pub(crate) mod find;
+pub mod snapshot;
+pub(crate) mod tasks;
+pub(crate) mod touched;

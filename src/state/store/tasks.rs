@@ -1,0 +1,269 @@
+//! The task table, indexed so that reading one service's or one node's tasks touches no others.
+
+use std::sync::Arc;
+
+use imbl::OrdMap;
+use imbl::ordmap::DiffItem;
+use swarmr_spec::id::Family;
+use swarmr_spec::{NodeId, ServiceId, TaskId};
+
+use super::difference::{Difference, between};
+use crate::objects::task::Task;
+use crate::objects::usage::{self, Share, Usage};
+
+/// The tasks of one service. A separate small map has good locality, and avoids searching a table
+/// of a million tasks when a service is reconciled.
+type OfService = OrdMap<TaskId, Arc<Task>>;
+
+/// The task table and its indexes, which are always updated together.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(crate) struct Tasks {
+    /// Keyed by the ID suffix that a service's tasks share, so that a task can be found by its ID
+    /// alone. Services without tasks have no entry.
+    by_service: OrdMap<Family, OfService>,
+    count: usize,
+    /// The tasks assigned to each node.
+    by_node: OrdMap<NodeId, Arc<OnNode>>,
+    /// Number of tasks of each service that wait for a node. Services with none have no entry.
+    unplaced: OrdMap<ServiceId, u64>,
+}
+
+/// The tasks assigned to one node.
+#[derive(Debug, Clone, Default)]
+struct OnNode {
+    /// Unordered, so that insertion is fast. Includes finished tasks.
+    tasks: Vec<TaskId>,
+    /// The resources that they occupy.
+    usage: Usage,
+}
+
+impl OnNode {
+    fn sorted(&self) -> Vec<TaskId> {
+        let mut tasks = self.tasks.clone();
+        tasks.sort_unstable();
+        tasks
+    }
+}
+
+impl PartialEq for OnNode {
+    fn eq(&self, other: &Self) -> bool {
+        self.usage == other.usage && self.sorted() == other.sorted()
+    }
+}
+
+/// The result of changing a task.
+#[derive(Debug)]
+pub(crate) struct Changed<'a, R> {
+    /// The value that the closure returned.
+    pub(crate) result: R,
+    pub(crate) task: &'a Arc<Task>,
+    /// The task's share of its node's usage, before and after the change.
+    pub(crate) had: Option<Share>,
+    pub(crate) has: Option<Share>,
+}
+
+impl Tasks {
+    pub(crate) fn len(&self) -> usize {
+        self.count
+    }
+
+    /// Returns the old and new value of each task that differs from `former`. The cost is
+    /// proportional to the changes.
+    pub(crate) fn changes<'a>(&'a self, former: &'a Self) -> Vec<Difference<'a, Task>> {
+        let mut changes = Vec::new();
+        for of_service in former.by_service.diff(&self.by_service) {
+            match of_service {
+                DiffItem::Add(_, new) => changes.extend(new.values().map(|new| (None, Some(new)))),
+                DiffItem::Remove(_, old) => {
+                    changes.extend(old.values().map(|old| (Some(old), None)));
+                }
+                DiffItem::Update {
+                    old: (_, old),
+                    new: (_, new),
+                } => changes.extend(between(old, new)),
+            }
+        }
+        changes
+    }
+
+    pub(crate) fn get(&self, id: TaskId) -> Option<&Arc<Task>> {
+        self.by_service.get(&id.family())?.get(&id)
+    }
+
+    /// All tasks, those of each service together and by id.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Arc<Task>> {
+        self.by_service.values().flat_map(OrdMap::values)
+    }
+
+    /// The tasks of one service, by id.
+    pub(crate) fn of(&self, service: ServiceId) -> impl Iterator<Item = &Arc<Task>> {
+        self.by_service
+            .get(&service.family())
+            .into_iter()
+            .flat_map(OrdMap::values)
+    }
+
+    /// Returns the tasks assigned to a node, ordered by ID.
+    pub(crate) fn on(&self, node: NodeId) -> impl Iterator<Item = &Arc<Task>> {
+        self.by_node
+            .get(&node)
+            .into_iter()
+            .flat_map(|on| on.sorted())
+            .filter_map(|task| self.get(task))
+    }
+
+    /// Returns the resources that tasks occupy on a node.
+    pub(crate) fn usage(&self, node: NodeId) -> &Usage {
+        self.by_node.get(&node).map_or(&usage::NONE, |on| &on.usage)
+    }
+
+    /// Services that have tasks.
+    pub(crate) fn services(&self) -> impl Iterator<Item = ServiceId> {
+        let first = |tasks: &OfService| tasks.get_min().map(|(_, task)| task.service);
+        self.by_service.values().filter_map(first)
+    }
+
+    /// Services that have tasks without a node.
+    pub(crate) fn services_waiting(&self) -> impl Iterator<Item = ServiceId> {
+        self.unplaced.keys().copied()
+    }
+
+    /// Returns whether `id` is valid and unused for a new task of `service`.
+    pub(crate) fn may_be_called(&self, id: TaskId, service: ServiceId) -> bool {
+        // A collision with another service's ID suffix is practically impossible, but is still
+        // rejected.
+        let fits = |siblings: &OfService| {
+            let other = siblings.get_min();
+            other.is_none_or(|(_, other)| other.service == service) && !siblings.contains_key(&id)
+        };
+        id.family() == service.family() && self.by_service.get(&id.family()).is_none_or(fits)
+    }
+
+    /// Inserts a new task, whose ID must have passed `may_be_called`.
+    pub(crate) fn insert(&mut self, task: Arc<Task>) {
+        if let Some(node) = task.node {
+            self.put_on(node, &task);
+        }
+        self.count_unplaced(task.service, 0, u64::from(task.is_unplaced()));
+        let family = task.id.family();
+        let before = match self.by_service.get_mut(&family) {
+            Some(siblings) => siblings.insert(task.id, task),
+            None => {
+                let siblings = OfService::unit(task.id, task);
+                self.by_service.insert(family, siblings);
+                None
+            }
+        };
+        self.count += usize::from(before.is_none());
+    }
+
+    /// Changes a task. Its service must not change, and neither must its node once it has one.
+    pub(crate) fn change<R>(
+        &mut self,
+        id: TaskId,
+        change: impl FnOnce(&mut Task) -> R,
+    ) -> Option<Changed<'_, R>> {
+        let task = self.by_service.get_mut(&id.family())?.get_mut(&id)?;
+        let service = task.service;
+        let (was_unplaced, had_node) = (task.is_unplaced(), task.node.is_some());
+        let had = Share::of(task);
+        let result = change(Arc::make_mut(task));
+        let has = Share::of(task);
+        let is_unplaced = task.is_unplaced();
+        if had != has || task.node.is_some() != had_node {
+            let task = task.clone();
+            if let Some(share) = had {
+                self.change_usage(share.node, |usage| {
+                    usage.remove(&task.reserved, task.claims.as_deref(), share.active);
+                });
+            }
+            match task.node.filter(|_| !had_node) {
+                Some(node) => self.put_on(node, &task),
+                None => {
+                    if let Some(share) = has {
+                        self.change_usage(share.node, |usage| {
+                            usage.add(&task.reserved, task.claims.as_deref(), share.active);
+                        });
+                    }
+                }
+            }
+        }
+        self.count_unplaced(service, u64::from(was_unplaced), u64::from(is_unplaced));
+        Some(Changed {
+            result,
+            task: self.get(id)?,
+            had,
+            has,
+        })
+    }
+
+    pub(crate) fn remove(&mut self, id: TaskId) -> Option<Arc<Task>> {
+        let siblings = self.by_service.get_mut(&id.family())?;
+        let task = siblings.remove(&id)?;
+        if siblings.is_empty() {
+            self.by_service.remove(&id.family());
+        }
+        self.count -= 1;
+        if let Some(node) = task.node {
+            self.take_from(node, &task);
+        }
+        self.count_unplaced(task.service, u64::from(task.is_unplaced()), 0);
+        Some(task)
+    }
+
+    fn put_on(&mut self, node: NodeId, task: &Task) {
+        let on = match self.by_node.get_mut(&node) {
+            Some(on) => on,
+            None => self.by_node.entry(node).or_default(),
+        };
+        let on = Arc::make_mut(on);
+        on.tasks.push(task.id);
+        if let Some(share) = Share::of(task) {
+            let claims = task.claims.as_deref();
+            on.usage.add(&task.reserved, claims, share.active);
+        }
+    }
+
+    fn take_from(&mut self, node: NodeId, task: &Task) {
+        let Some(on) = self.by_node.get_mut(&node).map(Arc::make_mut) else {
+            return;
+        };
+        if let Some(place) = on.tasks.iter().position(|id| *id == task.id) {
+            on.tasks.swap_remove(place);
+        }
+        if let Some(share) = Share::of(task) {
+            let claims = task.claims.as_deref();
+            on.usage.remove(&task.reserved, claims, share.active);
+        }
+        if on.tasks.is_empty() {
+            self.by_node.remove(&node);
+        }
+    }
+
+    fn change_usage(&mut self, node: NodeId, change: impl FnOnce(&mut Usage)) {
+        if let Some(on) = self.by_node.get_mut(&node) {
+            change(&mut Arc::make_mut(on).usage);
+        }
+    }
+
+    fn count_unplaced(&mut self, service: ServiceId, before: u64, after: u64) {
+        if before == after {
+            return;
+        }
+        let count = self.unplaced.entry(service).or_default();
+        *count = (*count + after).saturating_sub(before);
+        if *count == 0 {
+            self.unplaced.remove(&service);
+        }
+    }
+}
+
+impl FromIterator<Arc<Task>> for Tasks {
+    fn from_iter<I: IntoIterator<Item = Arc<Task>>>(tasks: I) -> Self {
+        let mut all = Self::default();
+        for task in tasks {
+            all.insert(task);
+        }
+        all
+    }
+}

@@ -1,0 +1,148 @@
+//! Property tests: invariants that hold after any sequence of commands, valid or not.
+//!
+//! `SWARMR_TEST_ROUNDS` sets the number of histories.
+
+mod changes;
+mod operations;
+
+use std::collections::BTreeSet;
+
+use proptest::prelude::*;
+use proptest::test_runner::Config;
+use swarmr_spec::OperationId;
+
+use self::operations::some_op;
+use super::*;
+use crate::assignment::Stamp;
+use crate::command::origin::Origin;
+use crate::encoding::codec;
+use crate::store::check::check;
+
+/// The random input for one command: its kind and its parameters.
+type Dice = (u8, [u8; 6]);
+
+fn pick<T: Copy>(from: &[T], die: u8) -> T {
+    from[usize::from(die) % from.len()]
+}
+
+/// Picks from a few IDs, so that commands often refer to the same objects.
+fn few(die: u8, count: u8) -> u128 {
+    u128::from(die % count) + 1
+}
+
+/// Returns the current version most of the time, and a wrong one otherwise.
+fn version(current: Option<u64>, die: u8) -> u64 {
+    current
+        .filter(|_| !die.is_multiple_of(8))
+        .unwrap_or(u64::from(die))
+}
+
+/// Sometimes returns an origin. There are few operation IDs, so that some requests are retries.
+fn some_origin((_, [.., d, e, f]): Dice) -> Option<Box<Origin>> {
+    (f % 4 == 1).then(|| Box::new(origin(few(e, 40), d)))
+}
+
+fn origin(operation: u128, digest: u8) -> Origin {
+    Origin {
+        operation: OperationId::from_bits(operation),
+        digest: u64::from(digest.is_multiple_of(16)),
+        by: "alice".to_owned(),
+        from: "192.0.2.7".to_owned(),
+        manager: node(1),
+    }
+}
+
+/// Returns whether a node receives only the secrets and configs of its own tasks.
+fn tells_only_what_is_needed(state: &State, to: NodeId) -> bool {
+    let assignment = state.assignment(to, Stamp::default(), &BTreeSet::new());
+    let given = assignment.map_or_else(Vec::new, |assignment| assignment.files);
+    given.iter().all(|file| {
+        state.tasks_on(to).any(|task| {
+            let spec = state.service(task.service);
+            let spec = spec.and_then(|service| service.spec_at(task.spec_version));
+            spec.is_some_and(|it| it.task_template.container_spec.refers_to(&[file.id].into()))
+        })
+    })
+}
+
+fn rounds() -> Config {
+    let rounds = std::env::var("SWARMR_TEST_ROUNDS")
+        .ok()
+        .and_then(|rounds| rounds.parse().ok())
+        .unwrap_or(500);
+    Config {
+        cases: rounds,
+        failure_persistence: None,
+        ..Config::default()
+    }
+}
+
+fn bytes(state: &State) -> Vec<u8> {
+    state.to_snapshot().expect("a snapshot")
+}
+
+proptest! {
+    #![proptest_config(rounds())]
+
+    #[test]
+    fn any_commands_leave_a_sound_state(
+        begun in prop::bool::weighted(0.9),
+        dice in prop::collection::vec(any::<Dice>(), 1..120),
+        times in prop::collection::vec(0..5_000i64, 120),
+        cut in 0..120usize,
+    ) {
+        let mut state = if begun { Log::started().state } else { State::default() };
+        let first = state.clone();
+        let mut restored = None;
+        let mut log = Vec::new();
+        for (place, (dice, time)) in dice.into_iter().zip(times).enumerate() {
+            let command = Command {
+                at: Timestamp(time),
+                op: some_op(&state, dice),
+                origin: some_origin(dice),
+            };
+            let packed = codec::encode(&command).unwrap();
+            prop_assert_eq!(&codec::decode::<Command>(&packed).unwrap(), &command);
+            let mut before = state.clone();
+            let index = state.index() + 1;
+            let reply = state.apply(index, command.clone());
+            prop_assert_eq!(state.index(), index);
+            if matches!(reply, Reply::Rejected(_)) {
+                before.index = index;
+                if command.origin.is_some() {
+                    // The audit record is kept.
+                    before.trail = state.trail.clone();
+                    before.clock = state.clock;
+                }
+                prop_assert!(bytes(&before) == bytes(&state), "{reply:?} changed something");
+            }
+            if command.origin.is_some() {
+                let mut twice = state.clone();
+                let again = twice.apply(index + 1, command.clone());
+                twice.index = index;
+                prop_assert!(bytes(&twice) == bytes(&state), "{command:?} was done twice");
+                prop_assert!(again == reply || matches!(reply, Reply::Planned { .. }), "{again:?}");
+            }
+            prop_assert_eq!(check(&state), []);
+            for id in 1..=5 {
+                prop_assert!(tells_only_what_is_needed(&state, node(id)));
+            }
+            log.push(command);
+            if place == cut {
+                restored = Some((state.clone(), log.len()));
+            }
+        }
+        let replay = |mut state: State, from: usize| {
+            for command in &log[from..] {
+                state.apply(state.index() + 1, command.clone());
+            }
+            bytes(&state)
+        };
+        let end = bytes(&state);
+        prop_assert!(replay(first, 0) == end, "the same log made another state");
+        let (middle, from) = restored.unwrap_or((state, log.len()));
+        let middle = State::from_snapshot(&bytes(&middle)).unwrap();
+        prop_assert_eq!(check(&middle), []);
+        prop_assert!(replay(middle, from) == end, "a restored state went another way");
+    }
+}

@@ -1,0 +1,101 @@
+//! Changes that users can make in the web UI. Each is one API request, preceded by a confirmation
+//! page whose preview also comes from the API.
+
+mod ask;
+mod node;
+mod removal;
+mod rotation;
+mod service;
+
+use hyper::Method;
+use maud::{Markup, html};
+
+pub(crate) use self::ask::{ask, make};
+pub(crate) use self::node::NodeChange;
+pub(crate) use self::removal::Removal;
+pub(crate) use self::rotation::Rotation;
+pub(crate) use self::service::ServiceChange;
+use swarmr_docker_api::Query;
+use swarmr_spec::remote::ClientRole;
+use swarmr_state::{FindError, State};
+
+use crate::parts::path;
+
+/// An action on a service, a node or another object.
+pub(crate) trait Change {
+    /// Returns the object type: the path segment before the object's name.
+    fn of(&self) -> &'static str;
+
+    /// Returns the action's path segment.
+    fn word(&self) -> &'static str;
+
+    /// Returns the button's label.
+    fn label(&self) -> String;
+
+    /// Returns the minimum role, which the API enforces.
+    fn needs(&self) -> ClientRole;
+
+    /// Returns further parameters as a query string, including the leading `?`.
+    fn query(&self) -> String {
+        String::new()
+    }
+}
+
+/// A change that awaits confirmation.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Plan {
+    pub(crate) title: String,
+    /// The effect, in one sentence.
+    pub(crate) effect: String,
+    /// The method of the API request that applies the change.
+    pub(crate) method: Method,
+    pub(crate) target: String,
+    pub(crate) body: Vec<u8>,
+    /// The target of the dry-run request, which takes the same body.
+    pub(crate) rehearsal: Option<String>,
+    /// Names and values that the confirmation form must resubmit.
+    pub(crate) said: Vec<(&'static str, String)>,
+    /// The current value of a number that the user is to choose.
+    pub(crate) choice: Option<u64>,
+    /// The page to return to on cancellation.
+    pub(crate) back: String,
+    /// The page to redirect to on success.
+    pub(crate) after: String,
+}
+
+/// Builds the change that a path and its parameters describe.
+pub(crate) fn wish(
+    state: &State,
+    [kind, name, word]: [&str; 3],
+    said: &Query,
+) -> Result<Option<Plan>, FindError> {
+    if let Some(removal) = Removal::parse(kind, word) {
+        return removal.plan(state, name).map(Some);
+    }
+    Ok(match kind {
+        "services" => {
+            let service = state.find_service(name)?;
+            ServiceChange::parse(word, said).map(|change| change.plan(service, said))
+        }
+        "nodes" => {
+            let node = state.find_node(name)?;
+            NodeChange::parse(word).map(|change| change.plan(state, node, said))
+        }
+        "access" => Rotation::parse(name, word).and_then(|rotation| rotation.plan(state, said)),
+        _ => None,
+    })
+}
+
+/// Renders a button that links to the confirmation page, or nothing if the role is insufficient.
+pub(crate) fn button<C: Change>(role: ClientRole, change: &C, name: &str) -> Markup {
+    let href = format!(
+        "{}{}",
+        path(&[change.of(), name, change.word()]),
+        change.query()
+    );
+    html! { @if role >= change.needs() { a.button href=(href) { (change.label()) } } }
+}
+
+pub(crate) fn buttons<C: Change>(role: ClientRole, changes: &[C], name: &str) -> Markup {
+    html! { @for change in changes { (button(role, change, name)) } }
+}

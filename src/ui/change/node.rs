@@ -1,0 +1,137 @@
+//! Actions on a node.
+
+use hyper::Method;
+use swarmr_client::target;
+use swarmr_docker_api::Query;
+use swarmr_spec::remote::ClientRole;
+use swarmr_spec::{Availability, Role};
+use swarmr_state::{Named as _, Node, State};
+
+use super::{Change, Plan};
+use crate::parts::{count, path};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum NodeChange {
+    Activate,
+    Pause,
+    Drain,
+    Promote,
+    Demote,
+}
+
+impl Change for NodeChange {
+    fn of(&self) -> &'static str {
+        "nodes"
+    }
+
+    fn word(&self) -> &'static str {
+        match self {
+            Self::Activate => "activate",
+            Self::Pause => "pause",
+            Self::Drain => "drain",
+            Self::Promote => "promote",
+            Self::Demote => "demote",
+        }
+    }
+
+    fn label(&self) -> String {
+        match self {
+            Self::Activate => "Activate",
+            Self::Pause => "Give it no new tasks",
+            Self::Drain => "Drain",
+            Self::Promote => "Make it a manager",
+            Self::Demote => "Make it a worker",
+        }
+        .to_owned()
+    }
+
+    fn needs(&self) -> ClientRole {
+        match self {
+            Self::Activate | Self::Pause | Self::Drain => ClientRole::Operator,
+            Self::Promote | Self::Demote => ClientRole::Admin,
+        }
+    }
+}
+
+impl NodeChange {
+    const ALL: [Self; 5] = [
+        Self::Activate,
+        Self::Pause,
+        Self::Drain,
+        Self::Promote,
+        Self::Demote,
+    ];
+
+    /// Parses an action from its path segment.
+    pub(crate) fn parse(word: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|change| change.word() == word)
+    }
+
+    /// Returns the actions that would change the node.
+    pub(crate) fn that_fit(node: &Node) -> Vec<Self> {
+        let mut fit = Self::ALL.to_vec();
+        fit.retain(|change| change.after(node) != (node.spec.availability, node.spec.role));
+        fit
+    }
+
+    /// Returns the node's availability and role after the action.
+    const fn after(self, node: &Node) -> (Availability, Role) {
+        let (availability, role) = (node.spec.availability, node.spec.role);
+        match self {
+            Self::Activate => (Availability::Active, role),
+            Self::Pause => (Availability::Pause, role),
+            Self::Drain => (Availability::Drain, role),
+            Self::Promote => (availability, Role::Manager),
+            Self::Demote => (availability, Role::Worker),
+        }
+    }
+
+    /// Builds the update for a node, conditional on the version that the user saw.
+    pub(crate) fn plan(self, state: &State, node: &Node, said: &Query) -> Plan {
+        let (name, id) = (node.name_text(), node.id.to_string());
+        let tasks = usize::try_from(state.usage(node.id).active).unwrap_or(usize::MAX);
+        let (title, effect) = match self {
+            Self::Activate => (
+                format!("Activate {name}"),
+                "It takes new tasks again.".to_owned(),
+            ),
+            Self::Pause => (
+                format!("Pause {name}"),
+                "It keeps its tasks and gets no new ones.".to_owned(),
+            ),
+            Self::Drain => (
+                format!("Drain {name}"),
+                format!(
+                    "What runs there moves to other nodes, each service by its own rules: {}. It gets no new \
+                     tasks.",
+                    count(tasks, "task")
+                ),
+            ),
+            Self::Promote => (
+                format!("Make {name} a manager"),
+                "It has a vote, and everything that managers know, secrets too.".to_owned(),
+            ),
+            Self::Demote => (
+                format!("Make {name} a worker"),
+                "It has no vote any more, and forgets what managers know.".to_owned(),
+            ),
+        };
+        let version = said.get("version").map(str::to_owned);
+        let version = version.unwrap_or_else(|| node.meta.version.to_string());
+        let mut spec = node.spec.clone();
+        (spec.availability, spec.role) = self.after(node);
+        let back = path(&["nodes", &id]);
+        Plan {
+            title,
+            effect,
+            method: Method::POST,
+            target: target(&["nodes", &id, "update"], &[("version", &version)]),
+            body: serde_json::to_vec(&spec).unwrap_or_default(),
+            rehearsal: None,
+            said: vec![("version", version)],
+            choice: None,
+            after: back.clone(),
+            back,
+        }
+    }
+}

@@ -1,0 +1,162 @@
+//! Actions that remove an object.
+
+use hyper::Method;
+use swarmr_client::target;
+use swarmr_spec::remote::ClientRole;
+use swarmr_state::{FindError, Named, State};
+
+use super::{Change, Plan};
+use crate::parts::path;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Removal {
+    Service,
+    Node,
+    Network,
+    Secret,
+    Config,
+    Image,
+    Token,
+    Client,
+}
+
+impl Change for Removal {
+    fn of(&self) -> &'static str {
+        match self {
+            Self::Service => "services",
+            Self::Node => "nodes",
+            Self::Network => "networks",
+            Self::Secret => "secrets",
+            Self::Config => "configs",
+            Self::Image => "images",
+            Self::Token => "tokens",
+            Self::Client => "clients",
+        }
+    }
+
+    fn word(&self) -> &'static str {
+        WORD
+    }
+
+    fn label(&self) -> String {
+        "Remove".to_owned()
+    }
+
+    fn needs(&self) -> ClientRole {
+        let request = self.request("any");
+        let rule = swarmr_access::rule("DELETE", &request);
+        rule.map_or(ClientRole::Admin, |(_, _, role, _)| *role)
+    }
+}
+
+/// The action's path segment.
+const WORD: &str = "remove";
+
+impl Removal {
+    const ALL: [Self; 8] = [
+        Self::Service,
+        Self::Node,
+        Self::Network,
+        Self::Secret,
+        Self::Config,
+        Self::Image,
+        Self::Token,
+        Self::Client,
+    ];
+
+    /// Parses a removal from the object type and the action's path segment.
+    pub(super) fn parse(kind: &str, word: &str) -> Option<Self> {
+        let mut all = Self::ALL.into_iter();
+        all.find(|removal| removal.of() == kind && word == WORD)
+    }
+
+    /// Returns the path of the API request.
+    fn request<'a>(&self, id: &'a str) -> Vec<&'a str> {
+        match self {
+            Self::Image | Self::Token | Self::Client => vec!["swarmr", "v1", self.of(), id],
+            _ => vec![self.of(), id],
+        }
+    }
+
+    /// Describes the effect.
+    const fn effect(self) -> &'static str {
+        match self {
+            Self::Service => {
+                "All its tasks end. Its settings, and what it could be brought back to, are forgotten."
+            }
+            Self::Node => "It is no part of the cluster any more. It must be down, or have left.",
+            Self::Network => "That is possible while no service is on it.",
+            Self::Secret | Self::Config => {
+                "That is possible while no service has it. What is in it is lost."
+            }
+            Self::Image => "It goes from every node that has it and runs nothing of it.",
+            Self::Token => "It lets no node join any more. Those that have joined stay.",
+            Self::Client => "Its certificate lets nobody in from this moment on.",
+        }
+    }
+
+    /// Returns the object's ID and display name.
+    fn find(self, state: &State, text: &str) -> Result<(String, String), FindError> {
+        fn found(object: &impl Named) -> (String, String) {
+            let name = Some(object.name_text()).filter(|name| !name.is_empty());
+            let id = object.id_text();
+            let name = name.map_or_else(|| id.clone(), str::to_owned);
+            (id, name)
+        }
+        Ok(match self {
+            Self::Service => found(&**state.find_service(text)?),
+            Self::Node => found(&**state.find_node(text)?),
+            Self::Network => found(&**state.find_network(text)?),
+            Self::Secret => found(&**state.find_secret(text)?),
+            Self::Config => found(&**state.find_config(text)?),
+            Self::Token => found(&**state.find_token(text)?),
+            Self::Client => found(&**state.find_client(text)?),
+            // Images are not in the state, so the name cannot be resolved here.
+            Self::Image => (text.to_owned(), text.to_owned()),
+        })
+    }
+
+    pub(super) fn plan(self, state: &State, text: &str) -> Result<Plan, FindError> {
+        let (id, name) = self.find(state, text)?;
+        let list = match self {
+            Self::Secret | Self::Config => "files",
+            Self::Token | Self::Client => "access",
+            _ => self.of(),
+        };
+        let has_page = !matches!(self, Self::Image | Self::Token | Self::Client);
+        let after = path(&[list]);
+        Ok(Plan {
+            title: format!("Remove {} {name}", self.of().trim_end_matches('s')),
+            effect: self.effect().to_owned(),
+            method: Method::DELETE,
+            target: target(&self.request(&id), &[]),
+            body: Vec::new(),
+            rehearsal: None,
+            said: Vec::new(),
+            choice: None,
+            back: match has_page {
+                true => path(&[self.of(), &id]),
+                false => after.clone(),
+            },
+            after,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn it_takes_the_role_that_the_api_wants() {
+        for removal in Removal::ALL {
+            let wanted = match removal {
+                Removal::Node | Removal::Token | Removal::Client => ClientRole::Admin,
+                _ => ClientRole::Operator,
+            };
+            assert_eq!(removal.needs(), wanted, "{removal:?}");
+            assert_eq!(Removal::parse(removal.of(), "remove"), Some(removal));
+        }
+        assert_eq!(Removal::parse("services", "stop"), None);
+    }
+}

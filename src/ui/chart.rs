@@ -1,0 +1,146 @@
+//! Renders a time series as an SVG chart with a text summary. Performs no I/O.
+
+use std::fmt::Write as _;
+
+use maud::{Markup, html};
+use swarmr_api_types::format::load::{mean, most};
+
+/// Size in SVG user units. The chart is stretched to the available space.
+const WIDTH: f64 = 300.0;
+const HEIGHT: f64 = 60.0;
+
+pub(crate) struct Chart<'a> {
+    /// Must be unique on the page.
+    pub(crate) id: &'a str,
+    pub(crate) title: &'a str,
+    pub(crate) now: Option<f64>,
+    /// One value per time step, oldest first. A missing value leaves a gap.
+    pub(crate) figures: &'a [Option<f64>],
+    /// Minimum height of the y axis, which otherwise extends to the highest value.
+    pub(crate) least: f64,
+    pub(crate) write: fn(Option<f64>) -> String,
+}
+
+impl Chart<'_> {
+    pub(crate) fn draw(&self) -> Markup {
+        let figures = self.with_now();
+        let told = [
+            (self.now, "now"),
+            (mean(&figures), "on average"),
+            (most(&figures), "at most"),
+        ];
+        let known = told.into_iter().filter(|(figure, _)| figure.is_some());
+        let known: Vec<String> = known
+            .map(|(figure, words)| format!("{} {words}", (self.write)(figure)))
+            .collect();
+        let [line, area] = self.paths(&figures);
+        html! {
+            figure.chart {
+                figcaption id=(self.id) {
+                    strong { (self.title) } " "
+                    @if known.is_empty() { "not measured" } @else { (known.join(", ")) }
+                }
+                @if !known.is_empty() {
+                    svg viewBox={ "0 0 " (WIDTH) " " (HEIGHT) } preserveAspectRatio="none" role="img"
+                        aria-labelledby=(self.id) { path.area d=(area) {} path d=(line) {} }
+                }
+            }
+        }
+    }
+
+    /// Merges the current value into the last step, whose average may be missing or lag behind.
+    fn with_now(&self) -> Vec<Option<f64>> {
+        let mut figures = self.figures.to_vec();
+        let last = figures.pop().flatten();
+        figures.push(last.into_iter().chain(self.now).reduce(f64::max));
+        figures
+    }
+
+    /// Returns SVG path data, such as `M0 60H2.5V30H5`, for the step line and the area below it.
+    fn paths(&self, figures: &[Option<f64>]) -> [String; 2] {
+        let top = most(figures).unwrap_or(0.0).max(self.least);
+        let step = WIDTH / figures.len().max(1) as f64;
+        let (mut line, mut area) = (String::new(), String::new());
+        let mut done = 0_usize;
+        for run in figures.chunk_by(|one, next| one.is_some() == next.is_some()) {
+            let begin = step * done as f64;
+            let mut levels = String::new();
+            for figure in run {
+                done += 1;
+                if let Some(figure) = figure {
+                    // A line at the very edge would be clipped.
+                    let y = HEIGHT - 1.0 - figure / top * (HEIGHT - 2.0);
+                    // Writing to a string cannot fail.
+                    let _ = write!(levels, "V{y:.1}H{:.1}", step * done as f64);
+                }
+            }
+            // Missing values leave a gap.
+            if let Some(from_first) = levels.strip_prefix('V') {
+                let _ = write!(line, "M{begin:.1} {from_first}");
+                let _ = write!(area, "M{begin:.1} {HEIGHT}{levels}V{HEIGHT}");
+            }
+        }
+        [line, area]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use swarmr_api_types::format::load::number;
+
+    use super::*;
+
+    fn chart(now: Option<f64>, figures: &[Option<f64>]) -> Chart<'_> {
+        Chart {
+            id: "a",
+            title: "Cores",
+            now,
+            figures,
+            least: 1.0,
+            write: number,
+        }
+    }
+
+    fn told(now: Option<f64>, figures: &[Option<f64>]) -> String {
+        let drawn = chart(now, figures).draw().into_string();
+        let (_, words) = drawn.split_once("</strong> ").unwrap();
+        words.split("</figcaption>").next().unwrap().to_owned()
+    }
+
+    #[test]
+    fn a_line_has_a_level_for_each_step_and_gaps() {
+        let figures = [Some(0.0), Some(2.0), None, Some(1.0)];
+        let [line, area] = chart(None, &figures).paths(&figures);
+        assert_eq!(line, "M0.0 59.0H75.0V1.0H150.0M225.0 30.0H300.0");
+        assert_eq!(
+            area,
+            "M0.0 60V59.0H75.0V1.0H150.0V60M225.0 60V30.0H300.0V60"
+        );
+        let [line, _] = chart(None, &[]).paths(&[Some(0.5)]);
+        assert_eq!(line, "M0.0 30.0H300.0");
+    }
+
+    #[test]
+    fn words_say_what_is_known() {
+        let figures = [Some(0.0), Some(2.0), None, Some(1.0)];
+        assert_eq!(
+            told(Some(0.5), &figures),
+            "0.5 now, 1 on average, 2 at most"
+        );
+        assert_eq!(told(None, &figures), "1 on average, 2 at most");
+        assert_eq!(told(None, &[None]), "not measured");
+        assert!(!chart(None, &[]).draw().into_string().contains("<svg"));
+    }
+
+    #[test]
+    fn there_is_never_more_now_than_at_most() {
+        let all: [&[Option<f64>]; 4] = [&[], &[None], &[Some(2.0), None], &[Some(2.0), Some(1.0)]];
+        for figures in all {
+            let told = told(Some(3.0), figures);
+            assert!(
+                told.starts_with("3 now") && told.ends_with(", 3 at most"),
+                "{told}"
+            );
+        }
+    }
+}

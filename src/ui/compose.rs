@@ -1,0 +1,319 @@
+//! Deploys a stack from a Compose file that the user types or pastes. It shows diagnostics and a
+//! dry run, and uses the same code as `swarmr stack deploy`.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::panic::resume_unwind;
+use std::sync::{Mutex, PoisonError};
+
+use hyper::{Response, StatusCode};
+use maud::{Markup, html};
+use swarmr_api_types::uri::encode;
+use swarmr_client::deploy::{Audience, DeployError, Doing, Journal, Order, When, place};
+use swarmr_compose::{
+    Content, Files, Finding, Folder, Outcome, Request, Stack, Variables, stack_name,
+};
+use swarmr_docker_api::{Body, Query, Refusal};
+use swarmr_spec::remote::ClientRole;
+use tokio::sync::Semaphore;
+use tokio::task::spawn_blocking;
+
+use crate::asset::COMPOSE;
+use crate::frame::Frame;
+use crate::gate::Visitor;
+use crate::parts::{Mood, count, path, state};
+use crate::reply;
+
+/// Virtual directory of the Compose file and its variables.
+const FOLDER: &str = "/";
+const FILE: &str = "/compose.yaml";
+const VARIABLES: &str = "/.env";
+/// The error for references to other files, which exist only on the user's computer, if at all.
+const NO_FILES: &str = "no other file comes along with this one. Write what is in it here: configs and secrets have \
+    \"content\", services have \"environment\"";
+
+/// Allows only one draft to be parsed at a time.
+static TURN: Semaphore = Semaphore::const_new(1);
+
+/// The user's input.
+#[derive(Clone, Default)]
+struct Draft {
+    name: String,
+    file: String,
+    variables: String,
+    prunes: bool,
+}
+
+/// The result of checking a draft.
+#[derive(Default)]
+struct Verdict {
+    findings: Vec<Finding>,
+    /// An error that prevents the deployment, apart from the findings.
+    refusal: Option<Refusal>,
+    /// The dry run's output. `None` until one was requested.
+    plan: Option<Vec<String>>,
+}
+
+impl Draft {
+    fn read(form: &Query) -> Self {
+        // Browsers submit line breaks as CRLF.
+        let said = |name| form.get(name).unwrap_or_default().replace("\r\n", "\n");
+        Self {
+            name: said("stack").trim().to_owned(),
+            file: said("file"),
+            variables: said("variables"),
+            prunes: form.get("prune").is_some(),
+        }
+    }
+
+    /// Converts the draft to a stack with warnings, or returns its errors. Some inputs take long,
+    /// so drafts are converted one at a time, on a blocking thread that cannot delay the cluster's
+    /// heartbeats.
+    async fn understood(&self) -> Result<(Stack, Vec<Finding>), Vec<Finding>> {
+        let (draft, turn) = (self.clone(), TURN.acquire().await);
+        let reading = spawn_blocking(move || {
+            let _turn = turn;
+            draft.convert()
+        });
+        let read = reading.await;
+        read.unwrap_or_else(|error| resume_unwind(error.into_panic()))
+    }
+
+    fn convert(&self) -> Result<(Stack, Vec<Finding>), Vec<Finding>> {
+        let request = Request {
+            name: self.name.clone(),
+            files: vec![FILE.to_owned()],
+            folder: Folder {
+                path: FOLDER.to_owned(),
+                home: None,
+            },
+            env_files: Vec::new(),
+            environment: Variables::default(),
+            profiles: BTreeSet::new(),
+            expands: true,
+        };
+        let text = |text: &str| Content::Bytes(text.as_bytes().to_vec());
+        let mut files = Files::from([
+            (FILE.to_owned(), text(&self.file)),
+            (VARIABLES.to_owned(), text(&self.variables)),
+        ]);
+        loop {
+            match swarmr_compose::convert(&request, &files) {
+                // Mark each requested file as unreadable. None is requested twice, so the loop
+                // terminates.
+                Outcome::Wants(paths) => files.extend(paths.into_iter().map(|path| {
+                    let content = Content::Unreadable(NO_FILES.to_owned());
+                    (path, content)
+                })),
+                Outcome::Made(stack, findings) => return Ok((stack, findings)),
+                Outcome::Refused(findings) => return Err(findings),
+            }
+        }
+    }
+}
+
+/// Renders the form for a stack. The file cannot be prefilled by a link, so users deploy only what
+/// they entered themselves.
+pub(crate) fn show(visitor: &Visitor, query: &Query) -> Response<Body> {
+    let draft = Draft {
+        name: query.get("stack").unwrap_or_default().to_owned(),
+        ..Draft::default()
+    };
+    draw(visitor, &draft, StatusCode::OK, &Verdict::default())
+}
+
+/// Handles the submitted form: validates the file, runs a dry run, or deploys it.
+pub(crate) async fn take(visitor: &Visitor, form: &Query) -> Response<Body> {
+    let draft = Draft::read(form);
+    let role = visitor.insider.role();
+    if role < ClientRole::Operator {
+        let refusal = Refusal {
+            status: StatusCode::FORBIDDEN,
+            message: format!("you are here as {role}, and deploying needs the role operator"),
+        };
+        let verdict = Verdict {
+            refusal: Some(refusal),
+            ..Verdict::default()
+        };
+        return draw(visitor, &draft, StatusCode::FORBIDDEN, &verdict);
+    }
+    let wanted = form.get("do").unwrap_or_default();
+    let made = draft.understood().await;
+    if wanted == "check" {
+        // The script sends this while the user types.
+        let findings = made.map_or_else(|found| found, |(_, found)| found);
+        return reply::html(StatusCode::OK, told(&findings));
+    }
+    let (stack, findings) = match made {
+        Ok(made) => made,
+        Err(findings) => {
+            let verdict = Verdict {
+                findings,
+                ..Verdict::default()
+            };
+            return draw(visitor, &draft, StatusCode::BAD_REQUEST, &verdict);
+        }
+    };
+    let doing = match wanted {
+        "deploy" => Doing::Make,
+        _ => Doing::Tell,
+    };
+    let (plan, placed) = match stack_name(&draft.name) {
+        Ok(_) => deploy(visitor, stack, draft.prunes, doing).await,
+        Err(why) => (Vec::new(), Err(bad(format!("the stack's name: {why}")))),
+    };
+    if placed.is_ok() && doing == Doing::Make {
+        let list = format!("{}?stack={}", path(&["services"]), encode(&draft.name));
+        return reply::redirect(&list);
+    }
+    let status = placed.as_ref().err().map_or(StatusCode::OK, |it| it.status);
+    let verdict = Verdict {
+        findings,
+        refusal: placed.err(),
+        plan: Some(plan),
+    };
+    draw(visitor, &draft, status, &verdict)
+}
+
+/// Deploys the stack or runs a dry run. Returns the progress lines and the result.
+async fn deploy(
+    visitor: &Visitor,
+    stack: Stack,
+    prunes: bool,
+    doing: Doing,
+) -> (Vec<String>, Result<(), Refusal>) {
+    let (client, heard) = (visitor.insider.client(), Heard::default());
+    let order = Order {
+        client: &client,
+        // A dry run need not wait for registries.
+        resolve: match doing {
+            Doing::Make => When::Always,
+            Doing::Tell => When::Never,
+        },
+        logins: Vec::new(),
+        prunes,
+    };
+    let mut journal = Journal::new(&heard, doing, false);
+    let placed = place(&order, stack, &mut journal).await;
+    let placed = placed.map(drop).map_err(|error| match error {
+        DeployError::Asked(error) => error.into(),
+        error => bad(error.to_string()),
+    });
+    (heard.lines(), placed)
+}
+
+const fn bad(message: String) -> Refusal {
+    Refusal {
+        status: StatusCode::BAD_REQUEST,
+        message,
+    }
+}
+
+/// Collects progress lines for the response.
+#[derive(Debug, Default)]
+struct Heard(Mutex<Vec<String>>);
+
+impl Heard {
+    fn note(&self, line: &str) {
+        let mut lines = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        lines.push(line.trim_end().to_owned());
+    }
+
+    fn lines(self) -> Vec<String> {
+        self.0.into_inner().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Audience for Heard {
+    fn hear(&self, line: &str) -> io::Result<()> {
+        self.note(line);
+        Ok(())
+    }
+
+    fn say(&self, text: &str) {
+        self.note(text);
+    }
+}
+
+fn draw(visitor: &Visitor, draft: &Draft, status: StatusCode, verdict: &Verdict) -> Response<Body> {
+    let body = html! {
+        form.compose method="post" {
+            input type="hidden" name="token" value=(visitor.token);
+            label { "Stack " input name="stack" required value=(draft.name) autocomplete="off"; }
+            label for="file" { "Compose file" }
+            textarea #file name="file" rows="24" spellcheck="false" required { "\n" (draft.file) }
+            div #findings role="status" { (told(&verdict.findings)) }
+            details open[!draft.variables.is_empty()] {
+                summary { "Variables" }
+                textarea name="variables" rows="6" spellcheck="false" aria-label="Variables, one NAME=VALUE a line" {
+                    "\n" (draft.variables)
+                }
+            }
+            label {
+                input type="checkbox" name="prune" value="1" checked[draft.prunes];
+                " Remove services that the file does not have"
+            }
+            div.buttons {
+                button name="do" value="plan" { "Show what that would do" }
+                @if verdict.can_be_made() { button.main name="do" value="deploy" { "Deploy it" } }
+            }
+        }
+        script type="module" src=(COMPOSE.href()) {}
+        (done(verdict))
+        p { a href=(path(&["stacks"])) { "Back to the stacks" } }
+    };
+    Frame::of(visitor, "Deploy a stack").answer(status, body)
+}
+
+impl Verdict {
+    /// Returns whether to offer the deploy button, which requires a successful dry run.
+    fn can_be_made(&self) -> bool {
+        self.plan.is_some() && self.refusal.is_none()
+    }
+}
+
+fn done(verdict: &Verdict) -> Markup {
+    html! {
+        @if let Some(refusal) = &verdict.refusal { p.refusal role="alert" { (refusal.message) } }
+        @if let Some(plan) = &verdict.plan {
+            h2 { "What that does" }
+            @if plan.is_empty() { p { "Nothing has to change." } } @else {
+                pre tabindex="0" { (plan.join("\n")) }
+            }
+        }
+    }
+}
+
+/// Renders the findings, each with a link that the script uses to jump to its line.
+fn told(findings: &[Finding]) -> Markup {
+    let errors = findings.iter().filter(|it| it.is_error).count();
+    html! {
+        @if !findings.is_empty() {
+            p { (count(errors, "mistake")) ", " (count(findings.len() - errors, "warning")) }
+            ul { @for finding in findings { li { (one(finding)) } } }
+        }
+    }
+}
+
+fn one(finding: &Finding) -> Markup {
+    let line = finding.place.line;
+    let mood = if finding.is_error {
+        Mood::Bad
+    } else {
+        Mood::Busy
+    };
+    html! {
+        @match &*finding.place.file {
+            VARIABLES => { "Variables, line " (line) }
+            _ => a href="#file" data-line=(line) { "Line " (line) },
+        }
+        " " @if !finding.key.is_empty() { code { (finding.key) } " " }
+        (state(mood, &finding.message))
+        @if !finding.known.is_empty() {
+            details {
+                summary { (count(finding.known.len(), "known key")) }
+                (finding.known.join(", "))
+            }
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! The event feed, which reads the API's `/events` like any other client.
+
+use std::time::Duration;
+
+use bytes::BytesMut;
+use futures::StreamExt as _;
+use futures::stream::{self, BoxStream};
+use swarmr_api_types::Event;
+use swarmr_client::{Streamed, filters, target};
+use swarmr_docker_api::{Insider, Query};
+use swarmr_spec::Timestamp;
+use tokio::time::timeout;
+
+/// Selectable event types and their labels. Every manager has the cluster's events; container
+/// events are fetched from each node.
+pub(crate) const KINDS: [(&str, &str); 9] = [
+    ("", "the cluster"),
+    ("alert", "alerts"),
+    ("service", "services"),
+    ("task", "tasks"),
+    ("node", "nodes"),
+    ("network", "networks"),
+    ("secret", "secrets"),
+    ("config", "configs"),
+    ("container", "containers"),
+];
+/// Deadline for fetching past events.
+const DEADLINE: Duration = Duration::from_secs(3);
+
+/// The user's event filter.
+#[derive(Debug, Clone)]
+pub(crate) struct Wanted {
+    kind: &'static str,
+    /// Text that events must contain, in lower case.
+    text: String,
+}
+
+impl Wanted {
+    pub(super) fn new(query: &Query, text: String) -> Self {
+        let asked = query.get("kind").unwrap_or_default();
+        let known = KINDS.into_iter().find(|(kind, _)| *kind == asked);
+        Self {
+            kind: known.map_or("", |(kind, _)| kind),
+            text: text.to_lowercase(),
+        }
+    }
+
+    /// Returns the last `most` events that are still available.
+    pub(super) async fn last(&self, insider: &Insider, most: usize) -> Vec<Event> {
+        let now = insider.now();
+        let mut events = self.stream(insider, Timestamp(0), Some(now));
+        let mut last = Vec::new();
+        // On timeout, show the events received so far.
+        let _ = timeout(DEADLINE, async {
+            while let Some(event) = events.next().await {
+                last.push(event);
+            }
+        })
+        .await;
+        last.drain(..last.len().saturating_sub(most));
+        last
+    }
+
+    pub(super) fn follow(&self, insider: &Insider, since: Timestamp) -> BoxStream<'static, Event> {
+        self.stream(insider, since, None)
+    }
+
+    fn stream(
+        &self,
+        insider: &Insider,
+        since: Timestamp,
+        until: Option<Timestamp>,
+    ) -> BoxStream<'static, Event> {
+        let picked = match self.kind {
+            "" => vec![("scope", "swarm")],
+            "container" => vec![("type", "container")],
+            kind => vec![("scope", "swarm"), ("type", kind)],
+        };
+        let picked = picked.into_iter();
+        let picked = picked.map(|(key, value)| (key.to_owned(), value.to_owned()));
+        let picked = filters(&picked.collect::<Vec<_>>()).unwrap_or_default();
+        let (since, until) = (since.to_string(), until.map(|until| until.to_string()));
+        let mut query = vec![
+            ("tasks", "1"),
+            ("filters", picked.as_str()),
+            ("since", since.as_str()),
+        ];
+        query.extend(until.iter().map(|until| ("until", until.as_str())));
+        let reading = Reading {
+            target: target(&["events"], &query),
+            insider: insider.clone(),
+            answer: None,
+            pending: BytesMut::new(),
+        };
+        let events = stream::unfold(reading, |mut reading| async move {
+            let event = reading.next().await?;
+            Some((event, reading))
+        });
+        let text = self.text.clone();
+        let fitting = events.filter(move |event| std::future::ready(has(event, &text)));
+        fitting.boxed()
+    }
+}
+
+/// Returns whether the event's type, action, ID or attributes contain `text`.
+fn has(event: &Event, text: &str) -> bool {
+    let said = event.actor.attributes.values();
+    let mut said = said.chain([&event.kind, &event.action, &event.actor.id]);
+    text.is_empty() || said.any(|said| said.to_lowercase().contains(text))
+}
+
+/// Reads a response that has one event per line.
+struct Reading {
+    target: String,
+    insider: Insider,
+    answer: Option<Streamed>,
+    pending: BytesMut,
+}
+
+impl Reading {
+    async fn next(&mut self) -> Option<Event> {
+        loop {
+            if let Some(end) = self.pending.iter().position(|byte| *byte == b'\n') {
+                let line = self.pending.split_to(end + 1);
+                if let Ok(event) = serde_json::from_slice(&line) {
+                    return Some(event);
+                }
+                continue;
+            }
+            if self.answer.is_none() {
+                let answer = self.insider.client().stream(&self.target).await;
+                self.answer = Some(answer.ok()?);
+            }
+            let piece = self.answer.as_mut()?.next().await;
+            self.pending.extend_from_slice(&piece.ok()??);
+        }
+    }
+}

@@ -1,0 +1,159 @@
+//! Renders log lines and events as items of a streaming list. Performs no I/O.
+
+use maud::{Markup, html};
+use swarmr_api_types::Event;
+use swarmr_docker_api::LogLine;
+use swarmr_spec::Timestamp;
+use swarmr_state::{Named as _, State, Task};
+
+use super::level::Level;
+use crate::parts::{path, task_link, task_name};
+
+/// Number of colours that distinguish tasks.
+const COLOURS: u128 = 12;
+
+/// Renders one list item. The script inserts it by its timestamp.
+fn item(at: Timestamp, level: Level, whose: &Markup, text: &str) -> Markup {
+    let written = at.to_string();
+    // Show the month, day and time, without the year.
+    let shown = written.get(5..19).unwrap_or_default().replace('T', " ");
+    html! {
+        li.(level.class()) data-at=(at.0) {
+            time datetime=(written) { (shown) } " " (whose) " " span { (text) }
+        }
+    }
+}
+
+pub(crate) fn of_log(line: &LogLine, state: &State) -> Markup {
+    let level = match line.is_missing {
+        true => Level::Error,
+        false => Level::of(&line.text),
+    };
+    let whose = match state.task(line.task) {
+        Some(task) => html! { b.(colour(task)) { (task_link(task, &called(task, state))) } },
+        None => html! { b { (line.task) } },
+    };
+    item(line.at, level, &whose, &line.text)
+}
+
+/// Returns a task's label. For a global service it includes the node, because each node has a task.
+fn called(task: &Task, state: &State) -> String {
+    let name = task_name(task, state);
+    let node = task.slot.node().and_then(|node| state.node(node));
+    node.map_or_else(
+        || name.clone(),
+        |node| format!("{name} on {}", node.name_text()),
+    )
+}
+
+/// Returns a task's colour class. A service's tasks get different colours as far as there are
+/// enough.
+fn colour(task: &Task) -> String {
+    let place = task.slot.node().map(|node| node.bits());
+    let place = place.or(task.slot.number().map(u128::from));
+    let place = place.unwrap_or_default() % COLOURS + task.service.bits() % COLOURS;
+    format!("colour{}", place % COLOURS)
+}
+
+pub(crate) fn of_event(event: &Event) -> Markup {
+    let attributes = &event.actor.attributes;
+    let name = attributes.get("name").unwrap_or(&event.actor.id);
+    let place = match event.kind.as_str() {
+        "service" | "task" | "node" | "network" | "secret" | "config" => {
+            Some(path(&[&format!("{}s", event.kind), &event.actor.id]))
+        }
+        _ => None,
+    };
+    let whose = html! {
+        (event.kind) " "
+        @match place.filter(|_| event.action != "remove") {
+            Some(place) => b { a href=(place) { (name) } },
+            None => b { (name) },
+        }
+    };
+    let is_bad = attributes.contains_key("error")
+        || (event.kind == "alert" && event.action == "begin")
+        || attributes.get("state.new").is_some_and(|it| it == "down");
+    let level = if is_bad { Level::Error } else { Level::Usual };
+    item(Timestamp(event.time_nano), level, &whose, &told(event))
+}
+
+/// Summarizes an event: `update: state ready to running`.
+fn told(event: &Event) -> String {
+    let attributes = &event.actor.attributes;
+    let changes = attributes.iter().filter_map(|(key, new)| {
+        let key = key.strip_suffix(".new")?;
+        Some(match attributes.get(&format!("{key}.old")) {
+            Some(old) => format!("{key} {old} to {new}"),
+            None => format!("{key} {new}"),
+        })
+    });
+    let reasons = [
+        "node",
+        "exitCode",
+        "reason",
+        "replicas.reason",
+        "error",
+        "what",
+    ];
+    let reasons = reasons.into_iter().filter_map(|key| {
+        let said = attributes.get(key)?;
+        Some(match key {
+            "node" => format!("on {said}"),
+            "exitCode" => format!("exit code {said}"),
+            _ => said.clone(),
+        })
+    });
+    let all: Vec<String> = changes.chain(reasons).collect();
+    let colon = if all.is_empty() { "" } else { ": " };
+    format!("{}{colon}{}", event.action, all.join(", "))
+}
+
+#[cfg(test)]
+mod tests {
+    use swarmr_api_types::Actor;
+
+    use super::*;
+
+    #[test]
+    fn an_event_tells_what_changed_and_why() {
+        let event = |kind: &str, said: &[(&str, &str)]| Event {
+            kind: kind.to_owned(),
+            action: "update".to_owned(),
+            actor: Actor {
+                id: "x".to_owned(),
+                attributes: said
+                    .iter()
+                    .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()))
+                    .collect(),
+            },
+            time_nano: 1_795_400_838_500_000_000,
+            ..Event::default()
+        };
+        assert_eq!(told(&event("network", &[("name", "a")])), "update");
+        let task = event(
+            "task",
+            &[
+                ("name", "web.1"),
+                ("node", "n1"),
+                ("state.old", "running"),
+                ("state.new", "failed"),
+                ("error", "<oops>"),
+            ],
+        );
+        assert_eq!(
+            told(&task),
+            "update: state running to failed, on n1, <oops>"
+        );
+        let shown = of_event(&task).0;
+        for part in [
+            "class=\"error\"",
+            "data-at=\"1795400838500000000\"",
+            ">11-23 02:27:18</time>",
+            "href=\"/page/tasks/x\">web.1</a>",
+            "&lt;oops&gt;",
+        ] {
+            assert!(shown.contains(part), "{part}: {shown}");
+        }
+    }
+}

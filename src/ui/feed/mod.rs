@@ -1,0 +1,213 @@
+//! Streaming lists of logs and events. A page contains the last lines, and a script subscribes to
+//! new ones.
+
+mod events;
+mod level;
+pub(crate) mod line;
+mod whose;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::StreamExt as _;
+use futures::stream::{self, BoxStream, Stream};
+use http_body_util::{BodyExt as _, StreamBody};
+use hyper::Response;
+use hyper::body::Frame;
+use hyper::header::{CONTENT_DISPOSITION, HeaderValue};
+use serde_json::json;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::sleep;
+
+pub(crate) use self::events::{KINDS, Wanted};
+pub(crate) use self::whose::Whose;
+use swarmr_api_types::Event;
+use swarmr_api_types::uri::encode;
+use swarmr_docker_api::{Body, Insider, LogLine, LogSubject, LogWant, Query, Visit};
+use swarmr_spec::{Nanos, Timestamp};
+use swarmr_state::State;
+
+use crate::gate::{Gate, Visitor};
+use crate::live::{event, over};
+use crate::parts::path;
+use crate::reply;
+use crate::view::View;
+
+/// Number of lines in the initial page. The script keeps more.
+const LINES: usize = 300;
+/// Maximum number of lines in one batch.
+const BATCH: usize = 500;
+/// Minimum interval between two batches.
+const PAUSE: Duration = Duration::from_millis(100);
+/// Interval for rechecking the user's authentication while no lines arrive.
+const LOOK_EVERY: Duration = Duration::from_secs(10);
+/// Lines of different tasks arrive out of order, so a reconnect resends this much of the past. The
+/// script drops duplicates.
+const OVERLAP: Nanos = Nanos::from_secs(5);
+
+/// The source of a list.
+#[derive(Debug, Clone)]
+pub(crate) enum Feed {
+    Log(LogWant),
+    Events(Wanted),
+}
+
+/// Returns the URL of the stream of new lines.
+pub(crate) fn href(visit: &Visit) -> String {
+    format!("{}?of={}", path(&["feed"]), encode(&visit.target))
+}
+
+impl Feed {
+    /// Returns the feed of a view, if it has one.
+    pub(crate) fn of(view: &View, state: &State, query: &Query) -> Option<Self> {
+        let text = query.get("q").unwrap_or_default().trim().to_owned();
+        let log = |whose, text| {
+            let most = LINES;
+            Self::Log(LogWant { whose, text, most })
+        };
+        Some(match view {
+            View::Task(name) => {
+                let task = state.find_task(name).ok()?;
+                log(vec![LogSubject::Task(task.id)], String::new())
+            }
+            View::Logs => log(Whose::asked(state, query).subjects, text),
+            View::Events => Self::Events(Wanted::new(query, text)),
+            _ => return None,
+        })
+    }
+
+    /// Fetches the initial lines.
+    pub(crate) async fn begin(&self, insider: &Insider) -> (Vec<LogLine>, Vec<Event>) {
+        match self {
+            Self::Log(want) => (insider.last_lines(want).await, Vec::new()),
+            Self::Events(wanted) => (Vec::new(), wanted.last(insider, LINES).await),
+        }
+    }
+
+    /// Streams rendered lines from `since` on.
+    fn follow(&self, insider: &Insider, since: Timestamp) -> BoxStream<'static, Line> {
+        match self {
+            Self::Log(want) => {
+                let (lines, insider) = (insider.follow_lines(want, since), insider.clone());
+                let lines = lines.map(move |line| Line {
+                    at: line.at,
+                    html: line::of_log(&line, &insider.state()).into_string(),
+                });
+                // Keep the stream open after all logs have ended, so that the browser does not keep
+                // reconnecting.
+                lines.chain(stream::pending()).boxed()
+            }
+            Self::Events(wanted) => {
+                let events = wanted.follow(insider, since);
+                let lines = events.map(|event| Line {
+                    at: Timestamp(event.time_nano),
+                    html: line::of_event(&event).into_string(),
+                });
+                lines.boxed()
+            }
+        }
+    }
+}
+
+struct Line {
+    at: Timestamp,
+    html: String,
+}
+
+/// The state of one browser's feed.
+struct Growing {
+    gate: Arc<Gate>,
+    visit: Visit,
+    lines: BoxStream<'static, Vec<Line>>,
+    /// Time of the newest line sent. A reconnecting browser resumes from there.
+    newest: Timestamp,
+    /// Set once the browser has been notified that the session is no longer valid.
+    is_over: bool,
+}
+
+/// Streams lines until the browser disconnects, the session ends or the server shuts down.
+pub(crate) fn follow(
+    gate: Arc<Gate>,
+    visitor: &Visitor,
+    visit: Visit,
+    feed: &Feed,
+    place: OwnedSemaphorePermit,
+) -> Response<Body> {
+    let last = visit.headers.get("last-event-id");
+    let last = last.and_then(|id| id.to_str().ok());
+    let seen = last.or_else(|| visit.query.get("since"));
+    let seen = seen.and_then(|nanos| nanos.parse().ok()).map(Timestamp);
+    let newest = seen.unwrap_or_else(|| visit.now());
+    let since = Timestamp(newest.0.saturating_sub(OVERLAP.0).max(0));
+    let lines = feed.follow(&visitor.insider, since);
+    let growing = Growing {
+        gate,
+        visit,
+        lines: lines.ready_chunks(BATCH).boxed(),
+        newest,
+        is_over: false,
+    };
+    let events = stream::unfold(growing, |mut growing| async move {
+        let told = growing.next().await?;
+        Some((told, growing))
+    });
+    let pieces = events.map(Bytes::from);
+    reply::plain("text/event-stream", streamed(visitor, pieces, place))
+}
+
+impl Growing {
+    /// Returns the next server-sent event, or `None` to close the stream. The browser may then
+    /// reconnect.
+    async fn next(&mut self) -> Option<String> {
+        if self.is_over {
+            return None;
+        }
+        let lines = tokio::select! {
+            lines = self.lines.next() => lines?,
+            () = sleep(LOOK_EVERY) => Vec::new(),
+        };
+        if self.gate.visitor(&self.visit).is_none() {
+            self.is_over = true;
+            return Some(over());
+        }
+        let Some(newest) = lines.iter().map(|line| line.at).max() else {
+            return Some(":\n\n".to_owned());
+        };
+        self.newest = self.newest.max(newest);
+        let html: String = lines.into_iter().map(|line| line.html).collect();
+        let lines = event("lines", &json!({"html": html}));
+        sleep(PAUSE).await;
+        Some(format!("id: {}\n{lines}", self.newest.0))
+    }
+}
+
+/// Responds with the complete selected logs as a file.
+pub(crate) async fn download(
+    visitor: &Visitor,
+    query: &Query,
+    place: OwnedSemaphorePermit,
+) -> Response<Body> {
+    let whose = Whose::asked(&visitor.insider.state(), query);
+    let lines = visitor.insider.all_lines(&whose.subjects).await;
+    let text = streamed(visitor, lines, place);
+    let mut response = reply::plain("text/plain; charset=utf-8", text);
+    let name = HeaderValue::from_static("attachment; filename=\"swarmr.log\"");
+    response.headers_mut().insert(CONTENT_DISPOSITION, name);
+    response
+}
+
+/// Returns a body that ends at server shutdown at the latest, and holds the permit until it ends.
+fn streamed(
+    visitor: &Visitor,
+    pieces: impl Stream<Item = Bytes> + Send + 'static,
+    place: OwnedSemaphorePermit,
+) -> Body {
+    let shutdown = visitor.insider.shutdown().cancelled_owned();
+    let pieces = pieces.take_until(Box::pin(shutdown));
+    let frames = pieces.map(move |piece| {
+        let _held = &place;
+        Ok(Frame::data(piece))
+    });
+    StreamBody::new(frames).boxed_unsync()
+}

@@ -1,0 +1,53 @@
+//! Resolves the names that a user typed to log sources. Performs no I/O.
+
+use swarmr_docker_api::{LogSubject, Query};
+use swarmr_state::State;
+
+use crate::parts::{stack_of, task_called};
+
+/// Selected log sources: services, including those of stacks, nodes and tasks.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Whose {
+    pub(crate) subjects: Vec<LogSubject>,
+    /// Names that match nothing.
+    pub(crate) unknown: Vec<String>,
+}
+
+impl Whose {
+    /// Resolves the names in the `of` parameter, separated by spaces or commas.
+    pub(crate) fn asked(state: &State, query: &Query) -> Self {
+        let mut whose = Self::default();
+        let names = query.get("of").unwrap_or_default();
+        for name in names.split([' ', ',']).filter(|name| !name.is_empty()) {
+            match called(state, name) {
+                found if found.is_empty() => whose.unknown.push(name.to_owned()),
+                found => whose.subjects.extend(found),
+            }
+        }
+        // Read a source only once, even if it is named twice.
+        whose.subjects.sort_unstable();
+        whose.subjects.dedup();
+        whose
+    }
+}
+
+/// Resolves one name. An exact name takes precedence over an ID prefix.
+fn called(state: &State, name: &str) -> Vec<LogSubject> {
+    let service = state.find_service(name).ok();
+    if let Some(service) = service.filter(|service| service.name() == name) {
+        return vec![LogSubject::Service(service.id)];
+    }
+    let members = state.services().filter(|service| stack_of(service) == name);
+    let members: Vec<_> = members
+        .map(|service| LogSubject::Service(service.id))
+        .collect();
+    if !members.is_empty() {
+        return members;
+    }
+    let node = state.find_node(name).ok();
+    let found = node.map(|node| LogSubject::Node(node.id));
+    let found = found.or_else(|| service.map(|service| LogSubject::Service(service.id)));
+    let task = || task_called(state, name).or_else(|| state.find_task(name).ok());
+    let found = found.or_else(|| task().map(|task| LogSubject::Task(task.id)));
+    found.into_iter().collect()
+}

@@ -1,0 +1,164 @@
+//! The layout around every view: navigation, search and the signed-in role.
+
+use hyper::{Response, StatusCode};
+use maud::{DOCTYPE, Markup, html};
+use swarmr_docker_api::{Body, PAGE, Visit};
+
+use crate::asset::{FEED, ICON, SCRIPT, STYLE};
+use crate::gate::Visitor;
+use crate::parts::{Drawing, path};
+use crate::view::View;
+use crate::{feed, live, reply};
+
+/// Views that start a new group in the navigation.
+const APART: [View; 2] = [View::Networks, View::Logs];
+
+pub(crate) struct Frame<'a> {
+    visitor: Option<&'a Visitor>,
+    title: &'a str,
+    view: Option<&'a View>,
+    /// URL of the view's live updates.
+    live: Option<String>,
+    /// URL of the view's feed.
+    feed: Option<String>,
+}
+
+impl<'a> Frame<'a> {
+    pub(crate) const fn of(visitor: &'a Visitor, title: &'a str) -> Self {
+        Self {
+            visitor: Some(visitor),
+            title,
+            view: None,
+            live: None,
+            feed: None,
+        }
+    }
+
+    /// Creates a layout for a user who is not signed in.
+    pub(crate) const fn for_strangers(title: &'a str) -> Self {
+        Self {
+            visitor: None,
+            title,
+            view: None,
+            live: None,
+            feed: None,
+        }
+    }
+
+    pub(crate) fn answer(&self, status: StatusCode, body: Markup) -> Response<Body> {
+        reply::html(status, self.around(body))
+    }
+
+    /// Responds with a page whose script injects styles that carry `nonce`.
+    pub(crate) fn answer_with_styles(&self, body: Markup, nonce: &str) -> Response<Body> {
+        reply::html_with_styles(self.around(body), nonce)
+    }
+
+    fn around(&self, body: Markup) -> Markup {
+        html! {
+            (DOCTYPE)
+            html lang="en" {
+                head {
+                    meta charset="utf-8";
+                    meta name="viewport" content="width=device-width, initial-scale=1";
+                    meta name="color-scheme" content="light dark";
+                    title { (self.title) " · swarmr" }
+                    link rel="stylesheet" href=(STYLE.href());
+                    link rel="icon" href=(ICON.href());
+                    script src=(SCRIPT.href()) defer {}
+                }
+                body {
+                    a.skip href="#main" { "Skip to the content" }
+                    @if let Some(visitor) = self.visitor { (self.header(visitor)) }
+                    main #main tabindex="-1" data-live=[self.live.as_deref()]
+                        data-feed=[self.feed.as_deref()] {
+                        h1 { (self.title) }
+                        (body)
+                    }
+                    // The script shows a notice here when live updates stop.
+                    p #link role="status" {}
+                }
+            }
+        }
+    }
+
+    fn header(&self, visitor: &Visitor) -> Markup {
+        html! {
+            header {
+                a.brand href=(PAGE) { img src=(ICON.href()) alt=""; "swarmr" }
+                form role="search" aria-label="Everything" action=(path(&["find"])) {
+                    label for="find" { "Find" }
+                    input #find type="search" name="q" aria-keyshortcuts="/" placeholder="Find by name"
+                        autocomplete="off";
+                    div #found role="status" {}
+                }
+                // On narrow screens, the elements below are hidden until this is opened.
+                details { summary { "Menu" } }
+                nav aria-label="Views" {
+                    @for (words, parts, view) in View::MAIN {
+                        a.apart[APART.contains(&view)] href=(path(parts)) aria-current=[self.mark(&view)] {
+                            (words)
+                        }
+                    }
+                }
+                div.visitor {
+                    p { "Here as " (visitor.insider.role()) }
+                    @if visitor.is_guest {
+                        form method="post" action=(path(&["logout"])) {
+                            input type="hidden" name="token" value=(visitor.token);
+                            button { "Leave" }
+                        }
+                    }
+                }
+            }
+        }
+    }
+
+    /// Returns `aria-current` for a navigation entry, if it is the current view or its parent.
+    fn mark(&self, view: &View) -> Option<&'static str> {
+        let shown = self.view?;
+        let above = match shown {
+            View::Waiting => View::Overview,
+            View::Service(_) | View::Task(_) => View::Services,
+            View::Node(_) => View::Board,
+            View::Network(_) => View::Networks,
+            View::Secret(_) | View::Config(_) => View::Files,
+            _ => return (shown == view).then_some("page"),
+        };
+        (above == *view).then_some("true")
+    }
+}
+
+/// Renders a view in the layout. The script then keeps it up to date.
+pub(crate) fn show(
+    visitor: &Visitor,
+    visit: &Visit,
+    view: &View,
+    drawing: &Drawing,
+) -> Response<Body> {
+    let changes = !drawing.parts.is_empty();
+    let frame = Frame {
+        view: Some(view),
+        live: changes.then(|| live::href(visit, drawing)),
+        feed: drawing.feed.as_ref().map(|_| feed::href(visit)),
+        ..Frame::of(visitor, &drawing.title)
+    };
+    let body = html! {
+        (drawing.tools)
+        @if changes { div #parts.(drawing.shape) { (parts(drawing)) } }
+        @if let Some(lines) = &drawing.feed {
+            (lines)
+            script type="module" src=(FEED.href()) {}
+        }
+    };
+    frame.answer(StatusCode::OK, body)
+}
+
+pub(crate) fn parts(drawing: &Drawing) -> Markup {
+    html! { @for part in &drawing.parts { (part.markup) } }
+}
+
+/// Redirects to the start page.
+pub(crate) fn home() -> Response<Body> {
+    reply::redirect(PAGE)
+}

@@ -1,0 +1,217 @@
+//! The web UI, which every manager serves. Part of the I/O layer, next to `api`.
+//!
+//! A request arrives from [`crate::api`] as a [`Visit`]. `gate` authenticates it, `view` renders
+//! the view from a `scene`, `frame` adds the layout, and `live` pushes later changes. `feed`
+//! streams logs and events. Each action in `change` is an API request, which is authorized like any
+//! other client's. `compose` deploys stacks, and `shell` opens a shell in a task's container.
+//!
+//! To add a view, add a variant of `View`, its path in `View::parse`, and a function from a `Scene`
+//! to a `Drawing`.
+
+mod asset;
+mod change;
+mod chart;
+mod compose;
+mod feed;
+mod frame;
+pub mod fuzzing;
+mod gate;
+mod live;
+mod login;
+mod parts;
+mod reply;
+mod scene;
+mod search;
+mod shell;
+#[cfg(test)]
+mod tests;
+mod view;
+mod websocket;
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use hyper::{Response, StatusCode};
+use maud::html;
+use swarmr_api_types::uri::segments;
+use swarmr_control::request::caller::Invitation;
+use swarmr_docker_api::{Body, Front, Query, Visit};
+use swarmr_spec::Timestamp;
+use swarmr_state::FindError;
+use tokio::sync::Semaphore;
+
+use self::feed::Feed;
+use self::frame::Frame;
+use self::gate::{Gate, Visitor};
+use self::scene::Scene;
+use self::view::View;
+
+const TOO_MANY: &str = "Too many browsers follow this manager.";
+
+/// The web UI's handler, to which [`crate::api::serve`] passes browser requests.
+#[derive(Debug)]
+pub struct Page {
+    gate: Arc<Gate>,
+    /// Limits concurrent streaming responses.
+    places: Arc<Semaphore>,
+    shells: Arc<Semaphore>,
+}
+
+impl Default for Page {
+    fn default() -> Self {
+        Self {
+            gate: Arc::new(Gate::new()),
+            places: Arc::new(Semaphore::new(live::MOST)),
+            shells: Arc::new(Semaphore::new(shell::MOST)),
+        }
+    }
+}
+
+#[async_trait]
+impl Front for Page {
+    fn invite(&self, invitation: Invitation, now: Timestamp) -> String {
+        self.gate.invite(invitation, now)
+    }
+
+    fn has_guests(&self, now: Timestamp) -> bool {
+        self.gate.has_guests(now)
+    }
+
+    fn knows(&self, visit: &Visit) -> bool {
+        self.gate.visitor(visit).is_some()
+    }
+
+    async fn answer(&self, visit: Visit) -> Response<Body> {
+        let parts = segments(&visit.path);
+        let parts: Vec<&str> = parts.iter().map(String::as_str).collect();
+        let gate = &*self.gate;
+        let parts = match (visit.method.as_str(), parts.as_slice()) {
+            (_, []) => return frame::home(),
+            ("GET", ["page", "login"]) => return login::ask(gate, &visit),
+            ("POST", ["page", "login"]) => return login::enter(gate, &visit),
+            (_, ["page", parts @ ..]) => parts,
+            _ => return login::stranger(StatusCode::NOT_FOUND),
+        };
+        if let [name] = parts
+            && let Some(asset) = asset::find(name)
+        {
+            return asset.answer();
+        }
+        let Some(visitor) = gate.visitor(&visit) else {
+            return login::stranger(StatusCode::UNAUTHORIZED);
+        };
+        match visit.method.as_str() {
+            "GET" => self.look(&visitor, visit, parts).await,
+            "POST" if !Gate::is_own_form(&visit, &visitor) => login::forged(),
+            "POST" => take(gate, &visitor, &visit, parts).await,
+            _ => missing(&visitor, "This page is only looked at, or sent a form."),
+        }
+    }
+}
+
+impl Page {
+    /// Handles a `GET`: a view, a stream of its updates, or a confirmation page.
+    async fn look(&self, visitor: &Visitor, visit: Visit, parts: &[&str]) -> Response<Body> {
+        match parts {
+            ["live" | "feed"] => return self.follow(visitor, visit),
+            ["tasks", task, "shell", rest @ ..] => return self.shell(visitor, visit, task, rest),
+            ["logs", "download"] => return self.download(visitor, &visit.query).await,
+            ["stacks", "deploy"] => return compose::show(visitor, &visit.query),
+            ["find"] => return search::answer(visitor, &visit.query),
+            _ => {}
+        }
+        if let Some(view) = View::parse(parts) {
+            let scene = Scene::begin(&visitor.insider, (&view, &visit.query)).await;
+            return match view.draw(&scene) {
+                Ok(drawing) => frame::show(visitor, &visit, &view, &drawing),
+                Err(error) => missing(visitor, &error.to_string()),
+            };
+        }
+        match wish(visitor, &visit.query, parts) {
+            Ok(Some(plan)) => change::ask(visitor, &plan).await,
+            Ok(None) => missing(visitor, "There is no such page."),
+            Err(error) => missing(visitor, &error.to_string()),
+        }
+    }
+
+    /// Streams a view's live updates or its feed.
+    fn follow(&self, visitor: &Visitor, visit: Visit) -> Response<Body> {
+        let of = visit.query.get("of").unwrap_or_default();
+        let (path, query) = of.split_once('?').unwrap_or((of, ""));
+        let (path, query) = (segments(path), Query::parse(Some(query)));
+        let path: Vec<&str> = path.iter().skip(1).map(String::as_str).collect();
+        let Some(view) = View::parse(&path) else {
+            return missing(visitor, "There is no such view.");
+        };
+        let Ok(place) = self.places.clone().try_acquire_owned() else {
+            return full(visitor, TOO_MANY);
+        };
+        let gate = self.gate.clone();
+        if visit.path.ends_with("live") {
+            return live::follow(gate, visitor, visit, (view, query), place);
+        }
+        match Feed::of(&view, &visitor.insider.state(), &query) {
+            Some(feed) => feed::follow(gate, visitor, visit, &feed, place),
+            None => missing(visitor, "Nothing grows there."),
+        }
+    }
+
+    async fn download(&self, visitor: &Visitor, query: &Query) -> Response<Body> {
+        match self.places.clone().try_acquire_owned() {
+            Ok(place) => feed::download(visitor, query, place).await,
+            Err(_) => full(visitor, TOO_MANY),
+        }
+    }
+
+    /// Serves the terminal page or its WebSocket.
+    fn shell(&self, visitor: &Visitor, visit: Visit, task: &str, rest: &[&str]) -> Response<Body> {
+        let state = visitor.insider.state();
+        let task = match state.find_task(task) {
+            Ok(task) => task,
+            Err(error) => return missing(visitor, &error.to_string()),
+        };
+        match (rest, self.shells.clone().try_acquire_owned()) {
+            ([], _) => shell::show(visitor, task),
+            (["stream"], Ok(place)) => shell::open(self.gate.clone(), visitor, visit, task, place),
+            (["stream"], Err(_)) => full(visitor, "Too many shells are open at this manager."),
+            _ => missing(visitor, "There is no such page."),
+        }
+    }
+}
+
+/// Handles a form that has passed the CSRF check.
+async fn take(gate: &Gate, visitor: &Visitor, visit: &Visit, parts: &[&str]) -> Response<Body> {
+    match parts {
+        ["logout"] => return login::leave(gate, visit),
+        ["stacks", "deploy"] => return compose::take(visitor, &visit.form).await,
+        _ => {}
+    }
+    match wish(visitor, &visit.form, parts) {
+        Ok(Some(plan)) => change::make(visitor, visit, plan).await,
+        Ok(None) => missing(visitor, "There is nothing of that kind to be done."),
+        Err(error) => missing(visitor, &error.to_string()),
+    }
+}
+
+/// Builds the change that a path describes.
+fn wish(
+    visitor: &Visitor,
+    said: &Query,
+    parts: &[&str],
+) -> Result<Option<change::Plan>, FindError> {
+    let state = visitor.insider.state();
+    match parts {
+        [kind, name, word] => change::wish(&state, [kind, name, word], said),
+        _ => Ok(None),
+    }
+}
+
+fn missing(visitor: &Visitor, why: &str) -> Response<Body> {
+    let body = html! { p { (why) } };
+    Frame::of(visitor, "Not here").answer(StatusCode::NOT_FOUND, body)
+}
+
+fn full(visitor: &Visitor, why: &str) -> Response<Body> {
+    let body = html! { p { (why) } };
+    Frame::of(visitor, "Not now").answer(StatusCode::SERVICE_UNAVAILABLE, body)
+}

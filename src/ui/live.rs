@@ -1,0 +1,261 @@
+//! Live updates: sends the changed parts of a view as server-sent events.
+
+use std::future::poll_fn;
+use std::hash::{DefaultHasher, Hash, Hasher as _};
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use futures::{StreamExt as _, stream};
+use http_body_util::{BodyExt as _, StreamBody};
+use hyper::Response;
+use hyper::body::Frame;
+use serde_json::json;
+use swarmr_api_types::uri::encode;
+use swarmr_docker_api::{Body, Query, Visit};
+use swarmr_state::State;
+use tokio::sync::{OwnedSemaphorePermit, watch};
+use tokio::time::sleep;
+
+use crate::frame::parts;
+use crate::gate::{Gate, Visitor};
+use crate::parts::{Drawing, path};
+use crate::reply;
+use crate::scene::{Memory, Scene};
+use crate::view::View;
+
+/// Maximum number of concurrent streams. Further browsers get only the initial page.
+pub(crate) const MOST: usize = 200;
+/// Rendering for all browsers together uses at most about 1/`SHARE` of one CPU, because the
+/// cluster's heartbeats run on the same threads.
+const SHARE: u32 = 5;
+/// Lower bound of the average delay, which limits each browser to about three updates per second.
+const SHORTEST_PAUSE: Duration = Duration::from_millis(300);
+/// Upper bound of the average delay between a change and its update.
+const LONGEST_PAUSE: Duration = Duration::from_secs(10);
+/// Assumed rendering time until one has been measured.
+const FIRST_GUESS: Duration = Duration::from_millis(5);
+/// Interval for rendering without a state change, because displayed ages still change.
+const REFRESH: Duration = Duration::from_secs(10);
+
+/// Returns the URL of the updates for a browser that already has this rendering.
+pub(crate) fn href(visit: &Visit, drawing: &Drawing) -> String {
+    let (view, seen) = (encode(&visit.target), digest(&marks(drawing)));
+    format!("{}?of={view}&seen={seen}", path(&["live"]))
+}
+
+/// A part's ID and the hash of its content.
+type Mark = (String, u64);
+
+fn marks(drawing: &Drawing) -> Vec<Mark> {
+    let parts = drawing.parts.iter();
+    parts
+        .map(|part| (part.id.clone(), digest(&part.markup.0)))
+        .collect()
+}
+
+fn digest(of: &impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    of.hash(&mut hasher);
+    hasher.finish()
+}
+
+/// The state of one browser's subscription to a view.
+struct Live {
+    gate: Arc<Gate>,
+    visit: Visit,
+    view: View,
+    query: Query,
+    states: watch::Receiver<Arc<State>>,
+    memory: Memory,
+    /// The parts that the browser has. `None` until the first rendering.
+    has: Option<Vec<Mark>>,
+    /// Average delay between a change and the next rendering.
+    pause: Duration,
+    place: OwnedSemaphorePermit,
+}
+
+/// Streams updates until the browser disconnects, the session ends or the server shuts down.
+pub(crate) fn follow(
+    gate: Arc<Gate>,
+    visitor: &Visitor,
+    visit: Visit,
+    (view, query): (View, Query),
+    place: OwnedSemaphorePermit,
+) -> Response<Body> {
+    let live = Live {
+        gate,
+        states: visitor.insider.states(),
+        visit,
+        view,
+        query,
+        memory: Memory::default(),
+        has: None,
+        pause: pause(followers(&place), FIRST_GUESS),
+        place,
+    };
+    let shutdown = visitor.insider.shutdown().cancelled_owned();
+    let events = stream::unfold(Some(live), |live| async move {
+        let mut live = live?;
+        let events = live.next().await;
+        let goes_on = events.is_some();
+        // The object is gone or access was revoked. Reloading the page shows which.
+        let events = events.unwrap_or_else(over);
+        Some((events, goes_on.then_some(live)))
+    });
+    let events = events.take_until(Box::pin(shutdown));
+    let pieces = events.map(|events| Ok(Frame::data(Bytes::from(events))));
+    let body: Body = StreamBody::new(pieces).boxed_unsync();
+    reply::plain("text/event-stream", body)
+}
+
+impl Live {
+    /// Waits for a possible change and returns the updates. If there are none, returns a comment as
+    /// a keep-alive.
+    async fn next(&mut self) -> Option<String> {
+        if self.has.is_some() {
+            tokio::select! {
+                changed = self.states.changed() => changed.ok()?,
+                () = sleep(REFRESH) => {}
+            }
+        }
+        // All subscribers wake at once, so add jitter to spread out their rendering.
+        sleep(self.pause.mul_f64(2.0 * rand::random::<f64>())).await;
+        let visitor = self.gate.visitor(&self.visit)?;
+        let (view, query, memory) = (&self.view, &self.query, &mut self.memory);
+        let drawn = async {
+            let scene = Scene::now(&visitor.insider, (view, query), memory).await;
+            view.draw(&scene)
+        };
+        let (drawing, took) = measured(drawn).await;
+        let drawing = drawing.ok()?;
+        self.pause = pause(followers(&self.place), took);
+        let marks = marks(&drawing);
+        let told = match &self.has {
+            None if seen(&self.visit) == Some(digest(&marks)) => String::new(),
+            None => all(&drawing, &marks),
+            Some(has) => changes(has, &marks, &drawing),
+        };
+        self.has = Some(marks);
+        Some(match told.is_empty() {
+            true => ":\n\n".to_owned(),
+            false => told,
+        })
+    }
+}
+
+/// Runs a future and returns its output and the time spent polling it, which excludes waiting.
+async fn measured<T>(work: impl Future<Output = T>) -> (T, Duration) {
+    let mut work = pin!(work);
+    let mut took = Duration::ZERO;
+    let done = poll_fn(|context| {
+        let began = Instant::now();
+        let polled = work.as_mut().poll(context);
+        took += began.elapsed();
+        polled
+    })
+    .await;
+    (done, took)
+}
+
+fn followers(place: &OwnedSemaphorePermit) -> usize {
+    MOST.saturating_sub(place.semaphore().available_permits())
+}
+
+/// Returns the average delay before the next rendering, given the number of subscribers and the
+/// rendering time.
+fn pause(followers: usize, took: Duration) -> Duration {
+    let followers = u32::try_from(followers).unwrap_or(u32::MAX);
+    let pause = took.saturating_mul(SHARE).saturating_mul(followers);
+    pause.clamp(SHORTEST_PAUSE, LONGEST_PAUSE)
+}
+
+/// Returns the digest of what the browser shows. After a reconnect, it is the last event's ID.
+fn seen(visit: &Visit) -> Option<u64> {
+    let last = visit.headers.get("last-event-id");
+    let last = last.and_then(|id| id.to_str().ok());
+    last.or_else(|| visit.query.get("seen"))?.parse().ok()
+}
+
+fn changes(has: &[Mark], marks: &[Mark], drawing: &Drawing) -> String {
+    let (had_ids, ids) = (has.iter().map(|it| &it.0), marks.iter().map(|it| &it.0));
+    if !had_ids.eq(ids) {
+        return all(drawing, marks);
+    }
+    let pairs = drawing.parts.iter().zip(has.iter().zip(marks));
+    let changed = pairs.filter(|(_, (had, has))| had != has);
+    let events = changed.map(|(part, _)| replacing(&part.id, &part.markup.0));
+    with_id(events.collect(), marks)
+}
+
+/// Replaces all parts at once, for when the set of parts has changed.
+fn all(drawing: &Drawing, marks: &[Mark]) -> String {
+    with_id(vec![replacing("parts", &parts(drawing).0)], marks)
+}
+
+fn replacing(id: &str, html: &str) -> String {
+    event("part", &json!({"html": html, "id": id}))
+}
+
+/// Puts the ID on the last event, because only then has the browser received all of them.
+fn with_id(mut events: Vec<String>, marks: &[Mark]) -> String {
+    if let Some(last) = events.last_mut() {
+        last.insert_str(0, &format!("id: {}\n", digest(&marks)));
+    }
+    events.concat()
+}
+
+/// Returns the event that makes the browser reload, because access was revoked or the object is
+/// gone.
+pub(crate) fn over() -> String {
+    event("over", &json!({}))
+}
+
+/// Formats a server-sent event. Compact JSON has no newline, which would terminate the data field.
+pub(crate) fn event(kind: &str, data: &serde_json::Value) -> String {
+    format!("event: {kind}\ndata: {data}\n\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use maud::html;
+
+    use super::*;
+    use crate::parts::Part;
+
+    fn drawing(parts: &[(&str, &str)]) -> Drawing {
+        let parts = parts.iter().map(|(id, text)| Part {
+            id: (*id).to_owned(),
+            markup: html! { p id=(id) { (text) } },
+        });
+        Drawing::new("Test", parts.collect())
+    }
+
+    #[test]
+    fn many_who_look_take_no_more_than_their_share() {
+        let millis = Duration::from_millis;
+        assert_eq!(pause(1, millis(5)), SHORTEST_PAUSE);
+        assert_eq!(pause(50, millis(10)), millis(2500));
+        assert_eq!(pause(MOST, millis(100)), LONGEST_PAUSE);
+    }
+
+    #[test]
+    fn only_what_changed_is_told() {
+        let before = drawing(&[("a", "1"), ("b", "1")]);
+        let after = drawing(&[("a", "1"), ("b", "<\n")]);
+        let told = |one: &Drawing, other: &Drawing| changes(&marks(one), &marks(other), other);
+        assert_eq!(told(&before, &before), "");
+        let event =
+            "event: part\ndata: {\"html\":\"<p id=\\\"b\\\">&lt;\\n</p>\",\"id\":\"b\"}\n\n";
+        let id = format!("id: {}\n", digest(&marks(&after)));
+        assert_eq!(told(&before, &after), id + event);
+        // A new part replaces the whole set.
+        let more = drawing(&[("a", "1"), ("b", "1"), ("c", "1")]);
+        let all = told(&before, &more);
+        assert!(
+            all.contains("<p id=\\\"a") && all.contains("\"id\":\"parts\""),
+            "{all}"
+        );
+    }
+}

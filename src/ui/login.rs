@@ -1,0 +1,86 @@
+//! Sign-in with a link that `swarmr page` prints. Opening the link only shows a confirmation, so
+//! that link previews and scanners cannot consume it.
+
+use hyper::header::{HeaderValue, SET_COOKIE};
+use hyper::{Response, StatusCode};
+use maud::html;
+use swarmr_api_types::format::age;
+use swarmr_docker_api::{Body, PAGE, Visit, is_of_another_page};
+
+use crate::frame::{Frame, home};
+use crate::gate::{Gate, LINK_LIFETIME, cookie_name};
+use crate::parts::path;
+
+/// Shows what a link grants.
+pub(crate) fn ask(gate: &Gate, visit: &Visit) -> Response<Body> {
+    let code = visit.query.get("code").unwrap_or_default();
+    let Some(invitation) = gate.look(code, visit.now()) else {
+        return used();
+    };
+    let lifetime = age::in_words(invitation.lifetime).to_lowercase();
+    let body = html! {
+        p { "This lets you in as " strong { (invitation.role) } " for " (lifetime) "." }
+        form method="post" action=(path(&["login"])) {
+            input type="hidden" name="code" value=(code);
+            button.main autofocus { "Come in" }
+        }
+    };
+    Frame::for_strangers("swarmr").answer(StatusCode::OK, body)
+}
+
+/// Consumes a link and starts a session.
+pub(crate) fn enter(gate: &Gate, visit: &Visit) -> Response<Body> {
+    if is_of_another_page(&visit.method, &visit.headers) {
+        return stranger(StatusCode::FORBIDDEN);
+    }
+    let code = visit.form.get("code").unwrap_or_default();
+    let Some((session, invitation)) = gate.enter(code, visit.now()) else {
+        return used();
+    };
+    let seconds = invitation.lifetime.0 / 1_000_000_000;
+    with_cookie(visit, &session, seconds)
+}
+
+pub(crate) fn leave(gate: &Gate, visit: &Visit) -> Response<Body> {
+    gate.leave(visit);
+    with_cookie(visit, "", 0)
+}
+
+/// Returns the page for a user without a valid session.
+pub(crate) fn stranger(status: StatusCode) -> Response<Body> {
+    let body = html! {
+        p { "Run " code { "swarmr page" } " on a manager: it prints a link that lets you in." }
+    };
+    Frame::for_strangers("You are not logged in").answer(status, body)
+}
+
+fn used() -> Response<Body> {
+    let lifetime = age::in_words(LINK_LIFETIME);
+    let body = html! {
+        p { "It was used before, or is older than " (lifetime) ". " code { "swarmr page" } " prints another." }
+    };
+    Frame::for_strangers("This link lets nobody in").answer(StatusCode::FORBIDDEN, body)
+}
+
+/// Sets the session cookie. It is restricted to the web UI's path, hidden from scripts, and not
+/// sent with cross-site requests.
+fn with_cookie(visit: &Visit, session: &str, seconds: i64) -> Response<Body> {
+    let (name, is_secure) = (cookie_name(visit), visit.came.is_secure);
+    let secure = if is_secure { "; Secure" } else { "" };
+    let cookie = format!(
+        "{name}={session}; Path={PAGE}; Max-Age={seconds}; HttpOnly; SameSite=Strict{secure}"
+    );
+    let mut response = home();
+    if let Ok(cookie) = HeaderValue::from_str(&cookie) {
+        response.headers_mut().insert(SET_COOKIE, cookie);
+    }
+    response
+}
+
+/// Rejects a form that failed the CSRF check.
+pub(crate) fn forged() -> Response<Body> {
+    let body = html! {
+        p { "This form was not sent by a page of this manager, or long ago. Go back, load the page anew and try again." }
+    };
+    Frame::for_strangers("Nothing was changed").answer(StatusCode::FORBIDDEN, body)
+}

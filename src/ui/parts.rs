@@ -1,0 +1,270 @@
+//! Building blocks of views.
+
+use std::sync::Arc;
+
+use maud::{Markup, html};
+use swarmr_api_types::format::{age, word};
+use swarmr_api_types::uri::encode;
+use swarmr_compose::NAMESPACE;
+use swarmr_docker_api::PAGE;
+use swarmr_spec::Timestamp;
+use swarmr_state::objects::task::TaskState;
+use swarmr_state::{Named as _, Network, Node, Service, State, Task};
+
+use crate::scene::Scene;
+
+/// Number of items that a short list shows. The rest are only counted.
+const FEW: usize = 30;
+
+/// A rendered view.
+#[derive(Debug)]
+pub(crate) struct Drawing {
+    pub(crate) title: String,
+    /// CSS class for the layout of the parts. Empty if they are stacked vertically.
+    pub(crate) shape: &'static str,
+    /// Controls above the parts. They are never replaced, because the user may be typing there.
+    pub(crate) tools: Markup,
+    pub(crate) parts: Vec<Part>,
+    /// The streaming list below the parts, if the view has one.
+    pub(crate) feed: Option<Markup>,
+}
+
+/// A part of a view, which is replaced as a whole when it changes. Its ID is unique within the
+/// view.
+#[derive(Debug)]
+pub(crate) struct Part {
+    pub(crate) id: String,
+    pub(crate) markup: Markup,
+}
+
+impl Drawing {
+    pub(crate) fn new(title: impl Into<String>, parts: Vec<Part>) -> Self {
+        Self {
+            title: title.into(),
+            shape: "",
+            tools: Markup::default(),
+            parts,
+            feed: None,
+        }
+    }
+}
+
+impl Part {
+    /// Creates a section with a heading. Without a body it is hidden but present, so that an update
+    /// can fill it.
+    pub(crate) fn section(id: &str, heading: &str, body: Option<Markup>) -> Self {
+        let markup = match body {
+            None => html! { section id=(id) hidden {} },
+            Some(body) => html! {
+                section id=(id) aria-labelledby={ (id) "-heading" } {
+                    h2 id={ (id) "-heading" } { (heading) }
+                    (body)
+                }
+            },
+        };
+        Self {
+            id: id.to_owned(),
+            markup,
+        }
+    }
+}
+
+/// The tone of a status. It is always conveyed by a word and a preceding symbol as well.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Mood {
+    Good,
+    /// In progress.
+    Busy,
+    Bad,
+    /// Finished or inactive.
+    Idle,
+}
+
+impl Mood {
+    pub(crate) const fn of(state: TaskState) -> Self {
+        match state {
+            TaskState::Running => Self::Good,
+            TaskState::Failed | TaskState::Rejected => Self::Bad,
+            TaskState::Complete | TaskState::Shutdown | TaskState::Orphaned => Self::Idle,
+            TaskState::New
+            | TaskState::Pending
+            | TaskState::Assigned
+            | TaskState::Accepted
+            | TaskState::Preparing
+            | TaskState::Ready
+            | TaskState::Starting => Self::Busy,
+        }
+    }
+
+    /// Returns the CSS class.
+    pub(crate) const fn class(self) -> &'static str {
+        match self {
+            Self::Good => "good",
+            Self::Busy => "busy",
+            Self::Bad => "bad",
+            Self::Idle => "idle",
+        }
+    }
+}
+
+pub(crate) fn state(mood: Mood, words: &str) -> Markup {
+    html! { span.state.(mood.class()) { (words) } }
+}
+
+/// Renders a task's state.
+pub(crate) fn task_state(task: &Task) -> Markup {
+    state(Mood::of(task.status.state), &word(&task.status.state))
+}
+
+/// Renders how long ago a time was.
+pub(crate) fn ago(then: Timestamp, now: Timestamp) -> Markup {
+    html! { time datetime=(then.whole_seconds()) { (age::ago(then, now)) } }
+}
+
+/// Renders the time until an expiry, or since it.
+pub(crate) fn until(then: Timestamp, now: Timestamp) -> Markup {
+    if then <= now {
+        return html! { "expired " (ago(then, now)) };
+    }
+    let left = age::in_words(then - now).to_lowercase();
+    html! { "for " time datetime=(then.whole_seconds()) { (left) } }
+}
+
+/// Builds a path within the web UI.
+pub(crate) fn path(parts: &[&str]) -> String {
+    let parts = parts.iter().map(|part| format!("/{}", encode(part)));
+    std::iter::once(PAGE.to_owned()).chain(parts).collect()
+}
+
+pub(crate) fn service_link(name: &str) -> Markup {
+    html! { a href=(path(&["services", name])) { (name) } }
+}
+
+pub(crate) fn node_link(node: &Node) -> Markup {
+    html! { a href=(path(&["nodes", &node.id.to_string()])) { (node.name_text()) } }
+}
+
+pub(crate) fn task_link(task: &Task, words: &str) -> Markup {
+    html! { a href=(path(&["tasks", &task.id.to_string()])) { (words) } }
+}
+
+pub(crate) fn network_link(network: &Network) -> Markup {
+    html! { a href=(path(&["networks", network.name()])) { (network.name()) } }
+}
+
+/// Returns a service's stack, or an empty string.
+pub(crate) fn stack_of(service: &Service) -> &str {
+    let stack = service.spec.labels.get(NAMESPACE);
+    stack.map_or("", String::as_str)
+}
+
+/// Returns `web.1`, or `web` for a task of a global service, which has one on each node.
+pub(crate) fn task_name(task: &Task, state: &State) -> String {
+    let service = state.service(task.service);
+    let service = service.map_or_else(|| task.service.to_string(), |it| it.name().to_owned());
+    match task.slot.number() {
+        Some(number) => format!("{service}.{number}"),
+        None => service,
+    }
+}
+
+/// Finds the newest task of a slot by a name such as `web.1`.
+pub(crate) fn task_called<'a>(state: &'a State, name: &str) -> Option<&'a Arc<Task>> {
+    let (service, slot) = name.rsplit_once('.')?;
+    let service = state.find_service(service).ok()?;
+    let number: u64 = slot.parse().ok()?;
+    let tasks = state.tasks_of(service.id);
+    let of_slot = tasks.filter(|task| task.slot.number() == Some(number));
+    of_slot.max_by_key(|task| task.meta.created_at)
+}
+
+/// Renders a list that the script appends to. `label` is its accessible name.
+pub(crate) fn growing(label: &str, lines: impl IntoIterator<Item = Markup>) -> Markup {
+    // `tabindex` lets keyboard users scroll it.
+    html! { ol #feed tabindex="0" aria-label=(label) { @for line in lines { (line) } } }
+}
+
+/// Renders comma-separated links to the named objects of one type.
+pub(crate) fn links<'a>(names: impl IntoIterator<Item = &'a str>, kind: &str) -> Markup {
+    html! {
+        @for (place, name) in names.into_iter().enumerate() {
+            @if place > 0 { ", " }
+            a href=(path(&[kind, name])) { (name) }
+        }
+    }
+}
+
+/// Renders a description list, omitting empty values.
+pub(crate) fn facts(facts: &[(&str, Markup)]) -> Markup {
+    html! {
+        dl.facts {
+            @for (name, fact) in facts.iter().filter(|(_, fact)| !fact.0.is_empty()) {
+                div { dt { (name) } dd { (fact) } }
+            }
+        }
+    }
+}
+
+/// Renders comma-separated items, such as ports or addresses, without line breaks inside an item.
+pub(crate) fn unbroken(items: &str) -> Markup {
+    let items = items.split(", ").filter(|item| !item.is_empty());
+    html! {
+        @for (place, item) in items.enumerate() {
+            @if place > 0 { ", " }
+            span.unbroken { (item) }
+        }
+    }
+}
+
+/// Renders the placeholder for an empty list, with the commands that create such an object.
+pub(crate) fn none_yet(commands: &[&str]) -> Markup {
+    html! {
+        p {
+            "There are none. "
+            @for (place, command) in commands.iter().enumerate() {
+                @if place > 0 { " or " }
+                code { (command) }
+            }
+            " makes one."
+        }
+    }
+}
+
+/// Renders the first items of a possibly long list. Returns `None` if it is empty.
+pub(crate) fn few<T>(items: &[T], item: impl Fn(&T) -> Markup) -> Option<Markup> {
+    let left = items.len().saturating_sub(FEW);
+    (!items.is_empty()).then(|| {
+        html! {
+            ul {
+                @for shown in items.iter().take(FEW) { li { (item(shown)) } }
+                @if left > 0 { li { "and " (left) " more" } }
+            }
+        }
+    })
+}
+
+/// Paginates a list. Returns the requested page's rows and the links to other pages.
+pub(crate) fn leaf<'a, T>(all: &'a [T], most: usize, scene: &Scene) -> (&'a [T], Markup) {
+    let last = all.len().div_ceil(most).max(1);
+    let asked: Option<usize> = scene.query.get("page").and_then(|page| page.parse().ok());
+    let page = asked.unwrap_or(1).clamp(1, last);
+    let begin = (page - 1) * most;
+    let rows = &all[begin..all.len().min(begin + most)];
+    let to = |page: usize| format!("?{}", scene.query.with("page", &page.to_string()));
+    let links = html! {
+        @if last > 1 {
+            nav.pages aria-label="Pages" {
+                @if page > 1 { a rel="prev" href=(to(page - 1)) { "Previous" } }
+                span { (begin + 1) " to " (begin + rows.len()) " of " (all.len()) }
+                @if page < last { a rel="next" href=(to(page + 1)) { "Next" } }
+            }
+        }
+    };
+    (rows, links)
+}
+
+/// Formats a count: `1 task`, `2 tasks`.
+pub(crate) fn count(number: usize, noun: &str) -> String {
+    let plural = if number == 1 { "" } else { "s" };
+    format!("{number} {noun}{plural}")
+}

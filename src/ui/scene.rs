@@ -1,0 +1,232 @@
+//! The input for rendering a view: a snapshot of the cluster and the user's role.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use swarmr_api_types::Event;
+use swarmr_api_types::image::ImageList;
+use swarmr_api_types::load::LoadReport;
+use swarmr_api_types::planning::Explanation;
+use swarmr_api_types::status::StatusReport;
+use swarmr_api_types::volume::VolumeList;
+use swarmr_client::target;
+use swarmr_docker_api::{Insider, LogLine, Query, Refusal};
+use swarmr_protocol::status::Consensus;
+use swarmr_spec::remote::ClientRole;
+use swarmr_spec::{Nanos, Timestamp};
+use swarmr_state::{Service, State};
+use tokio::time::Instant;
+
+use crate::feed::Feed;
+use crate::view::View;
+
+/// Maximum number of services, waiting tasks and nodes in explanations. A sample is enough, even of
+/// ten thousand.
+const MOST_EXPLAINED: usize = 20;
+/// Interval for querying nodes again.
+const ASK_EVERY: Duration = Duration::from_secs(15);
+/// Deadline for node queries in the initial page, so that slow nodes do not delay it.
+const FIRST_PATIENCE: Duration = Duration::from_secs(1);
+/// Deadline for node queries in live updates, which add the slow nodes' data later.
+const PATIENCE: Duration = Duration::from_secs(4);
+/// Minimum time range of a chart. A shorter one would show no trend.
+pub(crate) const SHORTEST: Nanos = Nanos::from_secs(60);
+
+#[derive(Debug)]
+pub(crate) struct Scene {
+    pub(crate) state: Arc<State>,
+    pub(crate) consensus: Consensus,
+    pub(crate) now: Timestamp,
+    pub(crate) role: ClientRole,
+    /// List parameters: search text, sort order and page.
+    pub(crate) query: Query,
+    pub(crate) told: Told,
+}
+
+/// Data that only some views need.
+#[derive(Debug, Default)]
+pub(crate) struct Told {
+    /// The cluster's status, for the overview. Building it scans every task.
+    pub(crate) report: StatusReport,
+    /// Explanations for the displayed service, or for all waiting services.
+    pub(crate) explanations: Vec<Explanation>,
+    /// Current and past resource usage of a node, service or task.
+    pub(crate) load: Option<Answer<LoadReport>>,
+    pub(crate) images: Option<Answer<ImageList>>,
+    pub(crate) volumes: Option<Answer<VolumeList>>,
+    /// The initial lines of a streaming list.
+    pub(crate) log: Vec<LogLine>,
+    pub(crate) events: Vec<Event>,
+}
+
+/// The result of a query to the nodes.
+pub(crate) type Answer<T> = Arc<Result<T, String>>;
+
+/// One subscriber's cached node data, and its expiry time.
+#[derive(Debug, Default)]
+pub(crate) struct Memory {
+    until: Option<Instant>,
+    load: Option<Answer<LoadReport>>,
+    images: Option<Answer<ImageList>>,
+    volumes: Option<Answer<VolumeList>>,
+}
+
+impl Scene {
+    /// Captures the current scene. `memory` is the subscriber's cache.
+    pub(crate) async fn now(
+        insider: &Insider,
+        (view, query): (&View, &Query),
+        memory: &mut Memory,
+    ) -> Self {
+        let report = match view {
+            View::Overview => insider.status().await,
+            _ => StatusReport::default(),
+        };
+        memory.refresh(insider, view, query).await;
+        let state = insider.state();
+        Self {
+            consensus: insider.consensus(),
+            told: Told {
+                report,
+                explanations: explanations(insider, &state, view).await,
+                load: memory.load.clone(),
+                images: memory.images.clone(),
+                volumes: memory.volumes.clone(),
+                ..Told::default()
+            },
+            now: insider.now(),
+            role: insider.role(),
+            query: query.clone(),
+            state,
+        }
+    }
+
+    /// Like `now`, but with the feed's initial lines, which only the first rendering needs.
+    pub(crate) async fn begin(insider: &Insider, looks: (&View, &Query)) -> Self {
+        let mut scene = Self::now(insider, looks, &mut Memory::default()).await;
+        if let Some(feed) = Feed::of(looks.0, &scene.state, looks.1) {
+            (scene.told.log, scene.told.events) = feed.begin(insider).await;
+        }
+        scene
+    }
+}
+
+impl Memory {
+    /// Queries the nodes for the data that the view needs, if the cache has expired.
+    async fn refresh(&mut self, insider: &Insider, view: &View, query: &Query) {
+        if self.until.is_some_and(|until| Instant::now() < until) {
+            return;
+        }
+        let is_first = self.until.is_none();
+        let patience = if is_first { FIRST_PATIENCE } else { PATIENCE };
+        let client = insider.client().with_deadline(patience);
+        let state = insider.state();
+        // The object to query, and its creation time.
+        let about = match view {
+            View::Node(name) => Some(("node", name, state.find_node(name).map(|it| it.meta))),
+            View::Service(name) => {
+                Some(("service", name, state.find_service(name).map(|it| it.meta)))
+            }
+            View::Task(name) => Some(("task", name, state.find_task(name).map(|it| it.meta))),
+            _ => None,
+        };
+        if let Some((kind, name, Ok(meta))) = about {
+            let length = Span::asked(query).back_to(meta.created_at, insider.now());
+            let since = format!("{}s", length.to_std().as_secs());
+            let query = [(kind, name.as_str()), ("since", since.as_str())];
+            let report = client.get(&target(&["swarmr", "v1", "load"], &query)).await;
+            self.load = Some(Arc::new(report.map_err(why)));
+        }
+        if *view == View::Images {
+            let images = client.get(&target(&["swarmr", "v1", "images"], &[])).await;
+            self.images = Some(Arc::new(images.map_err(why)));
+        }
+        if *view == View::Volumes {
+            let volumes = client
+                .get(&target(&["swarmr", "v1", "volumes"], &[("size", "1")]))
+                .await;
+            self.volumes = Some(Arc::new(volumes.map_err(why)));
+        }
+        let was_slow = self.load.as_ref().is_some_and(|it| it.is_err())
+            || self.volumes.as_ref().is_some_and(|it| it.is_err())
+            || self.images.as_ref().is_some_and(|it| it.is_err());
+        let pause = if is_first && was_slow {
+            Duration::ZERO
+        } else {
+            ASK_EVERY
+        };
+        self.until = Some(Instant::now() + pause);
+    }
+}
+
+fn why(error: impl Into<Refusal>) -> String {
+    error.into().message
+}
+
+/// The time range of charts, if that much data exists.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Span {
+    Hour,
+    Day,
+}
+
+impl Span {
+    pub(crate) fn asked(query: &Query) -> Self {
+        match query.get("span") {
+            Some("day") => Self::Day,
+            _ => Self::Hour,
+        }
+    }
+
+    pub(crate) const fn length(self) -> Nanos {
+        match self {
+            Self::Hour => Nanos::from_secs(3600),
+            Self::Day => Nanos::from_secs(24 * 3600),
+        }
+    }
+
+    /// Returns the time range to show if the data starts at `first`.
+    pub(crate) fn back_to(self, first: Timestamp, now: Timestamp) -> Nanos {
+        (now - first).clamp(SHORTEST, self.length())
+    }
+}
+
+async fn explanations(insider: &Insider, state: &State, view: &View) -> Vec<Explanation> {
+    let services: Vec<&Arc<Service>> = match view {
+        View::Service(name) => state.find_service(name).into_iter().collect(),
+        View::Waiting => state.services().collect(),
+        _ => Vec::new(),
+    };
+    let has_more_to_say = |service: &&Arc<Service>| {
+        let scales = service.spec.autoscale().is_some() && *view != View::Waiting;
+        scales || waits(state, service)
+    };
+    let services = services.into_iter().filter(has_more_to_say);
+    let mut told = Vec::new();
+    for service in services.take(MOST_EXPLAINED) {
+        told.push(shortened(insider.explain(state, service).await));
+    }
+    told
+}
+
+/// Returns whether a service has anything to explain. Explaining is costly, because it checks every
+/// node.
+fn waits(state: &State, service: &Service) -> bool {
+    let rollout = service.rollout.as_ref();
+    let mut tasks = state.tasks_of(service.id);
+    rollout.is_some_and(|rollout| rollout.is_unfinished())
+        || tasks.any(|task| task.is_wanted() && task.waiting.is_some())
+}
+
+fn shortened(mut explanation: Explanation) -> Explanation {
+    explanation.waiting.truncate(MOST_EXPLAINED);
+    for waiting in &mut explanation.waiting {
+        let left = waiting.tasks.len().saturating_sub(MOST_EXPLAINED);
+        waiting.tasks.truncate(MOST_EXPLAINED);
+        if left > 0 {
+            waiting.tasks.push(format!("{left} more"));
+        }
+        waiting.nodes.truncate(MOST_EXPLAINED);
+    }
+    explanation
+}

@@ -1,0 +1,129 @@
+//! Substring search in the names of services, stacks, nodes, tasks, networks, secrets, configs and
+//! the UI's views.
+
+use hyper::{Response, StatusCode};
+use maud::{Markup, html};
+use swarmr_api_types::format::natural;
+use swarmr_api_types::uri::encode;
+use swarmr_docker_api::{Body, Query};
+use swarmr_state::{Named as _, State};
+
+use crate::frame::Frame;
+use crate::gate::Visitor;
+use crate::parts::{path, stack_of, task_called, task_name};
+use crate::reply;
+use crate::view::View;
+
+/// Maximum number of results.
+const MOST: usize = 12;
+
+/// A search result.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Hit {
+    kind: &'static str,
+    name: String,
+    href: String,
+}
+
+/// Redirects to an exact or sole match, or else lists the matches. The script requests only the
+/// list.
+pub(crate) fn answer(visitor: &Visitor, query: &Query) -> Response<Body> {
+    let (state, text) = (visitor.insider.state(), query.get("q").unwrap_or_default());
+    let hits = hits(&state, text.trim());
+    if query.get("list").is_some() {
+        return reply::html(StatusCode::OK, list(&hits));
+    }
+    let is_meant = |hit: &&Hit| hits.len() == 1 || hit.name.eq_ignore_ascii_case(text.trim());
+    if let Some(hit) = hits.first().filter(is_meant) {
+        return reply::redirect(&hit.href);
+    }
+    let title = format!("What has \"{}\" in its name", text.trim());
+    Frame::of(visitor, &title).answer(StatusCode::OK, list(&hits))
+}
+
+fn list(hits: &[Hit]) -> Markup {
+    html! {
+        @if hits.is_empty() { p { "Nothing." } } @else {
+            ul { @for hit in hits { li { a href=(hit.href) { (hit.name) } " " (hit.kind) } } }
+        }
+    }
+}
+
+/// Returns the matches, best first: exact names, then prefixes.
+fn hits(state: &State, text: &str) -> Vec<Hit> {
+    if text.is_empty() {
+        return Vec::new();
+    }
+    let (said, text) = (text, text.to_lowercase());
+    let mut found: Vec<(usize, Hit)> = Vec::new();
+    let mut look = |kind: &'static str, name: &str, href: &dyn Fn() -> String| {
+        if let Some(at) = name.to_lowercase().find(&text) {
+            let rank = if name.len() == text.len() { 0 } else { 1 + at };
+            let (name, href) = (name.to_owned(), href());
+            found.push((rank, Hit { kind, name, href }));
+        }
+    };
+    for (words, parts, _) in View::MAIN {
+        look("view", words, &|| path(parts));
+    }
+    let mut stacks: Vec<&str> = state.services().map(|it| stack_of(it)).collect();
+    stacks.sort_unstable();
+    stacks.dedup();
+    for service in state.services() {
+        let name = service.name();
+        look("service", name, &|| path(&["services", name]));
+    }
+    for stack in stacks {
+        let of = || format!("{}?stack={}", path(&["services"]), encode(stack));
+        look("stack", stack, &of);
+    }
+    for node in state.nodes() {
+        let id = node.id.to_string();
+        look("node", node.name_text(), &|| path(&["nodes", &id]));
+    }
+    for network in state.networks() {
+        let name = network.name();
+        look("network", name, &|| path(&["networks", name]));
+    }
+    for secret in state.secrets() {
+        let name = &secret.spec.name;
+        look("secret", name, &|| path(&["secrets", name]));
+    }
+    for config in state.configs() {
+        let name = &config.spec.name;
+        look("config", name, &|| path(&["configs", name]));
+    }
+    // Tasks are too many to scan, so they match only by exact name.
+    let task = task_called(state, said);
+    found.extend(task.map(|task| (0, hit("task", task_name(task, state), &task.id_text()))));
+    if found.is_empty() {
+        found.extend(by_id(state, &text).map(|hit| (0, hit)));
+    }
+    found.sort_by(|(rank, one), (other_rank, other)| {
+        let names = || natural::compare(&one.name, &other.name);
+        rank.cmp(other_rank).then_with(names)
+    });
+    found.truncate(MOST);
+    found.into_iter().map(|(_, hit)| hit).collect()
+}
+
+/// Finds an object by an ID prefix.
+fn by_id(state: &State, text: &str) -> Option<Hit> {
+    if let Ok(service) = state.find_service(text) {
+        return Some(hit(
+            "service",
+            service.name().to_owned(),
+            &service.id_text(),
+        ));
+    }
+    if let Ok(node) = state.find_node(text) {
+        return Some(hit("node", node.name_text().to_owned(), &node.id_text()));
+    }
+    let task = state.find_task(text).ok()?;
+    Some(hit("task", task_name(task, state), &task.id_text()))
+}
+
+fn hit(kind: &'static str, name: String, id: &str) -> Hit {
+    let href = path(&[&format!("{kind}s"), id]);
+    Hit { kind, name, href }
+}

@@ -1,0 +1,90 @@
+//! The list of secrets and configs, with their users and revision numbers. It never shows a
+//! secret's content.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use maud::{Markup, html};
+use swarmr_api_types::format::natural;
+use swarmr_spec::Timestamp;
+use swarmr_spec::file::FileKind;
+use swarmr_state::State;
+
+use crate::parts::{Drawing, Part, ago, count, leaf, links, none_yet, path};
+use crate::scene::Scene;
+
+/// Rows per page.
+const ROWS: usize = 50;
+
+/// The names of the services that use each file, by the file's kind and name.
+#[derive(Debug, Default)]
+pub(super) struct Users<'a>(BTreeMap<(&'static str, String), BTreeSet<&'a str>>);
+
+impl<'a> Users<'a> {
+    pub(super) fn of(state: &'a State) -> Self {
+        let mut users = Self::default();
+        for service in state.services() {
+            for file in service.spec.task_template.container_spec.files() {
+                let users = users.0.entry((file.kind.word(), file.name)).or_default();
+                users.insert(service.name());
+            }
+        }
+        users
+    }
+
+    pub(super) fn have(&self, kind: FileKind, name: &str) -> Vec<&'a str> {
+        let users = self.0.get(&(kind.word(), name.to_owned()));
+        users.into_iter().flatten().copied().collect()
+    }
+}
+
+/// One row.
+struct File<'a> {
+    kind: FileKind,
+    name: &'a str,
+    number: u64,
+    written: Timestamp,
+}
+
+pub(super) fn draw(scene: &Scene) -> Drawing {
+    let secrets = scene.state.secrets().map(|secret| File {
+        kind: FileKind::Secret,
+        name: &secret.spec.name,
+        number: secret.number,
+        written: secret.meta.updated_at,
+    });
+    let configs = scene.state.configs().map(|config| File {
+        kind: FileKind::Config,
+        name: &config.spec.name,
+        number: config.number,
+        written: config.meta.updated_at,
+    });
+    let mut files: Vec<File<'_>> = secrets.chain(configs).collect();
+    files.sort_by(|one, other| natural::compare(one.name, other.name));
+    let (shown, pages) = leaf(&files, ROWS, scene);
+    let users = Users::of(&scene.state);
+    let body = html! {
+        @if shown.is_empty() { (none_yet(&["swarmr secret create", "swarmr config create"])) } @else {
+            table {
+                thead { tr { @for name in ["Name", "Kind", "Version", "Used by", "Changed"] { th scope="col" { (name) } } } }
+                tbody { @for file in shown { (row(scene, &users, file)) } }
+            }
+        }
+        (pages)
+    };
+    let heading = count(files.len(), "file");
+    let parts = vec![Part::section("list", &heading, Some(body))];
+    Drawing::new("Secrets and configs", parts)
+}
+
+fn row(scene: &Scene, users: &Users<'_>, file: &File<'_>) -> Markup {
+    let kind = file.kind.word();
+    html! {
+        tr {
+            th scope="row" { a href=(path(&[&format!("{kind}s"), file.name])) { (file.name) } }
+            td { (kind) }
+            td { (file.number) }
+            td { (links(users.have(file.kind, file.name), "services")) }
+            td { (ago(file.written, scene.now)) }
+        }
+    }
+}

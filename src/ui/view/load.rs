@@ -1,0 +1,108 @@
+//! Charts of the current and past resource usage of a node, service or task.
+
+use maud::{Markup, html};
+use swarmr_api_types::format::age;
+use swarmr_api_types::format::load::{REMEMBERED, Remembered};
+use swarmr_api_types::image::NodeError;
+use swarmr_api_types::load::{LoadHistory, LoadReport, Usage};
+use swarmr_spec::Nanos;
+
+use crate::chart::Chart;
+use crate::parts::{Part, few};
+use crate::scene::{SHORTEST, Scene, Span};
+
+pub(super) fn part(scene: &Scene) -> Part {
+    let body = scene.told.load.as_ref().map(|load| match &**load {
+        Ok(report) => charts(scene, report),
+        Err(why) => html! { p { "It is not known: " (why) } },
+    });
+    Part::section("load", "What it uses", body)
+}
+
+fn charts(scene: &Scene, report: &LoadReport) -> Markup {
+    let (now, nothing) = (now(report), LoadHistory::default());
+    let history = report.history.as_ref().unwrap_or(&nothing);
+    let steps = known(history);
+    let is_known = steps.iter().chain(now).any(is_measured);
+    html! {
+        p {
+            (spans(scene)) " "
+            @if is_known { (reach(scene, length(history, steps))) }
+            @else { span.next { "Nothing was measured in that time." } }
+        }
+        @if is_known {
+            div.charts {
+                @for (place, figure) in REMEMBERED.iter().enumerate() { (chart(place, figure, now, steps)) }
+            }
+        }
+        @if let Some(missing) = few(&report.errors, silent) { (missing) }
+    }
+}
+
+fn is_measured(usage: &Usage) -> bool {
+    REMEMBERED
+        .iter()
+        .any(|figure| (figure.read)(usage).is_some())
+}
+
+/// Drops leading steps without measurements, down to the minimum time range of a chart.
+fn known(history: &LoadHistory) -> &[Usage] {
+    let mut steps = &history.steps[..];
+    while let [first, later @ ..] = steps
+        && !is_measured(first)
+        && length(history, later) >= SHORTEST
+    {
+        steps = later;
+    }
+    steps
+}
+
+fn length(history: &LoadHistory, steps: &[Usage]) -> Nanos {
+    Nanos::from_secs(i64::from(history.step_s) * steps.len() as i64)
+}
+
+/// Notes the charts' time range if it is shorter than requested.
+pub(super) fn reach(scene: &Scene, length: Nanos) -> Markup {
+    let asked = Span::asked(&scene.query).length();
+    // The first step starts slightly before or after the requested time.
+    let is_less = length.0 + SHORTEST.0 < asked.0;
+    html! {
+        @if is_less { span.next { "Charts begin " (age::in_words(length).to_lowercase()) " ago." } }
+    }
+}
+
+fn silent(node: &NodeError) -> Markup {
+    html! { "Node " (node.hostname) " does not say what it uses: " (node.error) }
+}
+
+fn chart(place: usize, figure: &Remembered, now: Option<&Usage>, steps: &[Usage]) -> Markup {
+    let figures: Vec<Option<f64>> = steps.iter().map(figure.read).collect();
+    let chart = Chart {
+        id: &format!("chart{place}"),
+        title: figure.title,
+        now: now.and_then(figure.read),
+        figures: &figures,
+        least: figure.least,
+        write: figure.write,
+    };
+    chart.draw()
+}
+
+/// Returns the current usage of the queried object.
+fn now(report: &LoadReport) -> Option<&Usage> {
+    let node = report.nodes.first().map(|node| &node.load.usage);
+    let service = || report.services.first().map(|service| &service.usage);
+    node.or_else(service)
+}
+
+fn spans(scene: &Scene) -> Markup {
+    let asked = Span::asked(&scene.query);
+    html! {
+        @for (span, word, words) in [(Span::Hour, "hour", "The last hour"), (Span::Day, "day", "The last day")] {
+            @if span == asked { strong { (words) } } @else {
+                a href={ "?" (scene.query.with("span", word)) } { (words) }
+            }
+            @if span == Span::Hour { " · " }
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! The views. Each is a function from a [`Scene`] to a [`Drawing`]. Live updates, layout and
+//! navigation are shared by all of them.
+
+mod access;
+mod board;
+mod events;
+mod file;
+mod files;
+mod images;
+mod load;
+mod logs;
+mod network;
+mod networks;
+mod node;
+mod overview;
+mod scaling;
+mod service;
+mod services;
+mod stacks;
+mod task;
+mod volumes;
+mod waiting;
+mod weak;
+
+use swarmr_state::FindError;
+
+use crate::parts::Drawing;
+use crate::scene::Scene;
+
+/// A view. Names and IDs are as they appear in the path.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum View {
+    Overview,
+    Waiting,
+    Board,
+    Services,
+    Stacks,
+    Networks,
+    /// Secrets and configs.
+    Files,
+    Volumes,
+    Images,
+    Logs,
+    Events,
+    /// Certificates, join tokens and clients.
+    Access,
+    Service(String),
+    Task(String),
+    Node(String),
+    Network(String),
+    Secret(String),
+    Config(String),
+}
+
+impl View {
+    /// The views in the navigation.
+    pub(crate) const MAIN: [(&'static str, &'static [&'static str], Self); 11] = [
+        ("Cluster", &[], Self::Overview),
+        ("Services", &["services"], Self::Services),
+        ("Stacks", &["stacks"], Self::Stacks),
+        ("Nodes", &["nodes"], Self::Board),
+        ("Networks", &["networks"], Self::Networks),
+        ("Secrets and configs", &["files"], Self::Files),
+        ("Volumes", &["volumes"], Self::Volumes),
+        ("Images", &["images"], Self::Images),
+        ("Logs", &["logs"], Self::Logs),
+        ("Events", &["events"], Self::Events),
+        ("Access", &["access"], Self::Access),
+    ];
+
+    /// Parses a view from the path segments after the web UI's prefix.
+    pub(crate) fn parse(parts: &[&str]) -> Option<Self> {
+        let main = Self::MAIN.into_iter().find(|(_, path, _)| *path == parts);
+        if let Some((.., view)) = main {
+            return Some(view);
+        }
+        let name = |name: &&str| (*name).to_owned();
+        Some(match parts {
+            ["waiting"] => Self::Waiting,
+            ["nodes", node] => Self::Node(name(node)),
+            ["services", service] => Self::Service(name(service)),
+            ["tasks", task] => Self::Task(name(task)),
+            ["networks", network] => Self::Network(name(network)),
+            ["secrets", secret] => Self::Secret(name(secret)),
+            ["configs", config] => Self::Config(name(config)),
+            _ => return None,
+        })
+    }
+
+    pub(crate) fn draw(&self, scene: &Scene) -> Result<Drawing, FindError> {
+        let state = &scene.state;
+        Ok(match self {
+            Self::Overview => overview::draw(scene),
+            Self::Waiting => waiting::draw(scene),
+            Self::Board => board::draw(scene),
+            Self::Services => services::draw(scene),
+            Self::Stacks => stacks::draw(scene),
+            Self::Networks => networks::draw(scene),
+            Self::Files => files::draw(scene),
+            Self::Volumes => volumes::draw(scene),
+            Self::Images => images::draw(scene),
+            Self::Logs => logs::draw(scene),
+            Self::Events => events::draw(scene),
+            Self::Access => access::draw(scene),
+            Self::Service(name) => service::draw(scene, state.find_service(name)?),
+            Self::Task(name) => task::draw(scene, state.find_task(name)?),
+            Self::Node(name) => node::draw(scene, state.find_node(name)?),
+            Self::Network(name) => network::draw(scene, state.find_network(name)?),
+            Self::Secret(name) => file::of_secret(scene, state.find_secret(name)?),
+            Self::Config(name) => file::of_config(scene, state.find_config(name)?),
+        })
+    }
+}

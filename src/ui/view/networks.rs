@@ -1,0 +1,89 @@
+//! The cluster's networks and their address usage.
+
+use maud::{Markup, html};
+use swarmr_api_types::format::natural;
+use swarmr_state::{Cluster, Network};
+
+use crate::parts::{Drawing, Mood, Part, count, leaf, network_link, none_yet, state};
+use crate::scene::Scene;
+
+/// Rows per page.
+const ROWS: usize = 50;
+
+pub(super) fn draw(scene: &Scene) -> Drawing {
+    let mut networks: Vec<&Network> = scene.state.networks().map(|it| &**it).collect();
+    networks.sort_by(|one, other| natural::compare(one.name(), other.name()));
+    let (shown, pages) = leaf(&networks, ROWS, scene);
+    let body = html! {
+        @if let Some(cluster) = scene.state.cluster() { p { (pools(cluster, &networks)) } }
+        @if shown.is_empty() { (none_yet(&["swarmr network create"])) } @else {
+            table {
+                thead { tr { @for name in ["Name", "Subnet", "Addresses in use", "Kind"] { th scope="col" { (name) } } } }
+                tbody { @for network in shown { (row(network)) } }
+            }
+        }
+        (pages)
+    };
+    let heading = count(networks.len(), "network");
+    Drawing::new(
+        "Networks",
+        vec![Part::section("list", &heading, Some(body))],
+    )
+}
+
+/// Renders how many subnets of the address pools are in use.
+fn pools(cluster: &Cluster, networks: &[&Network]) -> Markup {
+    let (pools, prefix) = (&cluster.address_pools, cluster.subnet_prefix);
+    let subnets = pools.iter().map(|pool| {
+        let bits = prefix.saturating_sub(pool.prefix());
+        1_u64.checked_shl(bits.into()).unwrap_or(u64::MAX)
+    });
+    let of_pools = networks.iter().filter(|network| {
+        let mut pools = pools.iter();
+        pools.any(|pool| pool.overlaps(&network.subnet))
+    });
+    let names: Vec<String> = pools.iter().map(ToString::to_string).collect();
+    html! {
+        (of_pools.count()) " of " (subnets.sum::<u64>()) " subnets of the pool " (names.join(", ")) " are in use."
+    }
+}
+
+fn row(network: &Network) -> Markup {
+    html! {
+        tr {
+            th scope="row" { (network_link(network)) }
+            td { (network.subnet) }
+            td { (in_use(network)) }
+            td { (kind(network)) }
+        }
+    }
+}
+
+pub(super) fn in_use(network: &Network) -> Markup {
+    let (free, all) = (network.free(), network.usable());
+    let mood = if network.is_nearly_full() {
+        Mood::Bad
+    } else {
+        Mood::Good
+    };
+    let used = all.saturating_sub(free);
+    html! {
+        progress max=(all) value=(used) aria-label={ "addresses of " (network.name()) } {}
+        " " (state(mood, &format!("{used} of {all}")))
+    }
+}
+
+pub(super) fn kind(network: &Network) -> String {
+    let spec = &network.spec;
+    let said = [
+        (spec.ingress, "the routing mesh"),
+        (spec.internal, "no way out"),
+        (spec.attachable, "attachable"),
+        (spec.is_encrypted(), "encrypted"),
+        (network.subnet6.is_some(), "IPv6"),
+    ];
+    let said = said
+        .into_iter()
+        .filter_map(|(is_so, words)| is_so.then_some(words));
+    said.collect::<Vec<_>>().join(", ")
+}

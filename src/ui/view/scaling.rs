@@ -1,0 +1,86 @@
+//! A service's autoscaling: the tasks' load against its target, and the history of the replica
+//! count.
+
+use maud::html;
+use swarmr_api_types::format::load::number;
+use swarmr_spec::Timestamp;
+use swarmr_state::Service;
+use swarmr_state::objects::scaling::Scaling;
+
+use super::load::reach;
+use crate::chart::Chart;
+use crate::parts::Part;
+use crate::scene::{Scene, Span};
+
+/// Number of steps in the chart.
+const STEPS: i64 = 120;
+
+pub(super) fn part(scene: &Scene, service: &Service) -> Part {
+    let body = service.spec.autoscale().map(|autoscale| {
+        let told = scene.told.explanations.iter().flat_map(|it| &it.scaling);
+        let now = service.spec.replicas().unwrap_or_default();
+        let first = service.scaling.steps.first();
+        let first = first.map_or(scene.now, |step| step.at);
+        let length = Span::asked(&scene.query).back_to(first, scene.now);
+        let moments = (1..=STEPS).map(|step| {
+            let ago = length.0 / STEPS * (STEPS - step);
+            Timestamp(scene.now.0 - ago)
+        });
+        let figures = moments.map(|at| tasks_at(&service.scaling, now, at));
+        let figures: Vec<Option<f64>> = figures.collect();
+        let chart = Chart {
+            id: "replicas",
+            title: "Tasks wanted",
+            now: Some(now as f64),
+            figures: &figures,
+            // Scale the axis to the highest possible replica count.
+            least: autoscale.widest().max.max(1) as f64,
+            write: number,
+        };
+        html! {
+            ul { @for line in told { li { (line) } } }
+            @if !service.scaling.steps.is_empty() {
+                p { (reach(scene, length)) }
+                div.charts { (chart.draw()) }
+            }
+        }
+    });
+    Part::section("scaling", "How it scales by itself", body)
+}
+
+/// Returns the desired replica count at `at`, if the history reaches that far. `now` is the current
+/// count.
+fn tasks_at(scaling: &Scaling, now: u64, at: Timestamp) -> Option<f64> {
+    let first = scaling.steps.first()?;
+    let next = scaling.steps.iter().find(|step| step.at > at);
+    let tasks = next.map_or(now, |next| next.from);
+    (at >= first.at).then_some(tasks as f64)
+}
+
+#[cfg(test)]
+mod tests {
+    use swarmr_state::objects::scaling::ScaleStep;
+
+    use super::*;
+
+    #[test]
+    fn only_what_is_remembered_is_shown() {
+        let step = |at, from, to| ScaleStep {
+            version: 1,
+            at: Timestamp(at),
+            from,
+            to,
+            why: String::new(),
+        };
+        let scaling = Scaling {
+            steps: vec![step(10, 2, 5), step(20, 5, 3)],
+            ..Scaling::default()
+        };
+        let tasks = |at| tasks_at(&scaling, 3, Timestamp(at));
+        assert_eq!(
+            [9, 10, 19, 20].map(tasks),
+            [None, Some(5.0), Some(5.0), Some(3.0)]
+        );
+        assert_eq!(tasks_at(&Scaling::default(), 3, Timestamp(0)), None);
+    }
+}

@@ -1,0 +1,181 @@
+//! The service list, with search, sorting, grouping by stack and pagination.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use maud::{Markup, html};
+use swarmr_api_types as wire;
+use swarmr_api_types::format::service::{mode, replicas};
+use swarmr_api_types::format::{familiar_image, natural, ports};
+use swarmr_spec::service::PublishMode;
+use swarmr_state::Service;
+
+use super::overview::progress;
+use crate::parts::{
+    Drawing, Mood, Part, ago, count, leaf, none_yet, path, service_link, stack_of, state, unbroken,
+};
+use crate::scene::Scene;
+
+/// Rows per page.
+const ROWS: usize = 50;
+
+/// The order of rows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Order {
+    /// By stack, then by name.
+    Name,
+    /// Most missing tasks first.
+    Trouble,
+    /// Most recently updated first.
+    Updated,
+}
+
+impl Order {
+    const ALL: [(&'static str, &'static str, Self); 3] = [
+        ("name", "Name", Self::Name),
+        ("trouble", "Tasks missing", Self::Trouble),
+        ("updated", "Changed last", Self::Updated),
+    ];
+
+    fn asked(scene: &Scene) -> Self {
+        let word = scene.query.get("sort").unwrap_or_default();
+        let mut all = Self::ALL.into_iter();
+        all.find(|(known, ..)| *known == word)
+            .map_or(Self::Name, |(.., order)| order)
+    }
+}
+
+pub(super) fn draw(scene: &Scene) -> Drawing {
+    let order = Order::asked(scene);
+    let services = wanted(scene, order);
+    let (rows, pages) = leaf(&services, ROWS, scene);
+    let list = html! {
+        @if !rows.is_empty() { (table(scene, rows, order)) }
+        @else if scene.state.services().next().is_none() { (none_yet(&["swarmr service create"])) }
+        @else { p { "No service is like that." } }
+        (pages)
+    };
+    let found = count(services.len(), "service");
+    Drawing {
+        tools: search(scene, order),
+        ..Drawing::new("Services", vec![Part::section("list", &found, Some(list))])
+    }
+}
+
+/// Returns the services that match the search, sorted.
+fn wanted(scene: &Scene, order: Order) -> Vec<&Arc<Service>> {
+    let text = scene.query.get("q").unwrap_or_default().to_lowercase();
+    let stack = scene.query.get("stack").filter(|stack| !stack.is_empty());
+    let mut services: Vec<&Arc<Service>> = scene
+        .state
+        .services()
+        .filter(|service| stack.is_none_or(|stack| stack_of(service) == stack))
+        .filter(|service| {
+            let image = &service.spec.task_template.container_spec.image;
+            service.name().to_lowercase().contains(&text) || image.to_lowercase().contains(&text)
+        })
+        .collect();
+    match order {
+        Order::Name => services.sort_by(|one, other| {
+            let names = || natural::compare(one.name(), other.name());
+            natural::compare(stack_of(one), stack_of(other)).then_with(names)
+        }),
+        Order::Trouble => services.sort_by_cached_key(|service| {
+            let counts = wire::service::status(service, &scene.state);
+            let missing = counts.desired_tasks.saturating_sub(counts.running_tasks);
+            (Reverse(missing), service.name().to_owned())
+        }),
+        Order::Updated => services.sort_by_key(|service| Reverse(service.meta.updated_at)),
+    }
+    services
+}
+
+fn search(scene: &Scene, order: Order) -> Markup {
+    let said = |name: &str| scene.query.get(name).unwrap_or_default();
+    let mut stacks: Vec<&str> = scene.state.services().map(|it| stack_of(it)).collect();
+    stacks.sort_unstable();
+    stacks.dedup();
+    stacks.retain(|stack| !stack.is_empty());
+    html! {
+        form.search role="search" aria-label="Services" action=(path(&["services"])) {
+            label { "Name or image " input type="search" name="q" value=(said("q")); }
+            @if !stacks.is_empty() {
+                label {
+                    "Stack "
+                    select name="stack" {
+                        option value="" { "all" }
+                        @for stack in stacks {
+                            option value=(stack) selected[stack == said("stack")] { (stack) }
+                        }
+                    }
+                }
+            }
+            label {
+                "Order "
+                select name="sort" {
+                    @for (word, words, other) in Order::ALL {
+                        option value=(word) selected[other == order] { (words) }
+                    }
+                }
+            }
+            button { "Show" }
+        }
+    }
+}
+
+fn table(scene: &Scene, rows: &[&Arc<Service>], order: Order) -> Markup {
+    // Only this order keeps a stack's services together.
+    let by_stack = order == Order::Name;
+    let begins_stack = |place: usize| {
+        let stack = stack_of(rows[place]);
+        let is_first = place == 0 || stack_of(rows[place - 1]) != stack;
+        (by_stack && is_first && !stack.is_empty()).then_some(stack)
+    };
+    html! {
+        table {
+            thead {
+                tr {
+                    @for name in ["Name", "Tasks", "Mode", "Image", "Ports", "Changed"] {
+                        th scope="col" { (name) }
+                    }
+                }
+            }
+            tbody {
+                @for (place, service) in rows.iter().enumerate() {
+                    @if let Some(stack) = begins_stack(place) {
+                        tr { th.stack colspan="6" scope="rowgroup" { "Stack " (stack) } }
+                    }
+                    (row(scene, service))
+                }
+            }
+        }
+    }
+}
+
+fn row(scene: &Scene, service: &Service) -> Markup {
+    let counts = wire::service::status(service, &scene.state);
+    let shown = wire::Service {
+        service_status: Some(counts),
+        ..wire::service::render(service, &scene.state)
+    };
+    let spec = &service.spec;
+    let published = ports::published(&shown.endpoint.ports, PublishMode::Ingress, |port| {
+        spec.host_ips(port)
+    });
+    let mood = match counts.running_tasks.cmp(&counts.desired_tasks) {
+        _ if service.stopped || spec.mode.is_job() => Mood::Idle,
+        std::cmp::Ordering::Less if counts.crash_looping > 0 => Mood::Bad,
+        std::cmp::Ordering::Less => Mood::Busy,
+        _ => Mood::Good,
+    };
+    html! {
+        tr {
+            th scope="row" { (service_link(service.name())) }
+            td { (state(mood, &replicas(&shown))) " " (progress(scene, service)) }
+            td { (mode(&spec.mode)) }
+            td { (familiar_image(&spec.task_template.container_spec.image)) }
+            td { (unbroken(&published)) }
+            td { (ago(service.meta.updated_at, scene.now)) }
+        }
+    }
+}

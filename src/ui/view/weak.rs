@@ -1,0 +1,51 @@
+//! Single points of failure: a service whose tasks are all on one node is unavailable from that
+//! node's failure until they are rescheduled. Performs no I/O.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use swarmr_spec::{Mode, NodeId};
+use swarmr_state::{Node, Service, State};
+
+/// A node and the services that run only on it.
+#[derive(Debug)]
+pub(super) struct WeakPoint<'a> {
+    pub(super) node: &'a Arc<Node>,
+    pub(super) services: Vec<&'a Arc<Service>>,
+}
+
+/// Returns the single points of failure, those with the most services first.
+pub(super) fn weak_points(state: &State) -> Vec<WeakPoint<'_>> {
+    // In a single-node cluster this is obvious.
+    if state.nodes().len() < 2 {
+        return Vec::new();
+    }
+    let mut found: BTreeMap<NodeId, Vec<&Arc<Service>>> = BTreeMap::new();
+    for service in state.services() {
+        if let Some(node) = only_node(state, service) {
+            found.entry(node).or_default().push(service);
+        }
+    }
+    let mut found: Vec<WeakPoint<'_>> = found
+        .into_iter()
+        .filter_map(|(node, services)| {
+            let node = state.node(node)?;
+            Some(WeakPoint { node, services })
+        })
+        .collect();
+    found.sort_by_key(|point| std::cmp::Reverse(point.services.len()));
+    found
+}
+
+/// Returns the node of a replicated service that runs on only one.
+fn only_node(state: &State, service: &Service) -> Option<NodeId> {
+    if !matches!(service.spec.mode, Mode::Replicated(_)) {
+        return None;
+    }
+    let mut nodes = state
+        .tasks_of(service.id)
+        .filter(|task| state.is_serving(task))
+        .filter_map(|task| task.node);
+    let first = nodes.next()?;
+    nodes.all(|node| node == first).then_some(first)
+}
