@@ -29,11 +29,21 @@ pub mod state {
     pub use swarmr_state::objects::{claims, rejected};
     pub use swarmr_state::store::{check, disk_pressure as room, snapshot};
     pub use swarmr_state::{
-        Alert, AnyNetwork, Change, Client, Cluster, Command, Config, Difference, File, FileSpec,
-        FindError, Job, Level, LocalNetwork, Login, Meta, Named, Network, Node, Op, Origin, Record,
-        Registry, Rejected, Reply, Secret, Service, State, Table, Task, Touched, Trail, Usage,
-        Webhook, assignment, command,
+        Alert, AnyNetwork, AuditLog, Change, Client, Cluster, ClusterVersion, Command, Config,
+        Difference, File, FileSpec, FindError, Job, LocalNetwork, Meta, Named, Network, Node, Op,
+        Origin, Record, Registry, RegistryAuth, Rejected, Reply, Secret, Service, State, Table,
+        Task, Touched, Usage, Webhook, assignment, command,
     };
+
+    #[deprecated(note = "use `AuditLog`")]
+    pub type Trail = AuditLog;
+
+    #[deprecated(note = "use `RegistryAuth`")]
+    pub type Login = RegistryAuth;
+
+    /// Deprecated name of [`ClusterVersion`].
+    #[doc(hidden)]
+    pub use self::ClusterVersion as Level;
 }
 
 pub mod agent {
@@ -41,7 +51,7 @@ pub mod agent {
     pub use swarmr_agent::network_driver::{self as network, NetworkWants};
     pub use swarmr_agent::task::devices;
     pub use swarmr_agent::{
-        Agent, AgentConfig, EngineState, FakeNetworkDriver, Hearsay, ImageSharing, Inventory,
+        Agent, AgentConfig, EngineState, FakeNetworkDriver, GossipHealth, ImageSharing, Inventory,
         NetDriver, NetworkDriver, Paths, SEALED, Silence, SocketError, StoreError, Taken,
         TaskSockets, Underlay, Vault, clear_memory, remove_everything, to_be_told,
     };
@@ -58,9 +68,15 @@ pub mod agent {
     pub mod container {
         pub use swarmr_agent::worker::container::ContainerError;
         pub use swarmr_runtime::container::{
-            ContainerNetwork, ContainerWant, HostPort, LocalEndpoint, Networking, Swap,
+            ContainerNetwork, DesiredContainer, HostPort, LocalEndpoint, Networking, Swap,
         };
+
+        #[deprecated(note = "use `DesiredContainer`")]
+        pub type ContainerWant = DesiredContainer;
     }
+
+    #[deprecated(note = "use `GossipHealth`")]
+    pub type Hearsay = GossipHealth;
 }
 
 pub mod api {
@@ -71,8 +87,8 @@ pub mod api {
     pub use swarmr_control::request::caller::Invitation;
     pub use swarmr_control::status::status_report;
     pub use swarmr_docker_api::{
-        Body, EngineProxy, Front, Measured, Visit, load_history_of, load_of, openapi, serve,
-        serve_with_tasks,
+        Body, EngineProxy, UiHandler, UiRequest, UsageSource, load_history_of, load_of, openapi,
+        serve, serve_with_tasks,
     };
     pub use swarmr_io::engine_address::{EngineAddress, ParseEngineAddressError};
     pub use swarmr_io::fetch::fetch;
@@ -84,13 +100,42 @@ pub mod api {
             Control, InitRequest, JoinRequest, LifecycleError, RestoreRequest, StandaloneControl,
         };
         pub use swarmr_io::pipe::{Duplex, Pipe};
-        pub use swarmr_protocol::status::{Consensus, Lag, ProposeError, Standing, Unavailable};
+        pub use swarmr_protocol::status::{
+            Consensus, Lag, LocalNodeState, ProposeError, Unavailable,
+        };
+
+        /// Deprecated name of [`LocalNodeState`].
+        #[doc(hidden)]
+        pub use self::LocalNodeState as Standing;
     }
 
     pub mod figures {
-        pub use swarmr_control::metrics::values::{Figures, GossipFigures, TaskFigures};
-        pub use swarmr_metrics::manager::ManagerFigures;
+        pub use swarmr_control::metrics::values::{GossipMetrics, NodeMetrics, TaskMetrics};
+        pub use swarmr_metrics::manager::ManagerMetrics;
+
+        #[deprecated(note = "use `NodeMetrics`")]
+        pub type Figures = NodeMetrics;
+
+        #[deprecated(note = "use `GossipMetrics`")]
+        pub type GossipFigures = GossipMetrics;
+
+        #[deprecated(note = "use `TaskMetrics`")]
+        pub type TaskFigures = TaskMetrics;
+
+        #[deprecated(note = "use `ManagerMetrics`")]
+        pub type ManagerFigures = ManagerMetrics;
     }
+
+    /// Deprecated name of [`UiHandler`].
+    #[doc(hidden)]
+    pub use self::UiHandler as Front;
+
+    #[deprecated(note = "use `UiRequest`")]
+    pub type Visit = UiRequest;
+
+    /// Deprecated name of [`UsageSource`].
+    #[doc(hidden)]
+    pub use self::UsageSource as Measured;
 }
 
 pub mod cli {

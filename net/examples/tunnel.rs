@@ -9,7 +9,7 @@
 use std::error::Error;
 use std::net::{Ipv4Addr, SocketAddrV4};
 
-use net::tunnel::{KernelTunnel, PrivateKey, Tunnel, TunnelPeer, TunnelWant};
+use net::tunnel::{DesiredTunnel, KernelTunnel, PrivateKey, Tunnel, TunnelPeer};
 
 const PORT: u16 = 2378;
 
@@ -30,7 +30,7 @@ fn main() -> Result<(), Box<dyn Error>> {
 }
 
 /// Starts the tunnel and returns the handle that keeps it running. The kernel tunnel needs none.
-async fn start(want: &TunnelWant) -> Result<Option<Tunnel>, Box<dyn Error>> {
+async fn start(want: &DesiredTunnel) -> Result<Option<Tunnel>, Box<dyn Error>> {
     if want.in_user_space {
         return Ok(Some(Tunnel::start(want).await?));
     }
@@ -40,10 +40,10 @@ async fn start(want: &TunnelWant) -> Result<Option<Tunnel>, Box<dyn Error>> {
     Ok(None)
 }
 
-fn want(own: u8, other: u8, in_user_space: bool) -> Result<TunnelWant, Box<dyn Error>> {
+fn want(own: u8, other: u8, in_user_space: bool) -> Result<DesiredTunnel, Box<dyn Error>> {
     let key = |number: u8| format!("{number:064x}").parse::<PrivateKey>();
     let inner = |number| Ipv4Addr::new(240, 83, 0, number);
-    Ok(TunnelWant {
+    Ok(DesiredTunnel {
         address: inner(own),
         prefix: 16,
         mtu: 1440,

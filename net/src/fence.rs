@@ -46,7 +46,7 @@ impl Moment {
 
 /// The fenced containers and the expiry of their lease.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct FenceWant {
+pub struct DesiredFence {
     /// Full container IDs. The containers need not have been started.
     pub containers: BTreeSet<String>,
     pub until: Moment,
@@ -55,13 +55,13 @@ pub struct FenceWant {
 /// Enforces the lease until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Fence {
-    want: watch::Sender<FenceWant>,
+    want: watch::Sender<DesiredFence>,
     _guard: AbortOnDropHandle<()>,
 }
 
 impl Fence {
     /// Must be called in a tokio runtime.
-    pub(crate) fn start(want: FenceWant) -> Self {
+    pub(crate) fn start(want: DesiredFence) -> Self {
         let want = watch::Sender::new(want);
         let guard = tokio::spawn(guard(want.subscribe()));
         Self {
@@ -70,12 +70,12 @@ impl Fence {
         }
     }
 
-    pub(crate) fn change(&self, want: FenceWant) {
+    pub(crate) fn change(&self, want: DesiredFence) {
         self.want.send_replace(want);
     }
 }
 
-async fn guard(mut wants: watch::Receiver<FenceWant>) {
+async fn guard(mut wants: watch::Receiver<DesiredFence>) {
     loop {
         let want = wants.borrow_and_update().clone();
         let mut left = want.until.left(Moment::now());
@@ -126,6 +126,9 @@ fn names_one_of(groups: &str, containers: &BTreeSet<String>) -> bool {
     let mut whole = containers.iter().filter(|id| id.len() == ID_DIGITS);
     whole.any(|id| groups.contains(id.as_str()))
 }
+
+#[deprecated(note = "use `DesiredFence`")]
+pub type FenceWant = DesiredFence;
 
 #[cfg(test)]
 mod tests {

@@ -35,10 +35,11 @@ mod config;
 #[doc(hidden)]
 pub mod disk;
 mod driver;
+mod election_timer;
 mod error;
 #[doc(hidden)]
 pub mod fuzzing;
-mod heard;
+mod leader_contact;
 mod log;
 mod machine;
 mod member;
@@ -47,7 +48,7 @@ mod network;
 mod propose;
 mod raft;
 mod read;
-mod rescue;
+mod recovery;
 mod runner;
 mod seal;
 mod sealed_file;
@@ -56,7 +57,6 @@ mod snapshot;
 mod status;
 mod store_dir;
 mod threads;
-mod timekeeper;
 mod transport;
 mod types;
 
@@ -67,7 +67,7 @@ pub use machine::Machine;
 pub use member::{Member, MemberId};
 pub use propose::{Applied, MAX_PROPOSAL_BYTES};
 pub use raft::Raft;
-pub use rescue::{ERA, Position, plant, salvage};
+pub use recovery::{ERA, Position, plant, salvage};
 pub use seal::{Former, Seal, Sealing, Unopened};
 pub use status::{Peer, Role, Status};
 pub use store_dir::member_of;

@@ -15,8 +15,9 @@ use crate::clock;
 use crate::config::Config;
 use crate::disk::DiskPath;
 use crate::driver;
+use crate::election_timer::Timekeeper;
 use crate::error::StartError;
-use crate::heard::Heard;
+use crate::leader_contact::Heard;
 use crate::log::{Log, LogStats};
 use crate::machine::Machine;
 use crate::members::Members;
@@ -28,7 +29,6 @@ use crate::snapshot::SnapshotStore;
 use crate::status::Status;
 use crate::store_dir::{StoreDir, at};
 use crate::threads::{self, Worker};
-use crate::timekeeper::Timekeeper;
 use crate::transport::Transport;
 use crate::types::{Consensus, TypeConfig};
 

@@ -16,7 +16,7 @@ use crate::clock;
 use crate::codec::{self, Answer, Ask, CodecError, Refusal, Request, SnapshotPiece};
 use crate::config::Timing;
 use crate::error::ReadError;
-use crate::heard::Heard;
+use crate::leader_contact::Heard;
 use crate::member::MemberId;
 use crate::read::Reader;
 use crate::snapshot::{Received, SnapshotStore};

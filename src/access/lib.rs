@@ -17,7 +17,7 @@ mod table;
 pub use container::{exec, new_container, new_volume, present_container, query};
 pub use proposal::proposal;
 pub use service::service;
-pub use table::{Look, Rule, rule, rules};
+pub use table::{BodyCheck, Rule, rule, rules};
 
 use swarmr_spec::remote::ClientRole;
 
@@ -45,3 +45,7 @@ impl Denied {
         }
     }
 }
+
+/// Deprecated name of [`BodyCheck`].
+#[doc(hidden)]
+pub use self::BodyCheck as Look;

@@ -4,7 +4,7 @@ use swarmr_spec::remote::ClientRole::{self, Admin, Operator, Viewer};
 
 /// The additional check for callers who are not admins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Look {
+pub enum BodyCheck {
     /// None: the method and path are sufficient.
     Nothing,
     /// Check the proposed operation.
@@ -19,11 +19,11 @@ pub enum Look {
     NewVolume,
 }
 
-use Look::{Container, Exec, NewContainer, NewVolume, Nothing, Proposal};
+use BodyCheck::{Container, Exec, NewContainer, NewVolume, Nothing, Proposal};
 
 /// One rule: method, path, minimum role and additional check. `{}` matches one path segment, and
 /// `{..}` one or more.
-pub type Rule = (&'static str, &'static str, ClientRole, Look);
+pub type Rule = (&'static str, &'static str, ClientRole, BodyCheck);
 
 #[rustfmt::skip]
 const TABLE: &[Rule] = &[

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
-use swarmr_net::fence::FenceWant;
+use swarmr_net::fence::DesiredFence;
 use swarmr_runtime::deadlines::{Bounded, Deadlines};
 use swarmr_runtime::{Runtime, RuntimeError};
 use swarmr_spec::ClusterId;
@@ -40,7 +40,7 @@ pub async fn remove_everything(
         .buffer_unordered(AT_ONCE)
         .collect()
         .await;
-    if let Err(error) = driver.fence(FenceWant::default()).await {
+    if let Err(error) = driver.fence(DesiredFence::default()).await {
         tracing::warn!(%error, "the data plane guards containers that are gone");
     }
     if let Err(error) = driver.apply(NetworkWants::default()).await {

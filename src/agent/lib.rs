@@ -36,7 +36,7 @@ pub use node::engine::EngineState;
 
 pub use handle::{Agent, AgentConfig, Taken};
 pub use images::ImageSharing;
-pub use network::gossip_health::{Hearsay, Silence, to_be_told};
+pub use network::gossip_health::{GossipHealth, Silence, to_be_told};
 
 pub use leave::remove_everything;
 pub use node::inventory::Inventory;

@@ -14,9 +14,9 @@ use async_trait::async_trait;
 
 /// The complete desired state of this node's overlays, load balancing and DNS. Anything not listed
 /// is removed.
-pub use swarmr_net::datapath::Want as NetworkWants;
-pub use swarmr_net::datapath::{Comparison, Figures};
-use swarmr_net::fence::FenceWant;
+pub use swarmr_net::datapath::DesiredState as NetworkWants;
+pub use swarmr_net::datapath::{Comparison, Stats};
+use swarmr_net::fence::DesiredFence;
 use swarmr_net::probe::Echo;
 use tokio::sync::watch;
 
@@ -32,13 +32,13 @@ pub trait NetworkDriver: Send + Sync + fmt::Debug {
     async fn reconcile(&self) -> Result<Vec<NetworkProblem>, NetworkError>;
 
     /// Arranges for containers to be killed at a deadline, even if this process has exited by then.
-    async fn fence(&self, want: FenceWant) -> Result<(), NetworkError>;
+    async fn fence(&self, want: DesiredFence) -> Result<(), NetworkError>;
 
     /// Compares the desired state with the kernel without changing anything.
     async fn compare(&self) -> Result<Comparison, NetworkError>;
 
     /// Returns the data path's metrics, or `None` if there is no data path.
-    async fn figures(&self) -> Option<Figures>;
+    async fn figures(&self) -> Option<Stats>;
 
     /// Subscribes to the addresses of services that have no tasks and have clients waiting.
     fn called(&self) -> watch::Receiver<BTreeSet<Ipv4Addr>>;
@@ -156,7 +156,7 @@ impl NetworkDriver for FakeNetworkDriver {
     }
 
     /// Kills nothing, because there are no processes. The task workers stop the containers.
-    async fn fence(&self, _: FenceWant) -> Result<(), NetworkError> {
+    async fn fence(&self, _: DesiredFence) -> Result<(), NetworkError> {
         match self.state().fails {
             true => Err(NetworkError("told to fail".to_owned())),
             false => Ok(()),
@@ -170,7 +170,7 @@ impl NetworkDriver for FakeNetworkDriver {
         }
     }
 
-    async fn figures(&self) -> Option<Figures> {
+    async fn figures(&self) -> Option<Stats> {
         None
     }
 
@@ -183,3 +183,6 @@ impl NetworkDriver for FakeNetworkDriver {
         Some(containers.into_iter().map(|it| (it, 0)).collect())
     }
 }
+
+#[deprecated(note = "use `Stats`")]
+pub type Figures = Stats;

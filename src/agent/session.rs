@@ -15,7 +15,7 @@ use swarmr_net::quic::{Connection, DialError, FramedReceiver, FramedSender, Pool
 use swarmr_protocol::session::{ToAgent, ToManager};
 use swarmr_protocol::{FRAME_BYTES_MAX, SESSION};
 use swarmr_spec::NodeId;
-use swarmr_state::Level;
+use swarmr_state::ClusterVersion;
 use swarmr_state::assignment::{Assignment, ManagerAddr};
 use swarmr_state::command::TaskReport;
 use swarmr_state::encoding::codec;
@@ -274,7 +274,7 @@ async fn hear(config: &SessionConfig, mut receiver: FramedReceiver) -> End {
 /// Returns whether the cluster's level supports time requests.
 fn tells_time(agent: &Agent) -> bool {
     let known = agent.assignment();
-    known.is_some_and(|known| known.level >= Level::SECOND)
+    known.is_some_and(|known| known.level >= ClusterVersion::SECOND)
 }
 
 /// Returns whether the assignment comes from an earlier term than the current one.

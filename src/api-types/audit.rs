@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use swarmr_spec::{Nanos, NodeId, OperationId, Timestamp};
 use swarmr_state::audit::file;
-use swarmr_state::{Record, Trail};
+use swarmr_state::{AuditLog, Record};
 
 /// The record of one requested change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -68,8 +68,8 @@ pub struct AuditCheck {
     pub problems: Vec<String>,
 }
 
-impl From<file::Examination> for AuditCheck {
-    fn from(found: file::Examination) -> Self {
+impl From<file::Verification> for AuditCheck {
+    fn from(found: file::Verification) -> Self {
         Self {
             first: found.first,
             last: found.head.number,
@@ -111,7 +111,7 @@ const LONGEST: Nanos = Nanos::from_secs(30);
 const CLOCKS_DIFFER: Nanos = Nanos::from_secs(60);
 
 /// Determines the outcome of a write from the audit log.
-pub fn operation(trail: &Trail, id: OperationId, now: Timestamp) -> Operation {
+pub fn operation(trail: &AuditLog, id: OperationId, now: Timestamp) -> Operation {
     if let Some(entry) = trail.find(id) {
         return decided(AuditRecord::from(&entry.record));
     }
@@ -181,7 +181,7 @@ mod tests {
     const SECOND: i64 = 1_000_000_000;
 
     /// Builds an audit log with one rejected write per second.
-    fn trail(records: i64) -> Trail {
+    fn trail(records: i64) -> AuditLog {
         let mut state = State::default();
         for second in 1..=records {
             let origin = Origin {
@@ -204,12 +204,12 @@ mod tests {
 
     #[test]
     fn it_is_only_said_of_a_write_what_is_known() {
-        let all = i64::try_from(Trail::LENGTH).unwrap();
+        let all = i64::try_from(AuditLog::LENGTH).unwrap();
         let (short, long) = (trail(3), trail(all + 10));
         let now = Timestamp((all + 100) * SECOND);
         let sent = |second: i64| OperationId::fresh(Timestamp(second * SECOND), 7);
         let key = OperationId::of_key("key");
-        let told = |trail: &Trail, id| operation(trail, id, now).outcome;
+        let told = |trail: &AuditLog, id| operation(trail, id, now).outcome;
         assert_eq!(told(&short, OperationId::from_bits(3)), Outcome::Refused);
         assert_eq!(told(&short, key), Outcome::NeverTaken);
         assert_eq!(told(&short, sent(1)), Outcome::NeverTaken);

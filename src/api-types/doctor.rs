@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-pub use swarmr_protocol::examination::Examination;
+pub use swarmr_protocol::examination::DriftReport;
 
 /// The result for one node. `Error` is set if the node could not be examined.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -12,6 +12,9 @@ pub struct NodeReport {
     pub node: String,
     pub hostname: String,
     #[serde(flatten)]
-    pub examination: Examination,
+    pub examination: DriftReport,
     pub error: String,
 }
+
+#[deprecated(note = "use `DriftReport`")]
+pub type Examination = DriftReport;

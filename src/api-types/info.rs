@@ -2,7 +2,7 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use swarmr_protocol::status::{Consensus, Standing};
+use swarmr_protocol::status::{Consensus, LocalNodeState};
 use swarmr_spec::nullable::{is_default, nullable};
 use swarmr_state::State;
 
@@ -43,8 +43,8 @@ pub struct RemoteManager {
 }
 
 /// Builds the section from this node's local state. It needs no quorum.
-pub fn render(standing: &Standing, state: &State, consensus: &Consensus) -> SwarmInfo {
-    let Standing::Member {
+pub fn render(standing: &LocalNodeState, state: &State, consensus: &Consensus) -> SwarmInfo {
+    let LocalNodeState::Member {
         node,
         addr,
         managers,
@@ -53,14 +53,14 @@ pub fn render(standing: &Standing, state: &State, consensus: &Consensus) -> Swar
     else {
         return SwarmInfo {
             local_node_state: match standing {
-                Standing::Pending => "pending",
-                Standing::Locked => "locked",
-                Standing::Twin { .. } => "error",
+                LocalNodeState::Pending => "pending",
+                LocalNodeState::Locked => "locked",
+                LocalNodeState::Twin { .. } => "error",
                 _ => "inactive",
             }
             .to_owned(),
             error: match standing {
-                Standing::Twin { of } => format!(
+                LocalNodeState::Twin { of } => format!(
                     "This machine runs with a copy of the disk of the node at {of}. Use \"swarmr leave\", then \"swarmr \
                      join\", to make it a node of its own."
                 ),

@@ -41,13 +41,14 @@ pub struct NodeVerdict {
     pub id: String,
     pub node: String,
     /// Empty if the node can run the task.
-    pub obstacles: Vec<Obstacle>,
+    pub obstacles: Vec<FilterFailure>,
 }
 
 /// One reason why a node cannot run a task.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
-pub struct Obstacle {
+#[schemars(rename = "Obstacle")]
+pub struct FilterFailure {
     /// The filter that rejected the node, as `service ps` names it.
     pub filter: String,
     pub reason: String,
@@ -56,7 +57,8 @@ pub struct Obstacle {
 /// The result of a dry run, step by step.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
-pub struct Rehearsal {
+#[schemars(rename = "Rehearsal")]
+pub struct DryRun {
     pub steps: Vec<Step>,
     /// Whether further steps were omitted.
     pub cut_short: bool,
@@ -87,3 +89,9 @@ pub struct StillWaiting {
     pub task: String,
     pub reason: String,
 }
+
+#[deprecated(note = "use `DryRun`")]
+pub type Rehearsal = DryRun;
+
+#[deprecated(note = "use `FilterFailure`")]
+pub type Obstacle = FilterFailure;

@@ -41,13 +41,14 @@ pub struct Service {
     pub job_status: Option<JobStatus>,
     /// Only where it stands otherwise than Docker's services can.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub swarmr: Standing,
+    pub swarmr: ServiceCondition,
 }
 
 /// `Swarmr` of a service: how it stands, beyond what Docker's fields can say.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
-pub struct Standing {
+#[schemars(rename = "Standing")]
+pub struct ServiceCondition {
     /// Has no tasks until it is started.
     #[serde(skip_serializing_if = "is_default")]
     pub stopped: bool,
@@ -170,7 +171,7 @@ pub fn render(service: &swarmr_state::Service, state: &State) -> Service {
             message: rollout.message.clone(),
         }),
         service_status: None,
-        swarmr: Standing {
+        swarmr: ServiceCondition {
             stopped: service.stopped,
             settled: None,
             hold: service
@@ -310,3 +311,6 @@ fn fill_update_config(config: &mut Option<UpdateConfig>) {
     config.monitor = monitor.or(Some(UpdatePolicy::MONITOR));
     config.order.get_or_insert(UpdateOrder::StopFirst);
 }
+
+#[deprecated(note = "use `ServiceCondition`")]
+pub type Standing = ServiceCondition;

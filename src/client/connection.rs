@@ -23,7 +23,7 @@ impl std::fmt::Debug for Identity {
 }
 
 /// Opens connections for a client that runs inside the daemon that it calls.
-pub trait Door: std::fmt::Debug + Send + Sync {
+pub trait Connector: std::fmt::Debug + Send + Sync {
     fn open(&self) -> Pipe;
 }
 
@@ -32,7 +32,7 @@ pub trait Door: std::fmt::Debug + Send + Sync {
 pub(crate) enum Way {
     Socket,
     Manager(Manager),
-    Within(Arc<dyn Door>),
+    Within(Arc<dyn Connector>),
 }
 
 /// A remote manager.
@@ -66,7 +66,7 @@ impl Client {
     }
 
     /// Creates an in-process client of this daemon.
-    pub fn within(door: Arc<dyn Door>, request_id: &str) -> Self {
+    pub fn within(door: Arc<dyn Connector>, request_id: &str) -> Self {
         Self {
             way: Way::Within(door),
             ..Self::new(Path::new("this manager"), request_id)

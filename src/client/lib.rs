@@ -24,7 +24,7 @@ use hyper_util::rt::TokioIo;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-pub use self::connection::Door;
+pub use self::connection::Connector;
 pub use self::connection::Identity;
 use self::connection::Way;
 pub use self::error::ClientError;

@@ -5,15 +5,15 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use swarmr_api_types::doctor::Examination;
-use swarmr_api_types::planning::{Explanation, Rehearsal};
+use swarmr_api_types::doctor::DriftReport;
+use swarmr_api_types::planning::{DryRun, Explanation};
 use swarmr_api_types::service::Settled;
 use swarmr_io::http::Target;
 use swarmr_io::pipe::Pipe;
 use swarmr_protocol::attachment::{AttachError, OverlayAddress, ReservedAttachment};
 use swarmr_protocol::image::{HeldImage, ImageHolder};
-use swarmr_protocol::load::{HistoryWant, LoadHistory, Loads};
-use swarmr_protocol::status::{Consensus, Lag, ProposeError, Standing, Unavailable};
+use swarmr_protocol::load::{HistoryQuery, LoadHistory, Loads};
+use swarmr_protocol::status::{Consensus, Lag, LocalNodeState, ProposeError, Unavailable};
 use swarmr_protocol::volume::HeldVolume;
 use swarmr_spec::network::Subnet;
 use swarmr_spec::{Availability, ClusterSpec, NodeId, ServiceId, TaskId, Timestamp, UnlockKey};
@@ -23,13 +23,13 @@ use swarmr_state::objects::standalone::AttachRequest;
 use swarmr_state::{Op, Origin, Rejected, Reply, Service, State};
 use tokio::sync::watch;
 
-use crate::metrics::values::Figures;
+use crate::metrics::values::NodeMetrics;
 
 /// The daemon as the API sees it.
 #[async_trait]
 pub trait Control: Send + Sync + std::fmt::Debug + 'static {
     /// This node's part in a cluster, from memory.
-    fn standing(&self) -> Standing;
+    fn standing(&self) -> LocalNodeState;
 
     /// Where this node listens for others, and so for clients from elsewhere; `None` outside of a
     /// cluster.
@@ -106,11 +106,11 @@ pub trait Control: Send + Sync + std::fmt::Debug + 'static {
         state: &State,
         op: Op,
         service: (ServiceId, &str),
-    ) -> Result<Rehearsal, Rejected>;
+    ) -> Result<DryRun, Rejected>;
 
     /// How a node's networks compare with what is wanted of them, after mending if it is to; else why
     /// that is not known.
-    async fn examine(&self, node: NodeId, addr: &str, mend: bool) -> Result<Examination, String>;
+    async fn examine(&self, node: NodeId, addr: &str, mend: bool) -> Result<DriftReport, String>;
 
     /// A connection on which another node's engine is asked about the containers of tasks, within a few
     /// seconds; else why there is none.
@@ -157,7 +157,7 @@ pub trait Control: Send + Sync + std::fmt::Debug + 'static {
         &self,
         node: NodeId,
         addr: &str,
-        want: HistoryWant,
+        want: HistoryQuery,
     ) -> Result<LoadHistory, String>;
 
     /// Takes an image, or a name of it, away from a node; else says why it stays.
@@ -188,8 +188,8 @@ pub trait Control: Send + Sync + std::fmt::Debug + 'static {
     }
 
     /// What this node counts. What does not answer within a second or two is left out.
-    async fn figures(&self) -> Figures {
-        Figures::default()
+    async fn figures(&self) -> NodeMetrics {
+        NodeMetrics::default()
     }
 
     /// Where `/metrics` is answered to anybody, if it is.

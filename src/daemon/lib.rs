@@ -26,7 +26,7 @@ use swarmr_io::clock::{Clock, SystemClock};
 use swarmr_io::http::Target;
 use swarmr_net::identity::NodeIdentity;
 use swarmr_spec::Nanos;
-use swarmr_state::{Level, State};
+use swarmr_state::{ClusterVersion, State};
 use swarmr_ui::Page;
 use tokio::sync::{RwLock, mpsc, watch};
 use tokio_util::sync::CancellationToken;
@@ -74,7 +74,7 @@ pub(crate) struct Daemon {
 /// The certificate in a state directory, with its key, also while its daemon runs: for whoever has to know
 /// what a node can do that is no longer ours.
 pub fn saved_identity(state_dir: &Path) -> anyhow::Result<Option<NodeIdentity>> {
-    let keyring = Keyring::load(state_dir, Level::NEWEST)?;
+    let keyring = Keyring::load(state_dir, ClusterVersion::NEWEST)?;
     let identity = NodeIdentity::load(&state_dir.join("tls"), |key| keyring.open_private_key(key));
     identity.context("cannot read the certificate")
 }

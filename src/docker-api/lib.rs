@@ -16,12 +16,12 @@ mod server;
 use self::http::error;
 
 pub use engine::proxy::EngineProxy;
-pub use engine::usage::{Measured, load_history_of, load_of};
-pub use handlers::logs::{LogLine, LogWant, Subject as LogSubject};
+pub use engine::usage::{UsageSource, load_history_of, load_of};
+pub use handlers::logs::{LogLine, LogQuery, Subject as LogSubject};
 pub use http::query::Query;
 pub use http::reply::whole;
-pub use server::ui::{Front, Visit};
-pub use server::ui::{Insider, PATH as PAGE, Refusal, is_of_another_page};
+pub use server::ui::{InProcessClient, PATH as PAGE, Refusal, is_of_another_page};
+pub use server::ui::{UiHandler, UiRequest};
 pub use server::{serve, serve_with_tasks};
 
 /// The body of every answer, ours or the engine's.
@@ -31,4 +31,4 @@ pub type Body = http_body_util::combinators::UnsyncBoxBody<
 >;
 
 /// What a handler comes to.
-pub type Answer = Result<hyper::Response<Body>, error::ApiError>;
+pub type HandlerResult = Result<hyper::Response<Body>, error::ApiError>;

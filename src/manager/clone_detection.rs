@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use swarmr_net::quic::{Connection, FramedSender};
-use swarmr_protocol::control::Ask;
+use swarmr_protocol::control::ControlRequest;
 use swarmr_protocol::session::{ToAgent, ToManager};
 use swarmr_state::Node;
 use swarmr_state::encoding::codec;
@@ -74,7 +74,7 @@ pub(crate) async fn is_turned_away(
     let twin = format!("{} at {}", description.hostname, peer.addr.ip());
     if !is_twin {
         tracing::error!(node = %id, addr = %node.addr, twin, "another machine runs with a copy of this node's disk");
-        let told = Ask::HasTwin { twin: twin.clone() };
+        let told = ControlRequest::HasTwin { twin: twin.clone() };
         let tell = || ask(store.pool(), id, &node.addr, &told, TELL_WITHIN);
         // The first attempt may fail on a stale connection to the previous daemon. The notification
         // is only informational.

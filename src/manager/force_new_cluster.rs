@@ -13,7 +13,7 @@ use crate::state_machine::StateMachine;
 
 /// An error creating the new group.
 #[derive(Debug, thiserror::Error)]
-pub enum AnewError {
+pub enum RecoveryError {
     #[error("{}", swarmr_net::in_words(.0))]
     Disk(#[from] StartError),
     #[error("the state cannot be used: {0}")]
@@ -37,13 +37,13 @@ pub fn begin(
     sealing: Option<&Sealing>,
     node: AddNode,
     now: Timestamp,
-) -> Result<u64, AnewError> {
+) -> Result<u64, RecoveryError> {
     let (mut machine, states) = StateMachine::new();
     let found = match left {
         Left::Log { dir, raft_id } => swarmr_raft::salvage(dir, raft_id, sealing, &mut machine)?,
         Left::Snapshot { term, state } => {
             let restored = machine.restore(0, state);
-            restored.map_err(|error| AnewError::State(error.to_string()))?;
+            restored.map_err(|error| RecoveryError::State(error.to_string()))?;
             machine.published(0);
             let index = states.borrow().index();
             Position { term, index }
@@ -66,7 +66,7 @@ pub fn begin(
         addr: node.addr.clone(),
     };
     let recover = Command::new(now, Op::Recover(Box::new(Recovery { node, raft_id })));
-    let failed = |error: &dyn std::fmt::Display| AnewError::State(error.to_string());
+    let failed = |error: &dyn std::fmt::Display| RecoveryError::State(error.to_string());
     let bytes = codec::encode(&recover).map_err(|error| failed(&error))?;
     let reply = machine.apply(at.index, at.term, &bytes);
     let reply = reply.map_err(|error| failed(&error))?;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use swarmr_net::quic::{Connection, Peer, serve_calls};
-use swarmr_protocol::control::{Answer, Ask};
+use swarmr_protocol::control::{ControlRequest, ControlResponse};
 use swarmr_protocol::join::{AdmitReply, AdmitRequest, Grant, JoinReply, JoinRequest};
 use swarmr_spec::{NodeId, OperationId};
 use swarmr_state::command::{AddNode, Op};
@@ -161,8 +161,16 @@ async fn admit(store: &Store, grants: &Grants, peer: &Peer, request: AdmitReques
             "this certificate was not granted here lately: join again".to_owned(),
         );
     };
-    match ask(store.pool(), node, &request.addr, &Ask::Ping, DIAL_BACK).await {
-        Ok(Answer::Done) => {}
+    match ask(
+        store.pool(),
+        node,
+        &request.addr,
+        &ControlRequest::Ping,
+        DIAL_BACK,
+    )
+    .await
+    {
+        Ok(ControlResponse::Done) => {}
         Ok(other) => return AdmitReply::Refused(format!("the node answered {other:?}")),
         Err(error) => {
             store.pool().remove(&node.to_string());

@@ -39,7 +39,7 @@ use swarmr_io::clock::Clock;
 use swarmr_net::gossip;
 use swarmr_net::membership::Membership;
 use swarmr_net::quic::{Connection, Pool};
-use swarmr_protocol::control::{Answer, Ask};
+use swarmr_protocol::control::{ControlRequest, ControlResponse};
 use swarmr_raft::{Config, Member, Raft, Sealing, Timing};
 use swarmr_spec::NodeId;
 use swarmr_state::command::{InitCluster, Op};
@@ -252,9 +252,9 @@ impl Manager {
     }
 
     /// Handles an authorized request from another node.
-    pub async fn answer(&self, from: NodeId, question: Ask) -> Answer {
+    pub async fn answer(&self, from: NodeId, question: ControlRequest) -> ControlResponse {
         match question {
-            Ask::PrepareMember { .. } => Answer::Prepared {
+            ControlRequest::PrepareMember { .. } => ControlResponse::Prepared {
                 raft_id: self.config.raft_id,
             },
             question => control::answer(&self.store, from, question).await,

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::StreamExt as _;
-use swarmr_plan::{Figures, Measured};
+use swarmr_plan::{Measured, ScalingMetrics};
 use swarmr_protocol::load::{Loads, NodeLoad, Usage};
 use swarmr_spec::{NodeId, ServiceId};
 use swarmr_state::{State, Task};
@@ -114,8 +114,8 @@ impl LoadReader {
     }
 }
 
-fn figures(usage: &Usage) -> Figures {
-    Figures {
+fn figures(usage: &Usage) -> ScalingMetrics {
+    ScalingMetrics {
         cores: usage.cores,
         memory_bytes: usage.memory_bytes,
         connections_per_s: usage.connections_per_s,

@@ -4,7 +4,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use swarmr_metrics::manager::ManagerFigures;
+use swarmr_metrics::manager::ManagerMetrics;
 use swarmr_metrics::{Distribution, Histogram};
 use swarmr_raft::{Applied, ProposeError};
 
@@ -59,9 +59,9 @@ impl Tally {
 
 impl Store {
     /// Returns the metrics of this manager and its log.
-    pub fn figures(&self) -> ManagerFigures {
+    pub fn figures(&self) -> ManagerMetrics {
         let (status, log, tally) = (self.status(), self.raft().log_stats(), self.tally());
-        ManagerFigures {
+        ManagerMetrics {
             committed: status.committed.unwrap_or(0),
             snapshot: status.snapshot.unwrap_or(0),
             proposals: tally.proposals.read(),

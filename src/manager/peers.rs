@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use swarmr_net::in_words;
-use swarmr_net::quic::{Door, Pool, call};
-use swarmr_protocol::control::{Answer, Ask};
+use swarmr_net::quic::{Endpoint, Pool, call};
+use swarmr_protocol::control::{ControlRequest, ControlResponse};
 use swarmr_protocol::{ANSWER_BYTES_MAX, CONTROL};
 use swarmr_spec::NodeId;
 use swarmr_state::encoding::codec;
@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 /// A call that got no response.
 #[derive(Debug, thiserror::Error)]
-pub enum AskError {
+pub enum PeerCallError {
     /// The request was never sent, so it had no effect.
     #[error("cannot reach node {node} at {addr}: {why}")]
     Unreachable {
@@ -36,22 +36,29 @@ pub async fn connect(
     node: NodeId,
     addr: &str,
     deadline: Duration,
-) -> Result<(), AskError> {
+) -> Result<(), PeerCallError> {
     let id = node.to_string();
     pool.set_address(&id, addr);
     let connected = pool.get(&id, CONTROL, deadline).await;
-    connected.map(drop).map_err(|error| AskError::Unreachable {
-        node,
-        addr: addr.to_owned(),
-        why: in_words(&error),
-    })
+    connected
+        .map(drop)
+        .map_err(|error| PeerCallError::Unreachable {
+            node,
+            addr: addr.to_owned(),
+            why: in_words(&error),
+        })
 }
 
 /// Returns the start ID of the daemon that responds as `node` at `addr`, or `None` if there is no
 /// response or the release is too old. Dials a new connection, because a pooled one may lead to the
 /// previous daemon, and the pool's backoff would delay one that has just started.
-pub async fn start_of(door: &Door, node: NodeId, addr: &str, deadline: Duration) -> Option<u64> {
-    let question = Bytes::from(codec::encode(&Ask::Start).ok()?);
+pub async fn start_of(
+    door: &Endpoint,
+    node: NodeId,
+    addr: &str,
+    deadline: Duration,
+) -> Option<u64> {
+    let question = Bytes::from(codec::encode(&ControlRequest::Start).ok()?);
     let id = node.to_string();
     let asked = async {
         let connection = door.connect(addr, &id, CONTROL, deadline).await.ok()?;
@@ -59,7 +66,7 @@ pub async fn start_of(door: &Door, node: NodeId, addr: &str, deadline: Duration)
         codec::decode(&answer.ok()?).ok()
     };
     match timeout(deadline, asked).await {
-        Ok(Some(Answer::Start(start))) => Some(start),
+        Ok(Some(ControlResponse::Start(start))) => Some(start),
         _ => None,
     }
 }
@@ -69,15 +76,15 @@ pub async fn ask(
     pool: &Pool,
     node: NodeId,
     addr: &str,
-    question: &Ask,
+    question: &ControlRequest,
     deadline: Duration,
-) -> Result<Answer, AskError> {
-    let unreachable = |why: String| AskError::Unreachable {
+) -> Result<ControlResponse, PeerCallError> {
+    let unreachable = |why: String| PeerCallError::Unreachable {
         node,
         addr: addr.to_owned(),
         why,
     };
-    let silent = |why: String| AskError::Silent {
+    let silent = |why: String| PeerCallError::Silent {
         node,
         addr: addr.to_owned(),
         why,

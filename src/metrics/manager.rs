@@ -6,7 +6,7 @@ use crate::Distribution;
 
 /// A manager's metrics since it started.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct ManagerFigures {
+pub struct ManagerMetrics {
     /// Raft log indexes: of the last committed entry here, and of the last snapshot below.
     pub committed: u64,
     pub snapshot: u64,

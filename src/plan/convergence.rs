@@ -8,9 +8,9 @@ use swarmr_state::objects::job::Outcome;
 use swarmr_state::objects::task::{Slot, TaskState};
 use swarmr_state::{Job, State, Task};
 
-use crate::look;
-use crate::nodes::capacity::Board;
-use crate::reconcile::reconciler::Desk;
+use crate::nodes::capacity::CapacityTracker;
+use crate::reconcile;
+use crate::reconcile::reconciler::ServiceReconciler;
 use crate::reconcile::restart;
 use crate::reconcile::rollout::update;
 
@@ -28,7 +28,7 @@ pub enum Settled {
 /// The tasks that no rollout is going to replace. Of a global service, only those on nodes where a
 /// task is expected, because clients infer the number of nodes from them.
 pub fn current_tasks(state: &State, service: ServiceId, now: Timestamp) -> BTreeSet<TaskId> {
-    let Some(desk) = Desk::of(state, service, now.max(state.clock())) else {
+    let Some(desk) = ServiceReconciler::of(state, service, now.max(state.clock())) else {
         return BTreeSet::new();
     };
     let is_current = |task: &Task| match (&desk.service.job, task.slot.run()) {
@@ -42,17 +42,17 @@ pub fn current_tasks(state: &State, service: ServiceId, now: Timestamp) -> BTree
 /// `None` while tasks may still come to run, and when all of them do.
 pub fn settled(state: &State, service: ServiceId, now: Timestamp) -> Option<Settled> {
     let now = now.max(state.clock());
-    let desk = Desk::of(state, service, now)?;
+    let desk = ServiceReconciler::of(state, service, now)?;
     let settled = match &desk.service.job {
         Some(job) => of_job(&desk, job),
         None => of_slots(&desk),
     }?;
     // The leader may not have reacted to the latest change yet.
-    let pending = look(state, service, now, &mut Board::new(state)).changes;
+    let pending = reconcile(state, service, now, &mut CapacityTracker::new(state)).changes;
     pending.is_empty().then_some(settled)
 }
 
-fn of_job(desk: &Desk<'_>, job: &Job) -> Option<Settled> {
+fn of_job(desk: &ServiceReconciler<'_>, job: &Job) -> Option<Settled> {
     if job.live_runs().next().is_some() {
         return None;
     }
@@ -66,7 +66,7 @@ fn of_job(desk: &Desk<'_>, job: &Job) -> Option<Settled> {
     }
 }
 
-fn of_slots(desk: &Desk<'_>) -> Option<Settled> {
+fn of_slots(desk: &ServiceReconciler<'_>) -> Option<Settled> {
     if desk.service.stopped || update::advances(desk) {
         return None;
     }
@@ -100,7 +100,7 @@ fn of_slots(desk: &Desk<'_>) -> Option<Settled> {
 }
 
 /// False for a global service's slot on a node that is down, drained or no longer eligible.
-fn expects_task(desk: &Desk<'_>, slot: Slot) -> bool {
+fn expects_task(desk: &ServiceReconciler<'_>, slot: Slot) -> bool {
     let Slot::Node(node) = slot else {
         return true;
     };

@@ -16,14 +16,14 @@ mod reconcile;
 mod work_queue;
 
 pub use autopilot::{Outlook, Voters, choose_managers};
-pub use autoscale::{Advice, Figures, Measured, Need, Restraint, autoscale, wake};
+pub use autoscale::{Advice, Measured, Need, Restraint, ScalingMetrics, autoscale, wake};
 pub use convergence::{Settled, current_tasks, settled};
-pub use explain::dry_run::{Rehearsal, Step, rehearse};
-pub use explain::filter_failures::{Obstacle, Verdict};
+pub use explain::dry_run::{DryRun, Step, dry_run};
+pub use explain::filter_failures::{FilterFailure, Verdict};
 pub use explain::report::{Explanation, WaitingTasks, explain};
-pub use explain::suggestions::{Fix, Remedy};
+pub use explain::suggestions::{Fix, Suggestion};
 pub use reconcile::wait::{Stage, Wait};
-pub use work_queue::{Agenda, Plan};
+pub use work_queue::{Plan, WorkQueue};
 
 use swarmr_spec::{Mode, ServiceId, Timestamp};
 use swarmr_state::{Change, State};
@@ -33,8 +33,8 @@ use self::reconcile::scheduler::place;
 use self::reconcile::{
     enforce, gate, global, job, node_loss, reap, replicas, restart, stopped, volumes,
 };
-use nodes::capacity::Board;
-use reconcile::reconciler::Desk;
+use nodes::capacity::CapacityTracker;
+use reconcile::reconciler::ServiceReconciler;
 use reconcile::rollout::failure_policy::Judgement;
 
 /// Returns what a service's rollout or a job's next run is waiting for, or nothing if there is
@@ -42,12 +42,12 @@ use reconcile::rollout::failure_policy::Judgement;
 /// `Task::waiting`.
 pub fn waits(state: &State, service: ServiceId, now: Timestamp) -> Vec<Wait> {
     let now = now.max(state.clock());
-    look(state, service, now, &mut Board::new(state)).waits
+    reconcile(state, service, now, &mut CapacityTracker::new(state)).waits
 }
 
 /// The result of reconciling one service.
 #[derive(Debug, Default)]
-struct Look {
+struct ReconcileResult {
     changes: Vec<Change>,
     /// When to reconcile again if the state does not change.
     wake_at: Option<Timestamp>,
@@ -56,8 +56,13 @@ struct Look {
 
 /// Reconciles one service. The order of the steps matters, because each sees the changes of those
 /// before it.
-fn look(state: &State, service: ServiceId, now: Timestamp, board: &mut Board<'_>) -> Look {
-    let Some(mut desk) = Desk::of(state, service, now) else {
+fn reconcile(
+    state: &State,
+    service: ServiceId,
+    now: Timestamp,
+    board: &mut CapacityTracker<'_>,
+) -> ReconcileResult {
+    let Some(mut desk) = ServiceReconciler::of(state, service, now) else {
         return reap::remains(state, service, now);
     };
     if node_loss::settle_displaced(&mut desk) {
@@ -99,3 +104,23 @@ fn look(state: &State, service: ServiceId, now: Timestamp, board: &mut Board<'_>
     job::forget(&mut desk);
     desk.close()
 }
+
+#[deprecated(note = "use `WorkQueue`")]
+pub type Agenda = WorkQueue;
+
+#[deprecated(note = "use `DryRun`")]
+pub type Rehearsal = DryRun;
+
+/// Deprecated name of [`dry_run`].
+#[doc(hidden)]
+pub use self::dry_run as rehearse;
+
+/// Deprecated name of [`FilterFailure`].
+#[doc(hidden)]
+pub use self::FilterFailure as Obstacle;
+
+#[deprecated(note = "use `Suggestion`")]
+pub type Remedy = Suggestion;
+
+#[deprecated(note = "use `ScalingMetrics`")]
+pub type Figures = ScalingMetrics;

@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use swarmr_spec::{ServiceId, Timestamp};
 use swarmr_state::{Change, State};
 
-use crate::look;
-use crate::nodes::candidate_cache::Views;
-use crate::nodes::capacity::Board;
+use crate::nodes::candidate_cache::CandidateCache;
+use crate::nodes::capacity::CapacityTracker;
+use crate::reconcile;
 
 /// Number of changes after which a pass defers the remaining services to the next one, which bounds
 /// the size of a command. A single service may exceed it.
@@ -22,7 +22,7 @@ const ENOUGH: usize = 10_000;
 /// waits for a state change or for `wake_at`. Only one plan may be in flight, because a second one
 /// from the same state would repeat the same decisions.
 #[derive(Debug, Clone, Default)]
-pub struct Agenda {
+pub struct WorkQueue {
     /// Changes up to this log index have been reconciled.
     seen: u64,
     /// The cluster version at the last pass. A change of the cluster's settings affects every
@@ -43,7 +43,7 @@ pub struct Agenda {
     /// from ineligible nodes. That decision may have been lost.
     unseen: BTreeSet<ServiceId>,
     /// Cached node rankings, which make the cost of placement proportional to the changes on nodes.
-    views: Views,
+    views: CandidateCache,
 }
 
 /// The result of one pass.
@@ -56,7 +56,7 @@ pub struct Plan {
     pub wake_at: Option<Timestamp>,
 }
 
-impl Agenda {
+impl WorkQueue {
     /// Creates the queue of a newly elected leader, whose first pass reconciles every service.
     pub fn new_leader() -> Self {
         Self::default()
@@ -84,7 +84,7 @@ impl Agenda {
         });
         let changed = state.touched().nodes_since(settled);
         let changed = changed.map(Iterator::collect);
-        let mut board = Board::with(state, std::mem::take(&mut self.views), changed);
+        let mut board = CapacityTracker::with(state, std::mem::take(&mut self.views), changed);
         let mut changes = self.look_at(&mut due, state, now, &mut board);
         if changes.is_empty() && std::mem::take(&mut self.placed) {
             due.extend(state.services_waiting_for_nodes());
@@ -117,7 +117,7 @@ impl Agenda {
         due: &mut BTreeSet<ServiceId>,
         state: &State,
         now: Timestamp,
-        board: &mut Board<'_>,
+        board: &mut CapacityTracker<'_>,
     ) -> Vec<Change> {
         let mut changes = Vec::new();
         while changes.len() < ENOUGH
@@ -126,7 +126,7 @@ impl Agenda {
             let changed_at = state.service(service).map(|service| service.meta.version);
             let changed = changed_at.is_none_or(|at| at > self.settled.unwrap_or(0));
             board.begin_look(self.unseen.contains(&service) || changed);
-            let look = look(state, service, now, board);
+            let look = reconcile(state, service, now, board);
             if !look.changes.iter().any(Change::rejects) {
                 self.unseen.remove(&service);
             }

@@ -1,7 +1,7 @@
 //! Converts the planner's explanations of a service to the API's types.
 
 use swarmr_api_types::planning::{
-    Explanation, NodeVerdict, Obstacle, Rehearsal, Step, StillWaiting, WaitingTasks,
+    DryRun, Explanation, FilterFailure, NodeVerdict, Step, StillWaiting, WaitingTasks,
 };
 use swarmr_api_types::service::Settled;
 use swarmr_spec::{Nanos, NodeId, ServiceId, Timestamp};
@@ -31,7 +31,7 @@ pub fn explain(state: &State, service: &Service, now: Timestamp) -> Explanation 
         remedies: tasks
             .remedies
             .iter()
-            .map(swarmr_plan::Remedy::text)
+            .map(swarmr_plan::Suggestion::text)
             .collect(),
     });
     Explanation {
@@ -74,8 +74,8 @@ pub fn rehearse(
     op: Op,
     (id, name): (ServiceId, &str),
     now: Timestamp,
-) -> Result<Rehearsal, Rejected> {
-    let found = swarmr_plan::rehearse(state, op, id, now)?;
+) -> Result<DryRun, Rejected> {
+    let found = swarmr_plan::dry_run(state, op, id, now)?;
     let task = |slot: Slot| task_name(state, name, slot);
     let steps = found.steps.into_iter().map(|(after, step)| {
         let (action, slot, image, node, message) = match step {
@@ -111,7 +111,7 @@ pub fn rehearse(
             message,
         }
     });
-    Ok(Rehearsal {
+    Ok(DryRun {
         steps: steps.collect(),
         cut_short: found.cut_short,
         waiting: found
@@ -127,7 +127,7 @@ pub fn rehearse(
 }
 
 fn node_verdict(state: &State, verdict: &swarmr_plan::Verdict) -> NodeVerdict {
-    let obstacles = verdict.obstacles.iter().map(|obstacle| Obstacle {
+    let obstacles = verdict.obstacles.iter().map(|obstacle| FilterFailure {
         filter: obstacle.rejection().to_string(),
         reason: obstacle.to_string(),
     });

@@ -4,14 +4,14 @@ use serde::{Deserialize, Serialize};
 use swarmr_spec::NodeId;
 use swarmr_state::assignment::ManagerAddr;
 use swarmr_state::objects::standalone::{AttachRequest, AttachmentChanges};
-use swarmr_state::{Level, Op, Origin, Reply};
+use swarmr_state::{ClusterVersion, Op, Origin, Reply};
 
-use crate::examination::Examination;
+use crate::examination::DriftReport;
 use crate::image::HeldImage;
 use crate::volume::HeldVolume;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub enum Ask {
+pub enum ControlRequest {
     /// From a manager to a joining node: a reachability check.
     Ping,
     /// From a follower to the leader: propose this operation.
@@ -24,7 +24,7 @@ pub enum Ask {
     PrepareMember {
         raft_id: u64,
         #[serde(default)]
-        level: Level,
+        level: ClusterVersion,
     },
     /// From a departing manager: check whether it is still in the Raft group. Only the leader can
     /// answer.
@@ -51,7 +51,7 @@ pub enum Ask {
     Missing { paths: Vec<String> },
     /// From the leader to a manager: upgrade its disk to the level that the cluster is about to
     /// adopt. This is irreversible.
-    PrepareLevel { level: Level },
+    PrepareLevel { level: ClusterVersion },
     /// From a follower to the leader: propose this operation on behalf of a client.
     ProposeFor { op: Box<Op>, origin: Box<Origin> },
     /// From any node: return the daemon's start ID, which differs between hosts.
@@ -74,7 +74,7 @@ pub enum Ask {
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub enum Answer {
+pub enum ControlResponse {
     Done,
     /// The reply, and the log index from which the change is visible.
     Proposed {
@@ -86,7 +86,7 @@ pub enum Answer {
         raft_id: u64,
     },
     Member(bool),
-    Examined(Box<Examination>),
+    Examined(Box<DriftReport>),
     Images(Vec<HeldImage>),
     Renewed {
         chain_pem: String,
@@ -120,3 +120,11 @@ pub enum Found {
     },
     Nobody,
 }
+
+/// Deprecated name of [`ControlRequest`].
+#[doc(hidden)]
+pub use self::ControlRequest as Ask;
+
+/// Deprecated name of [`ControlResponse`].
+#[doc(hidden)]
+pub use self::ControlResponse as Answer;

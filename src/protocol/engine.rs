@@ -5,7 +5,7 @@
 /// A request that may be forwarded to another node's engine. Names and IDs are as the client wrote
 /// them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Errand<'a> {
+pub enum EngineRequest<'a> {
     /// Lists the containers of tasks.
     List,
     /// Streams the events of those containers.
@@ -48,7 +48,7 @@ const WITH_CONTAINER: [(&str, &str); 16] = [
 /// The methods and actions allowed on an exec instance.
 const WITH_EXEC: [(&str, &str); 3] = [("GET", "json"), ("POST", "start"), ("POST", "resize")];
 
-impl<'a> Errand<'a> {
+impl<'a> EngineRequest<'a> {
     /// Parses a request whose path has no version prefix. Returns `None` if it is not allowed.
     pub fn read(method: &str, path: &'a str) -> Option<Self> {
         let find = |table: &[(&str, &'static str)], action: &str| {
@@ -93,18 +93,22 @@ fn is_reference(text: &str) -> bool {
     text.starts_with(|first: char| first.is_ascii_alphanumeric()) && text.bytes().all(is_allowed)
 }
 
+/// Deprecated name of [`EngineRequest`].
+#[doc(hidden)]
+pub use self::EngineRequest as Errand;
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn what_concerns_a_tasks_container_may_pass() {
-        let container = |container, action| Some(Errand::Container { container, action });
+        let container = |container, action| Some(EngineRequest::Container { container, action });
         for (method, path, wanted) in [
-            ("GET", "/containers/json", Some(Errand::List)),
-            ("GET", "/events", Some(Errand::Events)),
-            ("GET", "/load", Some(Errand::Load)),
-            ("GET", "/load/history", Some(Errand::LoadHistory)),
+            ("GET", "/containers/json", Some(EngineRequest::List)),
+            ("GET", "/events", Some(EngineRequest::Events)),
+            ("GET", "/load", Some(EngineRequest::Load)),
+            ("GET", "/load/history", Some(EngineRequest::LoadHistory)),
             (
                 "GET",
                 "/containers/web.1.x/logs",
@@ -119,13 +123,13 @@ mod tests {
             (
                 "POST",
                 "/exec/e1/start",
-                Some(Errand::Exec {
+                Some(EngineRequest::Exec {
                     exec: "e1",
                     action: "start",
                 }),
             ),
         ] {
-            assert_eq!(Errand::read(method, path), wanted, "{method} {path}");
+            assert_eq!(EngineRequest::read(method, path), wanted, "{method} {path}");
         }
     }
 
@@ -158,13 +162,13 @@ mod tests {
             ("GET", "/"),
             ("GET", ""),
         ] {
-            assert_eq!(Errand::read(method, path), None, "{method} {path}");
+            assert_eq!(EngineRequest::read(method, path), None, "{method} {path}");
         }
     }
 
     #[test]
     fn only_what_waits_for_something_may_begin_late() {
-        let begins = |method, path| Errand::read(method, path).unwrap().begins_at_once();
+        let begins = |method, path| EngineRequest::read(method, path).unwrap().begins_at_once();
         assert!(begins("GET", "/containers/a/logs"));
         assert!(begins("POST", "/exec/e/start"));
         assert!(!begins("POST", "/containers/a/wait"));

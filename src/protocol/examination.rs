@@ -7,13 +7,14 @@ use swarmr_spec::Timestamp;
 /// The drift that a node found in its networking, and what remains of it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
-pub struct Examination {
+#[schemars(rename = "Examination")]
+pub struct DriftReport {
     /// Differences from the desired state at the start of the check.
     pub found: Vec<Drift>,
     /// Differences that remain at the end of the check.
     pub remaining: Vec<Drift>,
     /// Recent automatic repairs, oldest first.
-    pub mended: Vec<Mended>,
+    pub mended: Vec<Repair>,
     /// Errors that prevented parts of the check.
     pub problems: Vec<String>,
     /// How the node encrypts networks: `by the kernel` or `in user space`. Empty if no network is
@@ -34,8 +35,15 @@ pub struct Drift {
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
-pub struct Mended {
+#[schemars(rename = "Mended")]
+pub struct Repair {
     pub at: Timestamp,
     #[serde(flatten)]
     pub drift: Drift,
 }
+
+#[deprecated(note = "use `DriftReport`")]
+pub type Examination = DriftReport;
+
+#[deprecated(note = "use `Repair`")]
+pub type Mended = Repair;

@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use serde::{Deserialize, Serialize};
 use swarmr_spec::{Availability, ClusterId, NodeId, Role};
-use swarmr_state::Level;
+use swarmr_state::ClusterVersion;
 use swarmr_state::assignment::ManagerAddr;
 use swarmr_state::objects::node::NodeDescription;
 
@@ -45,7 +45,7 @@ pub struct Grant {
     pub since: u64,
     /// The cluster's level.
     #[serde(default)]
-    pub level: Level,
+    pub level: ClusterVersion,
     /// The joining node's address as the manager observed it, which the node advertises by default.
     pub observed: IpAddr,
 }

@@ -124,7 +124,7 @@ pub struct LoadHistory {
 /// A manager's request for a usage history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub struct HistoryWant {
+pub struct HistoryQuery {
     pub of: Subject,
     pub since: Timestamp,
     pub step_s: u32,
@@ -208,6 +208,9 @@ impl Loads {
         self.nodes.values().flat_map(|node| &node.tasks)
     }
 }
+
+#[deprecated(note = "use `HistoryQuery`")]
+pub type HistoryWant = HistoryQuery;
 
 #[cfg(test)]
 mod tests {

@@ -8,7 +8,7 @@ use swarmr_spec::{ClusterId, NodeId, Role, Timestamp};
 
 /// This node's part in a cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Standing {
+pub enum LocalNodeState {
     /// In no cluster.
     Inactive,
     /// Joining.
@@ -28,7 +28,7 @@ pub enum Standing {
     },
 }
 
-impl Standing {
+impl LocalNodeState {
     pub const fn is_manager(&self) -> bool {
         matches!(
             self,

@@ -17,12 +17,12 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use swarmr_io::fetch::fetch;
 use swarmr_net::inside::Inside;
 use swarmr_runtime::confinement::Confinement;
-use swarmr_runtime::container::ContainerWant;
+use swarmr_runtime::container::DesiredContainer;
 use swarmr_runtime::counters::Counters;
 use swarmr_runtime::counters::kernel::Kernel;
 use swarmr_runtime::listening::listened_ports;
 use swarmr_runtime::{
-    ContainerView, EngineNetwork, EngineNetworkWant, EngineVolume, ExitRecord, LABEL_CLUSTER,
+    ContainerView, DesiredEngineNetwork, EngineNetwork, EngineVolume, ExitRecord, LABEL_CLUSTER,
     ListedContainer, ListenedPorts, PullPolicy, Runtime, RuntimeError, RuntimeEvent,
     StandaloneContainer, VolumeUsers,
 };
@@ -94,7 +94,7 @@ impl Runtime for Docker {
             .map_err(|error| runtime_error(Call::Pull, error))
     }
 
-    async fn create(&self, want: &ContainerWant) -> Result<String, RuntimeError> {
+    async fn create(&self, want: &DesiredContainer) -> Result<String, RuntimeError> {
         let client = self.client().await?;
         let request = create_request(want, client.minor)?;
         let options = CreateContainerOptionsBuilder::default()
@@ -242,7 +242,7 @@ impl Runtime for Docker {
             .boxed())
     }
 
-    async fn ensure_network(&self, want: &EngineNetworkWant) -> Result<(), RuntimeError> {
+    async fn ensure_network(&self, want: &DesiredEngineNetwork) -> Result<(), RuntimeError> {
         self.make_network(want).await
     }
 

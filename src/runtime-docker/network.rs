@@ -3,7 +3,7 @@
 use bollard::query_parameters::{InspectNetworkOptions, ListNetworksOptions};
 use swarmr_net::overlay::prepare_ipv6;
 use swarmr_runtime::{
-    EngineNetwork, EngineNetworkWant, LABEL_CLUSTER, LABEL_NETWORK, RuntimeError,
+    DesiredEngineNetwork, EngineNetwork, LABEL_CLUSTER, LABEL_NETWORK, RuntimeError,
 };
 use swarmr_spec::ClusterId;
 use swarmr_spec::engine_network::local_network_id;
@@ -15,7 +15,10 @@ use crate::network_body::{Likeness, likeness, local_network_request, network_req
 use crate::{Client, Docker};
 
 impl Docker {
-    pub(crate) async fn make_network(&self, want: &EngineNetworkWant) -> Result<(), RuntimeError> {
+    pub(crate) async fn make_network(
+        &self,
+        want: &DesiredEngineNetwork,
+    ) -> Result<(), RuntimeError> {
         let client = self.client().await?;
         // Engines allow duplicate network names, so check first.
         let found = client
@@ -86,7 +89,7 @@ impl Docker {
     async fn explain_conflict(
         &self,
         client: &Client,
-        want: &EngineNetworkWant,
+        want: &DesiredEngineNetwork,
         message: String,
     ) -> RuntimeError {
         let networks = client

@@ -20,7 +20,7 @@ use std::fmt;
 use std::net::IpAddr;
 
 use bollard::models::{ConfigReference, Ipam, IpamConfig, NetworkCreateRequest, NetworkInspect};
-use swarmr_runtime::{EngineNetworkWant, LABEL_CLUSTER, LABEL_NETWORK};
+use swarmr_runtime::{DesiredEngineNetwork, LABEL_CLUSTER, LABEL_NETWORK};
 use swarmr_spec::service::Labels;
 use swarmr_state::LocalNetwork;
 
@@ -36,7 +36,10 @@ const UNFENCED: &str = "nat-unprotected";
 
 /// Builds the create request. `is_fenced` is set if the engine drops traffic that it did not
 /// publish.
-pub(crate) fn network_request(want: &EngineNetworkWant, is_fenced: bool) -> NetworkCreateRequest {
+pub(crate) fn network_request(
+    want: &DesiredEngineNetwork,
+    is_fenced: bool,
+) -> NetworkCreateRequest {
     NetworkCreateRequest {
         name: want.name.clone(),
         driver: Some("bridge".to_owned()),
@@ -93,7 +96,7 @@ pub(crate) fn local_network_request(network: &LocalNetwork) -> NetworkCreateRequ
     }
 }
 
-fn configs(want: &EngineNetworkWant) -> Vec<IpamConfig> {
+fn configs(want: &DesiredEngineNetwork) -> Vec<IpamConfig> {
     let config = |subnet: &dyn fmt::Display, gateway: IpAddr| {
         let whole = if gateway.is_ipv4() { 32 } else { 128 };
         IpamConfig {
@@ -109,7 +112,7 @@ fn configs(want: &EngineNetworkWant) -> Vec<IpamConfig> {
     std::iter::once(four).chain(six).collect()
 }
 
-fn options(want: &EngineNetworkWant, is_fenced: bool) -> HashMap<String, String> {
+fn options(want: &DesiredEngineNetwork, is_fenced: bool) -> HashMap<String, String> {
     let mut options = HashMap::from([
         (BRIDGE.to_owned(), want.bridge.clone()),
         (MTU.to_owned(), want.mtu.to_string()),
@@ -135,7 +138,7 @@ pub(crate) enum Likeness {
 
 pub(crate) fn likeness(
     found: &NetworkInspect,
-    want: &EngineNetworkWant,
+    want: &DesiredEngineNetwork,
     is_fenced: bool,
 ) -> Likeness {
     let label = |name: &str| found.labels.as_ref().and_then(|labels| labels.get(name));
@@ -172,8 +175,8 @@ mod tests {
 
     use super::*;
 
-    fn want() -> EngineNetworkWant {
-        EngineNetworkWant {
+    fn want() -> DesiredEngineNetwork {
+        DesiredEngineNetwork {
             name: "swarmr-app-0".to_owned(),
             bridge: "swr-0".to_owned(),
             cluster: ClusterId::from_bits(1),
@@ -186,7 +189,7 @@ mod tests {
         }
     }
 
-    fn found(want: &EngineNetworkWant) -> NetworkInspect {
+    fn found(want: &DesiredEngineNetwork) -> NetworkInspect {
         let mut body = serde_json::to_value(network_request(want, false)).unwrap();
         body["Id"] = json!("0123");
         serde_json::from_value(body).unwrap()
@@ -222,14 +225,14 @@ mod tests {
 
     #[test]
     fn an_engine_that_fences_its_bridges_is_told_not_to() {
-        let modes = |want: &EngineNetworkWant, is_fenced| {
+        let modes = |want: &DesiredEngineNetwork, is_fenced| {
             let options = network_request(want, is_fenced).options.unwrap();
             let modes = GATEWAY_MODES.iter().filter_map(|mode| options.get(*mode));
             modes.cloned().collect::<Vec<_>>()
         };
         assert_eq!(modes(&want(), false), [""; 0]);
         assert_eq!(modes(&want(), true), ["nat-unprotected"]);
-        let want = EngineNetworkWant {
+        let want = DesiredEngineNetwork {
             ipv6: Some(("fd00:1::/64".parse().unwrap(), "fd00:1::3".parse().unwrap())),
             ..want()
         };
@@ -238,7 +241,7 @@ mod tests {
 
     #[test]
     fn a_network_with_ipv6_has_two_subnets_in_any_order() {
-        let want = EngineNetworkWant {
+        let want = DesiredEngineNetwork {
             ipv6: Some(("fd00:1::/64".parse().unwrap(), "fd00:1::3".parse().unwrap())),
             ..want()
         };
@@ -252,7 +255,7 @@ mod tests {
         configs.reverse();
         let found: NetworkInspect = serde_json::from_value(body).unwrap();
         assert_eq!(likeness(&found, &want, false), Likeness::Same);
-        let plain = EngineNetworkWant { ipv6: None, ..want };
+        let plain = DesiredEngineNetwork { ipv6: None, ..want };
         assert_eq!(likeness(&found, &plain, false), Likeness::Outdated);
     }
 
@@ -262,23 +265,23 @@ mod tests {
         // The engine has switched to nftables.
         assert_eq!(likeness(&found(&want()), &want(), true), Likeness::Outdated);
         for other in [
-            EngineNetworkWant {
+            DesiredEngineNetwork {
                 gateway: Ipv4Addr::new(10, 0, 1, 4),
                 ..want()
             },
-            EngineNetworkWant {
+            DesiredEngineNetwork {
                 internal: true,
                 ..want()
             },
         ] {
             assert_eq!(likeness(&found(&want()), &other, false), Likeness::Outdated);
         }
-        let narrow = EngineNetworkWant {
+        let narrow = DesiredEngineNetwork {
             mtu: 1400,
             ..want()
         };
         assert_eq!(likeness(&found(&want()), &narrow, false), Likeness::Same);
-        let other = EngineNetworkWant {
+        let other = DesiredEngineNetwork {
             cluster: ClusterId::from_bits(9),
             ..want()
         };

@@ -9,7 +9,7 @@ use swarmr_spec::service::{Labels, LogDriver, PortConfig, Resources};
 
 /// A container as it is to be created.
 #[derive(Debug, Clone, PartialEq)]
-pub struct ContainerWant {
+pub struct DesiredContainer {
     pub name: String,
     /// The spec's own and ours.
     pub labels: Labels,

@@ -17,10 +17,10 @@ use swarmr_state::objects::node::NodeDescription;
 use swarmr_state::objects::task::ContainerStatus;
 use tokio::time::timeout;
 
-use crate::container::ContainerWant;
+use crate::container::DesiredContainer;
 use crate::counters::Counters;
 use crate::{
-    ContainerView, EngineNetwork, EngineNetworkWant, EngineVolume, ExitRecord, ListedContainer,
+    ContainerView, DesiredEngineNetwork, EngineNetwork, EngineVolume, ExitRecord, ListedContainer,
     ListenedPorts, PullPolicy, Runtime, RuntimeError, RuntimeEvent, StandaloneContainer,
     VolumeUsers,
 };
@@ -112,7 +112,7 @@ impl Runtime for Bounded {
         within("pull", self.deadlines.pull, pulling).await
     }
 
-    async fn create(&self, want: &ContainerWant) -> Result<String, RuntimeError> {
+    async fn create(&self, want: &DesiredContainer) -> Result<String, RuntimeError> {
         within(
             "create container",
             self.deadlines.change,
@@ -194,7 +194,7 @@ impl Runtime for Bounded {
         within("watch", self.deadlines.look, self.inner.watch(cluster)).await
     }
 
-    async fn ensure_network(&self, want: &EngineNetworkWant) -> Result<(), RuntimeError> {
+    async fn ensure_network(&self, want: &DesiredEngineNetwork) -> Result<(), RuntimeError> {
         within(
             "create network",
             self.deadlines.change,

@@ -34,7 +34,7 @@ use swarmr_state::LocalNetwork;
 use swarmr_state::objects::node::NodeDescription;
 use swarmr_state::objects::task::ContainerStatus;
 
-use self::container::ContainerWant;
+use self::container::DesiredContainer;
 use self::counters::Counters;
 
 /// Label with the cluster that owns a container or an engine network. Objects without it are never
@@ -72,7 +72,7 @@ pub trait Runtime: Send + Sync + fmt::Debug {
 
     /// Creates the container and connects it to its networks, without starting it. Fails with
     /// [`RuntimeError::NameInUse`] if a container of that name exists.
-    async fn create(&self, want: &ContainerWant) -> Result<String, RuntimeError>;
+    async fn create(&self, want: &DesiredContainer) -> Result<String, RuntimeError>;
 
     /// Starts a created container. Succeeds if it is already running.
     async fn start(&self, container: &str) -> Result<(), RuntimeError>;
@@ -118,7 +118,7 @@ pub trait Runtime: Send + Sync + fmt::Debug {
     ) -> Result<BoxStream<'static, RuntimeEvent>, RuntimeError>;
 
     /// Creates the engine network that carries an overlay, unless it exists.
-    async fn ensure_network(&self, want: &EngineNetworkWant) -> Result<(), RuntimeError>;
+    async fn ensure_network(&self, want: &DesiredEngineNetwork) -> Result<(), RuntimeError>;
 
     /// Removes an engine network. Fails with [`RuntimeError::NetworkInUse`] while a container is
     /// connected.
@@ -356,7 +356,7 @@ pub enum EventKind {
 
 /// The engine network that carries one overlay on this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct EngineNetworkWant {
+pub struct DesiredEngineNetwork {
     pub name: String,
     /// The bridge's interface name.
     pub bridge: String,
@@ -422,3 +422,6 @@ impl RuntimeError {
         matches!(self, Self::Unavailable(_) | Self::Deadline { .. })
     }
 }
+
+#[deprecated(note = "use `DesiredEngineNetwork`")]
+pub type EngineNetworkWant = DesiredEngineNetwork;

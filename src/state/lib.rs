@@ -31,7 +31,7 @@ use self::objects::alert::AlertKey;
 use self::objects::standalone::NodeAttachments;
 use self::objects::volume::{Volume, VolumeMove};
 
-pub use audit::log::Trail;
+pub use audit::log::AuditLog;
 pub use audit::record::Record;
 pub use command::origin::Origin;
 pub use command::{Change, Command, Op, Reply};
@@ -41,13 +41,13 @@ pub use objects::cluster::Cluster;
 use objects::files::Files;
 pub use objects::files::{Config, File, FileSpec, Secret};
 pub use objects::job::Job;
-pub use objects::level::Level;
+pub use objects::level::ClusterVersion;
 pub use objects::local_network::LocalNetwork;
 pub use objects::meta::Meta;
 pub use objects::network::Network;
 pub use objects::node::Node;
 pub use objects::registry::Registry;
-pub use objects::registry_auth::Login;
+pub use objects::registry_auth::RegistryAuth;
 pub use objects::rejected::Rejected;
 pub use objects::service::Service;
 pub use objects::task::Task;
@@ -90,7 +90,7 @@ pub struct State {
     volumes: Table<String, Volume>,
     volume_moves: Table<u64, VolumeMove>,
     backed_up_at: Option<Timestamp>,
-    trail: Trail,
+    trail: AuditLog,
     /// Nodes that are drained. This and the following fields are indexes, which are rebuilt from
     /// the tables above and never stored.
     drained: OrdSet<NodeId>,
@@ -304,7 +304,7 @@ impl State {
     }
 
     /// Returns the recent records of the audit log.
-    pub const fn trail(&self) -> &Trail {
+    pub const fn trail(&self) -> &AuditLog {
         &self.trail
     }
 

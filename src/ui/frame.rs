@@ -2,7 +2,7 @@
 
 use hyper::{Response, StatusCode};
 use maud::{DOCTYPE, Markup, html};
-use swarmr_docker_api::{Body, PAGE, Visit};
+use swarmr_docker_api::{Body, PAGE, UiRequest};
 
 use crate::asset::{FEED, ICON, SCRIPT, STYLE};
 use crate::gate::Visitor;
@@ -132,7 +132,7 @@ impl<'a> Frame<'a> {
 /// Renders a view in the layout. The script then keeps it up to date.
 pub(crate) fn show(
     visitor: &Visitor,
-    visit: &Visit,
+    visit: &UiRequest,
     view: &View,
     drawing: &Drawing,
 ) -> Response<Body> {

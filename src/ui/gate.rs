@@ -8,7 +8,7 @@ use hyper::header::COOKIE;
 use sha2::{Digest as _, Sha256};
 use swarmr_api_types::format::short_id;
 use swarmr_control::request::caller::Invitation;
-use swarmr_docker_api::{Insider, Visit, is_of_another_page};
+use swarmr_docker_api::{InProcessClient, UiRequest, is_of_another_page};
 use swarmr_spec::{Nanos, Timestamp};
 
 /// Validity period of an unused sign-in link.
@@ -41,7 +41,7 @@ struct Pass {
 /// An authenticated user of the web UI.
 #[derive(Debug, Clone)]
 pub(crate) struct Visitor {
-    pub(crate) insider: Insider,
+    pub(crate) insider: InProcessClient,
     /// The CSRF token in all of this user's forms.
     pub(crate) token: String,
     /// Whether the user has a session, and so can sign out.
@@ -84,14 +84,14 @@ impl Gate {
     }
 
     /// Ends the request's session.
-    pub(crate) fn leave(&self, visit: &Visit) {
+    pub(crate) fn leave(&self, visit: &UiRequest) {
         if let Some(session) = cookie(visit) {
             lock(&self.sessions).remove(&mark(&session));
         }
     }
 
     /// Returns the request's user, if the session or certificate is still valid.
-    pub(crate) fn visitor(&self, visit: &Visit) -> Option<Visitor> {
+    pub(crate) fn visitor(&self, visit: &UiRequest) -> Option<Visitor> {
         let session = cookie(visit);
         let guest = session.as_deref().and_then(|session| {
             let invitation = find(&self.sessions, session, visit.now())?;
@@ -113,7 +113,7 @@ impl Gate {
     }
 
     /// Returns whether a form has this user's CSRF token and is not a cross-site request.
-    pub(crate) fn is_own_form(visit: &Visit, visitor: &Visitor) -> bool {
+    pub(crate) fn is_own_form(visit: &UiRequest, visitor: &Visitor) -> bool {
         // Compare hashes, so that the comparison's timing reveals nothing about the token.
         let token = visit.form.get("token").unwrap_or_default();
         mark(token) == mark(&visitor.token) && !is_of_another_page(&visit.method, &visit.headers)
@@ -122,11 +122,11 @@ impl Gate {
 
 /// Returns the session cookie's name. It is specific to this manager, because others may share its
 /// address.
-pub(crate) fn cookie_name(visit: &Visit) -> String {
+pub(crate) fn cookie_name(visit: &UiRequest) -> String {
     format!("swarmr-{}", short_id(&visit.here()))
 }
 
-fn cookie(visit: &Visit) -> Option<String> {
+fn cookie(visit: &UiRequest) -> Option<String> {
     let name = cookie_name(visit);
     let headers = visit.headers.get_all(COOKIE).iter();
     let mut cookies = headers

@@ -1,6 +1,6 @@
 //! The web UI, which every manager serves. Part of the I/O layer, next to `api`.
 //!
-//! A request arrives from [`crate::api`] as a [`Visit`]. `gate` authenticates it, `view` renders
+//! A request arrives from [`crate::api`] as a [`UiRequest`]. `gate` authenticates it, `view` renders
 //! the view from a `scene`, `frame` adds the layout, and `live` pushes later changes. `feed`
 //! streams logs and events. Each action in `change` is an API request, which is authorized like any
 //! other client's. `compose` deploys stacks, and `shell` opens a shell in a task's container.
@@ -35,7 +35,7 @@ use hyper::{Response, StatusCode};
 use maud::html;
 use swarmr_api_types::uri::segments;
 use swarmr_control::request::caller::Invitation;
-use swarmr_docker_api::{Body, Front, Query, Visit};
+use swarmr_docker_api::{Body, Query, UiHandler, UiRequest};
 use swarmr_spec::Timestamp;
 use swarmr_state::FindError;
 use tokio::sync::Semaphore;
@@ -68,7 +68,7 @@ impl Default for Page {
 }
 
 #[async_trait]
-impl Front for Page {
+impl UiHandler for Page {
     fn invite(&self, invitation: Invitation, now: Timestamp) -> String {
         self.gate.invite(invitation, now)
     }
@@ -77,11 +77,11 @@ impl Front for Page {
         self.gate.has_guests(now)
     }
 
-    fn knows(&self, visit: &Visit) -> bool {
+    fn knows(&self, visit: &UiRequest) -> bool {
         self.gate.visitor(visit).is_some()
     }
 
-    async fn answer(&self, visit: Visit) -> Response<Body> {
+    async fn answer(&self, visit: UiRequest) -> Response<Body> {
         let parts = segments(&visit.path);
         let parts: Vec<&str> = parts.iter().map(String::as_str).collect();
         let gate = &*self.gate;
@@ -111,7 +111,7 @@ impl Front for Page {
 
 impl Page {
     /// Handles a `GET`: a view, a stream of its updates, or a confirmation page.
-    async fn look(&self, visitor: &Visitor, visit: Visit, parts: &[&str]) -> Response<Body> {
+    async fn look(&self, visitor: &Visitor, visit: UiRequest, parts: &[&str]) -> Response<Body> {
         match parts {
             ["live" | "feed"] => return self.follow(visitor, visit),
             ["tasks", task, "shell", rest @ ..] => return self.shell(visitor, visit, task, rest),
@@ -135,7 +135,7 @@ impl Page {
     }
 
     /// Streams a view's live updates or its feed.
-    fn follow(&self, visitor: &Visitor, visit: Visit) -> Response<Body> {
+    fn follow(&self, visitor: &Visitor, visit: UiRequest) -> Response<Body> {
         let of = visit.query.get("of").unwrap_or_default();
         let (path, query) = of.split_once('?').unwrap_or((of, ""));
         let (path, query) = (segments(path), Query::parse(Some(query)));
@@ -164,7 +164,13 @@ impl Page {
     }
 
     /// Serves the terminal page or its WebSocket.
-    fn shell(&self, visitor: &Visitor, visit: Visit, task: &str, rest: &[&str]) -> Response<Body> {
+    fn shell(
+        &self,
+        visitor: &Visitor,
+        visit: UiRequest,
+        task: &str,
+        rest: &[&str],
+    ) -> Response<Body> {
         let state = visitor.insider.state();
         let task = match state.find_task(task) {
             Ok(task) => task,
@@ -180,7 +186,7 @@ impl Page {
 }
 
 /// Handles a form that has passed the CSRF check.
-async fn take(gate: &Gate, visitor: &Visitor, visit: &Visit, parts: &[&str]) -> Response<Body> {
+async fn take(gate: &Gate, visitor: &Visitor, visit: &UiRequest, parts: &[&str]) -> Response<Body> {
     match parts {
         ["logout"] => return login::leave(gate, visit),
         ["stacks", "deploy"] => return compose::take(visitor, &visit.form).await,

@@ -13,7 +13,7 @@ use hyper::Response;
 use hyper::body::Frame;
 use serde_json::json;
 use swarmr_api_types::uri::encode;
-use swarmr_docker_api::{Body, Query, Visit};
+use swarmr_docker_api::{Body, Query, UiRequest};
 use swarmr_state::State;
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::sleep;
@@ -40,7 +40,7 @@ const FIRST_GUESS: Duration = Duration::from_millis(5);
 const REFRESH: Duration = Duration::from_secs(10);
 
 /// Returns the URL of the updates for a browser that already has this rendering.
-pub(crate) fn href(visit: &Visit, drawing: &Drawing) -> String {
+pub(crate) fn href(visit: &UiRequest, drawing: &Drawing) -> String {
     let (view, seen) = (encode(&visit.target), digest(&marks(drawing)));
     format!("{}?of={view}&seen={seen}", path(&["live"]))
 }
@@ -64,7 +64,7 @@ fn digest(of: &impl Hash) -> u64 {
 /// The state of one browser's subscription to a view.
 struct Live {
     gate: Arc<Gate>,
-    visit: Visit,
+    visit: UiRequest,
     view: View,
     query: Query,
     states: watch::Receiver<Arc<State>>,
@@ -80,7 +80,7 @@ struct Live {
 pub(crate) fn follow(
     gate: Arc<Gate>,
     visitor: &Visitor,
-    visit: Visit,
+    visit: UiRequest,
     (view, query): (View, Query),
     place: OwnedSemaphorePermit,
 ) -> Response<Body> {
@@ -172,7 +172,7 @@ fn pause(followers: usize, took: Duration) -> Duration {
 }
 
 /// Returns the digest of what the browser shows. After a reconnect, it is the last event's ID.
-fn seen(visit: &Visit) -> Option<u64> {
+fn seen(visit: &UiRequest) -> Option<u64> {
     let last = visit.headers.get("last-event-id");
     let last = last.and_then(|id| id.to_str().ok());
     last.or_else(|| visit.query.get("seen"))?.parse().ok()

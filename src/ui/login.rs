@@ -5,14 +5,14 @@ use hyper::header::{HeaderValue, SET_COOKIE};
 use hyper::{Response, StatusCode};
 use maud::html;
 use swarmr_api_types::format::age;
-use swarmr_docker_api::{Body, PAGE, Visit, is_of_another_page};
+use swarmr_docker_api::{Body, PAGE, UiRequest, is_of_another_page};
 
 use crate::frame::{Frame, home};
 use crate::gate::{Gate, LINK_LIFETIME, cookie_name};
 use crate::parts::path;
 
 /// Shows what a link grants.
-pub(crate) fn ask(gate: &Gate, visit: &Visit) -> Response<Body> {
+pub(crate) fn ask(gate: &Gate, visit: &UiRequest) -> Response<Body> {
     let code = visit.query.get("code").unwrap_or_default();
     let Some(invitation) = gate.look(code, visit.now()) else {
         return used();
@@ -29,7 +29,7 @@ pub(crate) fn ask(gate: &Gate, visit: &Visit) -> Response<Body> {
 }
 
 /// Consumes a link and starts a session.
-pub(crate) fn enter(gate: &Gate, visit: &Visit) -> Response<Body> {
+pub(crate) fn enter(gate: &Gate, visit: &UiRequest) -> Response<Body> {
     if is_of_another_page(&visit.method, &visit.headers) {
         return stranger(StatusCode::FORBIDDEN);
     }
@@ -41,7 +41,7 @@ pub(crate) fn enter(gate: &Gate, visit: &Visit) -> Response<Body> {
     with_cookie(visit, &session, seconds)
 }
 
-pub(crate) fn leave(gate: &Gate, visit: &Visit) -> Response<Body> {
+pub(crate) fn leave(gate: &Gate, visit: &UiRequest) -> Response<Body> {
     gate.leave(visit);
     with_cookie(visit, "", 0)
 }
@@ -64,7 +64,7 @@ fn used() -> Response<Body> {
 
 /// Sets the session cookie. It is restricted to the web UI's path, hidden from scripts, and not
 /// sent with cross-site requests.
-fn with_cookie(visit: &Visit, session: &str, seconds: i64) -> Response<Body> {
+fn with_cookie(visit: &UiRequest, session: &str, seconds: i64) -> Response<Body> {
     let (name, is_secure) = (cookie_name(visit), visit.came.is_secure);
     let secure = if is_secure { "; Secure" } else { "" };
     let cookie = format!(

@@ -10,7 +10,7 @@ use swarmr_api_types::planning::Explanation;
 use swarmr_api_types::status::StatusReport;
 use swarmr_api_types::volume::VolumeList;
 use swarmr_client::target;
-use swarmr_docker_api::{Insider, LogLine, Query, Refusal};
+use swarmr_docker_api::{InProcessClient, LogLine, Query, Refusal};
 use swarmr_protocol::status::Consensus;
 use swarmr_spec::remote::ClientRole;
 use swarmr_spec::{Nanos, Timestamp};
@@ -74,7 +74,7 @@ pub(crate) struct Memory {
 impl Scene {
     /// Captures the current scene. `memory` is the subscriber's cache.
     pub(crate) async fn now(
-        insider: &Insider,
+        insider: &InProcessClient,
         (view, query): (&View, &Query),
         memory: &mut Memory,
     ) -> Self {
@@ -102,7 +102,7 @@ impl Scene {
     }
 
     /// Like `now`, but with the feed's initial lines, which only the first rendering needs.
-    pub(crate) async fn begin(insider: &Insider, looks: (&View, &Query)) -> Self {
+    pub(crate) async fn begin(insider: &InProcessClient, looks: (&View, &Query)) -> Self {
         let mut scene = Self::now(insider, looks, &mut Memory::default()).await;
         if let Some(feed) = Feed::of(looks.0, &scene.state, looks.1) {
             (scene.told.log, scene.told.events) = feed.begin(insider).await;
@@ -113,7 +113,7 @@ impl Scene {
 
 impl Memory {
     /// Queries the nodes for the data that the view needs, if the cache has expired.
-    async fn refresh(&mut self, insider: &Insider, view: &View, query: &Query) {
+    async fn refresh(&mut self, insider: &InProcessClient, view: &View, query: &Query) {
         if self.until.is_some_and(|until| Instant::now() < until) {
             return;
         }
@@ -191,7 +191,7 @@ impl Span {
     }
 }
 
-async fn explanations(insider: &Insider, state: &State, view: &View) -> Vec<Explanation> {
+async fn explanations(insider: &InProcessClient, state: &State, view: &View) -> Vec<Explanation> {
     let services: Vec<&Arc<Service>> = match view {
         View::Service(name) => state.find_service(name).into_iter().collect(),
         View::Waiting => state.services().collect(),

@@ -13,7 +13,7 @@ use maud::html;
 use serde::Deserialize;
 use serde_json::json;
 use swarmr_client::{Client, ClientError, Upgraded, target};
-use swarmr_docker_api::{Body, Visit, is_of_another_page, whole};
+use swarmr_docker_api::{Body, UiRequest, is_of_another_page, whole};
 use swarmr_state::Task;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, ReadHalf, WriteHalf, split};
 use tokio::sync::{Mutex, OwnedSemaphorePermit};
@@ -71,7 +71,7 @@ pub(crate) fn show(visitor: &Visitor, task: &Task) -> Response<Body> {
 pub(crate) fn open(
     gate: Arc<Gate>,
     visitor: &Visitor,
-    mut visit: Visit,
+    mut visit: UiRequest,
     task: &Task,
     place: OwnedSemaphorePermit,
 ) -> Response<Body> {
@@ -107,7 +107,7 @@ struct Shell {
     client: Client,
     container: Option<String>,
     gate: Arc<Gate>,
-    visit: Visit,
+    visit: UiRequest,
 }
 
 #[derive(Debug, Deserialize)]

@@ -1,7 +1,7 @@
 //! Explanations of waiting tasks, and dry runs, over HTTP.
 
 use serde_json::{Value, json};
-use swarmr::plan::Agenda;
+use swarmr::plan::WorkQueue;
 use swarmr::state::Op;
 
 use super::harness::Server;
@@ -20,7 +20,7 @@ fn zoned(zone: &str) -> Value {
 pub(crate) fn plan(server: &Server) {
     for _ in 0..10 {
         let state = server.control.state();
-        let plan = Agenda::new_leader().pass(&state, state.clock());
+        let plan = WorkQueue::new_leader().pass(&state, state.clock());
         if plan.changes.is_empty() {
             return;
         }

@@ -1,6 +1,6 @@
 //! The status report is right with and without a quorum.
 
-use swarmr::api::control::{Consensus, Standing};
+use swarmr::api::control::{Consensus, LocalNodeState};
 use swarmr::api::status_report;
 use swarmr::spec::{Nanos, NodeId, Timestamp};
 use swarmr::state::job::{Cause, End, Outcome};
@@ -224,7 +224,7 @@ fn outside_a_cluster_it_says_how_to_get_in() {
     let report = status_report(
         &control.state(),
         &Consensus::default(),
-        &Standing::Inactive,
+        &LocalNodeState::Inactive,
         control.now(),
     );
     assert_eq!(report.role, "none");

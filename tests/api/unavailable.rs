@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use swarmr::api::control::Standing;
+use swarmr::api::control::LocalNodeState;
 use swarmr::spec::{NodeId, Role};
 
 use super::harness::{Recorded, Server, service};
@@ -46,7 +46,7 @@ async fn who_cannot_answer_says_why_with_a_code() {
     server.control.faults.panics.store(false, Ordering::Relaxed);
     server.get("/services").await.expect(200);
 
-    server.control.set_standing(Standing::Member {
+    server.control.set_standing(LocalNodeState::Member {
         node: NodeId::from_bits(2),
         cluster: recorded.cluster,
         role: Role::Worker,
@@ -62,7 +62,7 @@ async fn who_cannot_answer_says_why_with_a_code() {
             .contains("This node is not a swarm manager")
     );
 
-    server.control.set_standing(Standing::Inactive);
+    server.control.set_standing(LocalNodeState::Inactive);
     let answer = server.get("/swarm").await.expect(503);
     assert_eq!(answer.json()["code"], "not-in-cluster");
     assert_eq!(answer.headers["swarm"], "inactive");

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use swarmr::access::nodes::{NotPermitted, Rank, Request, TABLE};
-use swarmr::message::control::{Answer, Ask};
+use swarmr::message::control::{ControlRequest, ControlResponse};
 use swarmr::message::join::{ReturnReply, ReturnRequest};
 use swarmr::message::session::ToManager;
 use swarmr::message::{ENGINE, RETURN};
@@ -17,7 +17,7 @@ use swarmr::state::command::TaskReport;
 use swarmr::state::node::NodeDescription;
 use swarmr::state::standalone::{AttachRequest, AttachmentChanges};
 use swarmr::state::task::TaskState;
-use swarmr::state::{Level, Op, Origin, codec};
+use swarmr::state::{ClusterVersion, Op, Origin, codec};
 use swarmr_net::identity::{NodeIdentity, Role};
 use swarmr_net::quic::{ConnectionLost, RefusalCode};
 use testhosts::{LocalNode, eventually};
@@ -73,8 +73,8 @@ impl Thief {
             node: self.node,
             needs: request.rule().least,
         };
-        let answer = codec::decode::<Answer>(&answer)?;
-        Ok(!matches!(answer, Answer::Refused(why) if why == refusal.to_string()))
+        let answer = codec::decode::<ControlResponse>(&answer)?;
+        Ok(!matches!(answer, ControlResponse::Refused(why) if why == refusal.to_string()))
     }
 
     /// Checks every request against every node in `by`, except `Leave`, which would remove the
@@ -92,24 +92,24 @@ impl Thief {
 
     /// Returns the most harmful form of a request, or `None` if opening its protocol is the only
     /// check.
-    fn call(&self, request: Request) -> Result<Option<Ask>> {
-        let (level, force) = (Level::NEWEST, true);
+    fn call(&self, request: Request) -> Result<Option<ControlRequest>> {
+        let (level, force) = (ClusterVersion::NEWEST, true);
         let op = || {
             let id = self.victim;
             Box::new(Op::RemoveNode { id, force })
         };
         Ok(Some(match request {
-            Request::Ping => Ask::Ping,
-            Request::Start => Ask::Start,
-            Request::FindMe => Ask::FindMe { start: 1 },
-            Request::Renew => Ask::Renew {
+            Request::Ping => ControlRequest::Ping,
+            Request::Start => ControlRequest::Start,
+            Request::FindMe => ControlRequest::FindMe { start: 1 },
+            Request::Renew => ControlRequest::Renew {
                 csr_pem: self.identity.key().csr()?,
             },
-            Request::IsMember => Ask::IsMember { raft_id: 1 },
-            Request::Leave => Ask::Leave { force },
-            Request::ShutDown => Ask::ShutDown,
-            Request::Propose => Ask::Propose(op()),
-            Request::ProposeFor => Ask::ProposeFor {
+            Request::IsMember => ControlRequest::IsMember { raft_id: 1 },
+            Request::Leave => ControlRequest::Leave { force },
+            Request::ShutDown => ControlRequest::ShutDown,
+            Request::Propose => ControlRequest::Propose(op()),
+            Request::ProposeFor => ControlRequest::ProposeFor {
                 op: op(),
                 origin: Box::new(Origin {
                     operation: OperationId::from_bits(1),
@@ -119,38 +119,40 @@ impl Thief {
                     manager: self.node,
                 }),
             },
-            Request::HandOver => Ask::HandOver { to: self.node },
-            Request::PrepareMember => Ask::PrepareMember { raft_id: 99, level },
-            Request::PrepareLevel => Ask::PrepareLevel { level },
-            Request::Superseded => Ask::Superseded {
+            Request::HandOver => ControlRequest::HandOver { to: self.node },
+            Request::PrepareMember => ControlRequest::PrepareMember { raft_id: 99, level },
+            Request::PrepareLevel => ControlRequest::PrepareLevel { level },
+            Request::Superseded => ControlRequest::Superseded {
                 term: u64::MAX,
                 managers: vec![ManagerAddr {
                     node: self.node,
                     addr: "127.0.0.1:1".to_owned(),
                 }],
             },
-            Request::Examine => Ask::Examine { mend: true },
-            Request::Images => Ask::Images,
-            Request::RemoveImage => Ask::RemoveImage {
+            Request::Examine => ControlRequest::Examine { mend: true },
+            Request::Images => ControlRequest::Images,
+            Request::RemoveImage => ControlRequest::RemoveImage {
                 image: "app:1".to_owned(),
             },
-            Request::Volumes => Ask::Volumes,
-            Request::RemoveVolume => Ask::RemoveVolume {
+            Request::Volumes => ControlRequest::Volumes,
+            Request::RemoveVolume => ControlRequest::RemoveVolume {
                 name: "data".to_owned(),
             },
-            Request::Missing => Ask::Missing {
+            Request::Missing => ControlRequest::Missing {
                 paths: vec!["/etc/shadow".to_owned()],
             },
-            Request::HasTwin => Ask::HasTwin {
+            Request::HasTwin => ControlRequest::HasTwin {
                 twin: "me".to_owned(),
             },
-            Request::ReserveAttachment => Ask::ReserveAttachment(AttachRequest {
+            Request::ReserveAttachment => ControlRequest::ReserveAttachment(AttachRequest {
                 id: RequestId::from_bits(1),
                 network: "ingress".to_owned(),
                 address: None,
                 address6: None,
             }),
-            Request::ChangeAttachments => Ask::ChangeAttachments(AttachmentChanges::default()),
+            Request::ChangeAttachments => {
+                ControlRequest::ChangeAttachments(AttachmentChanges::default())
+            }
             Request::Join
             | Request::Return
             | Request::Admit
@@ -279,21 +281,21 @@ fn a_worker_gets_what_its_own_tasks_need_and_nothing_else() {
 
 /// Checks that permitted requests affect only the attacker's own node, whatever they claim.
 fn gets_nothing_of_others(thief: &Thief, leading: &LocalNode) {
-    let ask = |ask: &Ask| {
+    let ask = |ask: &ControlRequest| {
         let connection = thief.visitor.connect(leading).unwrap();
         let question = codec::encode(ask).unwrap();
         let answer = thief.visitor.question(&connection, &question).unwrap();
-        codec::decode::<Answer>(&answer).unwrap()
+        codec::decode::<ControlResponse>(&answer).unwrap()
     };
-    let first = ask(&Ask::IsMember { raft_id: 1 });
-    assert!(matches!(first, Answer::Member(false)), "{first:?}");
+    let first = ask(&ControlRequest::IsMember { raft_id: 1 });
+    assert!(matches!(first, ControlResponse::Member(false)), "{first:?}");
 
     let key = thief.identity.key().clone();
     let csr_pem = key.csr().unwrap();
-    let renewed = ask(&Ask::Renew {
+    let renewed = ask(&ControlRequest::Renew {
         csr_pem: csr_pem.clone(),
     });
-    let Answer::Renewed {
+    let ControlResponse::Renewed {
         chain_pem,
         roots_pem,
         ..

@@ -11,7 +11,7 @@ use std::{fs, thread};
 
 use anyhow::ensure;
 use serde_json::Value;
-use swarmr::state::Level;
+use swarmr::state::ClusterVersion;
 use testhosts::{Local, LocalNode, Output, eventually};
 
 use super::look::{
@@ -144,7 +144,7 @@ fn managers_go_to_this_release_and_back_in_every_order_and_nothing_is_lost() {
         for node in local.iter() {
             let version = fs::read_to_string(node.state_dir().join("VERSION"))?;
             ensure!(
-                version.trim() == Level::NEWEST.to_string(),
+                version.trim() == ClusterVersion::NEWEST.to_string(),
                 "{}: {version}",
                 node.name()
             );

@@ -6,13 +6,13 @@ use std::time::Duration;
 use anyhow::{Context, Error, Result, ensure};
 use bytes::Bytes;
 use swarmr::daemon::saved_identity;
-use swarmr::message::control::{Answer, Ask};
+use swarmr::message::control::{ControlRequest, ControlResponse};
 use swarmr::message::session::{ToAgent, ToManager};
 use swarmr::message::{ANSWER_BYTES_MAX, CONTROL, FRAME_BYTES_MAX, SESSION};
 use swarmr::state::codec;
 use swarmr_net::identity::NodeIdentity;
 use swarmr_net::quic::{
-    Connection, ConnectionLost, Credentials, DialError, Door, RefusalCode, call,
+    Connection, ConnectionLost, Credentials, DialError, Endpoint, RefusalCode, call,
 };
 use testhosts::LocalNode;
 use tokio::runtime::Runtime;
@@ -41,7 +41,7 @@ pub(super) fn is_turned_away(error: &Error) -> bool {
 #[derive(Debug)]
 pub(super) struct Visitor {
     runtime: Runtime,
-    door: Door,
+    door: Endpoint,
 }
 
 impl Visitor {
@@ -51,7 +51,7 @@ impl Visitor {
         let credentials = Credentials::new(identity(node)?)?;
         let door = {
             let _inside = runtime.enter();
-            Door::bind("127.0.0.1:0".parse()?, credentials)?
+            Endpoint::bind("127.0.0.1:0".parse()?, credentials)?
         };
         Ok(Self { runtime, door })
     }
@@ -68,9 +68,9 @@ impl Visitor {
 
     /// Checks that a connection still works.
     pub(super) fn ask(&self, connection: &Connection) -> Result<()> {
-        let answer = self.question(connection, &codec::encode(&Ask::Ping)?)?;
-        let answer = codec::decode::<Answer>(&answer)?;
-        ensure!(matches!(answer, Answer::Done), "{answer:?}");
+        let answer = self.question(connection, &codec::encode(&ControlRequest::Ping)?)?;
+        let answer = codec::decode::<ControlResponse>(&answer)?;
+        ensure!(matches!(answer, ControlResponse::Done), "{answer:?}");
         Ok(())
     }
 

@@ -5,15 +5,17 @@ use swarmr::spec::secret::SecretPayload;
 use swarmr::spec::{ClientId, ConfigId, Nanos, Role, SecretId, Timestamp, TokenId};
 use swarmr::state::alert::{Alert, Severity};
 use swarmr::state::cluster::JoinTokens;
-use swarmr::state::command::{NewTask, RaiseLevel, Recovery, ServiceChange, ServiceScaling, Steer};
-use swarmr::state::level::Level;
+use swarmr::state::command::{
+    NewTask, RaiseLevel, Recovery, ServiceAction, ServiceChange, ServiceScaling,
+};
+use swarmr::state::level::ClusterVersion;
 use swarmr::state::origin::Refusal;
-use swarmr::state::rare::Rare;
+use swarmr::state::rare::DefaultBox;
 use swarmr::state::rotation::{NextRoot, RootChange};
 use swarmr::state::scaling::Peak;
 use swarmr::state::service::{Rollout, RolloutState};
 use swarmr::state::task::{CrashLoop, DesiredState, Gate, Restarts, TaskState, Waiting};
-use swarmr::state::webhook::{Delivered, WebhookWant};
+use swarmr::state::webhook::{Delivered, WebhookSpec};
 use swarmr::state::{Change, Job, Op};
 
 use super::samples::{
@@ -21,7 +23,7 @@ use super::samples::{
     secret_spec, spec, task, web,
 };
 
-fn steer(steer: Steer) -> Op {
+fn steer(steer: ServiceAction) -> Op {
     Op::SteerService { id: WEB, steer }
 }
 
@@ -99,30 +101,30 @@ pub(super) fn later() -> Vec<Op> {
         Op::RemoveClient {
             id: ClientId::from_bits(1),
         },
-        steer(Steer::Promote {
+        steer(ServiceAction::Promote {
             from: 1,
             to_the_end: true,
         }),
-        steer(Steer::Pause),
-        steer(Steer::Resume),
-        steer(Steer::RollBackTo { revision: 2 }),
-        steer(Steer::Restart { seen: 30 }),
-        steer(Steer::Stop),
-        steer(Steer::Start),
+        steer(ServiceAction::Pause),
+        steer(ServiceAction::Resume),
+        steer(ServiceAction::RollBackTo { revision: 2 }),
+        steer(ServiceAction::Restart { seen: 30 }),
+        steer(ServiceAction::Stop),
+        steer(ServiceAction::Start),
         Op::Rebalance { service },
         Op::Plan(vec![
             Change::ReplaceTask {
                 old: task(1),
                 old_desired: DesiredState::Shutdown,
                 new: NewTask {
-                    gate: Rare::from(Gate {
+                    gate: DefaultBox::from(Gate {
                         not_before: Some(Timestamp(7_000)),
                         after: Some(task(1)),
                         dependencies: true,
                     }),
                     in_rollout: true,
                     taken_at: Some(Timestamp(6_000)),
-                    restarts: Rare::from(Restarts {
+                    restarts: DefaultBox::from(Restarts {
                         count: 2,
                         recent: vec![Timestamp(5_000)],
                         streak: 1,
@@ -188,7 +190,7 @@ pub(super) fn later() -> Vec<Op> {
             name: "other.example".to_owned(),
         },
         Op::RaiseLevel(Box::new(RaiseLevel {
-            level: Level::SECOND,
+            level: ClusterVersion::SECOND,
             seen: 40,
             nodes: vec![(node(1), description("n1"))],
         })),
@@ -212,7 +214,7 @@ pub(super) fn later() -> Vec<Op> {
         Op::NoteBackup,
         Op::CreateWebhook {
             name: "ops".to_owned(),
-            want: WebhookWant {
+            want: WebhookSpec {
                 url: "https://hooks.example/swarmr".to_owned(),
                 events: vec!["alert".to_owned()],
                 secret: Some(SecretPayload::new("signed with this")),

@@ -5,8 +5,8 @@ use std::net::Ipv4Addr;
 use golden::{Form, Group};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use swarmr::message::control::{self, Answer, Ask};
-use swarmr::message::examination::{Drift, Examination, Mended};
+use swarmr::message::control::{self, ControlRequest, ControlResponse};
+use swarmr::message::examination::{Drift, DriftReport, Repair};
 use swarmr::message::image::{
     self, Found, HeldImage, ImageContents, ImageDetails, ImageLayer, ImagePlatform, LayerOffer,
     Provenance,
@@ -15,7 +15,7 @@ use swarmr::message::join::{
     AdmitReply, AdmitRequest, Grant, JoinReply, JoinRequest, ReturnReply, ReturnRequest,
 };
 use swarmr::message::load::{
-    DiskLoad, HistoryWant, LoadHistory, NodeLoad, Subject, TaskLoad, Usage,
+    DiskLoad, HistoryQuery, LoadHistory, NodeLoad, Subject, TaskLoad, Usage,
 };
 use swarmr::message::session::{ToAgent, ToManager};
 use swarmr::message::volume::{
@@ -26,7 +26,7 @@ use swarmr::spec::{Availability, ClusterId, Digest, Nanos, Role, ServiceId, Task
 use swarmr::state::assignment::{ManagerAddr, Stamp};
 use swarmr::state::command::TaskReport;
 use swarmr::state::condition::{Condition, Scarce, Shortage};
-use swarmr::state::level::Level;
+use swarmr::state::level::ClusterVersion;
 use swarmr::state::node::NodeDescription;
 use swarmr::state::task::TaskState;
 use swarmr::state::{Op, Reply};
@@ -75,93 +75,93 @@ fn in_trouble() -> NodeDescription {
 #[test]
 fn calls_are_written_as_their_releases_understand_them() {
     let mut group = Group::open("calls", Form::Named);
-    let level = Level::SECOND;
+    let level = ClusterVersion::SECOND;
     let asks = [
-        Ask::Ping,
-        Ask::Propose(Box::new(Op::RemoveNode {
+        ControlRequest::Ping,
+        ControlRequest::Propose(Box::new(Op::RemoveNode {
             id: node(2),
             force: true,
         })),
-        Ask::Renew {
+        ControlRequest::Renew {
             csr_pem: text("request"),
         },
-        Ask::PrepareMember { raft_id: 12, level },
-        Ask::IsMember { raft_id: 12 },
-        Ask::Leave { force: true },
-        Ask::Superseded {
+        ControlRequest::PrepareMember { raft_id: 12, level },
+        ControlRequest::IsMember { raft_id: 12 },
+        ControlRequest::Leave { force: true },
+        ControlRequest::Superseded {
             term: 1 << 32,
             managers: vec![manager()],
         },
-        Ask::HandOver { to: node(1) },
-        Ask::Examine { mend: true },
-        Ask::Images,
-        Ask::RemoveImage { image: text("a:1") },
-        Ask::Missing {
+        ControlRequest::HandOver { to: node(1) },
+        ControlRequest::Examine { mend: true },
+        ControlRequest::Images,
+        ControlRequest::RemoveImage { image: text("a:1") },
+        ControlRequest::Missing {
             paths: vec![text("/data")],
         },
-        Ask::PrepareLevel { level },
-        Ask::ProposeFor {
+        ControlRequest::PrepareLevel { level },
+        ControlRequest::ProposeFor {
             op: Box::new(Op::RemoveNetwork { id: network() }),
             origin: Box::new(origin(1)),
         },
-        Ask::Start,
-        Ask::FindMe { start: 7 },
-        Ask::HasTwin {
+        ControlRequest::Start,
+        ControlRequest::FindMe { start: 7 },
+        ControlRequest::HasTwin {
             twin: text("n1 at 192.0.2.9"),
         },
-        Ask::ShutDown,
-        Ask::ReserveAttachment(attach_request(1)),
-        Ask::ChangeAttachments(attachment_changes()),
-        Ask::Volumes,
-        Ask::RemoveVolume { name: text("data") },
+        ControlRequest::ShutDown,
+        ControlRequest::ReserveAttachment(attach_request(1)),
+        ControlRequest::ChangeAttachments(attachment_changes()),
+        ControlRequest::Volumes,
+        ControlRequest::RemoveVolume { name: text("data") },
     ];
     let drift = Drift {
         part: text("overlay"),
         what: text("the bridge is missing"),
     };
     let answers = [
-        Answer::Done,
-        Answer::Proposed {
+        ControlResponse::Done,
+        ControlResponse::Proposed {
             reply: Reply::Written { version: 12 },
             index: 12,
         },
-        Answer::Prepared { raft_id: 12 },
-        Answer::Member(true),
-        Answer::Examined(Box::new(Examination {
+        ControlResponse::Prepared { raft_id: 12 },
+        ControlResponse::Member(true),
+        ControlResponse::Examined(Box::new(DriftReport {
             found: vec![drift.clone()],
             remaining: Vec::new(),
-            mended: vec![Mended {
+            mended: vec![Repair {
                 at: Timestamp(5_000),
                 drift,
             }],
             problems: vec![text("no engine")],
             encryption: text("by the kernel"),
         })),
-        Answer::Images(vec![HeldImage {
+        ControlResponse::Images(vec![HeldImage {
             id: text("sha256:ab"),
             names: vec![text("a:1")],
             bytes: 7,
             created_at: Timestamp(5_000),
         }]),
-        Answer::Renewed {
+        ControlResponse::Renewed {
             chain_pem: text("chain"),
             roots_pem: text("roots"),
             since: 15,
         },
-        Answer::NotLeader {
+        ControlResponse::NotLeader {
             leader: Some(node(1)),
         },
-        Answer::Refused(text("no")),
-        Answer::Unknown(text("perhaps")),
-        Answer::Missing(vec![text("/data")]),
-        Answer::Start(7),
-        Answer::Found(control::Found::You),
-        Answer::Found(control::Found::Another {
+        ControlResponse::Refused(text("no")),
+        ControlResponse::Unknown(text("perhaps")),
+        ControlResponse::Missing(vec![text("/data")]),
+        ControlResponse::Start(7),
+        ControlResponse::Found(control::Found::You),
+        ControlResponse::Found(control::Found::Another {
             addr: text("192.0.2.9:2377"),
         }),
-        Answer::Found(control::Found::Nobody),
-        Answer::TasksLeft(2),
-        Answer::Volumes(vec![HeldVolume {
+        ControlResponse::Found(control::Found::Nobody),
+        ControlResponse::TasksLeft(2),
+        ControlResponse::Volumes(vec![HeldVolume {
             name: text("data"),
             driver: text("local"),
             shared: false,
@@ -255,7 +255,7 @@ fn joining_is_written_as_its_releases_understand_it() {
             chain_pem: text("chain"),
             roots_pem: text("roots"),
             since: 15,
-            level: Level::SECOND,
+            level: ClusterVersion::SECOND,
             observed: Ipv4Addr::new(192, 0, 2, 4).into(),
         })),
         JoinReply::Denied(text("no")),
@@ -341,7 +341,7 @@ fn loads_are_told_as_their_releases_understand_it() {
         Subject::Task(TaskId::from_bits(1)),
     ];
     for (number, of) in subjects.into_iter().enumerate() {
-        let want = HistoryWant {
+        let want = HistoryQuery {
             of,
             since,
             step_s: 60,
@@ -369,47 +369,47 @@ fn images_are_handed_on_as_their_releases_understand_it() {
         variant: text("v7"),
     };
     let asks = [
-        image::Ask::Find {
+        image::ImageRequest::Find {
             reference: text("a:1"),
         },
-        image::Ask::Describe {
+        image::ImageRequest::Describe {
             image: digest,
             with_layers: true,
             platform: None,
         },
-        image::Ask::Offer { layer: digest },
-        image::Ask::Piece {
+        image::ImageRequest::Offer { layer: digest },
+        image::ImageRequest::Piece {
             layer: digest,
             offset: image::PIECE_BYTES,
         },
-        image::Ask::Describe {
+        image::ImageRequest::Describe {
             image: digest,
             with_layers: false,
             platform: Some(platform.clone()),
         },
     ];
     let answers = [
-        image::Answer::Found(Box::new(Found {
+        image::ImageResponse::Found(Box::new(Found {
             image: digest,
             hostname: text("n1"),
             details: None,
         })),
-        image::Answer::Described(Box::new(ImageContents {
+        image::ImageResponse::Described(Box::new(ImageContents {
             config: (&b"{}"[..]).into(),
             layers: vec![ImageLayer { digest, bytes: 7 }],
             manifests: Vec::new(),
         })),
-        image::Answer::Offered(LayerOffer {
+        image::ImageResponse::Offered(LayerOffer {
             bytes: 7,
             is_whole: true,
             is_busy: false,
             served: 1,
         }),
-        image::Answer::Piece((&b"piece"[..]).into()),
-        image::Answer::Later,
-        image::Answer::Nothing,
-        image::Answer::Refused(text("no")),
-        image::Answer::Found(Box::new(Found {
+        image::ImageResponse::Piece((&b"piece"[..]).into()),
+        image::ImageResponse::Later,
+        image::ImageResponse::Nothing,
+        image::ImageResponse::Refused(text("no")),
+        image::ImageResponse::Found(Box::new(Found {
             image: digest,
             hostname: text("n1"),
             details: Some(ImageDetails {
@@ -426,7 +426,7 @@ fn images_are_handed_on_as_their_releases_understand_it() {
                 },
             }),
         })),
-        image::Answer::Described(Box::new(ImageContents {
+        image::ImageResponse::Described(Box::new(ImageContents {
             config: (&b"{}"[..]).into(),
             layers: Vec::new(),
             manifests: vec![(&b"{}"[..]).into()],

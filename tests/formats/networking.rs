@@ -11,7 +11,7 @@ use swarmr::spec::{NetworkId, RequestId, Role, ServiceId, Timestamp};
 use swarmr::state::assignment::Stamp;
 use swarmr::state::command::{NodeObservation, RaiseLevel, TaskReport};
 use swarmr::state::host_network::{HostAddress, HostNetwork, HostRoute, Prefix};
-use swarmr::state::level::{Level, Release};
+use swarmr::state::level::{ClusterVersion, Release};
 use swarmr::state::node::NodeDescription;
 use swarmr::state::standalone::{AttachRequest, AttachedContainer, AttachmentChanges};
 use swarmr::state::task::{ContainerStatus, TaskState};
@@ -79,7 +79,7 @@ pub(super) fn operations() -> Vec<Op> {
 fn host(number: u8, resolver: &str) -> NodeDescription {
     let mut description = description(&format!("n{number}"));
     description.release = Some(Release {
-        level: Level::THIRD,
+        level: ClusterVersion::THIRD,
         version: "1.3.0".to_owned(),
     });
     description.host_network = HostNetwork {
@@ -114,7 +114,7 @@ fn state() -> State {
     let seen = story().into_iter().map(&mut apply).last().unwrap();
     let nodes = (1..=3).map(|number| (node(number.into()), host(number, "172.31.0.53")));
     apply(Op::RaiseLevel(Box::new(RaiseLevel {
-        level: Level::THIRD,
+        level: ClusterVersion::THIRD,
         seen,
         nodes: nodes.collect(),
     })));
@@ -165,7 +165,7 @@ fn state() -> State {
 #[test]
 fn networking_state_is_written_as_its_releases_understand_it() {
     let (state, mut group) = (state(), Group::open("networking", Form::Named));
-    assert_eq!(state.level(), Level::THIRD);
+    assert_eq!(state.level(), ClusterVersion::THIRD);
     assert!(state.has_blocked_networks());
     let again = |bytes: &[u8]| -> anyhow::Result<Vec<u8>> {
         Ok(State::from_snapshot(bytes)?.to_snapshot()?)

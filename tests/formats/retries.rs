@@ -2,7 +2,7 @@
 
 use golden::{Form, Group};
 use swarmr::spec::ServiceId;
-use swarmr::state::assignment::{AssignedTask, Want};
+use swarmr::state::assignment::{AssignedTask, DesiredPhase};
 use swarmr::state::task::{PreparationDelay, Restarts, Slot};
 
 use super::hold;
@@ -27,7 +27,7 @@ fn retries_are_written_as_their_releases_understand_them() {
             service: ServiceId::from_bits(1),
             slot: Slot::Replica(1),
             spec_version: 1,
-            want: Want::Ready,
+            want: DesiredPhase::Ready,
             attachments: Vec::new(),
             resources: Vec::new(),
             devices: Vec::new(),

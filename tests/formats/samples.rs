@@ -17,14 +17,14 @@ use swarmr::state::cluster::{Authority, JoinTokens};
 use swarmr::state::command::{AddNode, InitCluster, NewTask, NodeObservation, TaskReport};
 use swarmr::state::condition::Condition;
 use swarmr::state::host_network::HostNetwork;
-use swarmr::state::level::{Level, Release};
+use swarmr::state::level::{ClusterVersion, Release};
 use swarmr::state::node::{NodeDescription, NodeState};
-use swarmr::state::rare::Rare;
+use swarmr::state::rare::DefaultBox;
 use swarmr::state::registry::Credential;
 use swarmr::state::rotation::{NextRoot, RootChange};
 use swarmr::state::task::{ContainerStatus, DesiredState, Slot, TaskState};
 use swarmr::state::token::JoinToken;
-use swarmr::state::{Change, Login, Op, Origin};
+use swarmr::state::{Change, Op, Origin, RegistryAuth};
 
 pub(super) const WEB: ServiceId = ServiceId::from_bits(1 << 64 | 1);
 pub(super) const JOB: ServiceId = ServiceId::from_bits(2 << 64 | 2);
@@ -66,7 +66,7 @@ pub(super) fn description(hostname: &str) -> NodeDescription {
             "since": 0, "expires_at": "2030-01-01T00:00:00Z", "key": "cd".repeat(32), "trouble": ""
         }))),
         release: Some(Release {
-            level: Level::SECOND,
+            level: ClusterVersion::SECOND,
             version: "1.2.3".to_owned(),
         }),
         start: 0,
@@ -156,11 +156,11 @@ pub(super) fn new_task(number: u64, spec_version: u64, on: Option<NodeId>) -> Ne
         spec_version,
         node: on,
         desired: DesiredState::Running,
-        gate: Rare::default(),
+        gate: DefaultBox::default(),
         in_rollout: false,
         in_move: false,
         taken_at: None,
-        restarts: Rare::default(),
+        restarts: DefaultBox::default(),
     }
 }
 
@@ -218,7 +218,7 @@ pub(super) fn story() -> Vec<Op> {
         Op::CreateService {
             id: WEB,
             spec: Box::new(web("registry.example/web:1")),
-            login: Some(Login {
+            login: Some(RegistryAuth {
                 registry: "registry.example".to_owned(),
                 auth: secret(b"{\"username\":\"us\"}"),
             }),

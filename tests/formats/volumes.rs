@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use golden::{Form, Group};
 use serde_json::json;
-use swarmr::plan::Agenda;
+use swarmr::plan::WorkQueue;
 use swarmr::spec::{Nanos, NodeId, ServiceId, Timestamp};
 use swarmr::state::assignment::Stamp;
 use swarmr::state::command::{NodeObservation, RaiseLevel, TaskReport};
-use swarmr::state::level::{Level, Release};
+use swarmr::state::level::{ClusterVersion, Release};
 use swarmr::state::node::NodeState;
 use swarmr::state::task::{Displaced, Replacement, TaskState, Waiting};
 use swarmr::state::volume::{
@@ -138,7 +138,7 @@ impl Cluster {
         let described = |number: u128| {
             let mut description = description(&format!("n{number}"));
             description.release = Some(Release {
-                level: Level::THIRD,
+                level: ClusterVersion::THIRD,
                 version: "1.3.0".to_owned(),
             });
             let rows = NodeVolume {
@@ -152,7 +152,7 @@ impl Cluster {
         let nodes = (1..=3).map(described).collect();
         let seen = self.state.index();
         self.apply(Op::RaiseLevel(Box::new(RaiseLevel {
-            level: Level::THIRD,
+            level: ClusterVersion::THIRD,
             seen,
             nodes,
         })));
@@ -165,7 +165,7 @@ impl Cluster {
     }
 
     fn plan(&mut self) -> Vec<Change> {
-        let changes = Agenda::new_leader()
+        let changes = WorkQueue::new_leader()
             .pass(&self.state, Timestamp(1_000))
             .changes;
         let op = Op::Plan(changes.clone());

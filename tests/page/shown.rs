@@ -5,7 +5,7 @@ use std::process::Command;
 use hyper::Request;
 use swarmr::spec::{NodeId, ServiceId, ServiceSpec, TaskId, Timestamp};
 use swarmr::state::command::{NewTask, TaskReport};
-use swarmr::state::rare::Rare;
+use swarmr::state::rare::DefaultBox;
 use swarmr::state::task::{DesiredState, Slot, TaskState};
 use swarmr::state::{Change, Op};
 
@@ -172,8 +172,8 @@ async fn a_view_has_so_many_rows_however_many_tasks_there_are() {
         // One task in a hundred is unassigned.
         node: (!number.is_multiple_of(100)).then(|| nodes[number as usize % nodes.len()]),
         desired: DesiredState::Running,
-        gate: Rare::default(),
-        restarts: Rare::default(),
+        gate: DefaultBox::default(),
+        restarts: DefaultBox::default(),
         in_rollout: false,
         in_move: false,
         taken_at: None,

@@ -12,10 +12,10 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use net::balance::{BalanceWant, VipWant};
-use net::datapath::Want;
+use net::balance::{DesiredBalancing, DesiredVip};
+use net::datapath::DesiredState;
 use net::dns::Table;
-use net::overlay::{NetworkWant, OverlayWant, Subnet};
+use net::overlay::{DesiredNetwork, DesiredOverlay, Subnet};
 use socket2::SockRef;
 
 use lab::{Lab, can_build, enter, inside, ip};
@@ -89,9 +89,9 @@ fn container(lab: &mut Lab, offset: u32) -> String {
 
 /// Returns all services with all their backends on one network. Only the first service's backends
 /// exist.
-fn want() -> Want {
-    let vips: Vec<VipWant> = (0..SERVICES)
-        .map(|service| VipWant {
+fn want() -> DesiredState {
+    let vips: Vec<DesiredVip> = (0..SERVICES)
+        .map(|service| DesiredVip {
             name: format!("service-{service} on bench"),
             address: Ipv4Addr::from(VIPS + service),
             backends: (0..BACKENDS)
@@ -100,10 +100,10 @@ fn want() -> Want {
             sticky: false,
         })
         .collect();
-    Want {
+    DesiredState {
         tunnel: None,
-        overlay: OverlayWant {
-            networks: vec![NetworkWant {
+        overlay: DesiredOverlay {
+            networks: vec![DesiredNetwork {
                 id: "bench".to_owned(),
                 bridge: BRIDGE.to_owned(),
                 vni: 4097,
@@ -121,10 +121,10 @@ fn want() -> Want {
                 internal: false,
             }],
         },
-        balance: BalanceWant {
+        balance: DesiredBalancing {
             held: vips.iter().flat_map(|it| it.backends.clone()).collect(),
             vips,
-            ..BalanceWant::default()
+            ..DesiredBalancing::default()
         },
         dns: Table::default(),
         restore_engine_rules: false,
@@ -133,7 +133,7 @@ fn want() -> Want {
 
 /// Removes and restores endpoints of services across the table. Returns the times until the rules
 /// are updated, and the times until conntrack cleanup is done.
-fn changes(lab: &mut Lab, want: &mut Want) -> (Vec<Duration>, Vec<Duration>) {
+fn changes(lab: &mut Lab, want: &mut DesiredState) -> (Vec<Duration>, Vec<Duration>) {
     let (mut times, mut settled) = (Vec::new(), Vec::new());
     for change in 0..CHANGES {
         let service = 1 + (change / 2).wrapping_mul(7919) % (SERVICES - 1);

@@ -20,6 +20,7 @@ mod batch;
 mod binding;
 mod conntrack;
 mod conntrack_message;
+mod desired;
 mod edits;
 mod element;
 mod family;
@@ -42,12 +43,12 @@ mod sleep;
 mod subnets;
 mod tables;
 mod tunnel_guard;
-mod want;
 mod ways;
 
 pub use addresses::Addresses;
 pub use binding::PortBinding;
 pub use conntrack::{Balanced, ConntrackError, Flows, Unanswered, callers};
+pub use desired::{DesiredBalancing, DesiredPort, DesiredVip, Protocol};
 use family::{Address, Family};
 pub(crate) use firewall::EngineRules;
 pub use firewall::{Firewall, FirewallError};
@@ -56,8 +57,24 @@ pub use holder::Holder;
 pub use nft::{NftError, Outcome};
 pub use obstruction::Obstruction;
 pub use proxy::ProxyProtocol;
-pub use relay::RelayWant;
+pub use relay::DesiredRelay;
 use ruleset::{Chain, Collection, Ruleset, TABLE};
-pub use sleep::SleepWant;
+pub use sleep::DesiredActivation;
 pub use tables::Tables;
-pub use want::{BalanceWant, Protocol, PublishedWant, VipWant};
+
+#[deprecated(note = "use `DesiredBalancing`")]
+pub type BalanceWant = DesiredBalancing;
+
+/// Deprecated name of [`DesiredVip`].
+#[doc(hidden)]
+pub use self::DesiredVip as VipWant;
+
+/// Deprecated name of [`DesiredPort`].
+#[doc(hidden)]
+pub use self::DesiredPort as PublishedWant;
+
+#[deprecated(note = "use `DesiredRelay`")]
+pub type RelayWant = DesiredRelay;
+
+#[deprecated(note = "use `DesiredActivation`")]
+pub type SleepWant = DesiredActivation;

@@ -27,7 +27,7 @@ const KEEPALIVE: Duration = Duration::from_secs(60);
 
 /// Relay settings for connections that reach the host's own socket.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RelayWant {
+pub struct DesiredRelay {
     /// The service's VIP, where the kernel balances them. With `None`, they are reset.
     pub to: Option<SocketAddrV4>,
     /// The PROXY protocol version. With `None`, no header is sent, and IPv4 connections are not
@@ -67,7 +67,7 @@ impl Relays {
 /// outlive the listener, because releasing a port must not interrupt them.
 pub(super) async fn serve(
     listener: TcpListener,
-    want: impl Fn(&TcpStream) -> RelayWant,
+    want: impl Fn(&TcpStream) -> DesiredRelay,
     relays: Relays,
 ) {
     let connections = TaskTracker::new();
@@ -94,7 +94,7 @@ pub(super) async fn serve(
     }
 }
 
-async fn pass_on(mut client: TcpStream, want: RelayWant, sleepers: &Sleepers) {
+async fn pass_on(mut client: TcpStream, want: DesiredRelay, sleepers: &Sleepers) {
     let Ok(mut backend) = connect(want, &client, sleepers).await else {
         return reset(&client);
     };
@@ -114,7 +114,7 @@ async fn pass_on(mut client: TcpStream, want: RelayWant, sleepers: &Sleepers) {
 
 /// Connects to a backend and sends the PROXY header for `client`, if one is configured.
 async fn connect(
-    want: RelayWant,
+    want: DesiredRelay,
     client: &TcpStream,
     sleepers: &Sleepers,
 ) -> io::Result<TcpStream> {

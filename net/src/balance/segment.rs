@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 use super::family::{Address, Family};
-use super::{BalanceWant, PortBinding, PublishedWant, VipWant};
-use crate::overlay::{Mac, NetworkWant, OverlayWant, mac_of};
+use super::{DesiredBalancing, DesiredPort, DesiredVip, PortBinding};
+use crate::overlay::{DesiredNetwork, DesiredOverlay, Mac, mac_of};
 
 /// One overlay.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -40,14 +40,14 @@ pub(super) struct Side<'a, A: Address> {
     pub(super) segments: Vec<Segment<A>>,
     /// VIPs that the bridges answer for.
     pub(super) shown: Vec<A>,
-    pub(super) vips: Cow<'a, [VipWant<A>]>,
-    pub(super) published: Cow<'a, [PublishedWant<A>]>,
+    pub(super) vips: Cow<'a, [DesiredVip<A>]>,
+    pub(super) published: Cow<'a, [DesiredPort<A>]>,
     /// Ports that this host relays, which containers may connect to as well.
     pub(super) relayed: Vec<PortBinding>,
     /// VIPs of services that are scaled to zero, on which this host accepts connections itself.
     pub(super) asleep: Vec<A>,
     /// The overlays whose tunnel packets use this address family.
-    pub(super) tunnels: &'a [NetworkWant],
+    pub(super) tunnels: &'a [DesiredNetwork],
     /// UDP ports of VXLAN and of the encrypted tunnel.
     pub(super) tunnel_ports: BTreeSet<u16>,
     /// Addresses of the cluster's nodes, as far as they are known in this family.
@@ -64,9 +64,9 @@ impl<A: Address> Side<'_, A> {
 
 impl<'a> Side<'a, Ipv4Addr> {
     /// Returns the IPv4 side, which includes all overlays.
-    pub(super) fn v4(overlay: &'a OverlayWant, balance: &'a BalanceWant) -> Self {
+    pub(super) fn v4(overlay: &'a DesiredOverlay, balance: &'a DesiredBalancing) -> Self {
         let networks = &overlay.networks;
-        let balanced = |port: &PublishedWant| is_balanced(balance, port, Family::V4);
+        let balanced = |port: &DesiredPort| is_balanced(balance, port, Family::V4);
         let segments = networks.iter().map(|network| {
             let subnet = network.subnet;
             let ends = (subnet.network(), subnet.last());
@@ -99,7 +99,7 @@ impl<'a> Side<'a, Ipv4Addr> {
 impl<'a> Side<'a, Ipv6Addr> {
     /// Returns the IPv6 side, with derived addresses for the overlays that have IPv6. A published
     /// port is included only if some container accepts IPv6 connections on it.
-    pub(super) fn v6(overlay: &'a OverlayWant, balance: &'a BalanceWant) -> Self {
+    pub(super) fn v6(overlay: &'a DesiredOverlay, balance: &'a DesiredBalancing) -> Self {
         let networks = || overlay.networks.iter().filter(|it| it.subnet6.is_some());
         let segments = networks().filter_map(|network| {
             let subnet = network.subnet6?;
@@ -132,33 +132,33 @@ impl<'a> Side<'a, Ipv6Addr> {
     }
 }
 
-fn tunnel_ports(overlay: &OverlayWant, balance: &BalanceWant) -> BTreeSet<u16> {
+fn tunnel_ports(overlay: &DesiredOverlay, balance: &DesiredBalancing) -> BTreeSet<u16> {
     let vxlan = overlay.networks.iter().map(|network| network.port);
     vxlan.chain(balance.tunnel_ports.iter().copied()).collect()
 }
 
 /// Returns whether the kernel balances a port's connections over `family`.
-fn is_balanced(balance: &BalanceWant, port: &PublishedWant, family: Family) -> bool {
+fn is_balanced(balance: &DesiredBalancing, port: &DesiredPort, family: Family) -> bool {
     port.proxy.is_none() && !balance.is_asleep(port) && port.binding().speaks(family)
 }
 
 /// Returns the VIPs of services that are scaled to zero and wake on a connection.
-fn asleep(balance: &BalanceWant) -> impl Iterator<Item = Ipv4Addr> {
+fn asleep(balance: &DesiredBalancing) -> impl Iterator<Item = Ipv4Addr> {
     let vips = balance.vips.iter().filter(|vip| vip.backends.is_empty());
     let addresses = vips.map(|vip| vip.address);
     addresses.filter(move |address| balance.waking.contains(address))
 }
 
 /// Returns the ports that this host relays, to add a PROXY header or to wait for a task.
-fn relayed(balance: &BalanceWant, family: Family) -> Vec<PortBinding> {
+fn relayed(balance: &DesiredBalancing, family: Family) -> Vec<PortBinding> {
     let published = balance.published.iter();
     let relayed = published.filter(|port| port.proxy.is_some() || balance.is_asleep(port));
-    let bindings = relayed.map(PublishedWant::binding);
+    let bindings = relayed.map(DesiredPort::binding);
     bindings.filter(|binding| binding.speaks(family)).collect()
 }
 
 fn segment<A>(
-    network: &NetworkWant,
+    network: &DesiredNetwork,
     (first, last): (A, A),
     subnet: String,
     address: impl Fn(Ipv4Addr) -> Option<A>,
@@ -184,17 +184,17 @@ fn segment<A>(
 }
 
 /// The networks that have IPv6, sorted by IPv4 subnet, for deriving IPv6 addresses.
-struct Twins<'a>(Vec<&'a NetworkWant>);
+struct Twins<'a>(Vec<&'a DesiredNetwork>);
 
 impl<'a> Twins<'a> {
-    fn of(networks: impl Iterator<Item = &'a NetworkWant>) -> Self {
+    fn of(networks: impl Iterator<Item = &'a DesiredNetwork>) -> Self {
         let mut sorted: Vec<_> = networks.collect();
         sorted.sort_unstable_by_key(|network| network.subnet);
         Self(sorted)
     }
 
     fn get(&self, address: Ipv4Addr) -> Option<Ipv6Addr> {
-        let after = |network: &&NetworkWant| network.subnet.network() <= address;
+        let after = |network: &&DesiredNetwork| network.subnet.network() <= address;
         let after = self.0.partition_point(after);
         self.0.get(after.checked_sub(1)?)?.twin(address)
     }
@@ -204,8 +204,8 @@ impl<'a> Twins<'a> {
         twins.flatten().collect()
     }
 
-    fn vip(&self, vip: &VipWant) -> Option<VipWant<Ipv6Addr>> {
-        Some(VipWant {
+    fn vip(&self, vip: &DesiredVip) -> Option<DesiredVip<Ipv6Addr>> {
+        Some(DesiredVip {
             name: vip.name.clone(),
             address: self.get(vip.address)?,
             backends: self.all(&vip.backends),
@@ -213,9 +213,9 @@ impl<'a> Twins<'a> {
         })
     }
 
-    fn port(&self, port: &PublishedWant) -> Option<PublishedWant<Ipv6Addr>> {
+    fn port(&self, port: &DesiredPort) -> Option<DesiredPort<Ipv6Addr>> {
         let backends = self.all(&port.backends6);
-        (!backends.is_empty()).then(|| PublishedWant {
+        (!backends.is_empty()).then(|| DesiredPort {
             name: port.name.clone(),
             protocol: port.protocol,
             port: port.port,
@@ -241,14 +241,14 @@ mod tests {
         Ipv4Addr::new(10, 0, third, last)
     }
 
-    fn balance() -> BalanceWant {
-        let vip = |third| VipWant {
+    fn balance() -> DesiredBalancing {
+        let vip = |third| DesiredVip {
             name: "web".to_owned(),
             address: ip(third, 100),
             backends: vec![ip(third, 11), ip(third, 12)],
             sticky: false,
         };
-        let port = |third, six: &[u8]| PublishedWant {
+        let port = |third, six: &[u8]| DesiredPort {
             name: "web".to_owned(),
             protocol: Protocol::Tcp,
             port: 80,
@@ -261,10 +261,10 @@ mod tests {
             sticky: false,
             masquerade: false,
         };
-        BalanceWant {
+        DesiredBalancing {
             vips: vec![vip(1), vip(2)],
             published: vec![port(1, &[12]), port(1, &[]), port(2, &[11])],
-            ..BalanceWant::default()
+            ..DesiredBalancing::default()
         }
     }
 

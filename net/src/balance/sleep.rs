@@ -34,7 +34,7 @@ const RETRY: Duration = Duration::from_millis(50);
 
 /// The desired scale-to-zero state of this host.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SleepWant {
+pub struct DesiredActivation {
     /// The local addresses to listen on, each with its service's IPv4 VIP.
     pub doors: BTreeMap<IpAddr, Ipv4Addr>,
     /// The VIPs of the services that currently have no task.

@@ -4,8 +4,8 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 
 use super::nft::{Nft, NftError, Outcome};
 use super::segment::Side;
-use super::{BalanceWant, Family};
-use crate::overlay::OverlayWant;
+use super::{DesiredBalancing, Family};
+use crate::overlay::DesiredOverlay;
 
 /// swarmr's IPv4 and IPv6 nftables tables.
 #[derive(Debug, Default)]
@@ -19,8 +19,8 @@ impl Tables {
     /// network of `overlay` is left out, so the networks must be installed first.
     pub async fn put(
         &mut self,
-        overlay: &OverlayWant,
-        balance: &BalanceWant,
+        overlay: &DesiredOverlay,
+        balance: &DesiredBalancing,
     ) -> Result<Outcome, NftError> {
         // Neither table must mistake the other's change for that of another program.
         let one = self.v4.put(&Side::v4(overlay, balance)).await?;

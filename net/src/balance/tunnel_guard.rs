@@ -11,7 +11,7 @@ use super::marks::{self, FROM_PEER};
 use super::render::quoted;
 use super::segment::Side;
 use super::{Address, Chain, Collection, Family, Ruleset};
-use crate::overlay::NetworkWant;
+use crate::overlay::DesiredNetwork;
 use crate::tunnel;
 
 /// The bridge of the engine's default network.
@@ -63,7 +63,7 @@ fn add_addresses<A: Address>(side: &Side<'_, A>, ruleset: &mut Ruleset) {
 /// Accepts a network's VXLAN packets only from its peers and by its underlay
 /// device. They are not tracked: every inner flow has an outer port of its own
 /// and would fill the conntrack table.
-fn add_inbound(networks: &[NetworkWant], ruleset: &mut Ruleset) {
+fn add_inbound(networks: &[DesiredNetwork], ruleset: &mut Ruleset) {
     let mut by_vni = Vec::new();
     for network in networks {
         let vni = network.vni;
@@ -105,7 +105,7 @@ fn add_inbound(networks: &[NetworkWant], ruleset: &mut Ruleset) {
     ]);
 }
 
-fn add_outbound(networks: &[NetworkWant], ruleset: &mut Ruleset) {
+fn add_outbound(networks: &[DesiredNetwork], ruleset: &mut Ruleset) {
     // Without its device, what should be encrypted would leave by the default
     // route.
     let device = quoted(tunnel::DEVICE);
@@ -115,7 +115,7 @@ fn add_outbound(networks: &[NetworkWant], ruleset: &mut Ruleset) {
     ruleset.add_chains([("raw_output", Chain::hooked(hook, rules))]);
 }
 
-fn add_forwarded(networks: &[NetworkWant], ruleset: &mut Ruleset) {
+fn add_forwarded(networks: &[DesiredNetwork], ruleset: &mut Ruleset) {
     let mut forwarded = vec![
         "ip daddr @nodes iifname @container_bridges drop".to_owned(),
         // This host may be the router between two other nodes. Only the encrypted
@@ -184,18 +184,18 @@ pub(super) fn forward_head<A: Address>(side: &Side<'_, A>) -> Vec<String> {
 }
 
 /// The match for packets to a VXLAN port; `None` without networks.
-fn to_vxlan(networks: &[NetworkWant]) -> Option<String> {
+fn to_vxlan(networks: &[DesiredNetwork]) -> Option<String> {
     let ports: BTreeSet<String> = networks.iter().map(|it| it.port.to_string()).collect();
     let ports = Vec::from_iter(ports).join(", ");
     (!ports.is_empty()).then(|| format!("udp dport {{ {ports} }}"))
 }
 
-fn vteps(network: &NetworkWant) -> impl Iterator<Item = Ipv4Addr> {
+fn vteps(network: &DesiredNetwork) -> impl Iterator<Item = Ipv4Addr> {
     network.peers.iter().map(|peer| peer.vtep)
 }
 
 /// The addresses that a network's VXLAN packets may come from.
-fn sources(network: &NetworkWant) -> impl Iterator<Item = Ipv4Addr> {
+fn sources(network: &DesiredNetwork) -> impl Iterator<Item = Ipv4Addr> {
     vteps(network).chain(network.peer_sources.iter().copied())
 }
 

@@ -3,7 +3,7 @@
 use super::element::Set;
 use super::render::{declare, quoted};
 use super::segment::Segment;
-use super::{Address, Chain, Collection, Family, Protocol, PublishedWant, Ruleset};
+use super::{Address, Chain, Collection, DesiredPort, Family, Protocol, Ruleset};
 
 /// The MTU of an encrypted network when the hosts' MTU is 1,500 bytes. Unencrypted networks have a
 /// larger one.
@@ -31,7 +31,7 @@ pub(super) fn add_self_calls(ruleset: &mut Ruleset) {
 
 /// Masquerades connections to the published ports that require it. Extends the chain of
 /// [`add_self_calls`].
-pub(super) fn add_masqueraded<A: Address>(published: &[PublishedWant<A>], ruleset: &mut Ruleset) {
+pub(super) fn add_masqueraded<A: Address>(published: &[DesiredPort<A>], ruleset: &mut Ruleset) {
     let (ip, kind) = (ruleset.family.word(), ruleset.family.kind());
     let mut everywhere = Collection::new("type inet_proto . inet_service");
     let mut at = Collection::new(&format!("type {kind} . inet_proto . inet_service"));

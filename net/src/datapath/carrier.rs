@@ -4,7 +4,7 @@ use std::fmt;
 
 use crate::dataplane::{RemoteError, Services};
 use crate::in_words;
-use crate::tunnel::{KernelTunnel, Traffic, TunnelError, TunnelWant};
+use crate::tunnel::{DesiredTunnel, KernelTunnel, Traffic, TunnelError};
 
 /// The implementation that carries encrypted networks.
 #[derive(Debug, Default)]
@@ -29,7 +29,7 @@ impl Carrier {
     /// Applies the desired tunnel configuration, or removes the tunnel for `None`.
     pub(super) async fn put(
         &mut self,
-        want: Option<&TunnelWant>,
+        want: Option<&DesiredTunnel>,
         services: &mut Services,
     ) -> Result<(), RemoteError> {
         let Some(want) = want else {
@@ -51,7 +51,7 @@ impl Carrier {
         services.tunnel(Some(want)).await
     }
 
-    fn suits(&self, want: &TunnelWant) -> bool {
+    fn suits(&self, want: &DesiredTunnel) -> bool {
         match self {
             Self::Unknown | Self::Nobody => false,
             Self::Kernel(_) => !want.in_user_space,
@@ -104,7 +104,7 @@ impl Carrier {
 }
 
 /// Picks an implementation and stops the other one, because both use the same device name and port.
-async fn choose(want: &TunnelWant, services: &mut Services) -> Result<Carrier, RemoteError> {
+async fn choose(want: &DesiredTunnel, services: &mut Services) -> Result<Carrier, RemoteError> {
     let kernel = match want.in_user_space {
         true => None,
         false => KernelTunnel::open().await.unwrap_or_else(|error| {

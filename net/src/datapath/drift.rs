@@ -65,7 +65,7 @@ impl Drift {
 
 /// A difference that was repaired automatically.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Mended {
+pub struct Repair {
     pub at: SystemTime,
     pub drift: Drift,
 }
@@ -76,7 +76,7 @@ pub struct Comparison {
     /// The current differences.
     pub found: Vec<Drift>,
     /// Recent automatic repairs, oldest first.
-    pub mended: Vec<Mended>,
+    pub mended: Vec<Repair>,
     /// The checks that failed, with their reasons.
     pub problems: Vec<String>,
     /// How encrypted networks are carried, if there are any.
@@ -86,7 +86,7 @@ pub struct Comparison {
 /// The history of automatic repairs.
 #[derive(Debug, Default)]
 pub(super) struct Memory {
-    latest: VecDeque<Mended>,
+    latest: VecDeque<Repair>,
     counts: BTreeMap<Part, u64>,
 }
 
@@ -99,12 +99,12 @@ impl Memory {
                 self.latest.pop_front();
             }
             let at = SystemTime::now();
-            self.latest.push_back(Mended { at, drift });
+            self.latest.push_back(Repair { at, drift });
         }
     }
 
     /// Returns the most recent repairs.
-    pub(super) fn latest(&self) -> Vec<Mended> {
+    pub(super) fn latest(&self) -> Vec<Repair> {
         self.latest.iter().cloned().collect()
     }
 

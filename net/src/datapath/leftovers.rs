@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
 
-use super::Want;
+use super::DesiredState;
 use crate::balance::{Balanced, ConntrackError, Flows, Outcome, Unanswered};
 use crate::overlay::Range;
 
@@ -21,7 +21,12 @@ pub(super) struct Leftovers {
 
 impl Leftovers {
     /// Deletes the connections that became stale in the change from `before` to `want`.
-    pub(super) async fn end(&mut self, before: Option<&Want>, want: &Want, outcome: Outcome) {
+    pub(super) async fn end(
+        &mut self,
+        before: Option<&DesiredState>,
+        want: &DesiredState,
+        outcome: Outcome,
+    ) {
         match end_stale(before, want, outcome).await {
             Ok(unanswered) if unanswered.is_empty() => {}
             Ok(unanswered) => {
@@ -57,8 +62,8 @@ impl Leftovers {
 /// Deletes the connections to containers that no longer serve. Otherwise a client that reuses a
 /// source port would reach the dead backend of its previous connection.
 async fn end_stale(
-    before: Option<&Want>,
-    want: &Want,
+    before: Option<&DesiredState>,
+    want: &DesiredState,
     outcome: Outcome,
 ) -> Result<Unanswered, ConntrackError> {
     let now = &want.balance;
@@ -76,7 +81,10 @@ async fn end_stale(
 }
 
 /// Deletes the conntrack entries of removed networks, so that nothing of them stays in the kernel.
-async fn end_removed(before: Option<&Want>, want: &Want) -> Result<(), ConntrackError> {
+async fn end_removed(
+    before: Option<&DesiredState>,
+    want: &DesiredState,
+) -> Result<(), ConntrackError> {
     let now: BTreeSet<Range> = want.overlay.networks.iter().map(|it| it.range()).collect();
     let before = before.iter().flat_map(|before| &before.overlay.networks);
     let removed: Vec<Range> = before

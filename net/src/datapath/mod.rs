@@ -7,9 +7,9 @@
 
 mod carrier;
 mod drift;
-mod figures;
 mod leftovers;
 mod problem;
+mod stats;
 mod worker;
 
 use std::collections::BTreeSet;
@@ -20,17 +20,17 @@ use thiserror::Error;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::balance::BalanceWant;
+use crate::balance::DesiredBalancing;
 use crate::dataplane::{Launch, Plane, Remote, Services};
 use crate::dns::Table;
-use crate::fence::FenceWant;
-use crate::overlay::{NetlinkError, OverlayWant};
-use crate::tunnel::TunnelWant;
+use crate::fence::DesiredFence;
+use crate::overlay::{DesiredOverlay, NetlinkError};
+use crate::tunnel::DesiredTunnel;
 
 pub use carrier::Carried;
-pub use drift::{Comparison, Drift, Mended, Part};
-pub use figures::Figures;
+pub use drift::{Comparison, Drift, Part, Repair};
 pub use problem::Problem;
+pub use stats::Stats;
 use worker::{Request, Worker};
 
 /// Capacity of the request queue. Further callers wait.
@@ -38,11 +38,11 @@ const WAITING: usize = 64;
 
 /// The desired state of the data path. Anything not listed is removed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Want {
+pub struct DesiredState {
     /// The tunnel that carries encrypted networks.
-    pub tunnel: Option<TunnelWant>,
-    pub overlay: OverlayWant,
-    pub balance: BalanceWant,
+    pub tunnel: Option<DesiredTunnel>,
+    pub overlay: DesiredOverlay,
+    pub balance: DesiredBalancing,
     pub dns: Table,
     /// Keep a copy of the Docker engine's iptables rules, and put them back after
     /// a firewall reload has removed them.
@@ -105,7 +105,7 @@ impl DataPath {
     /// Applies `want` and returns the problems encountered. Once it returns, new connections follow
     /// `want`. Connections to containers that are neither serving nor held are deleted right
     /// afterwards (see [`settle`](Self::settle)). Calls are applied one at a time, in order.
-    pub async fn apply(&self, want: Want) -> Result<Vec<Problem>, Closed> {
+    pub async fn apply(&self, want: DesiredState) -> Result<Vec<Problem>, Closed> {
         self.ask(|answer| Request::Apply(Box::new(want), answer))
             .await
     }
@@ -118,7 +118,7 @@ impl DataPath {
 
     /// Arranges for these containers to be killed when the lease expires without being extended.
     /// The fence is in effect if this returns `Ok(None)`.
-    pub async fn fence(&self, want: FenceWant) -> Result<Option<Problem>, Closed> {
+    pub async fn fence(&self, want: DesiredFence) -> Result<Option<Problem>, Closed> {
         self.ask(|answer| Request::Fence(want, answer)).await
     }
 
@@ -134,7 +134,7 @@ impl DataPath {
     }
 
     /// Returns the data path's metrics.
-    pub async fn figures(&self) -> Result<Figures, Closed> {
+    pub async fn figures(&self) -> Result<Stats, Closed> {
         self.ask(Request::Count).await
     }
 
@@ -168,3 +168,12 @@ impl DataPath {
         answered.await.map_err(|_| Closed)
     }
 }
+
+#[deprecated(note = "use `DesiredState`")]
+pub type Want = DesiredState;
+
+#[deprecated(note = "use `Stats`")]
+pub type Figures = Stats;
+
+#[deprecated(note = "use `Repair`")]
+pub type Mended = Repair;

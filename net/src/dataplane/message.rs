@@ -9,10 +9,10 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::balance::{HoldProblem, PortBinding, RelayWant, SleepWant};
+use crate::balance::{DesiredActivation, DesiredRelay, HoldProblem, PortBinding};
 use crate::dns::{Answered, ListenProblem, Table};
-use crate::fence::FenceWant;
-use crate::tunnel::{Traffic, TunnelWant};
+use crate::fence::DesiredFence;
+use crate::tunnel::{DesiredTunnel, Traffic};
 
 /// The version of this program's data plane. Raise it with every change of the messages, and with
 /// every change that is worth replacing a running process. A process of another generation is
@@ -27,7 +27,7 @@ pub(super) enum Ask {
     /// The first request on each connection.
     Hello,
     /// Holds these ports too, and relays the connections that reach them.
-    Hold(BTreeMap<PortBinding, RelayWant>),
+    Hold(BTreeMap<PortBinding, DesiredRelay>),
     /// Releases all ports except these.
     Release(BTreeSet<PortBinding>),
     Name {
@@ -35,9 +35,9 @@ pub(super) enum Ask {
         table: Table,
     },
     /// Configures the tunnel for encrypted networks. `None` removes it.
-    Tunnel(Option<Box<TunnelWant>>),
+    Tunnel(Option<Box<DesiredTunnel>>),
     /// Kills these containers if the lease expires. An empty set removes the fence.
-    Fence(FenceWant),
+    Fence(DesiredFence),
     /// Requests the sockets for a successor. This process keeps serving them too.
     HandOver,
     /// A successor has taken over. The process accepts nothing new, and exits when its relayed
@@ -49,7 +49,7 @@ pub(super) enum Ask {
     /// Requests the metrics.
     Count,
     /// Updates the scale-to-zero state.
-    Sleep(SleepWant),
+    Sleep(DesiredActivation),
     /// Requests the scaled-to-zero services that have a waiting connection.
     Callers,
 }
@@ -145,7 +145,7 @@ mod tests {
 
     #[tokio::test]
     async fn messages_come_through_whole() {
-        let relay = RelayWant {
+        let relay = DesiredRelay {
             to: Some("10.0.0.9:80".parse().unwrap()),
             proxy: Some(ProxyProtocol::V2),
             wakes: true,
@@ -156,7 +156,7 @@ mod tests {
         };
         let ports = BTreeMap::from([
             (at(None), relay),
-            (at("::1".parse().ok()), RelayWant::default()),
+            (at("::1".parse().ok()), DesiredRelay::default()),
         ]);
         let frame = encode(&Ask::Hold(ports.clone())).unwrap();
         let Ask::Hold(got) = receive(&mut &frame[..]).await.unwrap() else {

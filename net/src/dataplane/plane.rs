@@ -6,10 +6,12 @@ use std::os::fd::OwnedFd;
 
 use super::message::PlaneFigures;
 use super::port_53;
-use crate::balance::{HeldSocket, HoldProblem, Holds, PortBinding, RelayWant, SleepWant};
+use crate::balance::{
+    DesiredActivation, DesiredRelay, HeldSocket, HoldProblem, Holds, PortBinding,
+};
 use crate::dns::{DnsError, DnsServer, ListenProblem, Table};
-use crate::fence::{Fence, FenceWant};
-use crate::tunnel::{Tunnel, TunnelError, TunnelWant};
+use crate::fence::{DesiredFence, Fence};
+use crate::tunnel::{DesiredTunnel, Tunnel, TunnelError};
 
 /// DNS, held ports, the encrypted tunnel and the fence. Dropping it closes its sockets.
 #[derive(Debug, Default)]
@@ -25,7 +27,10 @@ pub struct Plane {
 impl Plane {
     /// Binds the ports in `wanted` that are not held yet and updates their relay settings. Does not
     /// release ports that are no longer wanted.
-    pub(super) fn hold(&mut self, wanted: &BTreeMap<PortBinding, RelayWant>) -> Vec<HoldProblem> {
+    pub(super) fn hold(
+        &mut self,
+        wanted: &BTreeMap<PortBinding, DesiredRelay>,
+    ) -> Vec<HoldProblem> {
         self.holds.take(wanted)
     }
 
@@ -38,7 +43,7 @@ impl Plane {
     }
 
     /// Updates the scale-to-zero state.
-    pub(super) fn sleep(&mut self, want: &SleepWant) {
+    pub(super) fn sleep(&mut self, want: &DesiredActivation) {
         self.holds.sleep(want);
     }
 
@@ -69,7 +74,7 @@ impl Plane {
 
     /// Applies the desired tunnel configuration. Sessions with remaining peers continue unless the
     /// tunnel has to be recreated.
-    pub(super) async fn tunnel(&mut self, want: Option<&TunnelWant>) -> Result<(), TunnelError> {
+    pub(super) async fn tunnel(&mut self, want: Option<&DesiredTunnel>) -> Result<(), TunnelError> {
         let Some(want) = want else {
             self.tunnel = None;
             return Ok(());
@@ -89,7 +94,7 @@ impl Plane {
     }
 
     /// Fences exactly these containers.
-    pub(super) fn fence(&mut self, want: FenceWant) {
+    pub(super) fn fence(&mut self, want: DesiredFence) {
         match &self.fence {
             _ if want.containers.is_empty() => self.fence = None,
             Some(fence) => fence.change(want),
@@ -147,7 +152,7 @@ impl Plane {
         };
         self.holds.release(&BTreeSet::new());
         // This process gets no more wake-ups, so let waiting connections try now.
-        self.holds.sleep(&SleepWant::default());
+        self.holds.sleep(&DesiredActivation::default());
         tokio::join!(retire_names, self.holds.idle());
     }
 }

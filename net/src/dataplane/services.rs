@@ -5,11 +5,11 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use super::message::PlaneFigures;
 use super::{Plane, Remote, RemoteError};
-use crate::balance::{HoldProblem, PortBinding, RelayWant, SleepWant};
+use crate::balance::{DesiredActivation, DesiredRelay, HoldProblem, PortBinding};
 use crate::dns::{ListenProblem, Table};
-use crate::fence::FenceWant;
+use crate::fence::DesiredFence;
 use crate::in_words;
-use crate::tunnel::TunnelWant;
+use crate::tunnel::DesiredTunnel;
 
 /// The process that serves DNS, ports and the tunnel.
 #[derive(Debug)]
@@ -25,7 +25,7 @@ impl Services {
     /// Holds the ports in `wanted` in addition to the current ones, and returns all held ports.
     pub(crate) async fn hold(
         &mut self,
-        wanted: &BTreeMap<PortBinding, RelayWant>,
+        wanted: &BTreeMap<PortBinding, DesiredRelay>,
     ) -> Result<(BTreeSet<PortBinding>, Vec<HoldProblem>), RemoteError> {
         match self {
             Self::Here { plane, .. } => {
@@ -51,7 +51,7 @@ impl Services {
     }
 
     /// Updates the scale-to-zero state.
-    pub(crate) async fn sleep(&mut self, want: &SleepWant) -> Result<(), RemoteError> {
+    pub(crate) async fn sleep(&mut self, want: &DesiredActivation) -> Result<(), RemoteError> {
         match self {
             Self::Here { plane, .. } => {
                 plane.sleep(want);
@@ -81,7 +81,7 @@ impl Services {
     }
 
     /// Applies the desired tunnel configuration.
-    pub(crate) async fn tunnel(&mut self, want: Option<&TunnelWant>) -> Result<(), RemoteError> {
+    pub(crate) async fn tunnel(&mut self, want: Option<&DesiredTunnel>) -> Result<(), RemoteError> {
         match self {
             Self::Here { plane, .. } => plane
                 .tunnel(want)
@@ -92,7 +92,7 @@ impl Services {
     }
 
     /// Arranges for these containers to be killed when the lease expires.
-    pub(crate) async fn fence(&mut self, want: FenceWant) -> Result<(), RemoteError> {
+    pub(crate) async fn fence(&mut self, want: DesiredFence) -> Result<(), RemoteError> {
         match self {
             Self::Here { plane, .. } => {
                 plane.fence(want);

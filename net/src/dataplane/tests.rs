@@ -14,9 +14,9 @@ use tokio_util::sync::CancellationToken;
 use super::message::GENERATION;
 use super::server::{serve_as, socket_in};
 use super::{Launch, Remote, RemoteError};
-use crate::balance::{PortBinding, Protocol, RelayWant, SleepWant};
+use crate::balance::{DesiredActivation, DesiredRelay, PortBinding, Protocol};
 use crate::dns::{DnsNetwork, LISTEN_PORT, Table};
-use crate::fence::FenceWant;
+use crate::fence::DesiredFence;
 
 pub(super) const PATIENCE: Duration = Duration::from_secs(20);
 
@@ -58,7 +58,7 @@ fn some_port() -> u16 {
 }
 
 /// Returns ports to hold, and a server to relay to.
-fn holds(ports: &[(Protocol, u16)]) -> (BTreeMap<PortBinding, RelayWant>, TcpListener) {
+fn holds(ports: &[(Protocol, u16)]) -> (BTreeMap<PortBinding, DesiredRelay>, TcpListener) {
     let server = TcpListener::bind("127.0.0.1:0").unwrap();
     let SocketAddr::V4(to) = server.local_addr().unwrap() else {
         panic!("it was bound over IPv4");
@@ -66,9 +66,9 @@ fn holds(ports: &[(Protocol, u16)]) -> (BTreeMap<PortBinding, RelayWant>, TcpLis
     let ports = ports.iter().map(|(protocol, port)| {
         let binding = PortBinding::everywhere(*protocol, *port);
         let to = Some(to);
-        let relay = RelayWant {
+        let relay = DesiredRelay {
             to,
-            ..RelayWant::default()
+            ..DesiredRelay::default()
         };
         (binding, relay)
     });
@@ -140,7 +140,7 @@ async fn what_was_told_stays_when_the_daemon_goes() {
 
     // Whatever the next daemon sends first, the parts that it has not configured yet keep running.
     let mut daemon = remote(folder.path());
-    daemon.fence(FenceWant::default()).await.unwrap();
+    daemon.fence(DesiredFence::default()).await.unwrap();
     daemon.release(&BTreeSet::new()).await.unwrap();
     daemon.hold(&wanted).await.unwrap();
     assert_eq!(resolve(gateway).await, Ipv4Addr::new(10, 0, 0, 1));
@@ -175,9 +175,9 @@ async fn whoever_calls_a_service_without_a_task_is_heard_of_and_served_later() {
     let asleep = BTreeSet::from([Ipv4Addr::LOCALHOST]);
     let mut daemon = remote(folder.path());
     daemon.hold(&wanted).await.unwrap();
-    let want = SleepWant {
+    let want = DesiredActivation {
         asleep: asleep.clone(),
-        ..SleepWant::default()
+        ..DesiredActivation::default()
     };
     daemon.sleep(&want).await.unwrap();
     assert_eq!(daemon.called().await.unwrap(), BTreeSet::new());
@@ -188,7 +188,7 @@ async fn whoever_calls_a_service_without_a_task_is_heard_of_and_served_later() {
     while daemon.called().await.unwrap() != asleep {
         tokio::task::yield_now().await;
     }
-    daemon.sleep(&SleepWant::default()).await.unwrap();
+    daemon.sleep(&DesiredActivation::default()).await.unwrap();
     let mut heard = [0; 11];
     let server = server.set_nonblocking(true).map(|()| server).unwrap();
     let server = tokio::net::TcpListener::from_std(server).unwrap();

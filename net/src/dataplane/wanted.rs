@@ -4,22 +4,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use super::message::Ask;
-use crate::balance::{PortBinding, RelayWant, SleepWant};
+use crate::balance::{DesiredActivation, DesiredRelay, PortBinding};
 use crate::dns::Table;
-use crate::fence::FenceWant;
-use crate::tunnel::TunnelWant;
+use crate::fence::DesiredFence;
+use crate::tunnel::DesiredTunnel;
 
 /// The desired state, sent again whenever the process changes. `None` means that this daemon has
 /// not set that part, so a previous daemon's setting stays in effect.
 #[derive(Debug, Default)]
 pub(super) struct Wanted {
-    pub(super) ports: BTreeMap<PortBinding, RelayWant>,
+    pub(super) ports: BTreeMap<PortBinding, DesiredRelay>,
     /// All other ports are released.
     pub(super) only: Option<BTreeSet<PortBinding>>,
     pub(super) table: Option<Table>,
-    pub(super) tunnel: Option<Option<Box<TunnelWant>>>,
-    pub(super) fence: Option<FenceWant>,
-    pub(super) sleep: Option<SleepWant>,
+    pub(super) tunnel: Option<Option<Box<DesiredTunnel>>>,
+    pub(super) fence: Option<DesiredFence>,
+    pub(super) sleep: Option<DesiredActivation>,
 }
 
 impl Wanted {

@@ -1,10 +1,10 @@
 //! Anti-entropy: two nodes whose views differ find and repair the differences. Also probes dead
 //! nodes.
 
-use super::few::Few;
+use super::bounded_vec::Few;
 use super::message::{Brief, Kernel, Message};
 use super::node::NodeId;
-use super::roster::Seat;
+use super::rings::Seat;
 use super::state::Gossip;
 use super::time::Time;
 
@@ -184,7 +184,7 @@ mod tests {
     use super::super::fact::{Fact, Phase, TaskId};
     use super::super::node::Life;
     use super::super::output::Output;
-    use super::super::roster::Roster;
+    use super::super::rings::MemberRings;
     use super::super::timing::Timing;
     use super::super::wire::{DATAGRAM_BYTES, Packet};
     use super::*;
@@ -194,7 +194,7 @@ mod tests {
         let (me, other, timing) = (NodeId(1), NodeId(2), Timing::default());
         let start = Time::from_micros(1_000_000);
         let mut gossip = Gossip::new(me, 1, 1, timing, start);
-        gossip.set_members(start, Arc::new(Roster::new([me, other])));
+        gossip.set_members(start, Arc::new(MemberRings::new([me, other])));
         for task in 0..1_000 {
             let fact = Fact::Task(TaskId(task), Phase::Serving);
             gossip.set(start, fact).unwrap();

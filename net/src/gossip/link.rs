@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::message::Kernel;
-use super::roster::{Neighbour, Seat};
+use super::rings::{Neighbour, Seat};
 use super::time::Time;
 
 #[derive(Debug)]

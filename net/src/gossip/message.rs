@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::bounded_vec::Few;
 use super::fact::Change;
-use super::few::Few;
 use super::node::{Life, NodeId};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

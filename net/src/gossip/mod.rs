@@ -22,11 +22,10 @@
 //! - A process that was paused does not count that time ([`time`]). One that was late or wrongly
 //!   suspected uses longer timeouts for a while (`health.rs`).
 
+mod bounded_vec;
 mod budget;
 mod compare;
-mod dice;
 mod fact;
-mod few;
 mod health;
 mod link;
 mod message;
@@ -34,13 +33,14 @@ mod node;
 mod output;
 mod probe;
 mod record;
-mod roster;
-mod rumour;
+mod rings;
+mod rng;
 mod state;
 mod suspicion;
 mod table;
 mod time;
 mod timing;
+mod update;
 mod wire;
 
 pub use fact::{Change, Fact, FactKey, Phase, TaskId};
@@ -48,8 +48,15 @@ pub use message::Reason;
 pub use node::{Life, NodeId};
 pub use output::{Event, Output};
 pub use record::MOST_FACTS;
-pub use roster::Roster;
-pub use state::{Gossip, Standing, TooManyFacts};
+pub use rings::MemberRings;
+pub use state::{Gossip, MemberState, TooManyFacts};
 pub use time::Time;
 pub use timing::Timing;
 pub use wire::DATAGRAM_BYTES;
+
+#[deprecated(note = "use `MemberRings`")]
+pub type Roster = MemberRings;
+
+/// Deprecated name of [`MemberState`].
+#[doc(hidden)]
+pub use self::MemberState as Standing;

@@ -64,8 +64,8 @@ mod tests {
 
     use super::super::message::{Message, Reason};
     use super::super::output::Output;
-    use super::super::roster::Roster;
-    use super::super::state::{Gossip, Standing};
+    use super::super::rings::MemberRings;
+    use super::super::state::{Gossip, MemberState};
     use super::super::time::Time;
     use super::super::timing::Timing;
     use super::super::wire::Packet;
@@ -74,7 +74,7 @@ mod tests {
     #[test]
     fn whoever_lives_can_refute_whatever_is_said_of_it() {
         let (living, other, liar) = (NodeId(1), NodeId(2), NodeId(3));
-        let roster = Arc::new(Roster::new([living, other, liar]));
+        let roster = Arc::new(MemberRings::new([living, other, liar]));
         let mut now = Time::from_micros(1_000_000);
         let mut nodes = [living, other].map(|id| {
             let mut gossip = Gossip::new(id, 1, 1, Timing::default(), now);
@@ -115,7 +115,7 @@ mod tests {
                 }
             }
             let standing = nodes[1].1.standing(living);
-            assert_eq!(standing, Some(Standing::Alive), "{start}");
+            assert_eq!(standing, Some(MemberState::Alive), "{start}");
         }
     }
 }

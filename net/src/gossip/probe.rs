@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::link::{CloseLook, KERNEL_PAUSE, Link};
 use super::message::{Kernel, Message};
-use super::roster::Seat;
+use super::rings::Seat;
 use super::state::Gossip;
 use super::time::Time;
 

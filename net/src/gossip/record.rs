@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::bounded_vec::Few;
 use super::fact::{Change, Fact, FactKey};
-use super::few::Few;
 use super::message::{News, Reason, Stamped};
 use super::node::{Life, NodeId};
 use super::time::Time;

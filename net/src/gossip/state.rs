@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use super::budget::{self, Budget};
-use super::dice::Dice;
 use super::fact::{Change, Fact, FactKey};
 use super::health::Health;
 use super::link::Link;
@@ -12,7 +11,8 @@ use super::message::Message;
 use super::node::{Life, NodeId};
 use super::output::{Event, Output};
 use super::probe::Asked;
-use super::roster::{Roster, Seat};
+use super::rings::{MemberRings, Seat};
+use super::rng::Dice;
 use super::suspicion::Suspicions;
 use super::table::Table;
 use super::time::{AwakeClock, Time};
@@ -53,7 +53,7 @@ pub struct Gossip {
 
 /// The liveness state of a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Standing {
+pub enum MemberState {
     Alive,
     Suspect,
     Dead,
@@ -67,7 +67,7 @@ impl Gossip {
     /// Creates the state machine. `start` is in milliseconds and must increase with every start of
     /// this node's process. `seed` seeds this node's random generator.
     pub fn new(id: NodeId, start: u64, seed: u64, timing: Timing, now: Time) -> Self {
-        let alone = Arc::new(Roster::new([id]));
+        let alone = Arc::new(MemberRings::new([id]));
         let mut table = Table::new(alone);
         table.change(0, |own| own.begin(Life::of_start(start)));
         Self {
@@ -96,7 +96,7 @@ impl Gossip {
     }
 
     /// Replaces the list of members.
-    pub fn set_members(&mut self, now: Time, roster: Arc<Roster>) {
+    pub fn set_members(&mut self, now: Time, roster: Arc<MemberRings>) {
         self.turn(now, |gossip| gossip.move_to(roster));
     }
 
@@ -177,12 +177,12 @@ impl Gossip {
     }
 
     /// Returns the state of a member.
-    pub fn standing(&self, node: NodeId) -> Option<Standing> {
+    pub fn standing(&self, node: NodeId) -> Option<MemberState> {
         let seat = self.seat(node)?;
         Some(match self.table.is_up(seat) {
-            false => Standing::Dead,
-            true if self.suspicions.get(seat).is_some() => Standing::Suspect,
-            true => Standing::Alive,
+            false => MemberState::Dead,
+            true if self.suspicions.get(seat).is_some() => MemberState::Suspect,
+            true => MemberState::Alive,
         })
     }
 
@@ -215,7 +215,7 @@ impl Gossip {
         result
     }
 
-    fn move_to(&mut self, roster: Arc<Roster>) {
+    fn move_to(&mut self, roster: Arc<MemberRings>) {
         self.flush();
         let old = Arc::clone(&self.table.roster);
         let moved = |seat: Seat| roster.seat(old.id(seat));

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::message::{Kernel, Reason};
 use super::node::Life;
-use super::roster::Seat;
+use super::rings::Seat;
 use super::time::Time;
 use super::timing::Timing;
 

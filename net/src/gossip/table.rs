@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::dice;
 use super::node::NodeId;
 use super::record::Record;
-use super::roster::{Roster, Seat};
+use super::rings::{MemberRings, Seat};
+use super::rng;
 
 #[derive(Debug)]
 pub(super) struct Table {
-    pub(super) roster: Arc<Roster>,
+    pub(super) roster: Arc<MemberRings>,
     records: Vec<Record>,
     /// The XOR of the record hashes in each bucket.
     buckets: Vec<u64>,
@@ -21,18 +21,18 @@ pub(super) struct Table {
 const MOST_BUCKETS: usize = 256;
 
 impl Table {
-    pub(super) fn new(roster: Arc<Roster>) -> Self {
+    pub(super) fn new(roster: Arc<MemberRings>) -> Self {
         Self::holding(roster, BTreeMap::new())
     }
 
     /// Switches to a new roster, keeping the records of the remaining members.
-    pub(super) fn move_to(&mut self, roster: Arc<Roster>) {
+    pub(super) fn move_to(&mut self, roster: Arc<MemberRings>) {
         let ids = self.roster.members().iter().copied();
         let known = ids.zip(self.records.drain(..)).collect();
         *self = Self::holding(roster, known);
     }
 
-    fn holding(roster: Arc<Roster>, mut known: BTreeMap<NodeId, Record>) -> Self {
+    fn holding(roster: Arc<MemberRings>, mut known: BTreeMap<NodeId, Record>) -> Self {
         let members = roster.members().iter();
         let records: Vec<Record> = members
             .map(|id| known.remove(id).unwrap_or_default())
@@ -109,7 +109,7 @@ impl Table {
         let record = &self.records[seat as usize];
         let id = self.roster.id(seat);
         let standing = u64::from(record.life.refutations) << 1 | u64::from(record.dead.is_some());
-        let hash = dice::hash(&[
+        let hash = rng::hash(&[
             (id.0 >> 64) as u64,
             id.0 as u64,
             record.life.start,
@@ -139,7 +139,7 @@ impl Buckets {
 }
 
 fn bucket(id: NodeId) -> usize {
-    let [low, ..] = dice::hash(&[(id.0 >> 64) as u64, id.0 as u64]).to_le_bytes();
+    let [low, ..] = rng::hash(&[(id.0 >> 64) as u64, id.0 as u64]).to_le_bytes();
     usize::from(low)
 }
 
@@ -149,7 +149,7 @@ mod tests {
     use super::*;
 
     fn table(count: u128) -> Table {
-        Table::new(Arc::new(Roster::new((0..count).map(NodeId))))
+        Table::new(Arc::new(MemberRings::new((0..count).map(NodeId))))
     }
 
     #[test]
@@ -190,7 +190,7 @@ mod tests {
     fn beliefs_move_with_their_nodes() {
         let mut table = table(10);
         table.change(4, |record| record.begin(Life::of_start(9)));
-        table.move_to(Arc::new(Roster::new((3..8).map(NodeId))));
+        table.move_to(Arc::new(MemberRings::new((3..8).map(NodeId))));
         assert_eq!(table.get(1).life, Life::of_start(9));
         assert_eq!(table.up(), 5);
     }

@@ -85,8 +85,8 @@ pub(super) fn messages(datagram: &[u8]) -> impl Iterator<Item = Message> + '_ {
 mod tests {
     use proptest::prelude::*;
 
+    use super::super::bounded_vec::Few;
     use super::super::fact::{Change, Fact, FactKey, Phase, TaskId};
-    use super::super::few::Few;
     use super::super::message::{Brief, Kernel, News, Reason, Stamped};
     use super::super::node::{Life, NodeId};
     use super::*;

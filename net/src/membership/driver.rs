@@ -13,7 +13,7 @@ use tokio_util::task::TaskTracker;
 use super::hosts::{Hosts, PROBE_INTERVAL};
 use super::kernel::Kernels;
 use super::links::Links;
-use super::{Members, Settings, Told, View};
+use super::{LocalFacts, Members, Settings, View};
 use crate::gossip::{Fact, FactKey, Gossip, NodeId, Output, Time};
 use crate::quic::{Connection, Peer, Pool, Sent};
 
@@ -29,7 +29,7 @@ pub(super) enum Input {
 pub(super) struct Driver {
     gossip: Gossip,
     members: Arc<Members>,
-    told: Arc<Told>,
+    told: Arc<LocalFacts>,
     links: Links,
     kernels: Kernels,
     hosts: Hosts,
@@ -87,7 +87,7 @@ impl Driver {
         mut self,
         mut inputs: mpsc::Receiver<Input>,
         mut members: watch::Receiver<Arc<Members>>,
-        mut told: watch::Receiver<Arc<Told>>,
+        mut told: watch::Receiver<Arc<LocalFacts>>,
     ) {
         members.mark_changed();
         told.mark_changed();
@@ -178,7 +178,7 @@ impl Driver {
     }
 
     /// Replaces the announced phases of this node's tasks.
-    fn say(&mut self, told: Arc<Told>) {
+    fn say(&mut self, told: Arc<LocalFacts>) {
         let now = self.now();
         for task in self.told.keys().filter(|task| !told.contains_key(task)) {
             self.gossip.unset(now, FactKey::Task(*task));

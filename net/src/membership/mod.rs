@@ -2,7 +2,7 @@
 //! kernel probes.
 //!
 //! The caller supplies the member list ([`Members`]) and the phases of this node's tasks
-//! ([`Told`]). The driver publishes which nodes and tasks should get no traffic ([`View`]). All
+//! ([`LocalFacts`]). The driver publishes which nodes and tasks should get no traffic ([`View`]). All
 //! three are complete values in watch channels, so nothing queues, and a slow reader skips
 //! intermediate states but always sees the latest.
 //!
@@ -37,7 +37,7 @@ pub use view::{Absence, View};
 const INPUTS: usize = 1_024;
 
 /// The phases that this node announces for its own tasks.
-pub type Told = BTreeMap<TaskId, Phase>;
+pub type LocalFacts = BTreeMap<TaskId, Phase>;
 
 /// A node's gossip settings.
 #[derive(Debug, Clone, Copy)]
@@ -67,7 +67,7 @@ impl Membership {
         settings: Settings,
         pool: Pool,
         members: watch::Receiver<Arc<Members>>,
-        told: watch::Receiver<Arc<Told>>,
+        told: watch::Receiver<Arc<LocalFacts>>,
         tracker: &TaskTracker,
         stop: &CancellationToken,
     ) -> Self {
@@ -106,3 +106,7 @@ impl Membership {
         links::read(connection, self.inputs.clone())
     }
 }
+
+/// Deprecated name of [`LocalFacts`].
+#[doc(hidden)]
+pub use self::LocalFacts as Told;

@@ -6,7 +6,7 @@ use std::time::SystemTime;
 use super::*;
 use crate::gossip::Phase;
 use crate::identity::{Ca, NodeIdentity, NodeKey, Role};
-use crate::quic::{Access, Credentials, Door, Limits, PoolOptions, Router};
+use crate::quic::{Access, Credentials, Endpoint, Limits, PoolOptions, Router};
 
 const ALPN: &str = "test-gossip/1";
 /// A generous timeout for loaded hosts. Passing tests never wait for it.
@@ -14,9 +14,9 @@ const PATIENCE: std::time::Duration = std::time::Duration::from_secs(60);
 
 struct Node {
     id: NodeId,
-    door: Door,
+    door: Endpoint,
     view: watch::Receiver<Arc<View>>,
-    told: watch::Sender<Arc<Told>>,
+    told: watch::Sender<Arc<LocalFacts>>,
     members: watch::Sender<Arc<Members>>,
     tracker: TaskTracker,
     stop: CancellationToken,
@@ -47,7 +47,7 @@ impl Cluster {
             .unwrap();
         let identity = NodeIdentity::from_pem(&chain, key, self.ca.root_pem()).unwrap();
         let credentials = Credentials::new(identity).unwrap();
-        let door = Door::bind_with(address, credentials, Limits::default()).unwrap();
+        let door = Endpoint::bind_with(address, credentials, Limits::default()).unwrap();
         let pool = Pool::new(&door, PoolOptions::default());
         let settings = Settings {
             me: NodeId(id),
@@ -132,7 +132,7 @@ async fn what_a_node_says_of_its_tasks_reaches_all_and_goes_again() {
     let said = (nodes[3].id, task);
     nodes[3]
         .told
-        .send_replace(Arc::new(Told::from([(task, Phase::Draining)])));
+        .send_replace(Arc::new(LocalFacts::from([(task, Phase::Draining)])));
     for node in nodes.iter().filter(|node| node.id != said.0) {
         let draining = |view: &View| view.tasks.get(&said) == Some(&Phase::Draining);
         node.believes("the task drains", draining).await;

@@ -16,7 +16,7 @@ use rtnetlink::{Handle, LinkBridgePort, LinkMessageBuilder, LinkUnspec, LinkVxla
 use thiserror::Error;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{Step, TunnelHave, messages, sysctl};
+use super::{ObservedTunnel, Step, messages, sysctl};
 
 /// Deadline for one netlink request.
 const DEADLINE: Duration = Duration::from_secs(5);
@@ -178,7 +178,7 @@ impl Kernel {
         &mut self,
         name: &str,
         bridge: &str,
-        tunnel: &TunnelHave,
+        tunnel: &ObservedTunnel,
     ) -> Result<(), NetlinkError> {
         let mut link = LinkVxlan::new(name, tunnel.vni)
             .port(tunnel.port)

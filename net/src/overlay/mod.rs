@@ -10,24 +10,45 @@
 //! steps between them (pure), and [`Overlay`] executes them through netlink.
 
 mod address;
+mod desired;
 mod diff;
-mod have;
 mod kernel;
 mod messages;
 mod observe;
+mod observed;
 mod shell;
 mod subnet6;
 mod sysctl;
-mod want;
 mod watch;
 
 pub use address::{Mac, Subnet, SubnetError, mac_of};
+pub use desired::{DesiredNetwork, DesiredOverlay, DesiredPeer, DesiredRemote};
 pub use diff::{Plan, Step, diff, tunnel_name};
-pub use have::{BridgeHave, Have, TunnelHave};
 pub use kernel::NetlinkError;
+pub use observed::{ObservedBridge, ObservedOverlay, ObservedTunnel};
 pub use shell::{Overlay, OverlayProblem};
 pub use subnet6::{Range, Subnet6, Subnet6Error};
 pub(crate) use sysctl::quiet;
 pub use sysctl::{has_ipv6, prepare_ipv6};
-pub use want::{NetworkWant, OverlayWant, PeerWant, RemoteWant};
 pub(crate) use watch::LinkEvents;
+
+#[deprecated(note = "use `DesiredOverlay`")]
+pub type OverlayWant = DesiredOverlay;
+
+#[deprecated(note = "use `DesiredNetwork`")]
+pub type NetworkWant = DesiredNetwork;
+
+#[deprecated(note = "use `DesiredPeer`")]
+pub type PeerWant = DesiredPeer;
+
+#[deprecated(note = "use `DesiredRemote`")]
+pub type RemoteWant = DesiredRemote;
+
+#[deprecated(note = "use `ObservedOverlay`")]
+pub type Have = ObservedOverlay;
+
+#[deprecated(note = "use `ObservedBridge`")]
+pub type BridgeHave = ObservedBridge;
+
+#[deprecated(note = "use `ObservedTunnel`")]
+pub type TunnelHave = ObservedTunnel;

@@ -1,4 +1,4 @@
-//! Reads the kernel's tables into [`Have`].
+//! Reads the kernel's tables into [`ObservedOverlay`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
@@ -17,7 +17,7 @@ use rtnetlink::packet_route::neighbour::{
 
 use super::diff::TUNNEL_PREFIX;
 use super::kernel::{Kernel, NetlinkError};
-use super::{BridgeHave, Have, Mac, TunnelHave};
+use super::{Mac, ObservedBridge, ObservedOverlay, ObservedTunnel};
 
 /// Deadline for reading all tables.
 const DEADLINE: Duration = Duration::from_secs(10);
@@ -36,7 +36,7 @@ struct Tables {
 pub(super) async fn observe(
     kernel: &mut Kernel,
     bridges: &BTreeSet<String>,
-) -> Result<Have, NetlinkError> {
+) -> Result<ObservedOverlay, NetlinkError> {
     let tables = tokio::time::timeout(DEADLINE, read(kernel)).await;
     let tables = tables.map_err(|_| NetlinkError::TimedOut)??;
     kernel.indexes = tables
@@ -66,13 +66,13 @@ async fn read(kernel: &Kernel) -> Result<Tables, NetlinkError> {
     })
 }
 
-fn collect(tables: &Tables, wanted: &BTreeSet<String>) -> Have {
+fn collect(tables: &Tables, wanted: &BTreeSet<String>) -> ObservedOverlay {
     let names: BTreeMap<u32, &str> = tables
         .links
         .iter()
         .filter_map(|link| Some((link.header.index, name_of(link)?)))
         .collect();
-    let mut have = Have::default();
+    let mut have = ObservedOverlay::default();
     let mut concerned = wanted.clone();
     for link in &tables.links {
         if let Some((name, tunnel)) = read_tunnel(link, &names) {
@@ -130,12 +130,12 @@ fn port_of(link: &LinkMessage) -> &[InfoBridgePort] {
     port.unwrap_or(&[])
 }
 
-fn read_bridge(link: &LinkMessage) -> BridgeHave {
+fn read_bridge(link: &LinkMessage) -> ObservedBridge {
     let mac = link.attributes.iter().find_map(|it| match it {
         LinkAttribute::Address(bytes) => mac_from(bytes),
         _ => None,
     });
-    BridgeHave {
+    ObservedBridge {
         mac: mac.unwrap_or(Mac::UNKNOWN),
         mtu: mtu_of(link),
         up: link.header.flags.contains(LinkFlags::Up),
@@ -148,14 +148,14 @@ fn read_bridge(link: &LinkMessage) -> BridgeHave {
 fn read_tunnel<'a>(
     link: &'a LinkMessage,
     names: &BTreeMap<u32, &str>,
-) -> Option<(&'a str, TunnelHave)> {
+) -> Option<(&'a str, ObservedTunnel)> {
     let name = name_of(link).filter(|name| name.starts_with(TUNNEL_PREFIX))?;
     let infos = infos_of(link);
     if !infos.contains(&LinkInfo::Kind(InfoKind::Vxlan)) {
         return None;
     }
     let bridge = controller_of(link).and_then(|index| names.get(&index));
-    let mut tunnel = TunnelHave {
+    let mut tunnel = ObservedTunnel {
         vni: 0,
         port: 0,
         local_vtep: None,
@@ -184,7 +184,7 @@ fn read_tunnel<'a>(
     Some((name, tunnel))
 }
 
-fn read_ports(tables: &Tables, names: &BTreeMap<u32, &str>, have: &mut Have) {
+fn read_ports(tables: &Tables, names: &BTreeMap<u32, &str>, have: &mut ObservedOverlay) {
     for link in &tables.links {
         let bridge = controller_of(link).and_then(|index| names.get(&index));
         let (Some(bridge), Some(port)) = (bridge, name_of(link)) else {
@@ -200,7 +200,7 @@ fn read_ports(tables: &Tables, names: &BTreeMap<u32, &str>, have: &mut Have) {
     }
 }
 
-fn read_addresses(tables: &Tables, names: &BTreeMap<u32, &str>, have: &mut Have) {
+fn read_addresses(tables: &Tables, names: &BTreeMap<u32, &str>, have: &mut ObservedOverlay) {
     for message in &tables.addresses {
         let Some(bridge) = bridge_at(message.header.index, names, have) else {
             continue;
@@ -217,7 +217,7 @@ fn read_addresses(tables: &Tables, names: &BTreeMap<u32, &str>, have: &mut Have)
     }
 }
 
-fn read_neighbours(tables: &Tables, names: &BTreeMap<u32, &str>, have: &mut Have) {
+fn read_neighbours(tables: &Tables, names: &BTreeMap<u32, &str>, have: &mut ObservedOverlay) {
     for message in tables.neighbours.iter().chain(&tables.neighbours6) {
         if message.header.state != NeighbourState::Permanent {
             continue;
@@ -231,7 +231,7 @@ fn read_neighbours(tables: &Tables, names: &BTreeMap<u32, &str>, have: &mut Have
     }
 }
 
-fn read_forwards(tables: &Tables, names: &BTreeMap<u32, &str>, have: &mut Have) {
+fn read_forwards(tables: &Tables, names: &BTreeMap<u32, &str>, have: &mut ObservedOverlay) {
     for message in &tables.forwards {
         let tunnel = names.get(&message.header.ifindex);
         let tunnel = tunnel.and_then(|name| have.tunnels.get_mut(*name));
@@ -257,8 +257,8 @@ fn read_forwards(tables: &Tables, names: &BTreeMap<u32, &str>, have: &mut Have) 
 fn bridge_at<'a>(
     index: u32,
     names: &BTreeMap<u32, &str>,
-    have: &'a mut Have,
-) -> Option<&'a mut BridgeHave> {
+    have: &'a mut ObservedOverlay,
+) -> Option<&'a mut ObservedBridge> {
     names
         .get(&index)
         .and_then(|name| have.bridges.get_mut(*name))

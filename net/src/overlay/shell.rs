@@ -10,7 +10,7 @@ use super::diff::is_made;
 use super::kernel::{Kernel, NetlinkError};
 use super::observe::observe;
 use super::sysctl::{self, Switch};
-use super::{Have, OverlayWant, Plan, Step, diff};
+use super::{DesiredOverlay, ObservedOverlay, Plan, Step, diff};
 
 /// A problem that keeps an overlay from reaching its desired state.
 #[derive(Debug, Error)]
@@ -44,9 +44,9 @@ pub struct Overlay {
     kernel: Kernel,
     /// The cached kernel state: observed once, then updated with each step. `None` when it may be
     /// stale.
-    have: Option<Have>,
+    have: Option<ObservedOverlay>,
     /// The desired state that was last applied completely.
-    done: Option<OverlayWant>,
+    done: Option<DesiredOverlay>,
     /// Whether every sysctl could be set at the last check. If not, each plan checks again, so that
     /// the problem is reported until it is solved.
     prepared: bool,
@@ -74,7 +74,7 @@ impl Overlay {
     }
 
     /// Returns whether `want` is known to have been applied completely.
-    pub(crate) fn has_done(&self, want: &OverlayWant) -> bool {
+    pub(crate) fn has_done(&self, want: &DesiredOverlay) -> bool {
         self.done.as_ref() == Some(want)
     }
 
@@ -87,7 +87,7 @@ impl Overlay {
     /// any problems to `problems`.
     pub async fn plan(
         &mut self,
-        want: &OverlayWant,
+        want: &DesiredOverlay,
         problems: &mut Vec<OverlayProblem>,
     ) -> Option<Plan> {
         if self.done.as_ref() == Some(want) {
@@ -117,7 +117,7 @@ impl Overlay {
     /// not set. Changes nothing.
     pub(crate) async fn compare(
         &mut self,
-        want: &OverlayWant,
+        want: &DesiredOverlay,
         problems: &mut Vec<OverlayProblem>,
     ) -> Option<(Plan, Vec<String>)> {
         self.doubt();
@@ -131,8 +131,8 @@ impl Overlay {
 
     fn follow(
         &mut self,
-        want: &OverlayWant,
-        have: Have,
+        want: &DesiredOverlay,
+        have: ObservedOverlay,
         problems: &mut Vec<OverlayProblem>,
     ) -> Plan {
         let plan = diff(want, &have);
@@ -147,14 +147,14 @@ impl Overlay {
     }
 
     /// Executes the first half of `plan`.
-    pub async fn grow(&mut self, want: &OverlayWant, plan: &Plan) -> Vec<OverlayProblem> {
+    pub async fn grow(&mut self, want: &DesiredOverlay, plan: &Plan) -> Vec<OverlayProblem> {
         let wanted = want.networks.iter().map(|network| network.bridge.clone());
         self.used.extend(wanted);
         self.execute(&plan.grow).await
     }
 
     /// Executes the second half of `plan`.
-    pub async fn shrink(&mut self, want: &OverlayWant, plan: &Plan) -> Vec<OverlayProblem> {
+    pub async fn shrink(&mut self, want: &DesiredOverlay, plan: &Plan) -> Vec<OverlayProblem> {
         let problems = self.execute(&plan.shrink).await;
         let wanted: BTreeSet<String> = want
             .networks
@@ -179,9 +179,9 @@ impl Overlay {
 
     async fn look(
         &mut self,
-        want: &OverlayWant,
+        want: &DesiredOverlay,
         problems: &mut Vec<OverlayProblem>,
-    ) -> Option<Have> {
+    ) -> Option<ObservedOverlay> {
         let wanted = want.networks.iter().map(|network| &network.bridge);
         let bridges: BTreeSet<String> = wanted.chain(&self.used).cloned().collect();
         let have = match observe(&mut self.kernel, &bridges).await {
@@ -198,8 +198,8 @@ impl Overlay {
 
     async fn prepare(
         &mut self,
-        want: &OverlayWant,
-        have: &Have,
+        want: &DesiredOverlay,
+        have: &ObservedOverlay,
         problems: &mut Vec<OverlayProblem>,
     ) {
         if !want.networks.is_empty() {
@@ -234,7 +234,7 @@ impl Overlay {
 }
 
 /// Returns the sysctls that `want` requires.
-fn switches(want: &OverlayWant, have: &Have) -> Vec<Switch> {
+fn switches(want: &DesiredOverlay, have: &ObservedOverlay) -> Vec<Switch> {
     let mut switches = Vec::new();
     if !want.networks.is_empty() {
         switches.extend(sysctl::of_host());

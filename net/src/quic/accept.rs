@@ -11,8 +11,8 @@ use tracing::debug;
 
 use super::connection::{Connection, Peer};
 use super::dial::certificates;
-use super::door::Shared;
-use super::gate::{Pass, Verdict};
+use super::endpoint::Shared;
+use super::handshake_limit::{Pass, Verdict};
 use super::hello;
 use super::limits::ANONYMOUS_STREAMS;
 use super::refusal::{Refusal, RefusalCode};

@@ -11,7 +11,7 @@ use rustls::pki_types::CertificateDer;
 use thiserror::Error;
 
 use super::framed::FramedStream;
-use super::gate::Pass;
+use super::handshake_limit::Pass;
 use super::refusal::{Refusal, RefusalCode, printable};
 use super::registry::{Registration, Registry};
 use super::router::Access;

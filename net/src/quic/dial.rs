@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout_at};
 use super::accept::canonical;
 use super::address::Address;
 use super::connection::{Connection, ConnectionLost, Peer};
-use super::door::Shared;
+use super::endpoint::Shared;
 use super::hello::{self, HelloError};
 use super::refusal::{RefusalCode, printable};
 use super::router::Access;

@@ -12,12 +12,12 @@ mod address;
 mod connection;
 mod credentials;
 mod dial;
-mod door;
 mod duplex;
+mod endpoint;
 mod frame;
 mod framed;
 pub(crate) mod fuzzing;
-mod gate;
+mod handshake_limit;
 mod hello;
 mod limits;
 mod path;
@@ -38,8 +38,8 @@ pub use address::Address;
 pub use connection::{Connection, ConnectionLost, DatagramError, Peer, Sent};
 pub use credentials::Credentials;
 pub use dial::DialError;
-pub use door::{BindError, Door, DoorStats, ServeError};
 pub use duplex::Duplex;
+pub use endpoint::{BindError, Endpoint, EndpointStats, ServeError};
 pub use framed::{FrameError, FramedReceiver, FramedSender, FramedStream};
 pub use limits::Limits;
 pub use path::{be_measured, measure_path};
@@ -48,3 +48,9 @@ pub use quinn::{RecvStream, SendStream};
 pub use refusal::{Refusal, RefusalCode};
 pub use router::{Access, Router};
 pub use rpc::{CallError, call, serve_calls};
+
+#[deprecated(note = "use `Endpoint`")]
+pub type Door = Endpoint;
+
+#[deprecated(note = "use `EndpointStats`")]
+pub type DoorStats = EndpointStats;

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use super::address::Address;
 use super::connection::Connection;
 use super::dial::{Call, DialError, dial};
-use super::door::Door;
+use super::endpoint::Endpoint;
 use super::rpc::{self, CallError};
 use super::verify::Expect;
 
@@ -38,7 +38,7 @@ pub struct Pool {
 }
 
 struct PoolShared {
-    door: Door,
+    door: Endpoint,
     options: PoolOptions,
     nodes: Mutex<HashMap<String, Node>>,
 }
@@ -83,7 +83,7 @@ impl Default for PoolOptions {
 }
 
 impl Pool {
-    pub fn new(door: &Door, options: PoolOptions) -> Self {
+    pub fn new(door: &Endpoint, options: PoolOptions) -> Self {
         Self {
             shared: Arc::new(PoolShared {
                 door: door.clone(),
@@ -94,7 +94,7 @@ impl Pool {
     }
 
     /// Returns the endpoint, for connections that are not to be shared.
-    pub fn door(&self) -> &Door {
+    pub fn door(&self) -> &Endpoint {
         &self.shared.door
     }
 
@@ -284,7 +284,7 @@ async fn dial_for_all(
     pool: Weak<PoolShared>,
     target: Target,
     pause: Duration,
-    door: Arc<super::door::Shared>,
+    door: Arc<super::endpoint::Shared>,
     dial_timeout: Duration,
     announce: watch::Sender<Option<Result<Connection, DialError>>>,
 ) {

@@ -10,7 +10,7 @@ use rtnetlink::{Handle, LinkUnspec, LinkWireguard};
 use tokio_util::task::AbortOnDropHandle;
 use tun_rs::{DeviceBuilder, SyncDevice};
 
-use super::TunnelWant;
+use super::DesiredTunnel;
 use crate::overlay::NetlinkError;
 
 /// The device's name on every host.
@@ -28,7 +28,7 @@ pub(super) fn make(mtu: u16) -> io::Result<SyncDevice> {
 }
 
 /// Assigns the device's address and brings it up.
-pub(super) async fn set_up(want: &TunnelWant) -> Result<(), NetlinkError> {
+pub(super) async fn set_up(want: &DesiredTunnel) -> Result<(), NetlinkError> {
     let (handle, _connection) = connect()?;
     let link = find(&handle).await?;
     let index = link

@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use super::pair::{LONGEST_CONTROL, Received};
 use super::peers::{Peers, Sorted};
 use super::train::Train;
-use super::{PrivateKey, TunnelPeer, TunnelWant};
+use super::{DesiredTunnel, PrivateKey, TunnelPeer};
 
 /// Larger than any packet with its virtio header.
 const LONGEST: usize = (1 << 16) + 64;
@@ -17,7 +17,7 @@ static PEERS: LazyLock<Peers> = LazyLock::new(|| {
         digits.parse().expect("a key is 64 digits")
     };
     let host = |last| Ipv4Addr::new(192, 0, 2, last);
-    let want = TunnelWant {
+    let want = DesiredTunnel {
         address: Ipv4Addr::new(240, 83, 0, 1),
         prefix: 16,
         mtu: 1440,

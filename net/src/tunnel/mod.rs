@@ -10,6 +10,7 @@
 //! `bundle` and `pump` move packets.
 
 mod bundle;
+mod desired;
 mod device;
 pub(crate) mod fuzzing;
 mod kernel;
@@ -20,14 +21,16 @@ mod pump;
 mod shell;
 mod traffic;
 mod train;
-mod want;
 
 #[cfg(test)]
 mod tests;
 
+pub use desired::{DesiredTunnel, TunnelPeer};
 pub use device::DEVICE;
 pub use kernel::KernelTunnel;
 pub use key::{KeyError, PrivateKey, PublicKey};
 pub use shell::{Tunnel, TunnelError};
 pub use traffic::Traffic;
-pub use want::{TunnelPeer, TunnelWant};
+
+#[deprecated(note = "use `DesiredTunnel`")]
+pub type TunnelWant = DesiredTunnel;

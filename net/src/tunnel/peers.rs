@@ -10,9 +10,9 @@ use boringtun::noise::handshake::parse_handshake_anon;
 use boringtun::noise::rate_limiter::RateLimiter;
 use boringtun::noise::{Packet, Tunn, TunnResult};
 
+use super::desired::in_use;
 use super::pair::{LONGEST_CONTROL, Pair, PairId};
-use super::want::in_use;
-use super::{PrivateKey, PublicKey, TunnelWant};
+use super::{DesiredTunnel, PrivateKey, PublicKey};
 
 /// Handshake initiations processed per second. Above this rate, senders must prove their address
 /// with a cookie.
@@ -60,7 +60,7 @@ pub(super) enum Sorted {
 
 impl Peers {
     /// Builds the table for `want`, keeping the sessions of `before`.
-    pub(super) fn new(want: &TunnelWant, before: &Self) -> Self {
+    pub(super) fn new(want: &DesiredTunnel, before: &Self) -> Self {
         let known = before.by_index.values();
         let known: BTreeMap<_, _> = known.map(|(_, pair)| (pair.id.clone(), pair)).collect();
         let mut peers = Self {

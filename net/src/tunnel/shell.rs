@@ -20,7 +20,7 @@ use super::device;
 use super::pair::LONGEST_CONTROL;
 use super::peers::Peers;
 use super::pump::{Shared, inward, outward};
-use super::{DEVICE, Traffic, TunnelWant};
+use super::{DEVICE, DesiredTunnel, Traffic};
 use crate::overlay::NetlinkError;
 
 /// Interval for running the protocol's timers, whose periods are seconds.
@@ -50,7 +50,7 @@ pub enum TunnelError {
 /// A running user-space tunnel. Dropping it stops it and removes the device.
 pub struct Tunnel {
     shared: Arc<Shared>,
-    want: TunnelWant,
+    want: DesiredTunnel,
     threads: Vec<JoinHandle<()>>,
     _timer: AbortOnDropHandle<()>,
 }
@@ -58,7 +58,7 @@ pub struct Tunnel {
 impl Tunnel {
     /// Starts the tunnel in the network namespace of the calling thread, which must be in a tokio
     /// runtime.
-    pub async fn start(want: &TunnelWant) -> Result<Self, TunnelError> {
+    pub async fn start(want: &DesiredTunnel) -> Result<Self, TunnelError> {
         let device = device::make(want.mtu).map_err(TunnelError::Device)?;
         device::set_up(want).await.map_err(TunnelError::SetUp)?;
         let socket = open(want.port).map_err(|source| TunnelError::Port {
@@ -97,14 +97,14 @@ impl Tunnel {
     }
 
     /// Returns whether `want` can be applied without a new device or socket.
-    pub fn can_become(&self, want: &TunnelWant) -> bool {
-        let shape = |it: &TunnelWant| (it.address, it.prefix, it.mtu, it.port);
+    pub fn can_become(&self, want: &DesiredTunnel) -> bool {
+        let shape = |it: &DesiredTunnel| (it.address, it.prefix, it.mtu, it.port);
         shape(&self.want) == shape(want)
     }
 
     /// Applies `want`, which must satisfy [`can_become`](Self::can_become). Sessions whose peer and
     /// keys remain continue.
-    pub async fn change(&mut self, want: &TunnelWant) -> Result<(), TunnelError> {
+    pub async fn change(&mut self, want: &DesiredTunnel) -> Result<(), TunnelError> {
         device::set_up(want).await.map_err(TunnelError::SetUp)?;
         if self.want != *want {
             self.set_peers(want);
@@ -122,7 +122,7 @@ impl Tunnel {
         }
     }
 
-    fn set_peers(&self, want: &TunnelWant) {
+    fn set_peers(&self, want: &DesiredTunnel) {
         let before = self.shared.peers.load();
         let peers = Arc::new(Peers::new(want, &before));
         self.shared.peers.store(Arc::clone(&peers));

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use super::pair::Received;
 use super::peers::{Peers, Sorted};
-use super::{PrivateKey, PublicKey, TunnelPeer, TunnelWant};
+use super::{DesiredTunnel, PrivateKey, PublicKey, TunnelPeer};
 
 struct End {
     address: Ipv4Addr,
@@ -31,7 +31,7 @@ impl End {
 
     fn learn(&mut self, other: (Ipv4Addr, SocketAddrV4, Vec<PublicKey>)) {
         let (address, endpoint, keys) = other;
-        let want = TunnelWant {
+        let want = DesiredTunnel {
             address: self.address,
             prefix: 16,
             mtu: 1440,

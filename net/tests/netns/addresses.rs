@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, TcpListener};
 use std::slice::from_ref;
 use std::time::Instant;
 
-use net::balance::{PublishedWant, VipWant};
+use net::balance::{DesiredPort, DesiredVip};
 
 use crate::containers::{call, hear};
 use crate::lab::{PATIENCE, can_build, exec, inside, ip};
@@ -12,8 +12,8 @@ use crate::site::{CLIENT, Site};
 
 const CLIENT6: &str = "fd77::63";
 
-fn at(ip: impl Into<IpAddr>, port: PublishedWant) -> PublishedWant {
-    PublishedWant {
+fn at(ip: impl Into<IpAddr>, port: DesiredPort) -> DesiredPort {
+    DesiredPort {
         host_ip: Some(ip.into()),
         ..port
     }
@@ -21,7 +21,7 @@ fn at(ip: impl Into<IpAddr>, port: PublishedWant) -> PublishedWant {
 
 /// Applies the state until it succeeds. A child process that another test is spawning may briefly
 /// keep a released socket open.
-fn apply_again(site: &mut Site, vips: &[VipWant], port: &PublishedWant) {
+fn apply_again(site: &mut Site, vips: &[DesiredVip], port: &DesiredPort) {
     for host in 0..3 {
         let want = site.want(host, vips, from_ref(port));
         let start = Instant::now();

@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 
 use hickory_proto::op::{Message, ResponseCode};
 use hickory_proto::rr::RecordType;
-use net::datapath::Want;
+use net::datapath::DesiredState;
 use net::dns::LISTEN_PORT;
 
 use crate::lab::{Lab, PATIENCE, can_build, eventually, exec, inside, ip};
@@ -82,7 +82,7 @@ impl Drop for Container {
     }
 }
 
-fn intercepting(overlays: [&Overlay; 2], targets: &[(Ipv4Addr, &Container)]) -> Want {
+fn intercepting(overlays: [&Overlay; 2], targets: &[(Ipv4Addr, &Container)]) -> DesiredState {
     let mut want = want(&overlays.map(Clone::clone), 0, 1);
     for (address, container) in targets {
         let client = want.dns.clients.entry(*address).or_default();

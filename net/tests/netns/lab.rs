@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use net::datapath::{Comparison, DataPath, Want};
+use net::datapath::{Comparison, DataPath, DesiredState};
 use nix::sched::{CloneFlags, setns};
 use tokio::runtime::{Builder, Runtime};
 
@@ -192,12 +192,12 @@ impl Host {
     }
 
     /// Applies `want` and returns the descriptions of the problems.
-    pub(crate) fn try_apply(&mut self, want: Want) -> Vec<String> {
+    pub(crate) fn try_apply(&mut self, want: DesiredState) -> Vec<String> {
         self.apply_timed(want).0
     }
 
     /// Like `try_apply`, and also returns how long it took until `want` was in effect.
-    fn apply_timed(&mut self, want: Want) -> (Vec<String>, Duration) {
+    fn apply_timed(&mut self, want: DesiredState) -> (Vec<String>, Duration) {
         if self.path.is_none() {
             self.start(&[]);
         }
@@ -215,7 +215,7 @@ impl Host {
     }
 
     /// Applies `want`, panicking on any problem. Returns how long it took until it was in effect.
-    pub(crate) fn apply(&mut self, want: Want) -> Duration {
+    pub(crate) fn apply(&mut self, want: DesiredState) -> Duration {
         let (problems, time) = self.apply_timed(want);
         assert!(problems.is_empty(), "{problems:?}");
         time

@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 use std::slice::from_ref;
 
-use net::datapath::Want;
+use net::datapath::DesiredState;
 
 use crate::containers::Server;
 use crate::lab::{Lab, can_build, exec, ip};
@@ -15,7 +15,7 @@ use crate::wants::{Overlay, want};
 const CARRIERS: [(bool, &[usize]); 3] = [(false, &[]), (true, &[]), (true, &[0, 1])];
 
 /// The want of `host` when it is at `own` and knows its peer at `peer`.
-fn want_at(overlay: &Overlay, host: usize, own: Ipv4Addr, peer: Ipv4Addr) -> Want {
+fn want_at(overlay: &Overlay, host: usize, own: Ipv4Addr, peer: Ipv4Addr) -> DesiredState {
     let mut want = want(from_ref(overlay), host, 2);
     if let Some(tunnel) = &mut want.tunnel {
         tunnel.peers[0].endpoint.set_ip(peer);

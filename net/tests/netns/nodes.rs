@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use net::datapath::Want;
+use net::datapath::DesiredState;
 
 use crate::lab::{Lab, exec};
 use crate::wants::{Overlay, TUNNEL_PORT, want};
@@ -85,7 +85,7 @@ impl Nodes {
     }
 
     /// Applies on both nodes what `change` makes of a want with host access.
-    pub(crate) fn apply(&mut self, change: impl Fn(&mut Want)) {
+    pub(crate) fn apply(&mut self, change: impl Fn(&mut DesiredState)) {
         for host in 0..2 {
             let mut want = want(&self.overlays, host, 2);
             want.balance.host_access = true;

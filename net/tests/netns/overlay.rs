@@ -2,7 +2,7 @@
 
 use std::slice::from_ref;
 
-use net::datapath::Want;
+use net::datapath::DesiredState;
 
 use crate::containers::{Server, call, hear};
 use crate::lab::{Lab, can_build, eventually, exec, ip};
@@ -232,7 +232,7 @@ fn removing_everything_leaves_nothing() {
     let before = lab.hosts[0].state();
     lab.hosts[0].apply(want(from_ref(&overlay), 0, 2));
     assert_ne!(lab.hosts[0].state(), before);
-    lab.hosts[0].apply(Want::default());
+    lab.hosts[0].apply(DesiredState::default());
     let space = lab.hosts[0].space.clone();
     assert_eq!(exec(&space, "ip", "-o link show type vxlan"), "");
     lab.hosts[0].apply(want(&[overlay], 0, 2));
@@ -247,7 +247,7 @@ fn a_daemon_that_died_before_a_network_went_away_cleans_up_after() {
     }
     let (mut lab, ..) = pair(false);
     lab.hosts[0].stop();
-    lab.hosts[0].apply(Want::default());
+    lab.hosts[0].apply(DesiredState::default());
     let space = &lab.hosts[0].space;
     assert_eq!(exec(space, "ip", "-o link show type vxlan"), "");
     assert_eq!(exec(space, "ip", "neigh show nud permanent"), "");

@@ -3,7 +3,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
-use net::balance::{Protocol, PublishedWant};
+use net::balance::{DesiredPort, Protocol};
 use net::dns::LISTEN_PORT;
 
 use crate::containers::{Datagrams, Server, hear, start_udp};
@@ -38,7 +38,7 @@ fn an_internal_network_is_reached_by_its_published_ports_alone() {
         port(Protocol::Tcp, 82, INTERNAL, 12),
         // A UDP server on a wildcard address takes the source of its answer from
         // the route to the client, so the client must seem to be on this network.
-        PublishedWant {
+        DesiredPort {
             masquerade: true,
             ..port(Protocol::Udp, 82, INTERNAL, 12)
         },
@@ -105,7 +105,7 @@ fn a_masqueraded_port_shows_the_entry_node_and_the_vip_shows_the_caller() {
     let _server = Server::start(&task, 8080, "a");
     start_udp(&task, 8080, "a");
     let service = vip(&nodes.overlays[APP], 100, &[11]);
-    let port = |protocol, number, host_ip| PublishedWant {
+    let port = |protocol, number, host_ip| DesiredPort {
         masquerade: true,
         host_ip,
         ..published(protocol, number, &service.backends)

@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, Shutdown, TcpListener, TcpStream};
 use std::thread::{self, JoinHandle};
 
-use net::balance::{ProxyProtocol, PublishedWant};
+use net::balance::{DesiredPort, ProxyProtocol};
 use socket2::SockRef;
 
 use crate::containers::{Load, call, hear};
@@ -76,8 +76,8 @@ fn header(client: &mut TcpStream) -> Option<String> {
     Some(format!("{} {}", ips[0], ips[1]))
 }
 
-fn telling(proxy: ProxyProtocol, port: PublishedWant) -> PublishedWant {
-    PublishedWant {
+fn telling(proxy: ProxyProtocol, port: DesiredPort) -> DesiredPort {
+    DesiredPort {
         proxy: Some(proxy),
         ..port
     }

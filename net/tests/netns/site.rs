@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::slice::from_ref;
 
-use net::balance::{Protocol, PublishedWant, VipWant};
-use net::datapath::Want;
+use net::balance::{DesiredPort, DesiredVip, Protocol};
+use net::datapath::DesiredState;
 
 use crate::containers::Server;
 use crate::lab::Lab;
@@ -69,7 +69,12 @@ impl Site {
         self.overlay.ip6(1 + u8::try_from(host).unwrap())
     }
 
-    pub(crate) fn want(&self, host: usize, vips: &[VipWant], ports: &[PublishedWant]) -> Want {
+    pub(crate) fn want(
+        &self,
+        host: usize,
+        vips: &[DesiredVip],
+        ports: &[DesiredPort],
+    ) -> DesiredState {
         let mut want = want(from_ref(&self.overlay), host, 3);
         want.balance.vips = vips.to_vec();
         want.balance.published = ports.to_vec();
@@ -77,18 +82,18 @@ impl Site {
         want
     }
 
-    pub(crate) fn apply(&mut self, vips: &[VipWant], ports: &[PublishedWant]) {
+    pub(crate) fn apply(&mut self, vips: &[DesiredVip], ports: &[DesiredPort]) {
         for host in 0..3 {
             let want = self.want(host, vips, ports);
             self.lab.hosts[host].apply(want);
         }
     }
 
-    pub(crate) fn vip(&self, backends: &[u8]) -> VipWant {
+    pub(crate) fn vip(&self, backends: &[u8]) -> DesiredVip {
         vip(&self.overlay, 100, backends)
     }
 
-    pub(crate) fn port(&self, port: u16, backends: &[u8]) -> PublishedWant {
+    pub(crate) fn port(&self, port: u16, backends: &[u8]) -> DesiredPort {
         let backends: Vec<Ipv4Addr> = backends.iter().map(|it| self.overlay.ip(*it)).collect();
         published(Protocol::Tcp, port, &backends)
     }

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddrV4};
 
-use net::balance::{BalanceWant, Protocol, PublishedWant, VipWant};
-use net::datapath::Want;
+use net::balance::{DesiredBalancing, DesiredPort, DesiredVip, Protocol};
+use net::datapath::DesiredState;
 use net::dns::{DnsNetwork, Table};
-use net::overlay::{NetworkWant, OverlayWant, PeerWant, RemoteWant, Subnet, Subnet6};
-use net::tunnel::{DEVICE, PrivateKey, TunnelPeer, TunnelWant};
+use net::overlay::{DesiredNetwork, DesiredOverlay, DesiredPeer, DesiredRemote, Subnet, Subnet6};
+use net::tunnel::{DEVICE, DesiredTunnel, PrivateKey, TunnelPeer};
 
 pub(crate) const TUNNEL_PORT: u16 = 2378;
 
@@ -79,10 +79,10 @@ impl Overlay {
         self.ip(1 + u8::try_from(host).unwrap())
     }
 
-    fn want(&self, host: usize, hosts: usize) -> NetworkWant {
+    fn want(&self, host: usize, hosts: usize) -> DesiredNetwork {
         let peers = (0..hosts).filter(|peer| *peer != host);
         let remote = |(_, at): &&(u8, usize)| *at != host;
-        NetworkWant {
+        DesiredNetwork {
             id: format!("net{}", self.number),
             bridge: self.bridge(),
             vni: 4096 + u32::from(self.number),
@@ -94,7 +94,7 @@ impl Overlay {
             subnet6: self.subnet6(),
             gateway: self.gateway(host),
             peers: peers
-                .map(|peer| PeerWant {
+                .map(|peer| DesiredPeer {
                     vtep: self.vtep(peer),
                     gateway: self.gateway(peer),
                 })
@@ -104,7 +104,7 @@ impl Overlay {
                 .containers
                 .iter()
                 .filter(remote)
-                .map(|(last, at)| RemoteWant::new(self.ip(*last), self.vtep(*at)))
+                .map(|(last, at)| DesiredRemote::new(self.ip(*last), self.vtep(*at)))
                 .collect(),
             vips: self.vips.iter().map(|last| self.ip(*last)).collect(),
             internal: self.internal,
@@ -112,9 +112,9 @@ impl Overlay {
     }
 
     /// Returns the encrypted tunnel of `host`, with all other hosts as peers.
-    pub(crate) fn tunnel(&self, host: usize, hosts: usize) -> TunnelWant {
+    pub(crate) fn tunnel(&self, host: usize, hosts: usize) -> DesiredTunnel {
         let peers = (0..hosts).filter(|peer| *peer != host);
-        TunnelWant {
+        DesiredTunnel {
             address: inner(host),
             prefix: 16,
             mtu: 1440,
@@ -155,16 +155,16 @@ impl Overlay {
 }
 
 /// Returns the desired state for `host` of `hosts`, without services.
-pub(crate) fn want(overlays: &[Overlay], host: usize, hosts: usize) -> Want {
-    Want {
+pub(crate) fn want(overlays: &[Overlay], host: usize, hosts: usize) -> DesiredState {
+    DesiredState {
         tunnel: overlays
             .iter()
             .find(|it| it.encrypted)
             .map(|it| it.tunnel(host, hosts)),
-        overlay: OverlayWant {
+        overlay: DesiredOverlay {
             networks: overlays.iter().map(|it| it.want(host, hosts)).collect(),
         },
-        balance: BalanceWant::default(),
+        balance: DesiredBalancing::default(),
         restore_engine_rules: false,
         dns: Table {
             networks: overlays.iter().map(|it| it.table(host)).collect(),
@@ -173,8 +173,8 @@ pub(crate) fn want(overlays: &[Overlay], host: usize, hosts: usize) -> Want {
     }
 }
 
-pub(crate) fn vip(overlay: &Overlay, last: u8, backends: &[u8]) -> VipWant {
-    VipWant {
+pub(crate) fn vip(overlay: &Overlay, last: u8, backends: &[u8]) -> DesiredVip {
+    DesiredVip {
         name: "web".to_owned(),
         address: overlay.ip(last),
         backends: backends.iter().map(|it| overlay.ip(*it)).collect(),
@@ -182,8 +182,8 @@ pub(crate) fn vip(overlay: &Overlay, last: u8, backends: &[u8]) -> VipWant {
     }
 }
 
-pub(crate) fn published(protocol: Protocol, port: u16, backends: &[Ipv4Addr]) -> PublishedWant {
-    PublishedWant {
+pub(crate) fn published(protocol: Protocol, port: u16, backends: &[Ipv4Addr]) -> DesiredPort {
+    DesiredPort {
         name: "web".to_owned(),
         protocol,
         port,

@@ -10,7 +10,7 @@ use super::story::{ID, Story, dir};
 use super::{Draft, drafts};
 use crate::disk::{Fate, SimDisk};
 use crate::machine::Machine;
-use crate::rescue::{plant, salvage};
+use crate::recovery::{plant, salvage};
 use crate::sim::steps;
 use crate::types::{Payload, Vote};
 

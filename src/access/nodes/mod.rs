@@ -8,6 +8,9 @@ mod rank;
 mod report_validation;
 mod table;
 
-pub use rank::{Certified, Known, Rank, Told};
+pub use rank::{Certified, Known, KnownRole, Rank};
 pub use report_validation::{own_address, own_description, own_reports};
 pub use table::{NotPermitted, Request, Rule, TABLE, Whose, least};
+
+#[deprecated(note = "use `KnownRole`")]
+pub type Told = KnownRole;

@@ -28,7 +28,7 @@ pub struct Certified {
 
 /// A node's role as reported by managers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Told {
+pub struct KnownRole {
     pub as_of: u64,
     pub is_manager: bool,
 }
@@ -37,13 +37,13 @@ pub struct Told {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Known {
     /// The latest report. `None` if no manager has sent one yet.
-    pub told: Option<Told>,
+    pub told: Option<KnownRole>,
     pub is_removed: bool,
     /// Whether the node is in the Raft group. Only known if this node is in it too.
     pub votes: bool,
 }
 
-impl Told {
+impl KnownRole {
     /// Reads the role from a manager's own copy of the state.
     pub fn by_state(state: &State, node: NodeId) -> Option<Self> {
         state.cluster()?;
@@ -73,7 +73,7 @@ impl Rank {
         }
         // If the certificate is newer than this node's information, this node is behind. It must
         // accept the unknown manager, which may be its only source of updates.
-        let is_newer = |told: Told| certified.as_of.is_some_and(|as_of| as_of > told.as_of);
+        let is_newer = |told: KnownRole| certified.as_of.is_some_and(|as_of| as_of > told.as_of);
         match known.told {
             Some(told) if !told.is_manager && !is_newer(told) => match known.votes {
                 true => Self::Voter,
@@ -101,8 +101,8 @@ mod tests {
 
     const HEARD_AT: u64 = 10;
 
-    fn told(is_manager: bool) -> Option<Told> {
-        Some(Told {
+    fn told(is_manager: bool) -> Option<KnownRole> {
+        Some(KnownRole {
             as_of: HEARD_AT,
             is_manager,
         })

@@ -83,7 +83,7 @@ pub fn own_address(said: String) -> Option<String> {
 mod tests {
     use swarmr_spec::{Role, ServiceId, ServiceSpec, TaskId, Timestamp};
     use swarmr_state::command::{NewTask, NodeObservation};
-    use swarmr_state::encoding::rare::Rare;
+    use swarmr_state::encoding::rare::DefaultBox;
     use swarmr_state::objects::node::NodeState;
     use swarmr_state::objects::task::{ContainerStatus, DesiredState, Slot, TaskState};
     use swarmr_state::objects::tunnel::TunnelEnd;
@@ -155,11 +155,11 @@ mod tests {
                 spec_version: state.service(WEB).unwrap().spec_version,
                 node: Some(node(number)),
                 desired: DesiredState::Running,
-                gate: Rare::default(),
+                gate: DefaultBox::default(),
                 in_rollout: false,
                 in_move: false,
                 taken_at: None,
-                restarts: Rare::default(),
+                restarts: DefaultBox::default(),
             };
             apply(&mut state, Op::Plan(vec![Change::CreateTask(new)]));
             assert_eq!(state.task(task(number)).unwrap().node, Some(node(number)));

@@ -2,8 +2,8 @@
 //!
 //! Listeners use only this table. A message without a rule here does not compile.
 
-use swarmr_protocol::control::Ask;
-use swarmr_protocol::engine::Errand;
+use swarmr_protocol::control::ControlRequest;
+use swarmr_protocol::engine::EngineRequest;
 use swarmr_protocol::session::ToManager;
 use swarmr_protocol::{
     ADMIT, ARCHIVE, CONTROL, ENGINE, GOSSIP, IMAGE, JOIN, PATH, RAFT, RETURN, SESSION, VOLUME,
@@ -168,31 +168,31 @@ pub fn least(protocol: &str) -> Rank {
     rules.map(|rule| rule.least).min().unwrap_or(Rank::Manager)
 }
 
-impl From<&Ask> for Request {
-    fn from(ask: &Ask) -> Self {
+impl From<&ControlRequest> for Request {
+    fn from(ask: &ControlRequest) -> Self {
         match ask {
-            Ask::Ping => Self::Ping,
-            Ask::Propose(_) => Self::Propose,
-            Ask::ProposeFor { .. } => Self::ProposeFor,
-            Ask::Renew { .. } => Self::Renew,
-            Ask::PrepareMember { .. } => Self::PrepareMember,
-            Ask::PrepareLevel { .. } => Self::PrepareLevel,
-            Ask::IsMember { .. } => Self::IsMember,
-            Ask::Leave { .. } => Self::Leave,
-            Ask::Superseded { .. } => Self::Superseded,
-            Ask::HandOver { .. } => Self::HandOver,
-            Ask::Examine { .. } => Self::Examine,
-            Ask::Images => Self::Images,
-            Ask::RemoveImage { .. } => Self::RemoveImage,
-            Ask::Volumes => Self::Volumes,
-            Ask::RemoveVolume { .. } => Self::RemoveVolume,
-            Ask::Missing { .. } => Self::Missing,
-            Ask::Start => Self::Start,
-            Ask::FindMe { .. } => Self::FindMe,
-            Ask::HasTwin { .. } => Self::HasTwin,
-            Ask::ShutDown => Self::ShutDown,
-            Ask::ReserveAttachment(_) => Self::ReserveAttachment,
-            Ask::ChangeAttachments(_) => Self::ChangeAttachments,
+            ControlRequest::Ping => Self::Ping,
+            ControlRequest::Propose(_) => Self::Propose,
+            ControlRequest::ProposeFor { .. } => Self::ProposeFor,
+            ControlRequest::Renew { .. } => Self::Renew,
+            ControlRequest::PrepareMember { .. } => Self::PrepareMember,
+            ControlRequest::PrepareLevel { .. } => Self::PrepareLevel,
+            ControlRequest::IsMember { .. } => Self::IsMember,
+            ControlRequest::Leave { .. } => Self::Leave,
+            ControlRequest::Superseded { .. } => Self::Superseded,
+            ControlRequest::HandOver { .. } => Self::HandOver,
+            ControlRequest::Examine { .. } => Self::Examine,
+            ControlRequest::Images => Self::Images,
+            ControlRequest::RemoveImage { .. } => Self::RemoveImage,
+            ControlRequest::Volumes => Self::Volumes,
+            ControlRequest::RemoveVolume { .. } => Self::RemoveVolume,
+            ControlRequest::Missing { .. } => Self::Missing,
+            ControlRequest::Start => Self::Start,
+            ControlRequest::FindMe { .. } => Self::FindMe,
+            ControlRequest::HasTwin { .. } => Self::HasTwin,
+            ControlRequest::ShutDown => Self::ShutDown,
+            ControlRequest::ReserveAttachment(_) => Self::ReserveAttachment,
+            ControlRequest::ChangeAttachments(_) => Self::ChangeAttachments,
         }
     }
 }
@@ -213,25 +213,25 @@ impl From<&ToManager> for Request {
     }
 }
 
-impl From<&image::Ask> for Request {
-    fn from(ask: &image::Ask) -> Self {
+impl From<&image::ImageRequest> for Request {
+    fn from(ask: &image::ImageRequest) -> Self {
         match ask {
-            image::Ask::Find { .. } => Self::FindImage,
-            image::Ask::Describe { .. } => Self::DescribeImage,
-            image::Ask::Offer { .. } => Self::OfferLayer,
-            image::Ask::Piece { .. } => Self::SendPiece,
+            image::ImageRequest::Find { .. } => Self::FindImage,
+            image::ImageRequest::Describe { .. } => Self::DescribeImage,
+            image::ImageRequest::Offer { .. } => Self::OfferLayer,
+            image::ImageRequest::Piece { .. } => Self::SendPiece,
         }
     }
 }
 
-impl From<Errand<'_>> for Request {
-    fn from(errand: Errand<'_>) -> Self {
+impl From<EngineRequest<'_>> for Request {
+    fn from(errand: EngineRequest<'_>) -> Self {
         match errand {
-            Errand::List => Self::ListContainers,
-            Errand::Events => Self::FollowEvents,
-            Errand::Container { .. } => Self::UseContainer,
-            Errand::Exec { .. } => Self::UseCommand,
-            Errand::Load | Errand::LoadHistory => Self::ReadLoad,
+            EngineRequest::List => Self::ListContainers,
+            EngineRequest::Events => Self::FollowEvents,
+            EngineRequest::Container { .. } => Self::UseContainer,
+            EngineRequest::Exec { .. } => Self::UseCommand,
+            EngineRequest::Load | EngineRequest::LoadHistory => Self::ReadLoad,
         }
     }
 }

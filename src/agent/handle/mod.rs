@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use swarmr_net::fence::Moment;
 use swarmr_net::quic::Connection;
-use swarmr_protocol::examination::Examination;
+use swarmr_protocol::examination::DriftReport;
 use swarmr_protocol::image::{HeldImage, ImageHolder};
-use swarmr_protocol::load::{HistoryWant, LoadHistory, NodeLoad};
+use swarmr_protocol::load::{HistoryQuery, LoadHistory, NodeLoad};
 use swarmr_protocol::volume::HeldVolume;
 use swarmr_runtime::RuntimeError;
 use swarmr_spec::{ClusterId, NodeId, ServiceId, TaskId, Timestamp};
@@ -27,13 +27,13 @@ use tokio_util::task::TaskTracker;
 use crate::images::Images;
 use crate::network::desired::{Paths, spoken};
 use crate::network::drift::Examiner;
-use crate::network::gossip_health::Hearsay;
+use crate::network::gossip_health::GossipHealth;
 use crate::network::standalone::Tracker;
-use crate::network_driver::Figures;
+use crate::network_driver::Stats;
 use crate::node::engine::EngineState;
 use crate::node::paths;
 use crate::task::fence::Fence;
-use crate::task::status_table::Board;
+use crate::task::status_table::TaskStatusTable;
 use crate::usage::Meter;
 use crate::volumes::Volumes;
 use crate::worker::sockets::TaskSockets;
@@ -59,8 +59,8 @@ pub struct Agent {
     cluster: ClusterId,
     ipv6: bool,
     assignment: watch::Sender<Option<Arc<Assignment>>>,
-    board: Arc<Board>,
-    hearsay: watch::Sender<Arc<Hearsay>>,
+    board: Arc<TaskStatusTable>,
+    hearsay: watch::Sender<Arc<GossipHealth>>,
     fence: Arc<Fence>,
     paths: watch::Sender<Arc<Paths>>,
     outputs: Outputs,
@@ -144,7 +144,7 @@ impl Agent {
 
     /// What others are said to be and to have, from now on. It is in force as soon as the tables are
     /// written.
-    pub fn hear(&self, hearsay: Hearsay) {
+    pub fn hear(&self, hearsay: GossipHealth) {
         self.hearsay.send_if_modified(|known| {
             let news = **known != hearsay;
             if news {
@@ -223,7 +223,7 @@ impl Agent {
 
     /// Compares this node's networks with what is wanted of it, and mends them if it is to: takes
     /// 10 s at most then, beside what the engine takes to answer.
-    pub async fn examine(&self, mend: bool) -> Examination {
+    pub async fn examine(&self, mend: bool) -> DriftReport {
         self.examiner.examine(mend).await
     }
 
@@ -277,7 +277,7 @@ impl Agent {
     }
 
     /// What this node's data path holds and has done.
-    pub async fn network_figures(&self) -> Option<Figures> {
+    pub async fn network_figures(&self) -> Option<Stats> {
         self.examiner.driver.figures().await
     }
 
@@ -287,7 +287,7 @@ impl Agent {
     }
 
     /// What the node, a task or a service's tasks here have used.
-    pub fn load_history(&self, want: HistoryWant) -> LoadHistory {
+    pub fn load_history(&self, want: HistoryQuery) -> LoadHistory {
         self.meter.history(want)
     }
 

@@ -18,7 +18,7 @@ use super::{Agent, Group, Outputs};
 use crate::images::{ImageSharing, Images};
 use crate::network::desired::{Paths, Underlay, spoken};
 use crate::network::drift::Examiner;
-use crate::network::gossip_health::Hearsay;
+use crate::network::gossip_health::GossipHealth;
 use crate::network::health::HealthCheck;
 use crate::network::health::probes::Prober;
 use crate::network::progress::{Progress, Signals};
@@ -30,7 +30,7 @@ use crate::node::inventory::Inventory;
 use crate::store::tunnel_keys::{KeyKeeper, TunnelKeys};
 use crate::store::{self, Store, StoreError, Vault};
 use crate::task::fence::Fence;
-use crate::task::status_table::Board;
+use crate::task::status_table::TaskStatusTable;
 use crate::usage::Meter;
 use crate::volumes::Volumes;
 use crate::worker::Shared;
@@ -122,7 +122,7 @@ impl Agent {
         let keys = Arc::new(KeyKeeper::first(&store, config.clock.now()));
         let known = known.map(|it| Arc::new(spoken(it, config.ipv6)));
         let assignment = watch::Sender::new(known.clone());
-        let board = Board::new(config.node, facts);
+        let board = TaskStatusTable::new(config.node, facts);
         let (work, storing) = (Group::new(), Group::new());
         storing.tasks.spawn(store::keep(
             store.clone(),
@@ -206,8 +206,11 @@ impl Parts {
         runtime: Arc<dyn Runtime>,
         driver: Arc<dyn NetworkDriver>,
         assignment: &watch::Sender<Option<Arc<Assignment>>>,
-        board: &Arc<Board>,
-        (hearsay, paths): (watch::Receiver<Arc<Hearsay>>, watch::Receiver<Arc<Paths>>),
+        board: &Arc<TaskStatusTable>,
+        (hearsay, paths): (
+            watch::Receiver<Arc<GossipHealth>>,
+            watch::Receiver<Arc<Paths>>,
+        ),
         (store, keys, fence): (Store, Arc<TunnelKeys>, Arc<Fence>),
     ) -> Self {
         let runtime: Arc<dyn Runtime> = Arc::new(Bounded::new(runtime, config.deadlines));

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::select_all;
-use swarmr_protocol::image::{Answer, Ask};
+use swarmr_protocol::image::{ImageRequest, ImageResponse};
 use swarmr_spec::{Digest, NodeId, image};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
@@ -82,9 +82,9 @@ impl Images {
         for reference in id.into_iter().chain([reference.to_owned()]) {
             let here = self.engine.find(&reference).await.ok()?;
             copies.extend(here.map(|view| (None, view.id)));
-            let ask = Ask::Find { reference };
+            let ask = ImageRequest::Find { reference };
             for (node, answer) in self.peers.ask_all(others.clone(), &ask).await {
-                if let Answer::Found(found) = answer {
+                if let ImageResponse::Found(found) = answer {
                     copies.insert((Some(node), found.image));
                 }
             }

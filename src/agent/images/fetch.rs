@@ -11,7 +11,7 @@ use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use swarmr_protocol::image::{
-    Answer, Ask, ImageContents, ImageHolder, ImageLayer, ImagePlatform, PIECE_BYTES,
+    ImageContents, ImageHolder, ImageLayer, ImagePlatform, ImageRequest, ImageResponse, PIECE_BYTES,
 };
 use swarmr_runtime::RuntimeError;
 use swarmr_runtime::images::{Archive, ImageView};
@@ -135,7 +135,7 @@ impl Images {
         holders: &[ImageHolder],
     ) -> Result<ImageContents, FetchError> {
         let mut refusals = Vec::new();
-        let ask = Ask::Describe {
+        let ask = ImageRequest::Describe {
             image,
             with_layers: false,
             platform: Some(platform.clone()),
@@ -143,7 +143,7 @@ impl Images {
         let is_source = |holder: &&ImageHolder| holder.image == image && holder.runs_on(platform);
         for holder in holders.iter().filter(is_source) {
             let why = match self.peers.ask(holder.node, &ask, DESCRIBE_DEADLINE).await {
-                Ok(Answer::Described(contents)) if manifest::verify(image, &contents) => {
+                Ok(ImageResponse::Described(contents)) if manifest::verify(image, &contents) => {
                     // Nodes of older releases do not report the platform beforehand.
                     match manifest::platform_of(&contents.config) {
                         Ok(built) if built.runs_on(platform) => return Ok(*contents),
@@ -151,7 +151,7 @@ impl Images {
                         Err(error) => error.to_string(),
                     }
                 }
-                Ok(Answer::Refused(why)) | Err(why) => why,
+                Ok(ImageResponse::Refused(why)) | Err(why) => why,
                 Ok(_) => "what it says of the image is not true".to_owned(),
             };
             refusals.push(format!("node {}: {why}", holder.hostname));
@@ -270,7 +270,7 @@ impl Download<'_> {
 
     /// Finds an idle node that has more of the layer than `there` bytes.
     async fn source(&self, there: u64, spent: &BTreeSet<NodeId>) -> Option<NodeId> {
-        let ask = Ask::Offer {
+        let ask = ImageRequest::Offer {
             layer: self.layer.is.digest,
         };
         let others = self.images.peers.others();
@@ -285,7 +285,7 @@ impl Download<'_> {
         let offers: Vec<_> = answers
             .into_iter()
             .filter_map(|(node, answer)| match answer {
-                Answer::Offered(offer) => Some((node, offer)),
+                ImageResponse::Offered(offer) => Some((node, offer)),
                 _ => None,
             })
             .collect();
@@ -297,7 +297,7 @@ impl Download<'_> {
 
     /// Requests that a holder export the image again, because no node has the layer cached.
     async fn have_prepared(&self) {
-        let ask = Ask::Describe {
+        let ask = ImageRequest::Describe {
             image: self.image,
             with_layers: true,
             platform: self.images.platform.get().cloned(),
@@ -307,7 +307,7 @@ impl Download<'_> {
         };
         for holder in self.holders.iter().filter(trusted) {
             let answer = self.images.peers.ask(holder.node, &ask, DESCRIBE_DEADLINE);
-            if let Ok(Answer::Described(_)) = answer.await {
+            if let Ok(ImageResponse::Described(_)) = answer.await {
                 return;
             }
         }
@@ -321,14 +321,14 @@ impl Download<'_> {
         let mut pieces = stream::iter(offsets)
             .map(|offset| async move {
                 let layer = is.digest;
-                let ask = Ask::Piece { layer, offset };
+                let ask = ImageRequest::Piece { layer, offset };
                 (offset, peers.ask(source, &ask, PIECE_DEADLINE).await)
             })
             .buffered(PIECES_AHEAD);
         while let Some((offset, answer)) = pieces.next().await {
             let want = PIECE_BYTES.min(is.bytes - offset);
             match answer {
-                Ok(Answer::Piece(piece)) if piece.len() as u64 == want => {
+                Ok(ImageResponse::Piece(piece)) if piece.len() as u64 == want => {
                     draft.push(&piece).await?;
                     draft.flush().await?;
                     self.layer.show(draft.taken());

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::join_all;
-use swarmr_protocol::image::{Answer, Ask, Found, ImageDetails, ImageHolder};
+use swarmr_protocol::image::{Found, ImageDetails, ImageHolder, ImageRequest, ImageResponse};
 use swarmr_runtime::RuntimeError;
 use swarmr_runtime::images::ImageView;
 use swarmr_spec::{NodeId, image};
@@ -64,7 +64,7 @@ impl Images {
         Ok(platforms.iter().any(|built| built.runs_on(platform)))
     }
 
-    /// This node's answer to [`Ask::Find`].
+    /// This node's answer to [`ImageRequest::Find`].
     pub(super) async fn answer_find(&self, reference: &str) -> Result<Option<Found>, RuntimeError> {
         let Some(LocalImage { view, .. }) = self.find_local(reference).await? else {
             return Ok(None);
@@ -101,8 +101,8 @@ impl Images {
         // Nodes of older releases find an id only if it has no name before it.
         let id = image::digest(reference).map(|id| id.to_string());
         let references = [Some(reference.to_owned()), id].into_iter().flatten();
-        let asks: Vec<Ask> = references
-            .map(|reference| Ask::Find { reference })
+        let asks: Vec<ImageRequest> = references
+            .map(|reference| ImageRequest::Find { reference })
             .collect();
         let rounds = asks
             .iter()
@@ -111,7 +111,7 @@ impl Images {
         let mut found = BTreeMap::new();
         found.extend(own.ok().flatten().map(|own| (here, own)));
         for (node, answer) in answers.into_iter().flatten() {
-            if let Answer::Found(answer) = answer {
+            if let ImageResponse::Found(answer) = answer {
                 found.entry(node).or_insert(*answer);
             }
         }

@@ -8,7 +8,7 @@ use futures::{StreamExt as _, stream};
 use swarmr_net::in_words;
 use swarmr_net::quic::Pool;
 use swarmr_protocol::IMAGE;
-use swarmr_protocol::image::{Answer, Ask};
+use swarmr_protocol::image::{ImageRequest, ImageResponse};
 use swarmr_spec::NodeId;
 use swarmr_state::assignment::Assignment;
 use swarmr_state::encoding::codec;
@@ -77,7 +77,11 @@ impl Peers {
     }
 
     /// Sends one request to several nodes, and omits those that do not respond.
-    pub(super) async fn ask_all(&self, nodes: Vec<NodeId>, ask: &Ask) -> Vec<(NodeId, Answer)> {
+    pub(super) async fn ask_all(
+        &self,
+        nodes: Vec<NodeId>,
+        ask: &ImageRequest,
+    ) -> Vec<(NodeId, ImageResponse)> {
         let answers = stream::iter(nodes).map(|node| async move {
             let answer = self.ask(node, ask, LOOK_DEADLINE).await;
             answer.ok().map(|answer| (node, answer))
@@ -89,9 +93,9 @@ impl Peers {
     pub(super) async fn ask(
         &self,
         node: NodeId,
-        ask: &Ask,
+        ask: &ImageRequest,
         deadline: Duration,
-    ) -> Result<Answer, String> {
+    ) -> Result<ImageResponse, String> {
         let request = codec::encode(ask).map_err(|error| error.to_string())?;
         let called = self
             .pool

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use swarmr_net::quic::{Connection, serve_calls};
-use swarmr_protocol::image::{Answer, Ask, ImagePlatform, PIECE_BYTES};
+use swarmr_protocol::image::{ImagePlatform, ImageRequest, ImageResponse, PIECE_BYTES};
 use swarmr_spec::{Digest, NodeId};
 use swarmr_state::encoding::codec;
 use tokio::sync::watch;
@@ -37,8 +37,8 @@ impl Images {
                     let node = peer.node_id().and_then(|node| node.parse().ok());
                     let answer = match (node, codec::decode(&request)) {
                         (Some(node), Ok(ask)) => images.answer(node, ask).await,
-                        (_, Err(error)) => Answer::Refused(error.to_string()),
-                        (None, _) => Answer::Refused("who asks?".to_owned()),
+                        (_, Err(error)) => ImageResponse::Refused(error.to_string()),
+                        (None, _) => ImageResponse::Refused("who asks?".to_owned()),
                     };
                     under_way.send_modify(|count| *count -= 1);
                     Bytes::from(codec::encode(&answer).unwrap_or_default())
@@ -51,14 +51,14 @@ impl Images {
         }
     }
 
-    async fn answer(&self, from: NodeId, ask: Ask) -> Answer {
+    async fn answer(&self, from: NodeId, ask: ImageRequest) -> ImageResponse {
         match ask {
-            Ask::Find { reference } => match self.answer_find(&reference).await {
-                Ok(Some(found)) => Answer::Found(Box::new(found)),
-                Ok(None) => Answer::Nothing,
-                Err(error) => Answer::Refused(error.to_string()),
+            ImageRequest::Find { reference } => match self.answer_find(&reference).await {
+                Ok(Some(found)) => ImageResponse::Found(Box::new(found)),
+                Ok(None) => ImageResponse::Nothing,
+                Err(error) => ImageResponse::Refused(error.to_string()),
             },
-            Ask::Describe {
+            ImageRequest::Describe {
                 image,
                 with_layers,
                 platform,
@@ -66,50 +66,55 @@ impl Images {
                 self.describe(image, with_layers, platform.unwrap_or_default())
                     .await
             }
-            Ask::Offer { layer } => match self.shelf.get(layer) {
-                Some(layer) => Answer::Offered(layer.offer(from)),
-                None => Answer::Nothing,
+            ImageRequest::Offer { layer } => match self.shelf.get(layer) {
+                Some(layer) => ImageResponse::Offered(layer.offer(from)),
+                None => ImageResponse::Nothing,
             },
-            Ask::Piece { layer, offset } => self.piece(from, layer, offset).await,
+            ImageRequest::Piece { layer, offset } => self.piece(from, layer, offset).await,
         }
     }
 
-    async fn describe(&self, image: Digest, with_layers: bool, platform: ImagePlatform) -> Answer {
+    async fn describe(
+        &self,
+        image: Digest,
+        with_layers: bool,
+        platform: ImagePlatform,
+    ) -> ImageResponse {
         let _others_wait = self.works.enter(image).await;
         let known = self.known().get(&(image, platform.clone())).cloned();
         if let Some(known) = known {
             let mut layers = known.layers.iter();
             if !with_layers || layers.all(|layer| self.shelf.get_whole(layer.digest).is_some()) {
-                return Answer::Described(Box::new((*known).clone()));
+                return ImageResponse::Described(Box::new((*known).clone()));
             }
         }
         match self.export(image, &platform).await {
             Ok(contents) => {
                 self.remember(image, platform, Arc::new(contents.clone()));
-                Answer::Described(Box::new(contents))
+                ImageResponse::Described(Box::new(contents))
             }
             Err(error) => {
                 tracing::warn!(%image, %error, "an image cannot be handed to another node");
-                Answer::Refused(error.to_string())
+                ImageResponse::Refused(error.to_string())
             }
         }
     }
 
-    async fn piece(&self, to: NodeId, layer: Digest, offset: u64) -> Answer {
+    async fn piece(&self, to: NodeId, layer: Digest, offset: u64) -> ImageResponse {
         let Some(layer) = self
             .shelf
             .get(layer)
             .filter(|layer| offset < layer.is.bytes)
         else {
-            return Answer::Nothing;
+            return ImageResponse::Nothing;
         };
         let end = layer.is.bytes.min(offset.saturating_add(PIECE_BYTES));
         if !layer.lease(to, end) || !layer.wait(end, PIECE_WAIT).await {
-            return Answer::Later;
+            return ImageResponse::Later;
         }
         match read_at(&layer.file, offset, end - offset).await {
-            Ok(piece) => Answer::Piece(piece),
-            Err(error) => Answer::Refused(error.to_string()),
+            Ok(piece) => ImageResponse::Piece(piece),
+            Err(error) => ImageResponse::Refused(error.to_string()),
         }
     }
 }

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use swarmr_io::clock::timestamp;
 use swarmr_net::datapath::{self, Part};
-use swarmr_protocol::examination::{Drift, Examination, Mended};
+use swarmr_protocol::examination::{Drift, DriftReport, Repair};
 use swarmr_runtime::{ContainerView, EngineNetwork, Phase, Runtime, RuntimeError};
 use swarmr_spec::engine_network::engine_name;
 use swarmr_spec::{ClusterId, NetworkId, TaskId};
-use swarmr_state::assignment::{Assignment, Want};
+use swarmr_state::assignment::{Assignment, DesiredPhase};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
@@ -49,14 +49,14 @@ impl fmt::Debug for Examiner {
 #[derive(Default)]
 struct Look {
     drift: Vec<Drift>,
-    mended: Vec<Mended>,
+    mended: Vec<Repair>,
     problems: Vec<String>,
     encryption: String,
 }
 
 impl Examiner {
     /// Checks for drift, and repairs it if `mend` is set.
-    pub(crate) async fn examine(&self, mend: bool) -> Examination {
+    pub(crate) async fn examine(&self, mend: bool) -> DriftReport {
         let first = self.look().await;
         let last = match mend && can_be_mended(&first.drift) {
             true => Some(self.mend().await),
@@ -68,7 +68,7 @@ impl Examiner {
         };
         let failed = self.probe().await;
         remaining.extend(failed.iter().cloned());
-        Examination {
+        DriftReport {
             found: first.drift.into_iter().chain(failed).collect(),
             remaining,
             mended: first.mended,
@@ -173,8 +173,8 @@ fn drift(drift: datapath::Drift) -> Drift {
     }
 }
 
-fn mended(mended: datapath::Mended) -> Mended {
-    Mended {
+fn mended(mended: datapath::Repair) -> Repair {
+    Repair {
         at: timestamp(mended.at),
         drift: drift(mended.drift),
     }
@@ -214,7 +214,8 @@ fn of_containers(assignment: &Assignment, found: &[(TaskId, ContainerView)]) -> 
     let mut drift = Vec::new();
     for (task, view) in found {
         let assigned = assignment.tasks.iter().find(|it| it.id == *task);
-        let live = assigned.filter(|it| !matches!(it.want, Want::Stopped | Want::Removed));
+        let live =
+            assigned.filter(|it| !matches!(it.want, DesiredPhase::Stopped | DesiredPhase::Removed));
         let (Some(assigned), Phase::Running(_)) = (live, &view.phase) else {
             continue;
         };
@@ -275,7 +276,7 @@ mod tests {
     #[test]
     fn a_container_with_another_address_is_told_and_left_alone() {
         let assignment = assignment();
-        let live = |want| !matches!(want, Want::Stopped | Want::Removed);
+        let live = |want| !matches!(want, DesiredPhase::Stopped | DesiredPhase::Removed);
         let mut tasks = assignment.tasks.iter().filter(|it| live(it.want));
         let task = tasks.find(|it| !it.attachments.is_empty()).unwrap();
         let attachment = &task.attachments[0];

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use swarmr_runtime::{EngineNetwork, EngineNetworkWant, Runtime, RuntimeError};
+use swarmr_runtime::{DesiredEngineNetwork, EngineNetwork, Runtime, RuntimeError};
 use swarmr_spec::engine_network::{bridge_name, engine_name};
 use swarmr_spec::{ClusterId, NetworkId};
 use swarmr_state::LocalNetwork;
@@ -37,7 +37,7 @@ pub(crate) struct Carriers {
 /// An engine network that the node needs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum DesiredNetwork {
-    Overlay(EngineNetworkWant),
+    Overlay(DesiredEngineNetwork),
     Local(Arc<LocalNetwork>),
 }
 
@@ -134,8 +134,8 @@ impl Carriers {
         }
     }
 
-    fn want(&self, network: &AssignedNetwork) -> EngineNetworkWant {
-        EngineNetworkWant {
+    fn want(&self, network: &AssignedNetwork) -> DesiredEngineNetwork {
+        DesiredEngineNetwork {
             name: engine_name(&network.name, network.id, network.internal),
             bridge: bridge_name(network.id),
             cluster: self.cluster,

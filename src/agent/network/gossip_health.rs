@@ -20,7 +20,7 @@ pub enum Silence {
 
 /// The health of other nodes and their tasks, according to gossip.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Hearsay {
+pub struct GossipHealth {
     pub nodes: BTreeMap<NodeId, Silence>,
     /// Tasks that their own nodes report as not running.
     pub dead: BTreeSet<(NodeId, TaskId)>,
@@ -37,7 +37,7 @@ pub struct Out {
 
 impl Out {
     /// Combines gossip with `here`, the dead tasks of this node.
-    pub fn new(here: BTreeSet<TaskId>, hearsay: &Hearsay, assignment: &Assignment) -> Self {
+    pub fn new(here: BTreeSet<TaskId>, hearsay: &GossipHealth, assignment: &Assignment) -> Self {
         let mut silent = hearsay.nodes.clone();
         // This node is alive, whatever others report.
         silent.remove(&assignment.node);

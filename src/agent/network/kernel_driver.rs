@@ -9,7 +9,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use swarmr_net::datapath::{DataPath, Problem};
 use swarmr_net::dataplane::RemoteError;
-use swarmr_net::fence::FenceWant;
+use swarmr_net::fence::DesiredFence;
 use swarmr_net::in_words;
 use swarmr_net::overlay::OverlayProblem;
 use swarmr_net::probe::{self, Echo};
@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::network_driver::{
-    Comparison, Concern, Figures, NetworkDriver, NetworkError, NetworkProblem, NetworkWants,
+    Comparison, Concern, NetworkDriver, NetworkError, NetworkProblem, NetworkWants, Stats,
 };
 
 /// Long enough for one retransmitted SYN, and for the handshake of an idle encrypted tunnel.
@@ -52,7 +52,7 @@ impl NetworkDriver for NetDriver {
         sort(&problems)
     }
 
-    async fn fence(&self, want: FenceWant) -> Result<(), NetworkError> {
+    async fn fence(&self, want: DesiredFence) -> Result<(), NetworkError> {
         let problem = self.path.fence(want).await.map_err(explain)?;
         problem.map_or(Ok(()), |problem| Err(NetworkError(problem.explain())))
     }
@@ -61,7 +61,7 @@ impl NetworkDriver for NetDriver {
         self.path.compare().await.map_err(explain)
     }
 
-    async fn figures(&self) -> Option<Figures> {
+    async fn figures(&self) -> Option<Stats> {
         self.path.figures().await.ok()
     }
 

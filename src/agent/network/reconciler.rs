@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 use super::conflicts::{refused_networks, without};
 use super::desired::{Paths, Underlay, wants};
 use super::engine_networks::Carriers;
-use super::gossip_health::{Hearsay, Out};
+use super::gossip_health::{GossipHealth, Out};
 use super::progress::{Progress, Signals};
 use super::resolver::{self, LocalContainers};
 use super::standalone::Scan;
@@ -29,7 +29,7 @@ use crate::backoff::Backoff;
 use crate::network_driver::{Concern, NetworkDriver, NetworkError, NetworkProblem, NetworkWants};
 use crate::node::engine::EngineState;
 use crate::store::tunnel_keys::TunnelKeys;
-use crate::task::status_table::Board;
+use crate::task::status_table::TaskStatusTable;
 
 /// Initial and maximum backoff after the desired state could not be applied.
 const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
@@ -42,10 +42,10 @@ pub(crate) struct Keeper {
     pub(crate) paths: watch::Receiver<Arc<Paths>>,
     pub(crate) runtime: Arc<dyn Runtime>,
     pub(crate) driver: Arc<dyn NetworkDriver>,
-    pub(crate) board: Arc<Board>,
+    pub(crate) board: Arc<TaskStatusTable>,
     pub(crate) assignment: watch::Receiver<Option<Arc<Assignment>>>,
     pub(crate) engine: watch::Receiver<EngineState>,
-    pub(crate) hearsay: watch::Receiver<Arc<Hearsay>>,
+    pub(crate) hearsay: watch::Receiver<Arc<GossipHealth>>,
     pub(crate) machine: watch::Receiver<NodeDescription>,
     pub(crate) standalone: watch::Receiver<Arc<Scan>>,
     pub(crate) signals: Arc<Signals>,

@@ -8,8 +8,8 @@ use swarmr_net::dns::{ClientConfig, Table};
 use swarmr_runtime::StandaloneContainer;
 use swarmr_spec::engine_network::{NAME_SERVERS_MAX, engine_name};
 use swarmr_spec::{NetworkId, TaskId};
-use swarmr_state::Level;
-use swarmr_state::assignment::{AssignedNetwork, Assignment, Want};
+use swarmr_state::ClusterVersion;
+use swarmr_state::assignment::{AssignedNetwork, Assignment, DesiredPhase};
 use swarmr_state::objects::node::NodeDescription;
 
 use crate::task::config::local_networks_of;
@@ -69,7 +69,9 @@ pub(crate) fn configure(
         .collect();
     let tasks = assignment.tasks.iter();
     // A stopped task's address may belong to another container by now.
-    for task in tasks.filter(|task| !matches!(task.want, Want::Stopped | Want::Removed)) {
+    for task in
+        tasks.filter(|task| !matches!(task.want, DesiredPhase::Stopped | DesiredPhase::Removed))
+    {
         let Some(spec) = specs.get(&(task.service, task.spec_version)) else {
             continue;
         };
@@ -162,7 +164,7 @@ fn with_port(servers: impl Iterator<Item = IpAddr>) -> Vec<SocketAddr> {
 /// the local task is starting while another one serves.
 fn shadowed_networks(table: &Table, assignment: &Assignment) -> BTreeSet<NetworkId> {
     // An older release that takes over this node would not undo the interception.
-    if assignment.level < Level::THIRD {
+    if assignment.level < ClusterVersion::THIRD {
         return BTreeSet::new();
     }
     let is_shadowed = |network: &AssignedNetwork, names: &BTreeMap<String, Vec<IpAddr>>| {

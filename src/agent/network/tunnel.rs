@@ -2,7 +2,7 @@
 
 use std::net::SocketAddrV4;
 
-use swarmr_net::tunnel::{PublicKey, TunnelPeer as NetPeer, TunnelWant};
+use swarmr_net::tunnel::{DesiredTunnel, PublicKey, TunnelPeer as NetPeer};
 use swarmr_state::assignment::Assignment;
 use swarmr_state::objects::tunnel::{TunnelKey, TunnelPeer, range};
 
@@ -14,10 +14,10 @@ pub(crate) const OVERHEAD: u32 = 60;
 pub(crate) const OVERLAY_OVERHEAD: u32 = 50;
 
 /// Returns the desired tunnel, or `None` if no network is encrypted.
-pub(crate) fn want(assignment: &Assignment, underlay: &Underlay) -> Option<TunnelWant> {
+pub(crate) fn want(assignment: &Assignment, underlay: &Underlay) -> Option<DesiredTunnel> {
     let tunnel = assignment.tunnel.as_ref()?;
     let mtu = (underlay.overlay_mtu + OVERLAY_OVERHEAD).saturating_sub(OVERHEAD);
-    Some(TunnelWant {
+    Some(DesiredTunnel {
         address: tunnel.addr,
         prefix: range().prefix(),
         mtu: u16::try_from(mtu).unwrap_or(u16::MAX),

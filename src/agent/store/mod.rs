@@ -23,7 +23,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use self::tunnel_keys::TunnelKeys;
-use crate::task::status_table::Board;
+use crate::task::status_table::TaskStatusTable;
 use crate::task::step::Facts;
 
 /// The version of the directory layout. Any other version is rejected.
@@ -209,7 +209,7 @@ pub(crate) async fn keep(
     store: Store,
     mut written: Option<Arc<Assignment>>,
     mut assignment: watch::Receiver<Option<Arc<Assignment>>>,
-    board: Arc<Board>,
+    board: Arc<TaskStatusTable>,
     stop: CancellationToken,
 ) {
     let mut changes = board.changes();

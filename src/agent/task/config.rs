@@ -10,11 +10,11 @@ use swarmr_spec::generic::GenericResource;
 use swarmr_spec::service::{PortConfig, Protocol, PublishMode};
 use swarmr_spec::{ClusterId, ContainerSpec, NetworkId, NodeId, ServiceSpec, TaskId, image};
 use swarmr_state::assignment::{
-    AssignedDevice, AssignedFile, AssignedLogin, AssignedNetwork, AssignedSpec, Assignment, Stamp,
-    Want,
+    AssignedDevice, AssignedFile, AssignedLogin, AssignedNetwork, AssignedSpec, Assignment,
+    DesiredPhase, Stamp,
 };
 use swarmr_state::objects::task::{PreparationDelay, Slot};
-use swarmr_state::{Level, LocalNetwork};
+use swarmr_state::{ClusterVersion, LocalNetwork};
 
 /// Separates the task name from the number in an init container's name.
 const INIT: &str = ".init-";
@@ -48,7 +48,7 @@ impl Wanted {
         matches!(self, Self::Assigned(order) if order.delay.is_some())
     }
 
-    pub(crate) fn want(&self) -> Option<Want> {
+    pub(crate) fn want(&self) -> Option<DesiredPhase> {
         match self {
             Self::Assigned(order) => Some(order.want),
             Self::Gone => None,
@@ -65,7 +65,7 @@ pub(crate) struct Order {
     pub(crate) task: TaskId,
     pub(crate) service: swarmr_spec::ServiceId,
     pub(crate) slot: Slot,
-    pub(crate) want: Want,
+    pub(crate) want: DesiredPhase,
     /// Set while the task must not be prepared.
     pub(crate) delay: Option<PreparationDelay>,
     pub(crate) spec: Arc<ServiceSpec>,
@@ -74,7 +74,7 @@ pub(crate) struct Order {
     /// Its node-local networks, in the order of the spec.
     pub(crate) local_networks: Vec<Arc<LocalNetwork>>,
     /// The cluster's format level.
-    pub(crate) level: Level,
+    pub(crate) level: ClusterVersion,
     pub(crate) resources: Vec<GenericResource>,
     pub(crate) devices: Vec<AssignedDevice>,
     /// The secrets and configs to mount, if the container has yet to be created.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use swarmr_net::fence::{FenceWant, Moment};
+use swarmr_net::fence::{DesiredFence, Moment};
 use swarmr_spec::TaskId;
 use swarmr_state::assignment::Assignment;
 use swarmr_state::objects::fence::{ENDED_AFTER, PATIENCE};
@@ -148,7 +148,7 @@ impl Fence {
         let Some(answered) = *self.answered.borrow() else {
             return Ok(());
         };
-        let want = FenceWant {
+        let want = DesiredFence {
             containers: self.guarded().values().cloned().collect(),
             until: answered.after(ENDED_AFTER.to_std()),
         };

@@ -17,7 +17,7 @@ use tokio::sync::{Notify, watch};
 use super::step::Facts;
 
 #[derive(Debug)]
-pub(crate) struct Board {
+pub(crate) struct TaskStatusTable {
     node: NodeId,
     inner: Mutex<Inner>,
     /// Signalled when there are unsent reports.
@@ -34,7 +34,7 @@ struct Inner {
     dead: BTreeSet<TaskId>,
 }
 
-impl Board {
+impl TaskStatusTable {
     pub(crate) fn new(node: NodeId, facts: BTreeMap<TaskId, Facts>) -> Arc<Self> {
         let ended = facts.iter().filter(|(_, facts)| facts.has_ended());
         Arc::new(Self {
@@ -215,7 +215,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_slow_reader_gets_the_newest_state_of_each_task_once() {
-        let board = Board::new(NodeId::from_bits(1), BTreeMap::new());
+        let board = TaskStatusTable::new(NodeId::from_bits(1), BTreeMap::new());
         let (one, two) = (TaskId::from_bits(1), TaskId::from_bits(2));
         for state in [
             TaskState::Accepted,

@@ -17,11 +17,11 @@ use swarmr_spec::{
 };
 use swarmr_state::assignment::{
     AssignedFile, AssignedLogin, AssignedNetwork, AssignedSpec, AssignedTask, Assignment,
-    NetworkEndpoint, NetworkService, Stamp, Want,
+    DesiredPhase, NetworkEndpoint, NetworkService, Stamp,
 };
 use swarmr_state::command::TaskReport;
 use swarmr_state::objects::certificate::AssignedTrust;
-use swarmr_state::objects::level::Level;
+use swarmr_state::objects::level::ClusterVersion;
 use swarmr_state::objects::members::ClusterMembers;
 use swarmr_state::objects::task::{Attachment, Slot, TaskState};
 
@@ -208,7 +208,7 @@ impl Fixture {
             service,
             slot,
             spec_version: 1,
-            want: Want::Running,
+            want: DesiredPhase::Running,
             attachments,
             resources: Vec::new(),
             devices: Vec::new(),
@@ -217,7 +217,7 @@ impl Fixture {
         id
     }
 
-    pub(crate) fn want(&mut self, task: TaskId, want: Want) {
+    pub(crate) fn want(&mut self, task: TaskId, want: DesiredPhase) {
         for known in self.tasks.iter_mut().filter(|known| known.id == task) {
             known.want = want;
         }
@@ -277,7 +277,7 @@ impl Fixture {
             hostname: "h1".to_owned(),
             members: ClusterMembers::default(),
             trust: AssignedTrust::default(),
-            level: Level::default(),
+            level: ClusterVersion::default(),
             host_access: false,
             volume_transfers: Vec::new(),
             node_addresses: Vec::new(),

@@ -9,7 +9,7 @@ use swarmr_runtime::Runtime;
 use swarmr_runtime_docker::Docker;
 use swarmr_spec::container::Mount;
 use swarmr_spec::{ContainerSpec, Nanos, NetworkId};
-use swarmr_state::assignment::Want;
+use swarmr_state::assignment::DesiredPhase;
 use swarmr_state::objects::task::TaskState;
 
 use crate::engine;
@@ -42,7 +42,7 @@ async fn tasks_run_are_adopted_by_a_new_agent_and_go() {
     let before = ids(&docker(), &fixture).await;
     assert_eq!(before.len(), 5);
     let agent = fixture.start(dir.path(), docker(), &driver);
-    fixture.want(tasks[0], Want::Stopped);
+    fixture.want(tasks[0], DesiredPhase::Stopped);
     agent.assign(fixture.assignment());
     reaches(&agent, tasks[0], TaskState::Shutdown).await;
     for task in &tasks[1..] {

@@ -19,7 +19,7 @@ use std::time::Duration;
 use nix::sys::statvfs::statvfs;
 use swarmr_io::clock::Clock;
 use swarmr_protocol::load::{
-    DiskLoad, HistoryWant, LoadHistory, NodeLoad, Subject, TaskLoad, Usage, WINDOW_S,
+    DiskLoad, HistoryQuery, LoadHistory, NodeLoad, Subject, TaskLoad, Usage, WINDOW_S,
 };
 use swarmr_runtime::Runtime;
 use swarmr_runtime::counters::Counters;
@@ -36,7 +36,7 @@ use self::gauge::Gauge;
 use self::history::{History, steps};
 use self::scraped::Told;
 use crate::network_driver::NetworkDriver;
-use crate::task::status_table::Board;
+use crate::task::status_table::TaskStatusTable;
 
 const WINDOW: Duration = Duration::from_secs(WINDOW_S);
 /// Number of containers sampled per batch.
@@ -53,7 +53,7 @@ pub(crate) struct Meter {
     clock: Arc<dyn Clock>,
     runtime: Arc<dyn Runtime>,
     driver: Arc<dyn NetworkDriver>,
-    board: Arc<Board>,
+    board: Arc<TaskStatusTable>,
     assignment: watch::Receiver<Option<Arc<Assignment>>>,
     state_dir: PathBuf,
     /// The start of the first window. It is randomized, so that nodes on one host do not sample at
@@ -83,7 +83,7 @@ impl Meter {
         clock: Arc<dyn Clock>,
         runtime: Arc<dyn Runtime>,
         driver: Arc<dyn NetworkDriver>,
-        board: Arc<Board>,
+        board: Arc<TaskStatusTable>,
         assignment: watch::Receiver<Option<Arc<Assignment>>>,
         state_dir: PathBuf,
     ) -> Self {
@@ -136,7 +136,7 @@ impl Meter {
     }
 
     /// Returns past usage, going back at most one day.
-    pub(crate) fn history(&self, want: HistoryWant) -> LoadHistory {
+    pub(crate) fn history(&self, want: HistoryQuery) -> LoadHistory {
         let ago = (self.clock.now() - want.since).to_std();
         let step = Duration::from_secs(want.step_s.into()).max(WINDOW);
         let since_start = self.start.elapsed();
@@ -321,7 +321,7 @@ mod tests {
     #[test]
     fn tasks_are_told_of_one_by_one_and_remembered_by_service() {
         let clock = Arc::new(SystemClock);
-        let board = Board::new(NodeId::from_bits(1), BTreeMap::new());
+        let board = TaskStatusTable::new(NodeId::from_bits(1), BTreeMap::new());
         let runtime = Arc::new(FakeRuntime::default());
         let driver = Arc::new(FakeNetworkDriver::default());
         let (_assign, assignment) = watch::channel(None);
@@ -347,7 +347,7 @@ mod tests {
         assert_eq!((load.tasks.len(), memory), (3, 111));
         let of = |of| {
             let since = clock.now() + Nanos::from_secs(-10);
-            let history = meter.history(HistoryWant {
+            let history = meter.history(HistoryQuery {
                 of,
                 since,
                 step_s: 3600,

@@ -27,7 +27,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
 use self::pause::Pauser;
-use crate::task::status_table::Board;
+use crate::task::status_table::TaskStatusTable;
 
 pub use catalog::described_volumes;
 
@@ -42,7 +42,7 @@ type TransferKey = (String, u64);
 pub struct Volumes {
     node: NodeId,
     runtime: Arc<dyn Runtime>,
-    board: Arc<Board>,
+    board: Arc<TaskStatusTable>,
     /// `None` for an agent that cannot reach other nodes.
     pool: Option<Pool>,
     /// From the newest assignment that a leader sent to this process. An assignment on disk may name a
@@ -77,7 +77,7 @@ impl Volumes {
     /// `directory` is the agent's own. All work ends with `stop`.
     pub(crate) fn new(
         node: NodeId,
-        (runtime, board): (Arc<dyn Runtime>, Arc<Board>),
+        (runtime, board): (Arc<dyn Runtime>, Arc<TaskStatusTable>),
         pool: Option<Pool>,
         directory: PathBuf,
         stop: CancellationToken,

@@ -5,9 +5,9 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::time::SystemTime;
 
 use swarmr_net::identity::{Ca, NodeIdentity, NodeKey, Role};
-use swarmr_net::quic::{Access, Credentials, Door, PoolOptions, Router};
+use swarmr_net::quic::{Access, Credentials, Endpoint, PoolOptions, Router};
 use swarmr_protocol::VOLUME;
-use swarmr_runtime::container::{ContainerWant, Networking};
+use swarmr_runtime::container::{DesiredContainer, Networking};
 use swarmr_runtime::fake::FakeRuntime;
 use swarmr_spec::{ClusterId, ContainerSpec, parse};
 use swarmr_state::objects::volume::{Pass, TransferStatus};
@@ -18,7 +18,7 @@ use super::*;
 struct Node {
     volumes: Arc<Volumes>,
     engine: FakeRuntime,
-    door: Door,
+    door: Endpoint,
     directory: tempfile::TempDir,
 }
 
@@ -34,11 +34,14 @@ fn nodes<const COUNT: usize>() -> [Node; COUNT] {
         let chain = ca.issue(&csr, &id.to_string(), Role::Worker, &cluster, day, now);
         let identity = NodeIdentity::from_pem(&chain.unwrap(), key, ca.root_pem()).unwrap();
         let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-        let door = Door::bind(loopback, Credentials::new(identity).unwrap()).unwrap();
+        let door = Endpoint::bind(loopback, Credentials::new(identity).unwrap()).unwrap();
         let (engine, directory) = (FakeRuntime::default(), tempfile::tempdir().unwrap());
         let volumes = Arc::new(Volumes::new(
             id,
-            (Arc::new(engine.clone()), Board::new(id, BTreeMap::new())),
+            (
+                Arc::new(engine.clone()),
+                TaskStatusTable::new(id, BTreeMap::new()),
+            ),
             Some(Pool::new(&door, PoolOptions::default())),
             directory.path().to_owned(),
             CancellationToken::new(),
@@ -72,7 +75,7 @@ impl Node {
 
     /// Starts a standalone container that mounts the volume.
     async fn run_container(&self) -> String {
-        let want = ContainerWant {
+        let want = DesiredContainer {
             name: "intruder".to_owned(),
             labels: BTreeMap::new(),
             spec: ContainerSpec {

@@ -2,7 +2,7 @@
 //! in no engine's terms: `docker/create_body.rs` renders it for an engine.
 
 use swarmr_runtime::container::{
-    ContainerNetwork, ContainerWant, HostPort, LocalEndpoint, Networking, Swap,
+    ContainerNetwork, DesiredContainer, HostPort, LocalEndpoint, Networking, Swap,
 };
 use swarmr_runtime::{LABEL_CLUSTER, LABEL_TASK};
 use swarmr_spec::ContainerSpec;
@@ -31,7 +31,7 @@ pub(crate) fn container_want(
     order: &Order,
     machine: &NodeDescription,
     stage: u32,
-) -> Result<ContainerWant, ContainerError> {
+) -> Result<DesiredContainer, ContainerError> {
     let template = &order.spec.task_template;
     let name = order.container_name(stage);
     let mut spec = expanded(&order.container_at(stage), &fields(order, machine))?;
@@ -42,7 +42,7 @@ pub(crate) fn container_want(
     let limits = resources.limits.unwrap_or_default();
     spec.mounts.iter_mut().for_each(drop_misplaced_options);
     let host_config = order.spec.extension().host_config;
-    Ok(ContainerWant {
+    Ok(DesiredContainer {
         labels: labels(order, &spec, &name),
         name,
         swap: Swap {
@@ -247,7 +247,7 @@ mod tests {
 
     use swarmr_spec::service::{NetworkAttachmentConfig, ServiceSpec};
     use swarmr_spec::{ClusterId, NetworkId, NodeId, ServiceId, TaskId};
-    use swarmr_state::assignment::{Stamp, Want};
+    use swarmr_state::assignment::{DesiredPhase, Stamp};
     use swarmr_state::objects::task::Slot;
 
     use super::*;
@@ -267,7 +267,7 @@ mod tests {
             task: TaskId::from_bits(3),
             service: ServiceId::from_bits(4),
             slot: Slot::Replica(5),
-            want: Want::Running,
+            want: DesiredPhase::Running,
             spec: Arc::new(service),
             host_ports: Vec::new(),
             networks: Vec::new(),
@@ -276,7 +276,7 @@ mod tests {
             files: Vec::new(),
             logins: Vec::new(),
             since: Stamp::default(),
-            level: swarmr_state::Level::NEWEST,
+            level: swarmr_state::ClusterVersion::NEWEST,
             local_networks: Vec::new(),
         }
     }
@@ -314,7 +314,7 @@ mod tests {
         }
     }
 
-    fn made(order: &Order) -> ContainerWant {
+    fn made(order: &Order) -> DesiredContainer {
         container_want(order, &NodeDescription::default(), u32::MAX).unwrap()
     }
 

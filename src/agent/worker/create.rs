@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use swarmr_runtime::confinement::Confinement;
-use swarmr_runtime::container::ContainerWant;
+use swarmr_runtime::container::DesiredContainer;
 use swarmr_runtime::{Phase, RuntimeError};
 use swarmr_state::objects::node::NodeDescription;
 use swarmr_state::objects::task::ContainerStatus;
@@ -78,7 +78,7 @@ impl Worker {
         order: &Order,
         machine: &NodeDescription,
         confinement: Confinement,
-        want: &mut ContainerWant,
+        want: &mut DesiredContainer,
     ) -> Result<(), FileError> {
         let files = container_files(order, &want.spec, &fields(order, machine))?;
         let mounts = self.shared.memory.put(self.task, &files, confinement);

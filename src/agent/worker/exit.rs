@@ -2,7 +2,7 @@
 
 use swarmr_runtime::{ExitRecord, Phase};
 use swarmr_spec::{Nanos, Timestamp};
-use swarmr_state::assignment::Want;
+use swarmr_state::assignment::DesiredPhase;
 
 use super::Worker;
 use crate::task::config::Order;
@@ -31,7 +31,7 @@ impl Worker {
     /// Marks a container that has exited with 0 as failed if the engine's shutdown stopped it.
     pub(super) async fn check_exit(&mut self, order: &Order) {
         let is_undecided = matches!(self.sight, Sight::Present(Phase::Exited { code: 0, .. }))
-            && !matches!(order.want, Want::Stopped | Want::Removed)
+            && !matches!(order.want, DesiredPhase::Stopped | DesiredPhase::Removed)
             && !self.facts.has_ended()
             && self.facts.fate.is_none();
         let Some(container) = self.container.clone().filter(|_| is_undecided) else {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use swarmr_runtime::{PullPolicy, RuntimeError};
-use swarmr_state::assignment::{AssignedLogin, Want};
+use swarmr_state::assignment::{AssignedLogin, DesiredPhase};
 use swarmr_state::objects::task::TaskState;
 use tokio::sync::watch;
 
@@ -123,7 +123,9 @@ impl Worker {
 
 /// Returns once the task should no longer run.
 async fn unwanted(wanted: &mut watch::Receiver<Wanted>) {
-    let runs = |want: Option<Want>| matches!(want, Some(Want::Ready | Want::Running));
+    let runs = |want: Option<DesiredPhase>| {
+        matches!(want, Some(DesiredPhase::Ready | DesiredPhase::Running))
+    };
     // An error means that the agent is stopping, which also ends this worker.
     let _ = wanted.wait_for(|wanted| !runs(wanted.want())).await;
 }

@@ -23,7 +23,7 @@ use std::time::Duration;
 use swarmr_io::clock::Clock;
 use swarmr_runtime::{Health, ListedContainer, Phase, Runtime, RuntimeError};
 use swarmr_spec::{ClusterId, TaskId};
-use swarmr_state::Level;
+use swarmr_state::ClusterVersion;
 use swarmr_state::assignment::Assignment;
 use swarmr_state::objects::node::NodeDescription;
 use swarmr_state::objects::task::TaskState;
@@ -42,7 +42,7 @@ use crate::network::progress::{Progress, Signals};
 use crate::node::engine::EngineState;
 use crate::task::config::{Order, Wanted, stage_of};
 use crate::task::fence::{Fence, Permit};
-use crate::task::status_table::Board;
+use crate::task::status_table::TaskStatusTable;
 use crate::task::step::{Facts, Init, NetworksReady, News, Sight, Situation, Step, step};
 
 /// How soon a call that failed for a passing reason is tried again.
@@ -54,7 +54,7 @@ const TIMEOUTS: u32 = 3;
 pub(crate) struct Shared {
     pub(crate) cluster: ClusterId,
     pub(crate) runtime: Arc<dyn Runtime>,
-    pub(crate) board: Arc<Board>,
+    pub(crate) board: Arc<TaskStatusTable>,
     pub(crate) clock: Arc<dyn Clock>,
     /// Creates and starts at a time.
     pub(crate) limit: Arc<Limit>,
@@ -340,7 +340,7 @@ impl Worker {
     fn report_open_ports(&mut self, order: &Order) {
         // Older managers would drop the list, and so disagree with newer ones about the task.
         let container = self.facts.container.as_mut();
-        if let Some(container) = container.filter(|_| order.level >= Level::THIRD)
+        if let Some(container) = container.filter(|_| order.level >= ClusterVersion::THIRD)
             && container.open_ports != self.opening.open_ports()
         {
             container.open_ports = self.opening.open_ports().to_vec();

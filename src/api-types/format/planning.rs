@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use crate::planning::{Explanation, Rehearsal, Step};
+use crate::planning::{DryRun, Explanation, Step};
 
 /// Formats why a service's tasks are waiting, node by node, with suggested fixes.
 pub fn explained(explanation: &Explanation) -> String {
@@ -58,7 +58,7 @@ pub fn explained(explanation: &Explanation) -> String {
 }
 
 /// Formats a dry run, one line per step.
-pub fn rehearsed(rehearsal: &Rehearsal) -> String {
+pub fn rehearsed(rehearsal: &DryRun) -> String {
     let mut text = String::new();
     for step in &rehearsal.steps {
         let seconds = step.after.0 / 1_000_000_000;
@@ -105,11 +105,11 @@ mod tests {
     use swarmr_spec::Nanos;
 
     use super::*;
-    use crate::planning::{NodeVerdict, Obstacle, StillWaiting, WaitingTasks};
+    use crate::planning::{FilterFailure, NodeVerdict, StillWaiting, WaitingTasks};
 
     #[test]
     fn an_explanation_names_each_node_and_what_helps() {
-        let obstacle = |reason: &str| Obstacle {
+        let obstacle = |reason: &str| FilterFailure {
             filter: "x".to_owned(),
             reason: reason.to_owned(),
         };
@@ -161,7 +161,7 @@ mod tests {
             node: node.to_owned(),
             message: message.to_owned(),
         };
-        let rehearsal = Rehearsal {
+        let rehearsal = DryRun {
             steps: vec![
                 step(0, "make", "", ""),
                 step(0, "place", "n1", ""),
@@ -181,7 +181,7 @@ mod tests {
              +12    update completed\n\
              in the end web.2 waits: no suitable node\n"
         );
-        let nothing = rehearsed(&Rehearsal::default());
+        let nothing = rehearsed(&DryRun::default());
         assert_eq!(nothing, "nothing would be started or stopped\n");
     }
 }

@@ -6,7 +6,7 @@ use swarmr_api_types::format::word;
 use swarmr_api_types::service;
 use swarmr_api_types::status::StatusReport;
 use swarmr_metrics::Page;
-use swarmr_metrics::manager::ManagerFigures;
+use swarmr_metrics::manager::ManagerMetrics;
 use swarmr_metrics::table::{
     ALERT, BACKUP, NODES, RAFT_FLUSH, RAFT_INDEX, RAFT_LEADER, RAFT_LOG_WRITTEN, RAFT_PROPOSAL,
     RAFT_PROPOSALS_FAILED, RAFT_TERM, RAFT_VOTERS, ROLLOUTS, SCHEDULER_CHANGES, SCHEDULER_STAGE,
@@ -107,7 +107,7 @@ const fn reason(waiting: &Waiting) -> &'static str {
 pub fn tell_manager(
     here: NodeId,
     consensus: &Consensus,
-    manager: &ManagerFigures,
+    manager: &ManagerMetrics,
     page: &mut Page,
 ) {
     let leads = consensus.leader == Some(here);

@@ -11,13 +11,13 @@ use swarmr_metrics::table::{
 use swarmr_metrics::{Metric, Page};
 use swarmr_net::datapath;
 use swarmr_protocol::load::{NodeLoad, Usage};
-use swarmr_state::Level;
+use swarmr_state::ClusterVersion;
 
-use super::values::{Figures, GossipFigures, TaskFigures};
+use super::values::{GossipMetrics, NodeMetrics, TaskMetrics};
 
 /// Adds the node's metrics. Usage is reported per task with `by_task`, and otherwise per service.
-pub fn tell(figures: &Figures, by_task: bool, page: &mut Page) {
-    let level = Level::NEWEST.to_string();
+pub fn tell(figures: &NodeMetrics, by_task: bool, page: &mut Page) {
+    let level = ClusterVersion::NEWEST.to_string();
     page.add(BUILD, &[env!("CARGO_PKG_VERSION"), &level], 1);
     if let Some(network) = &figures.network {
         tell_network(network, page);
@@ -31,7 +31,7 @@ pub fn tell(figures: &Figures, by_task: bool, page: &mut Page) {
     tell_tasks(&figures.tasks, by_task, page);
 }
 
-fn tell_network(network: &datapath::Figures, page: &mut Page) {
+fn tell_network(network: &datapath::Stats, page: &mut Page) {
     page.add(NETWORK_BACKENDS, &[], network.backends);
     page.add(NETWORK_CHANGES, &[], network.changes);
     for (part, count) in &network.mended {
@@ -55,7 +55,7 @@ fn tell_network(network: &datapath::Figures, page: &mut Page) {
     }
 }
 
-fn tell_gossip(gossip: GossipFigures, page: &mut Page) {
+fn tell_gossip(gossip: GossipMetrics, page: &mut Page) {
     for (state, count) in [
         ("present", gossip.present),
         ("suspected", gossip.suspected),
@@ -87,7 +87,7 @@ fn tell_load(load: &NodeLoad, page: &mut Page) {
     }
 }
 
-fn tell_tasks(tasks: &[TaskFigures], by_task: bool, page: &mut Page) {
+fn tell_tasks(tasks: &[TaskMetrics], by_task: bool, page: &mut Page) {
     let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
     let mut usages: BTreeMap<(&str, &str), Usage> = BTreeMap::new();
     for figures in tasks {

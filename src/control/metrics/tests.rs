@@ -5,23 +5,23 @@
 use std::path::Path;
 use std::time::Duration;
 
-use swarmr_metrics::manager::ManagerFigures;
+use swarmr_metrics::manager::ManagerMetrics;
 use swarmr_metrics::{Distribution, METRICS, Page};
 use swarmr_net::datapath::{self, Part};
 use swarmr_net::dns::Answered;
 use swarmr_net::tunnel::Traffic;
 use swarmr_protocol::load::{DiskLoad, NodeLoad, Usage};
-use swarmr_protocol::status::{Consensus, Standing};
+use swarmr_protocol::status::{Consensus, LocalNodeState};
 use swarmr_spec::{ClusterId, NodeId, Role, ServiceId, ServiceSpec, TaskId, Timestamp};
 use swarmr_state::command::{NewTask, NodeObservation};
-use swarmr_state::encoding::rare::Rare;
+use swarmr_state::encoding::rare::DefaultBox;
 use swarmr_state::objects::alert::{Alert, Severity};
 use swarmr_state::objects::node::NodeState;
 use swarmr_state::objects::task::{DesiredState, Slot, Waiting};
 use swarmr_state::testing::{add_node, begun_by};
-use swarmr_state::{Change, Command, Level, Op, State};
+use swarmr_state::{Change, ClusterVersion, Command, Op, State};
 
-use super::values::{Figures, GossipFigures, TaskFigures};
+use super::values::{GossipMetrics, NodeMetrics, TaskMetrics};
 use super::{cluster, node};
 use crate::status::status_report;
 
@@ -61,11 +61,11 @@ fn state() -> State {
                 spec_version: 4,
                 node: None,
                 desired: DesiredState::Running,
-                gate: Rare::default(),
+                gate: DefaultBox::default(),
                 in_rollout: false,
                 in_move: false,
                 taken_at: None,
-                restarts: Rare::default(),
+                restarts: DefaultBox::default(),
             }),
             Change::SetWaiting {
                 task,
@@ -102,7 +102,7 @@ fn times() -> Distribution {
     }
 }
 
-fn figures() -> Figures {
+fn figures() -> NodeMetrics {
     let usage = |cores, memory_bytes| Usage {
         cores: Some(cores),
         memory_bytes: Some(memory_bytes),
@@ -111,13 +111,13 @@ fn figures() -> Figures {
         connections: Some(3),
         ..Usage::default()
     };
-    let task = |name: &str| TaskFigures {
+    let task = |name: &str| TaskMetrics {
         service: "web".to_owned(),
         task: name.to_owned(),
         usage: usage(0.25, 64),
     };
-    Figures {
-        manager: Some(ManagerFigures {
+    NodeMetrics {
+        manager: Some(ManagerMetrics {
             committed: 12,
             snapshot: 10,
             proposals: times(),
@@ -128,7 +128,7 @@ fn figures() -> Figures {
             changes_taken: 7,
             changes_skipped: 1,
         }),
-        network: Some(datapath::Figures {
+        network: Some(datapath::Stats {
             backends: 4,
             changes: 3,
             mended: [(Part::Rules, 2)].into(),
@@ -143,11 +143,11 @@ fn figures() -> Figures {
                 sent_bytes: 20,
             }),
         }),
-        gossip: Some(GossipFigures {
+        gossip: Some(GossipMetrics {
             present: 1,
             gone: 1,
             false_alarms: 2,
-            ..GossipFigures::default()
+            ..GossipMetrics::default()
         }),
         load: Some(NodeLoad {
             usage: usage(0.5, 1_000),
@@ -173,7 +173,7 @@ fn page() -> String {
         applied_index: 12,
         ..Consensus::default()
     };
-    let standing = Standing::Member {
+    let standing = LocalNodeState::Member {
         node: HERE,
         cluster: ClusterId::from_bits(1),
         role: Role::Manager,
@@ -193,7 +193,7 @@ fn a_page_is_as_it_always_was() {
     let program = format!(
         r#"version="{}",level="{}""#,
         env!("CARGO_PKG_VERSION"),
-        Level::NEWEST
+        ClusterVersion::NEWEST
     );
     let text = page().replace(&program, r#"version="1.2.3",level="9""#);
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("metrics/golden.txt");

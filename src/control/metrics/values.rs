@@ -1,23 +1,23 @@
 //! A node's metrics, as its daemon collects them for `/metrics`.
 
-use swarmr_metrics::manager::ManagerFigures;
+use swarmr_metrics::manager::ManagerMetrics;
 use swarmr_net::datapath;
 use swarmr_protocol::load::{NodeLoad, Usage};
 
 /// A node's metrics. A field is `None` if its component is absent or did not respond in time.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct Figures {
-    pub manager: Option<ManagerFigures>,
-    pub network: Option<datapath::Figures>,
-    pub gossip: Option<GossipFigures>,
+pub struct NodeMetrics {
+    pub manager: Option<ManagerMetrics>,
+    pub network: Option<datapath::Stats>,
+    pub gossip: Option<GossipMetrics>,
     pub load: Option<NodeLoad>,
     /// The tasks in `load`, with their names.
-    pub tasks: Vec<TaskFigures>,
+    pub tasks: Vec<TaskMetrics>,
 }
 
 /// Cluster membership as this node's gossip sees it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct GossipFigures {
+pub struct GossipMetrics {
     pub present: u64,
     pub suspected: u64,
     pub gone: u64,
@@ -25,7 +25,7 @@ pub struct GossipFigures {
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub struct TaskFigures {
+pub struct TaskMetrics {
     /// The service's name.
     pub service: String,
     /// The task's name, such as `web.1`.

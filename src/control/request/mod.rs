@@ -12,7 +12,7 @@ pub mod traces;
 use std::sync::Arc;
 use std::time::Duration;
 
-use swarmr_protocol::status::{ProposeError, Standing, Unavailable};
+use swarmr_protocol::status::{LocalNodeState, ProposeError, Unavailable};
 use swarmr_spec::{NodeId, OperationId};
 use swarmr_state::command::origin::Refusal;
 use swarmr_state::{Op, Rejected, Reply, State};
@@ -129,10 +129,11 @@ impl RequestContext {
     /// Returns this node's ID, if it is a member of a cluster.
     pub fn here(&self) -> Option<NodeId> {
         match self.control.standing() {
-            Standing::Member { node, .. } => Some(node),
-            Standing::Inactive | Standing::Pending | Standing::Locked | Standing::Twin { .. } => {
-                None
-            }
+            LocalNodeState::Member { node, .. } => Some(node),
+            LocalNodeState::Inactive
+            | LocalNodeState::Pending
+            | LocalNodeState::Locked
+            | LocalNodeState::Twin { .. } => None,
         }
     }
 }

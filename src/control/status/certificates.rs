@@ -2,7 +2,7 @@
 
 use swarmr_api_types::status::{StatusProblem, StatusReport};
 use swarmr_spec::Timestamp;
-use swarmr_state::{Level, State};
+use swarmr_state::{ClusterVersion, State};
 
 use super::alerts::{CERTIFICATE, NODE_CUT_OFF, ROOT_HELD_UP};
 use super::name;
@@ -90,7 +90,7 @@ fn describe_rotation(state: &State, report: &mut StatusReport) {
     // Nodes of older releases never report which certificate they have.
     let older = waiting
         .iter()
-        .filter(|node| !node.is_down() && node.description.level() < Level::SECOND);
+        .filter(|node| !node.is_down() && node.description.level() < ClusterVersion::SECOND);
     for node in older.take(MOST_NAMED) {
         let name = name(node);
         report.problem(

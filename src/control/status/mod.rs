@@ -13,7 +13,7 @@ mod warnings;
 use std::time::Duration;
 
 use swarmr_api_types::status::{StatusNode, StatusProblem, StatusReport};
-use swarmr_protocol::status::{Consensus, Standing};
+use swarmr_protocol::status::{Consensus, LocalNodeState};
 use swarmr_spec::{NodeId, Role, Timestamp};
 use swarmr_state::{Node, State};
 use tokio::time::timeout;
@@ -66,7 +66,7 @@ pub async fn findings(context: &RequestContext) -> StatusReport {
 pub fn status_report(
     state: &State,
     consensus: &Consensus,
-    standing: &Standing,
+    standing: &LocalNodeState,
     now: Timestamp,
 ) -> StatusReport {
     let report = examine(state, consensus, standing, now);
@@ -81,10 +81,10 @@ pub fn status_report(
 pub(crate) fn examine(
     state: &State,
     consensus: &Consensus,
-    standing: &Standing,
+    standing: &LocalNodeState,
     now: Timestamp,
 ) -> StatusReport {
-    let Standing::Member {
+    let LocalNodeState::Member {
         node,
         cluster,
         role,
@@ -122,19 +122,19 @@ pub(crate) fn examine(
     report
 }
 
-fn outside(standing: &Standing) -> StatusReport {
+fn outside(standing: &LocalNodeState) -> StatusReport {
     let (role, what, next) = match standing {
-        Standing::Pending => (
+        LocalNodeState::Pending => (
             "joining",
             "this node is joining a cluster",
             "wait, or run swarmr leave --force to give up",
         ),
-        Standing::Locked => (
+        LocalNodeState::Locked => (
             "locked",
             "this manager is locked: it takes no part in its cluster, and its containers go on",
             "run swarmr unlock, and give it the key that swarmr unlock-key shows on another manager",
         ),
-        Standing::Twin { of } => {
+        LocalNodeState::Twin { of } => {
             let what = format!(
                 "this machine runs with a copy of the disk of the node at {of}, which is that node: here nothing runs"
             );

@@ -9,7 +9,7 @@ use swarmr_spec::extension::Connections;
 use swarmr_spec::{Availability, Nanos};
 use swarmr_state::objects::level::Release;
 use swarmr_state::objects::node::NodeState;
-use swarmr_state::{Level, Service, State};
+use swarmr_state::{ClusterVersion, Service, State};
 
 use super::alerts::{
     BACKUP_OLD, MANAGERS_MISSING, NETWORK_FULL, SERVICE_FLAPPING, VERSIONS_DIFFER, WEBHOOK_FAILING,
@@ -176,7 +176,9 @@ fn warn_of_versions(state: &State, report: &mut StatusReport) {
         report.alert(VERSIONS_DIFFER, ("", None), &what, "upgrade the others");
         report.warnings.push(what);
     }
-    if state.cluster().is_some_and(|it| it.spec.holds_level()) && state.level() < Level::NEWEST {
+    if state.cluster().is_some_and(|it| it.spec.holds_level())
+        && state.level() < ClusterVersion::NEWEST
+    {
         report.warnings.push(format!(
             "the cluster is held at level {}, without what is new since: \"swarmr update --hold-level=false\" lets \
              it rise, and no node back to an older swarmr",

@@ -9,7 +9,7 @@ use sha2::{Digest as _, Sha256};
 use swarmr_api_types::Event;
 use swarmr_io::http::{PostError, Target};
 use swarmr_spec::Timestamp;
-use swarmr_state::objects::webhook::WebhookWant;
+use swarmr_state::objects::webhook::WebhookSpec;
 
 const ID: HeaderName = HeaderName::from_static("webhook-id");
 const TIMESTAMP: HeaderName = HeaderName::from_static("webhook-timestamp");
@@ -48,7 +48,7 @@ impl Delivery {
         }
     }
 
-    pub(super) async fn send(&self, want: &WebhookWant, now: Timestamp) -> Result<(), PostError> {
+    pub(super) async fn send(&self, want: &WebhookSpec, now: Timestamp) -> Result<(), PostError> {
         let target = want.url.parse::<Target>();
         let target = target.map_err(|error| PostError::Unreachable(error.to_string()))?;
         target
@@ -56,7 +56,7 @@ impl Delivery {
             .await
     }
 
-    fn headers(&self, want: &WebhookWant, now: Timestamp) -> HeaderMap {
+    fn headers(&self, want: &WebhookSpec, now: Timestamp) -> HeaderMap {
         let second = now.0 / 1_000_000_000;
         let signature = want.secret.as_ref().map(|secret| {
             let key = hmac::Key::new(hmac::HMAC_SHA256, secret.expose());
@@ -88,7 +88,7 @@ mod tests {
     #[test]
     fn it_is_signed_as_the_standard_has_it() {
         let secret = STANDARD.decode("MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw").unwrap();
-        let want = WebhookWant {
+        let want = WebhookSpec {
             url: String::new(),
             events: Vec::new(),
             secret: Some(SecretPayload::new(secret)),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use swarmr_agent::Agent;
-use swarmr_control::metrics::values::{Figures, GossipFigures, TaskFigures};
+use swarmr_control::metrics::values::{GossipMetrics, NodeMetrics, TaskMetrics};
 use swarmr_net::membership::{Absence, View};
 use swarmr_protocol::load::NodeLoad;
 use tokio::time::timeout;
@@ -16,14 +16,14 @@ use crate::Daemon;
 const NETWORK_WITHIN: Duration = Duration::from_secs(2);
 
 impl Daemon {
-    pub(crate) async fn gather_figures(&self) -> Figures {
+    pub(crate) async fn gather_figures(&self) -> NodeMetrics {
         let node = self.node.borrow().clone();
         let Some(node) = node else {
-            return Figures::default();
+            return NodeMetrics::default();
         };
         let network = timeout(NETWORK_WITHIN, node.agent.network_figures()).await;
         let load = node.agent.load();
-        Figures {
+        NodeMetrics {
             manager: node.manager().map(|manager| manager.store().figures()),
             network: network.ok().flatten(),
             gossip: Some(gossip(&node.view())),
@@ -33,10 +33,10 @@ impl Daemon {
     }
 }
 
-fn gossip(view: &View) -> GossipFigures {
+fn gossip(view: &View) -> GossipMetrics {
     let absent = view.absent.values();
     let suspected = absent.filter(|it| **it == Absence::Suspected).count();
-    GossipFigures {
+    GossipMetrics {
         present: view.members.saturating_sub(view.absent.len()) as u64,
         suspected: suspected as u64,
         gone: (view.absent.len() - suspected) as u64,
@@ -45,7 +45,7 @@ fn gossip(view: &View) -> GossipFigures {
 }
 
 /// Returns the tasks' resource usage, labelled with service and task names.
-fn tasks(agent: &Agent, load: &NodeLoad) -> Vec<TaskFigures> {
+fn tasks(agent: &Agent, load: &NodeLoad) -> Vec<TaskMetrics> {
     let Some(assignment) = agent.assignment() else {
         return Vec::new();
     };
@@ -56,7 +56,7 @@ fn tasks(agent: &Agent, load: &NodeLoad) -> Vec<TaskFigures> {
     let told = load.tasks.iter().filter_map(|used| {
         let task = assigned.get(&used.task)?;
         let service = names.get(&task.service)?;
-        Some(TaskFigures {
+        Some(TaskMetrics {
             service: (*service).to_owned(),
             task: format!("{service}.{}", task.slot),
             usage: used.usage.clone(),

@@ -7,23 +7,23 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use swarmr_api_types::planning::{Explanation, Rehearsal};
+use swarmr_api_types::planning::{DryRun, Explanation};
 use swarmr_api_types::service::Settled;
 use swarmr_control::daemon::{
     Control, InitRequest, JoinRequest, LifecycleError, RestoreRequest, StandaloneControl,
 };
-use swarmr_control::metrics::values::Figures;
+use swarmr_control::metrics::values::NodeMetrics;
 use swarmr_docker_api::load_history_of;
 use swarmr_io::http::Target;
 use swarmr_io::pipe::Pipe;
 use swarmr_manager::{Manager, peers};
 use swarmr_net::identity::{Ca, Token};
 use swarmr_protocol::ARCHIVE;
-use swarmr_protocol::control::{Answer, Ask};
-use swarmr_protocol::examination::Examination;
+use swarmr_protocol::control::{ControlRequest, ControlResponse};
+use swarmr_protocol::examination::DriftReport;
 use swarmr_protocol::image::{HeldImage, ImageHolder};
-use swarmr_protocol::load::{HistoryWant, LoadHistory, Loads};
-use swarmr_protocol::status::{Consensus, Lag, ProposeError, Standing, Unavailable};
+use swarmr_protocol::load::{HistoryQuery, LoadHistory, Loads};
+use swarmr_protocol::status::{Consensus, Lag, LocalNodeState, ProposeError, Unavailable};
 use swarmr_protocol::volume::{ARCHIVE_CHUNK_BYTES, HeldVolume};
 use swarmr_spec::{NodeId, Role, ServiceId, TaskId, Timestamp, UnlockKey};
 use swarmr_state::assignment::Assignment;
@@ -64,17 +64,17 @@ async fn ask(
     here: &Node,
     node: NodeId,
     addr: &str,
-    question: &Ask,
+    question: &ControlRequest,
     within: std::time::Duration,
-) -> Result<Answer, String> {
+) -> Result<ControlResponse, String> {
     match peers::ask(&here.pool, node, addr, question, within).await {
-        Ok(Answer::Refused(why)) => Err(why),
+        Ok(ControlResponse::Refused(why)) => Err(why),
         Ok(answer) => Ok(answer),
         Err(error) => Err(error.to_string()),
     }
 }
 
-fn unasked(answer: &Answer) -> String {
+fn unasked(answer: &ControlResponse) -> String {
     format!("an answer that was not asked for: {answer:?}")
 }
 
@@ -116,21 +116,21 @@ impl Daemon {
 
 #[async_trait]
 impl Control for Daemon {
-    fn standing(&self) -> Standing {
+    fn standing(&self) -> LocalNodeState {
         let node = self.node.borrow().clone();
         let Some(node) = node else {
             return if self.is_locked() {
-                Standing::Locked
+                LocalNodeState::Locked
             } else if let Some(of) = self.original() {
-                Standing::Twin { of }
+                LocalNodeState::Twin { of }
             } else if self.lifecycle.try_read().is_ok() {
-                Standing::Inactive
+                LocalNodeState::Inactive
             } else {
-                Standing::Pending
+                LocalNodeState::Pending
             };
         };
         let settings = node.settings();
-        Standing::Member {
+        LocalNodeState::Member {
             node: node.id,
             cluster: node.cluster,
             role: node.role(),
@@ -264,17 +264,25 @@ impl Control for Daemon {
         state: &State,
         op: Op,
         service: (ServiceId, &str),
-    ) -> Result<Rehearsal, Rejected> {
+    ) -> Result<DryRun, Rejected> {
         swarmr_preview::rehearse(state, op, service, self.now())
     }
 
-    async fn examine(&self, node: NodeId, addr: &str, mend: bool) -> Result<Examination, String> {
+    async fn examine(&self, node: NodeId, addr: &str, mend: bool) -> Result<DriftReport, String> {
         let here = self.here()?;
         if node == here.id {
             return Ok(here.agent.examine(mend).await);
         }
-        match ask(&here, node, addr, &Ask::Examine { mend }, EXAMINE_WITHIN).await? {
-            Answer::Examined(examination) => Ok(*examination),
+        match ask(
+            &here,
+            node,
+            addr,
+            &ControlRequest::Examine { mend },
+            EXAMINE_WITHIN,
+        )
+        .await?
+        {
+            ControlResponse::Examined(examination) => Ok(*examination),
             other => Err(unasked(&other)),
         }
     }
@@ -300,8 +308,8 @@ impl Control for Daemon {
         if node == here.id {
             return here.agent.images().await.map_err(|error| error.to_string());
         }
-        match ask(&here, node, addr, &Ask::Images, IMAGES_WITHIN).await? {
-            Answer::Images(images) => Ok(images),
+        match ask(&here, node, addr, &ControlRequest::Images, IMAGES_WITHIN).await? {
+            ControlResponse::Images(images) => Ok(images),
             other => Err(unasked(&other)),
         }
     }
@@ -323,8 +331,16 @@ impl Control for Daemon {
         if node == here.id {
             return Ok(here.agent.missing_paths(paths).await);
         }
-        match ask(&here, node, addr, &Ask::Missing { paths }, MISSING_WITHIN).await? {
-            Answer::Missing(paths) => Ok(paths),
+        match ask(
+            &here,
+            node,
+            addr,
+            &ControlRequest::Missing { paths },
+            MISSING_WITHIN,
+        )
+        .await?
+        {
+            ControlResponse::Missing(paths) => Ok(paths),
             other => Err(unasked(&other)),
         }
     }
@@ -335,11 +351,11 @@ impl Control for Daemon {
             let removed = here.agent.remove_image(image).await;
             return removed.map_err(|error| error.to_string());
         }
-        let question = Ask::RemoveImage {
+        let question = ControlRequest::RemoveImage {
             image: image.to_owned(),
         };
         match ask(&here, node, addr, &question, REMOVE_IMAGE_WITHIN).await? {
-            Answer::Done => Ok(()),
+            ControlResponse::Done => Ok(()),
             other => Err(unasked(&other)),
         }
     }
@@ -353,8 +369,8 @@ impl Control for Daemon {
             };
         }
         let addr = address_of(&self.local_state(), node)?;
-        match ask(&here, node, &addr, &Ask::Volumes, VOLUMES_WITHIN).await? {
-            Answer::Volumes(volumes) => Ok(volumes),
+        match ask(&here, node, &addr, &ControlRequest::Volumes, VOLUMES_WITHIN).await? {
+            ControlResponse::Volumes(volumes) => Ok(volumes),
             other => Err(unasked(&other)),
         }
     }
@@ -366,9 +382,9 @@ impl Control for Daemon {
             return removed.map_err(|error| error.to_string());
         }
         let (addr, name) = (address_of(&self.local_state(), node)?, name.to_owned());
-        let request = Ask::RemoveVolume { name };
+        let request = ControlRequest::RemoveVolume { name };
         match ask(&here, node, &addr, &request, REMOVE_VOLUME_WITHIN).await? {
-            Answer::Done => Ok(()),
+            ControlResponse::Done => Ok(()),
             other => Err(unasked(&other)),
         }
     }
@@ -404,7 +420,7 @@ impl Control for Daemon {
         &self,
         node: NodeId,
         addr: &str,
-        want: HistoryWant,
+        want: HistoryQuery,
     ) -> Result<LoadHistory, String> {
         let here = self.here()?;
         if node == here.id {
@@ -433,7 +449,7 @@ impl Control for Daemon {
         outlook.map(|outlook| outlook.to_string())
     }
 
-    async fn figures(&self) -> Figures {
+    async fn figures(&self) -> NodeMetrics {
         self.gather_figures().await
     }
 

@@ -9,10 +9,10 @@ use std::time::Duration;
 use anyhow::Context as _;
 use bytes::Bytes;
 use swarmr_control::daemon::LifecycleError;
-use swarmr_net::quic::{Credentials, Door};
+use swarmr_net::quic::{Credentials, Endpoint};
 use swarmr_protocol::session::{ToAgent, ToManager};
 use swarmr_protocol::{FRAME_BYTES_MAX, SESSION};
-use swarmr_state::Level;
+use swarmr_state::ClusterVersion;
 use swarmr_state::assignment::{ManagerAddr, Stamp};
 use swarmr_state::encoding::codec;
 use swarmr_state::objects::node::NodeDescription;
@@ -93,14 +93,17 @@ impl Daemon {
 
     async fn tell_managers(&self) -> anyhow::Result<()> {
         // Older managers would mistake the clone for the node.
-        anyhow::ensure!(self.disk.level() >= Level::SECOND, "they may be too old");
+        anyhow::ensure!(
+            self.disk.level() >= ClusterVersion::SECOND,
+            "they may be too old"
+        );
         let settings = self.disk.load_settings()?.context("no settings")?;
         let identity = self.disk.load_identity()?.context("no certificate")?;
         let any = match settings.listen.ip() {
             IpAddr::V4(_) => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
             IpAddr::V6(_) => IpAddr::V6(Ipv6Addr::UNSPECIFIED),
         };
-        let door = Door::bind(SocketAddr::new(any, 0), Credentials::new(identity)?)?;
+        let door = Endpoint::bind(SocketAddr::new(any, 0), Credentials::new(identity)?)?;
         let hello = ToManager::Hello {
             addr: settings.advertise.to_string(),
             description: NodeDescription {
@@ -128,7 +131,7 @@ impl Daemon {
 }
 
 /// Sends `hello` to a manager and returns its response, if any.
-async fn say(door: &Door, manager: &ManagerAddr, hello: &Bytes) -> Option<ToAgent> {
+async fn say(door: &Endpoint, manager: &ManagerAddr, hello: &Bytes) -> Option<ToAgent> {
     let id = manager.node.to_string();
     let said = async {
         let connection = door.connect(manager.addr.as_str(), &id, SESSION, TELL_WITHIN);

@@ -6,10 +6,10 @@ use std::time::{Duration, SystemTime};
 use swarmr_control::daemon::{InitRequest, LifecycleError};
 use swarmr_net::identity::{Ca, NodeIdentity, NodeKey, Role as CertificateRole, Token};
 use swarmr_net::in_words;
-use swarmr_net::quic::{Credentials, Door};
+use swarmr_net::quic::{Credentials, Endpoint};
 use swarmr_spec::network::{DEFAULT_POOL, Subnet};
 use swarmr_spec::{ClusterId, Nanos, NetworkId, NodeId, Role, UnlockKey};
-use swarmr_state::Level;
+use swarmr_state::ClusterVersion;
 use swarmr_state::command::{AddNode, InitCluster};
 use swarmr_state::objects::certificate::USUAL_LIFE;
 use swarmr_state::objects::cluster::{Authority, JoinTokens};
@@ -51,9 +51,9 @@ impl Daemon {
         let settings = place.settings(id, FIRST_RAFT_ID);
         let credentials =
             Credentials::new(identity.clone()).map_err(|error| failed(in_words(&error)))?;
-        let door = bind(|| Door::bind(place.listen, credentials.clone())).await?;
+        let door = bind(|| Endpoint::bind(place.listen, credentials.clone())).await?;
         let description = self.engine.describe().await.map_err(failed)?;
-        self.begin_anew(Level::NEWEST)?;
+        self.begin_anew(ClusterVersion::NEWEST)?;
         let token = || Token::generate(authority.digest()).to_string();
         let subnet_prefix = Subnet::prefix_in(&request.address_pools, request.subnet_prefix);
         let is_locked = request.spec.locks_managers();
@@ -125,7 +125,7 @@ impl Daemon {
     /// be on disk already.
     pub(super) async fn make_cluster(
         &self,
-        door: Door,
+        door: Endpoint,
         identity: Arc<NodeIdentity>,
         settings: Settings,
         init: Option<InitCluster>,

@@ -9,11 +9,11 @@ use swarmr_control::daemon::{JoinRequest, LifecycleError};
 use swarmr_io::clock::timestamp;
 use swarmr_net::identity::{NodeIdentity, NodeKey, Token};
 use swarmr_net::in_words;
-use swarmr_net::quic::{Door, call};
+use swarmr_net::quic::{Endpoint, call};
 use swarmr_protocol::join::{self, AdmitReply, AdmitRequest, Grant, JoinReply};
 use swarmr_protocol::{ADMIT, ANSWER_BYTES_MAX, JOIN};
 use swarmr_spec::{Nanos, NodeId, Role, Timestamp};
-use swarmr_state::Level;
+use swarmr_state::ClusterVersion;
 use swarmr_state::assignment::ManagerAddr;
 use swarmr_state::encoding::codec;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -54,8 +54,8 @@ impl Daemon {
                 "the address to join, {remote}, is this node's own: give a manager's address"
             )));
         }
-        let door = bind(|| Door::bind_anonymous(addresses.listen)).await?;
-        self.begin_anew(Level::FIRST)?;
+        let door = bind(|| Endpoint::bind_anonymous(addresses.listen)).await?;
+        self.begin_anew(ClusterVersion::FIRST)?;
         let joined = self
             .join_through(&door, &token, &remote, &addresses, &request)
             .await;
@@ -76,7 +76,7 @@ impl Daemon {
 
     async fn join_through(
         &self,
-        door: &Door,
+        door: &Endpoint,
         token: &Token,
         remote: &str,
         addresses: &Addresses,
@@ -86,7 +86,9 @@ impl Daemon {
         let description = self.engine.describe().await.map_err(failed)?;
         let grant = ask_for_certificate(door, token, remote, &key, self.clock.now()).await?;
         // If this node is too old for the cluster, the managers report that at admission.
-        let raised = self.disk.raise_level(grant.level.min(Level::NEWEST));
+        let raised = self
+            .disk
+            .raise_level(grant.level.min(ClusterVersion::NEWEST));
         raised.map_err(|error| failed(format!("{error:#}")))?;
         let identity = NodeIdentity::from_pem(&grant.chain_pem, key, &grant.roots_pem)
             .map_err(|error| failed(in_words(&error)))?;
@@ -183,7 +185,7 @@ async fn come_back(node: &Node, request: &JoinRequest) -> Result<NodeId, Lifecyc
 }
 
 async fn ask_for_certificate(
-    door: &Door,
+    door: &Endpoint,
     token: &Token,
     remote: &str,
     key: &NodeKey,
@@ -248,7 +250,7 @@ async fn ask_for_certificate(
 }
 
 async fn ask_for_admission(
-    door: &Door,
+    door: &Endpoint,
     remote: &str,
     admit: &AdmitRequest,
 ) -> Result<Vec<ManagerAddr>, LifecycleError> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use swarmr_control::daemon::LifecycleError;
 use swarmr_manager::peers::ask;
-use swarmr_protocol::control::{Answer, Ask};
+use swarmr_protocol::control::{ControlRequest, ControlResponse};
 use swarmr_spec::Role;
 use tokio::time::Instant;
 
@@ -91,12 +91,12 @@ async fn say_goodbye(node: &Node) -> Result<(), String> {
             &node.pool,
             manager.node,
             &manager.addr,
-            &Ask::Leave { force: true },
+            &ControlRequest::Leave { force: true },
             left,
         )
         .await
         {
-            Ok(Answer::Done) => {
+            Ok(ControlResponse::Done) => {
                 while !group::is_out(node).await {
                     if Instant::now() >= deadline {
                         return Err("this manager is still in the Raft group".to_owned());

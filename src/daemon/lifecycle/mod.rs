@@ -18,9 +18,9 @@ use anyhow::Context as _;
 use swarmr_control::daemon::LifecycleError;
 use swarmr_net::identity::NodeIdentity;
 use swarmr_net::in_words;
-use swarmr_net::quic::{BindError, Credentials, Door};
+use swarmr_net::quic::{BindError, Credentials, Endpoint};
 use swarmr_spec::NodeId;
-use swarmr_state::Level;
+use swarmr_state::ClusterVersion;
 use swarmr_state::assignment::ManagerAddr;
 use tokio::time::Instant;
 
@@ -75,7 +75,7 @@ impl Daemon {
         if settings != saved {
             self.disk.save_settings(&settings)?;
         }
-        let door = Door::bind(
+        let door = Endpoint::bind(
             settings.listen,
             Credentials::new(identity.clone()).context("unusable certificate")?,
         )
@@ -87,7 +87,7 @@ impl Daemon {
 
     async fn start_node(
         &self,
-        door: Door,
+        door: Endpoint,
         identity: Arc<NodeIdentity>,
         settings: Settings,
     ) -> anyhow::Result<Arc<Node>> {
@@ -114,7 +114,7 @@ impl Daemon {
 
     /// Clears the state directory for a new cluster of `level`, so that nothing from an interrupted
     /// attempt becomes part of it.
-    fn begin_anew(&self, level: Level) -> Result<(), LifecycleError> {
+    fn begin_anew(&self, level: ClusterVersion) -> Result<(), LifecycleError> {
         let cleared = self.disk.clear_all();
         cleared
             .and_then(|()| self.disk.raise_level(level))
@@ -187,7 +187,7 @@ fn addresses(listen: &str, advertise: &str) -> Result<Addresses, LifecycleError>
 
 /// Binds the port, retrying briefly because connections of a cluster that was just left may still
 /// hold it.
-async fn bind(open: impl Fn() -> Result<Door, BindError>) -> Result<Door, LifecycleError> {
+async fn bind(open: impl Fn() -> Result<Endpoint, BindError>) -> Result<Endpoint, LifecycleError> {
     let until = Instant::now() + RELEASE_DEADLINE;
     loop {
         match open() {

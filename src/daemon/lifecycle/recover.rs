@@ -11,7 +11,7 @@ use swarmr_spec::network::Subnet;
 use swarmr_spec::{Availability, NodeId, Role};
 use swarmr_state::assignment::ManagerAddr;
 use swarmr_state::command::AddNode;
-use swarmr_state::{Level, State};
+use swarmr_state::{ClusterVersion, State};
 use tokio::time::timeout;
 
 use super::{failed, invalid};
@@ -85,7 +85,9 @@ impl Daemon {
         };
         let (log, into, now) = (self.disk.raft(), self.disk.next_raft(), self.clock.now());
         // The other managers no longer count, so the cluster takes this one's level.
-        self.disk.raise_level(Level::NEWEST).map_err(tell)?;
+        self.disk
+            .raise_level(ClusterVersion::NEWEST)
+            .map_err(tell)?;
         self.disk.seal_anew().map_err(tell)?;
         let sealing = self.disk.keyring().sealing().map_err(tell)?;
         let begun = tokio::task::spawn_blocking(move || {

@@ -7,10 +7,10 @@ use swarmr_manager::authority;
 use swarmr_manager::force_new_cluster::{self, Left};
 use swarmr_net::identity::{NodeIdentity, NodeKey};
 use swarmr_net::in_words;
-use swarmr_net::quic::{Credentials, Door};
+use swarmr_net::quic::{Credentials, Endpoint};
 use swarmr_spec::{Availability, NodeId, Role};
 use swarmr_state::command::AddNode;
-use swarmr_state::{Cluster, Level, State};
+use swarmr_state::{Cluster, ClusterVersion, State};
 
 use super::{Place, bind, failed};
 use crate::Daemon;
@@ -39,7 +39,7 @@ impl Daemon {
         let (identity, certificates_since) = identity(cluster, id).map_err(failed)?;
         let credentials =
             Credentials::new(identity.clone()).map_err(|error| failed(in_words(&error)))?;
-        let door = bind(|| Door::bind(place.listen, credentials.clone())).await?;
+        let door = bind(|| Endpoint::bind(place.listen, credentials.clone())).await?;
         let me = AddNode {
             id,
             role: Role::Manager,
@@ -48,7 +48,7 @@ impl Daemon {
             data_path_addr: place.data_path_addr,
             description: self.engine.describe().await.map_err(failed)?,
         };
-        self.begin_anew(Level::NEWEST)?;
+        self.begin_anew(ClusterVersion::NEWEST)?;
         let (into, now, backup) = (self.disk.next_raft(), self.clock.now(), request.backup);
         let sealing = self.disk.keyring().sealing();
         let sealing = sealing.map_err(|error| failed(format!("{error:#}")))?;

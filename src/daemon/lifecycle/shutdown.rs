@@ -9,7 +9,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use swarmr_manager::peers::ask;
-use swarmr_protocol::control::{Answer, Ask};
+use swarmr_protocol::control::{ControlRequest, ControlResponse};
 use tokio::process::Command;
 use tokio::time::{sleep, timeout};
 
@@ -109,7 +109,7 @@ async fn let_another_lead(node: &Node) {
 /// Requests the drain, which is idempotent, and returns the number of tasks left on this node.
 async fn tasks_left(node: &Node) -> Result<u64, String> {
     if let Some(manager) = node.manager() {
-        return count(manager.answer(node.id, Ask::ShutDown).await);
+        return count(manager.answer(node.id, ControlRequest::ShutDown).await);
     }
     let mut why = "no manager is known".to_owned();
     for manager in node.known_managers() {
@@ -117,7 +117,7 @@ async fn tasks_left(node: &Node) -> Result<u64, String> {
             &node.pool,
             manager.node,
             &manager.addr,
-            &Ask::ShutDown,
+            &ControlRequest::ShutDown,
             ANSWER_WITHIN,
         );
         match asked
@@ -132,10 +132,10 @@ async fn tasks_left(node: &Node) -> Result<u64, String> {
     Err(why)
 }
 
-fn count(answer: Answer) -> Result<u64, String> {
+fn count(answer: ControlResponse) -> Result<u64, String> {
     match answer {
-        Answer::TasksLeft(left) => Ok(left),
-        Answer::Refused(why) | Answer::Unknown(why) => Err(why),
+        ControlResponse::TasksLeft(left) => Ok(left),
+        ControlResponse::Refused(why) | ControlResponse::Unknown(why) => Err(why),
         other => Err(format!("a manager answered {other:?}")),
     }
 }

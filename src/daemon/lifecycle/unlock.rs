@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use swarmr_control::daemon::LifecycleError;
 use swarmr_spec::UnlockKey;
-use swarmr_state::Level;
+use swarmr_state::ClusterVersion;
 
 use super::failed;
 use crate::Daemon;
@@ -59,7 +59,7 @@ impl Daemon {
         if let Some(cluster) = subject.and_then(|it| it.cluster.parse().ok()) {
             self.engine.remove_everything(cluster).await;
         }
-        self.begin_anew(Level::FIRST)?;
+        self.begin_anew(ClusterVersion::FIRST)?;
         self.locked.store(false, Ordering::Relaxed);
         Ok(())
     }

@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use swarmr_access::nodes::{self, Certified, Known, Rank, Told};
+use swarmr_access::nodes::{self, Certified, Known, KnownRole, Rank};
 use swarmr_agent::Agent;
 use swarmr_manager::Manager;
 use swarmr_manager::authority::role_of;
 use swarmr_net::identity::PeerIdentity;
-use swarmr_net::quic::{Access, Door, Refusal};
+use swarmr_net::quic::{Access, Endpoint, Refusal};
 use swarmr_spec::NodeId;
 use swarmr_state::State;
 use tokio::sync::watch;
@@ -59,7 +59,7 @@ impl Admission {
     }
 
     /// Installs the check that the QUIC endpoint runs on every incoming and outgoing connection.
-    pub(crate) fn guard(&self, door: &Door) {
+    pub(crate) fn guard(&self, door: &Endpoint) {
         let this = self.clone();
         door.set_admission(move |peer, access, protocol| {
             let needs = match access {
@@ -82,7 +82,7 @@ impl Admission {
     /// Closes the connections of nodes that are removed or demoted. Also closes those opened under
     /// a revoked root, in case this node got its new certificate before it learned of the
     /// revocation.
-    pub(crate) async fn follow(mut self, door: Door, stopping: CancellationToken) {
+    pub(crate) async fn follow(mut self, door: Endpoint, stopping: CancellationToken) {
         let mut assignments = self.agent.assignments();
         let mut looked_at = (None, None);
         let (mut named, mut voters) = ((BTreeSet::new(), Vec::new()), BTreeMap::new());
@@ -127,10 +127,10 @@ impl Admission {
     }
 
     /// Returns the most recent information on a node's role.
-    fn told(&self, node: NodeId) -> Option<Told> {
-        let here = Told::by_state(&self.states.borrow(), node);
+    fn told(&self, node: NodeId) -> Option<KnownRole> {
+        let here = KnownRole::by_state(&self.states.borrow(), node);
         let assignment = self.agent.assignment();
-        let told = assignment.and_then(|it| Told::by_trust(&it.trust, node));
+        let told = assignment.and_then(|it| KnownRole::by_trust(&it.trust, node));
         here.into_iter().chain(told).max_by_key(|told| told.as_of)
     }
 

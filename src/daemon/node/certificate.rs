@@ -12,7 +12,7 @@ use swarmr_manager::returning::hexadecimal;
 use swarmr_net::identity::NodeIdentity;
 use swarmr_net::in_words;
 use swarmr_net::quic::{Connection, DialError, call};
-use swarmr_protocol::control::{Answer, Ask};
+use swarmr_protocol::control::{ControlRequest, ControlResponse};
 use swarmr_protocol::join::{ReturnReply, ReturnRequest};
 use swarmr_protocol::{ANSWER_BYTES_MAX, RETURN};
 use swarmr_spec::Role;
@@ -107,12 +107,12 @@ async fn ask_for_another(
     manager: &ManagerAddr,
     csr_pem: &str,
 ) -> Result<Renewed, Refused> {
-    let question = Ask::Renew {
+    let question = ControlRequest::Renew {
         csr_pem: csr_pem.to_owned(),
     };
     let answer = ask(&node.pool, manager.node, &manager.addr, &question, DEADLINE);
     match answer.await {
-        Ok(Answer::Renewed {
+        Ok(ControlResponse::Renewed {
             chain_pem,
             roots_pem,
             since,
@@ -121,7 +121,7 @@ async fn ask_for_another(
             roots_pem,
             since,
         }),
-        Ok(Answer::Refused(why)) => Err(Refused::Here(why)),
+        Ok(ControlResponse::Refused(why)) => Err(Refused::Here(why)),
         Ok(other) => Err(Refused::Here(format!(
             "manager {} answered {other:?}",
             manager.node

@@ -12,7 +12,7 @@ use nix::unistd::Uid;
 use swarmr_manager::SEGMENT_BYTES;
 use swarmr_spec::UnlockKey;
 use swarmr_state::backup::BackupKey;
-use swarmr_state::objects::condition::{Condition, Room, Shortage};
+use swarmr_state::objects::condition::{Condition, DiskSpace, Shortage};
 use tokio_util::sync::CancellationToken;
 
 use super::Node;
@@ -103,7 +103,7 @@ fn look_for_room(log: &Path, before: Option<Shortage>) -> Option<Shortage> {
         true => disk.blocks_free(),
         false => disk.blocks_available(),
     };
-    let room = Room {
+    let room = DiskSpace {
         bytes: blocks.saturating_mul(disk.fragment_size()),
         files: (disk.files() > 0).then(|| disk.files_free()),
     };

@@ -11,7 +11,7 @@ use swarmr_manager::Manager;
 use swarmr_manager::returning::is_impostor;
 use swarmr_net::identity::{PeerIdentity, Role as CertificateRole};
 use swarmr_net::quic::{Access, Connection, Peer, Router, be_measured, serve_calls};
-use swarmr_protocol::control::{Answer, Ask};
+use swarmr_protocol::control::{ControlRequest, ControlResponse};
 use swarmr_protocol::{
     ADMIT, ARCHIVE, CONTROL, ENGINE, GOSSIP, IMAGE, JOIN, PATH, RAFT, RETURN, SESSION, VOLUME,
 };
@@ -155,12 +155,14 @@ impl Node {
                     async move {
                         let answer = match (node, &peer.identity) {
                             (Some(node), Some(_)) if node.knows_as_another(&peer, &request) => {
-                                Answer::Refused("this is not the key of that node".to_owned())
+                                ControlResponse::Refused(
+                                    "this is not the key of that node".to_owned(),
+                                )
                             }
                             (Some(node), Some(peer)) => {
                                 node.answer(peer, admission.rank(peer), &request).await
                             }
-                            _ => Answer::Refused("this node is stopping".to_owned()),
+                            _ => ControlResponse::Refused("this node is stopping".to_owned()),
                         };
                         Bytes::from(codec::encode(&answer).unwrap_or_default())
                     }
@@ -175,75 +177,93 @@ impl Node {
     /// requests that they send to the replaced group are exempt.
     fn knows_as_another(&self, peer: &Peer, request: &[u8]) -> bool {
         let state = self.states.borrow().clone();
-        let asks_for = || codec::decode::<Ask>(request).ok();
+        let asks_for = || codec::decode::<ControlRequest>(request).ok();
         is_impostor(&state, peer)
             && !matches!(
                 asks_for(),
-                Some(Ask::Ping | Ask::Start | Ask::FindMe { .. } | Ask::Superseded { .. })
+                Some(
+                    ControlRequest::Ping
+                        | ControlRequest::Start
+                        | ControlRequest::FindMe { .. }
+                        | ControlRequest::Superseded { .. }
+                )
             )
     }
 
-    async fn answer(self: &Arc<Self>, peer: &PeerIdentity, rank: Rank, request: &[u8]) -> Answer {
+    async fn answer(
+        self: &Arc<Self>,
+        peer: &PeerIdentity,
+        rank: Rank,
+        request: &[u8],
+    ) -> ControlResponse {
         let Ok(from) = peer.node_id.parse::<NodeId>() else {
-            return Answer::Refused(format!("{:?} is no node id", peer.node_id));
+            return ControlResponse::Refused(format!("{:?} is no node id", peer.node_id));
         };
-        let question = match codec::decode::<Ask>(request) {
+        let question = match codec::decode::<ControlRequest>(request) {
             Ok(question) => question,
-            Err(error) => return Answer::Refused(format!("the call cannot be read: {error}")),
+            Err(error) => {
+                return ControlResponse::Refused(format!("the call cannot be read: {error}"));
+            }
         };
         if let Err(why) = Request::from(&question).permit(from, rank) {
-            return Answer::Refused(why.to_string());
+            return ControlResponse::Refused(why.to_string());
         }
         match (self.manager(), question) {
-            (_, Ask::Ping) => Answer::Done,
-            (_, Ask::Start) => Answer::Start(self.agent.describe().start),
-            (_, Ask::FindMe { start }) => Answer::Found(self.find(from, start).await),
-            (_, Ask::HasTwin { twin }) => {
+            (_, ControlRequest::Ping) => ControlResponse::Done,
+            (_, ControlRequest::Start) => ControlResponse::Start(self.agent.describe().start),
+            (_, ControlRequest::FindMe { start }) => {
+                ControlResponse::Found(self.find(from, start).await)
+            }
+            (_, ControlRequest::HasTwin { twin }) => {
                 tracing::error!(
                     twin,
                     "another machine runs with a copy of this node's disk: run swarmr leave there, then swarmr join"
                 );
-                Answer::Done
+                ControlResponse::Done
             }
-            (_, Ask::Examine { mend }) => {
-                Answer::Examined(Box::new(self.agent.examine(mend).await))
+            (_, ControlRequest::Examine { mend }) => {
+                ControlResponse::Examined(Box::new(self.agent.examine(mend).await))
             }
-            (_, Ask::Images) => match self.agent.images().await {
-                Ok(images) => Answer::Images(images),
-                Err(error) => Answer::Refused(error.to_string()),
+            (_, ControlRequest::Images) => match self.agent.images().await {
+                Ok(images) => ControlResponse::Images(images),
+                Err(error) => ControlResponse::Refused(error.to_string()),
             },
-            (_, Ask::RemoveImage { image }) => {
+            (_, ControlRequest::RemoveImage { image }) => {
                 let removed = self.agent.remove_image(&image).await;
                 done(removed.map_err(|error| error.to_string()))
             }
-            (_, Ask::Volumes) => match self.agent.volumes().await {
-                Ok(volumes) => Answer::Volumes(volumes),
-                Err(error) => Answer::Refused(error.to_string()),
+            (_, ControlRequest::Volumes) => match self.agent.volumes().await {
+                Ok(volumes) => ControlResponse::Volumes(volumes),
+                Err(error) => ControlResponse::Refused(error.to_string()),
             },
-            (_, Ask::RemoveVolume { name }) => {
+            (_, ControlRequest::RemoveVolume { name }) => {
                 let removed = self.agent.remove_volume(&name).await;
                 done(removed.map_err(|error| error.to_string()))
             }
-            (_, Ask::Missing { paths }) => Answer::Missing(self.agent.missing_paths(paths).await),
-            (_, Ask::PrepareLevel { level }) => done(self.prepare_level(level).await),
+            (_, ControlRequest::Missing { paths }) => {
+                ControlResponse::Missing(self.agent.missing_paths(paths).await)
+            }
+            (_, ControlRequest::PrepareLevel { level }) => done(self.prepare_level(level).await),
             // The running manager is about to stop and delete its log, so it must not be added
             // again.
-            (Some(_), Ask::PrepareMember { .. }) if self.role() == Role::Worker => {
-                Answer::Refused("this node is just ceasing to be a manager".to_owned())
+            (Some(_), ControlRequest::PrepareMember { .. }) if self.role() == Role::Worker => {
+                ControlResponse::Refused("this node is just ceasing to be a manager".to_owned())
             }
-            (manager, Ask::Superseded { term, managers }) => done(
+            (manager, ControlRequest::Superseded { term, managers }) => done(
                 self.supersede(manager.as_deref(), from, term, managers)
                     .await,
             ),
             (Some(manager), question) => manager.answer(from, question).await,
-            (None, Ask::PrepareMember { raft_id, level }) if self.role() == Role::Manager => {
+            (None, ControlRequest::PrepareMember { raft_id, level })
+                if self.role() == Role::Manager =>
+            {
                 if let Err(why) = self.prepare_level(level).await {
-                    return Answer::Refused(why);
+                    return ControlResponse::Refused(why);
                 }
                 let started = self.start_manager(raft_id).await;
                 done(started.map(drop).map_err(|error| format!("{error:#}")))
             }
-            (None, _) => Answer::Refused("this node is not a manager".to_owned()),
+            (None, _) => ControlResponse::Refused("this node is not a manager".to_owned()),
         }
     }
 }
@@ -257,9 +277,9 @@ fn access(protocol: &str) -> Access {
     }
 }
 
-fn done(result: Result<(), String>) -> Answer {
+fn done(result: Result<(), String>) -> ControlResponse {
     match result {
-        Ok(()) => Answer::Done,
-        Err(why) => Answer::Refused(why),
+        Ok(()) => ControlResponse::Done,
+        Err(why) => ControlResponse::Refused(why),
     }
 }

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use swarmr_manager::peers::ask;
-use swarmr_protocol::control::{Answer, Ask};
+use swarmr_protocol::control::{ControlRequest, ControlResponse};
 
 use super::Node;
 
@@ -25,7 +25,7 @@ pub(crate) async fn is_out(node: &Node) -> bool {
 /// Queries the other managers for whether `raft_id` is in the group. Returns `None` if none of them
 /// leads with a quorum.
 pub(crate) async fn is_member(node: &Node, raft_id: u64) -> Option<bool> {
-    let question = Ask::IsMember { raft_id };
+    let question = ControlRequest::IsMember { raft_id };
     for other in node.known_managers() {
         if other.node == node.id {
             continue;
@@ -37,7 +37,7 @@ pub(crate) async fn is_member(node: &Node, raft_id: u64) -> Option<bool> {
             &question,
             ANSWER_DEADLINE,
         );
-        if let Ok(Answer::Member(member)) = answer.await {
+        if let Ok(ControlResponse::Member(member)) = answer.await {
             return Some(member);
         }
     }

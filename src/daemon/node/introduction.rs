@@ -14,9 +14,9 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use swarmr_manager::Manager;
 use swarmr_manager::peers::{ask, start_of};
-use swarmr_protocol::control::{Answer, Ask, Found};
+use swarmr_protocol::control::{ControlRequest, ControlResponse, Found};
 use swarmr_spec::NodeId;
-use swarmr_state::Level;
+use swarmr_state::ClusterVersion;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -87,10 +87,10 @@ impl Node {
         let mut others = self.known_managers();
         others.retain(|manager| manager.node != self.id);
         // Managers of older releases do not support the check.
-        if others.is_empty() || self.disk.level() < Level::SECOND {
+        if others.is_empty() || self.disk.level() < ClusterVersion::SECOND {
             return Some(Found::You);
         }
-        let question = Ask::FindMe {
+        let question = ControlRequest::FindMe {
             start: self.agent.describe().start,
         };
         let asked = others
@@ -99,8 +99,8 @@ impl Node {
         let (mut answers, mut said): (FuturesUnordered<_>, _) = (asked.collect(), None);
         while let Some(answer) = answers.next().await {
             match answer {
-                Ok(Answer::Found(Found::Nobody)) => said = Some(Found::Nobody),
-                Ok(Answer::Found(found)) => return Some(found),
+                Ok(ControlResponse::Found(Found::Nobody)) => said = Some(Found::Nobody),
+                Ok(ControlResponse::Found(found)) => return Some(found),
                 Ok(other) => tracing::debug!(?other, "not introduced"),
                 Err(error) => tracing::debug!(%error, "not introduced"),
             }

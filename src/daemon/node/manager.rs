@@ -7,7 +7,7 @@ use anyhow::Context as _;
 use swarmr_manager::{Manager, ManagerConfig};
 use swarmr_raft::Timing;
 use swarmr_state::objects::level::NotUnderstood;
-use swarmr_state::{Level, State};
+use swarmr_state::{ClusterVersion, State};
 
 use super::Node;
 use crate::peers::loads::Meters;
@@ -40,7 +40,7 @@ impl Node {
             pool: self.pool.clone(),
         };
         let mut timing = Timing::lan();
-        if self.disk.level() == Level::FIRST {
+        if self.disk.level() == ClusterVersion::FIRST {
             timing.lease = FIRST_LEASE;
         }
         let config = ManagerConfig {
@@ -95,8 +95,11 @@ impl Node {
 
     /// Upgrades this node's disk to `level`, after which no older swarmr can use it. Continues if
     /// the caller is cancelled.
-    pub(crate) async fn prepare_level(self: &Arc<Self>, level: Level) -> Result<(), String> {
-        if level > Level::NEWEST {
+    pub(crate) async fn prepare_level(
+        self: &Arc<Self>,
+        level: ClusterVersion,
+    ) -> Result<(), String> {
+        if level > ClusterVersion::NEWEST {
             return Err(NotUnderstood(level).to_string());
         }
         let node = self.clone();
@@ -107,7 +110,7 @@ impl Node {
         }
     }
 
-    async fn take_up(&self, level: Level) -> anyhow::Result<()> {
+    async fn take_up(&self, level: ClusterVersion) -> anyhow::Result<()> {
         let _one_at_a_time = self.changing.lock().await;
         self.disk.raise_level(level)?;
         let raft_id = self.settings().raft_id;

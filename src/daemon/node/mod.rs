@@ -25,7 +25,7 @@ use swarmr_manager::Manager;
 use swarmr_manager::authority::role_of;
 use swarmr_net::identity::NodeIdentity;
 use swarmr_net::membership::{Membership, View};
-use swarmr_net::quic::{Door, Pool, PoolOptions};
+use swarmr_net::quic::{Endpoint, Pool, PoolOptions};
 use swarmr_spec::{ClusterId, NodeId, Role};
 use swarmr_state::State;
 use swarmr_state::assignment::ManagerAddr;
@@ -46,7 +46,7 @@ const FAREWELL: Duration = Duration::from_millis(200);
 
 /// The inputs for starting a node.
 pub(crate) struct NodeParts<'a> {
-    pub(crate) door: Door,
+    pub(crate) door: Endpoint,
     pub(crate) identity: Arc<NodeIdentity>,
     pub(crate) settings: Settings,
     pub(crate) disk: &'a StateDirectory,
@@ -62,7 +62,7 @@ pub(crate) struct NodeParts<'a> {
 pub(crate) struct Node {
     pub(crate) id: NodeId,
     pub(crate) cluster: ClusterId,
-    pub(crate) door: Door,
+    pub(crate) door: Endpoint,
     pub(crate) pool: Pool,
     pub(crate) disk: StateDirectory,
     clock: Arc<dyn Clock>,

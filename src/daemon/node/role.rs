@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime};
 
 use swarmr_spec::Role;
-use swarmr_state::Level;
+use swarmr_state::ClusterVersion;
 use swarmr_state::assignment::{Assignment, ManagerAddr};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -81,9 +81,9 @@ async fn settle(
         node.remember(|settings| settings.managers = managers.to_vec())
             .map_err(|error| format!("{error:#}"))?;
     }
-    let level = wanted.map_or(Level::FIRST, |wanted| wanted.level);
+    let level = wanted.map_or(ClusterVersion::FIRST, |wanted| wanted.level);
     // Managers of a later release may be at a level that this node does not support.
-    let level = level.min(Level::NEWEST);
+    let level = level.min(ClusterVersion::NEWEST);
     if level > node.disk.level() {
         node.prepare_level(level).await?;
     }
@@ -107,7 +107,7 @@ fn certificate_is_due(node: &Node, wanted: Option<&Assignment>) -> bool {
     // A manager's first certificate lacks the index since which it has that role, so nodes that
     // have not learned of it yet would refuse it. Managers of older releases issue only such
     // certificates.
-    let are_told = wanted.is_some_and(|wanted| wanted.level >= Level::SECOND);
+    let are_told = wanted.is_some_and(|wanted| wanted.level >= ClusterVersion::SECOND);
     let identity = node.identity();
     identity.is_some_and(|identity| {
         let tells = identity.as_of().is_some() || node.role() == Role::Worker;

@@ -10,7 +10,7 @@ use swarmr_manager::Manager;
 use swarmr_manager::peers::{ask, connect};
 use swarmr_net::quic::Pool;
 use swarmr_protocol::attachment::{AttachError, OverlayAddress, ReservedAttachment};
-use swarmr_protocol::control::{Answer, Ask};
+use swarmr_protocol::control::{ControlRequest, ControlResponse};
 use swarmr_spec::NodeId;
 use swarmr_state::assignment::ManagerAddr;
 use swarmr_state::objects::standalone::{AttachRequest, AttachmentChanges};
@@ -33,7 +33,7 @@ pub(crate) struct ManagerClient {
 
 impl ManagerClient {
     /// Both requests are idempotent, so one whose outcome is unknown goes to the next manager.
-    async fn send(&self, request: Ask) -> Result<(), AttachError> {
+    async fn send(&self, request: ControlRequest) -> Result<(), AttachError> {
         let local = self.local.borrow().clone();
         if let Some(manager) = local {
             return outcome(Box::pin(manager.answer(self.node, request)).await);
@@ -60,11 +60,11 @@ impl ManagerClient {
 #[async_trait]
 impl AttachmentRegistry for ManagerClient {
     async fn reserve(&self, request: AttachRequest) -> Result<(), AttachError> {
-        self.send(Ask::ReserveAttachment(request)).await
+        self.send(ControlRequest::ReserveAttachment(request)).await
     }
 
     async fn change(&self, changes: AttachmentChanges) -> Result<(), AttachError> {
-        self.send(Ask::ChangeAttachments(changes)).await
+        self.send(ControlRequest::ChangeAttachments(changes)).await
     }
 }
 
@@ -89,14 +89,14 @@ impl StandaloneControl for Attachments {
     }
 }
 
-fn outcome(answer: Answer) -> Result<(), AttachError> {
+fn outcome(answer: ControlResponse) -> Result<(), AttachError> {
     match answer {
-        Answer::Proposed { reply, .. } => match reply {
+        ControlResponse::Proposed { reply, .. } => match reply {
             Reply::Rejected(Rejected::NotFound { .. }) => Err(AttachError::NoSuchNetwork),
             Reply::Rejected(rejected) => Err(AttachError::Rejected(rejected)),
             _ => Ok(()),
         },
-        Answer::Refused(why) | Answer::Unknown(why) => Err(unavailable(why)),
+        ControlResponse::Refused(why) | ControlResponse::Unknown(why) => Err(unavailable(why)),
         other => Err(unavailable(format!("unexpected response {other:?}"))),
     }
 }

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use swarmr_agent::{Agent, Hearsay, Silence, to_be_told};
+use swarmr_agent::{Agent, GossipHealth, Silence, to_be_told};
 use swarmr_net::gossip::{self, Phase, Timing};
-use swarmr_net::membership::{Absence, Member, Members, Membership, Settings, Told, View};
+use swarmr_net::membership::{Absence, LocalFacts, Member, Members, Membership, Settings, View};
 use swarmr_net::quic::Pool;
 use swarmr_protocol::GOSSIP;
 use swarmr_spec::{NodeId, TaskId};
@@ -82,7 +82,7 @@ async fn hear(
     }
 }
 
-fn hearsay(view: &View) -> Hearsay {
+fn hearsay(view: &View) -> GossipHealth {
     let silence = |absence| match absence {
         Absence::Suspected => Silence::Suspected,
         Absence::Silent | Absence::Unresponsive => Silence::Gone,
@@ -96,7 +96,7 @@ fn hearsay(view: &View) -> Hearsay {
         .tasks
         .iter()
         .filter(|(_, phase)| **phase == Phase::Draining);
-    Hearsay {
+    GossipHealth {
         nodes: absent
             .map(|(node, absence)| (NodeId::from_bits(node.0), silence(*absence)))
             .collect(),
@@ -113,7 +113,7 @@ struct Say {
     /// The tasks announced as dead. Those that have left the local load balancer have an expiry
     /// time.
     dead: BTreeMap<TaskId, Option<Instant>>,
-    told: watch::Sender<Arc<Told>>,
+    told: watch::Sender<Arc<LocalFacts>>,
 }
 
 impl Say {
@@ -165,7 +165,7 @@ impl Say {
             }
         }
         let ids = self.dead.keys();
-        let told: Told = ids
+        let told: LocalFacts = ids
             .map(|task| (gossip::TaskId(task.bits()), Phase::Draining))
             .collect();
         self.told.send_if_modified(|known| {

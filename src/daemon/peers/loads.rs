@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use swarmr_agent::Agent;
-use swarmr_docker_api::{Measured, load_of};
+use swarmr_docker_api::{UsageSource, load_of};
 use swarmr_manager::loads::LoadSource;
 use swarmr_net::quic::Pool;
-use swarmr_protocol::load::{HistoryWant, LoadHistory, NodeLoad};
+use swarmr_protocol::load::{HistoryQuery, LoadHistory, NodeLoad};
 use swarmr_spec::NodeId;
 
 use super::engines;
@@ -16,12 +16,12 @@ use super::engines;
 #[derive(Debug)]
 pub(crate) struct AgentUsage(pub(crate) Arc<Agent>);
 
-impl Measured for AgentUsage {
+impl UsageSource for AgentUsage {
     fn load(&self) -> NodeLoad {
         self.0.load()
     }
 
-    fn load_history(&self, want: HistoryWant) -> LoadHistory {
+    fn load_history(&self, want: HistoryQuery) -> LoadHistory {
         self.0.load_history(want)
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use swarmr_state::audit::file;
-use swarmr_state::{State, Trail};
+use swarmr_state::{AuditLog, State};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -22,7 +22,7 @@ const FILES_MAX: usize = 4;
 const PAUSE: Duration = Duration::from_millis(50);
 /// Number of pending records that triggers an early write. At 20,000 writes per second the state's
 /// buffer fills in 100 ms, and records that it drops would be missing here.
-const MOST_WAITING: u64 = Trail::LENGTH as u64 / 8;
+const MOST_WAITING: u64 = AuditLog::LENGTH as u64 / 8;
 /// Delay after a failed write. The disk may be full.
 const RETRY: Duration = Duration::from_secs(10);
 
@@ -83,7 +83,7 @@ pub(crate) async fn keep_writing(
 }
 
 /// Appends the records after `last` and returns the new last record's number.
-fn write(folder: &Path, last: Option<u64>, trail: &Trail) -> anyhow::Result<u64> {
+fn write(folder: &Path, last: Option<u64>, trail: &AuditLog) -> anyhow::Result<u64> {
     let what = || format!("{}", folder.display());
     DirBuilder::new()
         .recursive(true)

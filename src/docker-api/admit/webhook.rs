@@ -8,7 +8,7 @@ use swarmr_io::http::Target;
 use swarmr_spec::remote::validate_client_name;
 use swarmr_spec::secret::SecretPayload;
 use swarmr_spec::validate::Problem;
-use swarmr_state::objects::webhook::WebhookWant;
+use swarmr_state::objects::webhook::WebhookSpec;
 
 use super::problem;
 use crate::handlers::events::OURS;
@@ -21,7 +21,7 @@ const SECRET_PREFIX: &str = "whsec_";
 const USUAL_EVENTS: &str = "alert";
 
 /// Parses and validates a new webhook, and returns its name and settings.
-pub(crate) fn webhook(body: &[u8]) -> Result<(String, WebhookWant), ApiError> {
+pub(crate) fn webhook(body: &[u8]) -> Result<(String, WebhookSpec), ApiError> {
     let mut value = parse(body)?;
     // Remove the secret and the URL before decoding, because decoding errors quote their input.
     let mut take = |key: &str| value.as_object_mut().and_then(|it| it.remove(key));
@@ -63,7 +63,7 @@ pub(crate) fn webhook(body: &[u8]) -> Result<(String, WebhookWant), ApiError> {
     let url = url.to_owned();
     Ok((
         asked.name,
-        WebhookWant {
+        WebhookSpec {
             url,
             events,
             secret,

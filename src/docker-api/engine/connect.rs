@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::{Engine, empty, wants_upgrade};
-use crate::Answer;
+use crate::HandlerResult;
 use crate::http::error::{ApiError, engine_message};
 use crate::http::query::Query;
 use crate::http::upload::Upload;
@@ -36,7 +36,7 @@ pub(crate) async fn connect(
     engine: &Engine,
     container: &str,
     mut request: Request<Upload>,
-) -> Answer {
+) -> HandlerResult {
     let query = Query::parse(request.uri().query());
     let port = query.get("port").unwrap_or_default();
     let Some(port) = port.parse::<u16>().ok().filter(|port| *port > 0) else {

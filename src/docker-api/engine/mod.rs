@@ -40,7 +40,7 @@ use crate::Body;
 use crate::http::error::ApiError;
 use crate::http::query::ApiVersion;
 use crate::http::reply;
-use crate::http::request::{self, Asked};
+use crate::http::request::{self, BufferedRequest};
 use crate::http::upload::Upload;
 
 /// Maximum size of a buffered response. `/info` of a large engine is below one megabyte.
@@ -176,7 +176,7 @@ impl Engine {
     }
 
     /// Forwards a request that is already buffered.
-    pub async fn pass(&self, asked: &Asked) -> Result<Response<Body>, EngineError> {
+    pub async fn pass(&self, asked: &BufferedRequest) -> Result<Response<Body>, EngineError> {
         let (path, query) = match asked.target.split_once('?') {
             Some((path, query)) => (path, Some(query.to_owned())),
             None => (asked.target.as_str(), None),

@@ -13,19 +13,19 @@ use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use serde_json::Value;
 use swarmr_io::engine_address::EngineAddress;
-use swarmr_protocol::engine::Errand;
+use swarmr_protocol::engine::EngineRequest;
 use swarmr_spec::ClusterId;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::usage::{self, Measured};
+use super::usage::{self, UsageSource};
 use super::{Engine, connect};
 use crate::http::error::{ApiError, engine_message};
 use crate::http::filters::Filters;
 use crate::http::query::{Query, split_version};
 use crate::http::reply;
 use crate::http::upload::Upload;
-use crate::{Answer, Body};
+use crate::{Body, HandlerResult};
 
 /// Deadline for the request's headers. A manager opens a stream only when it has a request to send.
 const REQUEST_DEADLINE: Duration = Duration::from_secs(10);
@@ -40,7 +40,7 @@ const LABEL_TASK: &str = "com.docker.swarm.task.id";
 pub struct EngineProxy {
     engine: Arc<Engine>,
     cluster: ClusterId,
-    measured: Option<Arc<dyn Measured>>,
+    measured: Option<Arc<dyn UsageSource>>,
 }
 
 impl EngineProxy {
@@ -60,7 +60,7 @@ impl EngineProxy {
 
     /// Makes the proxy also serve the resource usage of this node and its tasks.
     #[must_use]
-    pub fn with_loads(self, measured: Arc<dyn Measured>) -> Self {
+    pub fn with_loads(self, measured: Arc<dyn UsageSource>) -> Self {
         Self {
             measured: Some(measured),
             ..self
@@ -97,10 +97,10 @@ impl EngineProxy {
         response
     }
 
-    async fn hand_on(&self, mut request: Request<Upload>) -> Answer {
+    async fn hand_on(&self, mut request: Request<Upload>) -> HandlerResult {
         let uri = request.uri().clone();
         let (version, path) = split_version(uri.path())?;
-        let errand = Errand::read(request.method().as_str(), path).ok_or_else(|| {
+        let errand = EngineRequest::read(request.method().as_str(), path).ok_or_else(|| {
             ApiError::new(
                 StatusCode::FORBIDDEN,
                 format!(
@@ -111,23 +111,23 @@ impl EngineProxy {
         })?;
         // Use the full ID, so that the container that was checked is the one that is used.
         let path = match errand {
-            Errand::Load => return reply::ok(&self.measured()?.load()),
-            Errand::LoadHistory => return usage::history(self.measured()?, uri.query()),
-            Errand::List | Errand::Events => {
+            EngineRequest::Load => return reply::ok(&self.measured()?.load()),
+            EngineRequest::LoadHistory => return usage::history(self.measured()?, uri.query()),
+            EngineRequest::List | EngineRequest::Events => {
                 let query = self.only_ours(errand, uri.query())?;
                 *request.uri_mut() = format!("{path}?{query}")
                     .parse()
                     .map_err(|error| ApiError::bad_request(format!("invalid query: {error}")))?;
                 path.to_owned()
             }
-            Errand::Container { container, action } => {
+            EngineRequest::Container { container, action } => {
                 let id = self.ours(container).await?;
                 if action == "connect" {
                     return connect::connect(&self.engine, &id, request).await;
                 }
                 format!("/containers/{id}/{action}")
             }
-            Errand::Exec { exec, .. } => {
+            EngineRequest::Exec { exec, .. } => {
                 let found = self.look(&format!("/exec/{exec}/json")).await?;
                 let container = found.get("ContainerID").and_then(Value::as_str);
                 self.ours(container.unwrap_or_default()).await?;
@@ -137,7 +137,7 @@ impl EngineProxy {
         Ok(self.engine.forward(request, version, &path).await?)
     }
 
-    fn measured(&self) -> Result<&dyn Measured, ApiError> {
+    fn measured(&self) -> Result<&dyn UsageSource, ApiError> {
         let measured = self.measured.as_deref();
         measured.ok_or_else(|| ApiError::not_built("this node measures nothing"))
     }
@@ -167,10 +167,14 @@ impl EngineProxy {
     }
 
     /// Adds filters to a list or event query that restrict it to the containers of tasks.
-    fn only_ours(&self, errand: Errand<'_>, query: Option<&str>) -> Result<String, ApiError> {
+    fn only_ours(
+        &self,
+        errand: EngineRequest<'_>,
+        query: Option<&str>,
+    ) -> Result<String, ApiError> {
         let query = Query::parse(query);
         let mut filters = Filters::read(query.get("filters"))?;
-        if errand == Errand::Events {
+        if errand == EngineRequest::Events {
             filters.take("type");
             filters.add("type", "container");
         }

@@ -17,7 +17,7 @@ use crate::http::error::ApiError;
 use crate::http::json_path::{at, is_set};
 use crate::http::query::{ApiVersion, Query};
 use crate::http::{lenient, reply};
-use crate::{Answer, Body};
+use crate::{Body, HandlerResult};
 
 /// For the additional requests of a translation. An engine waits up to 10 s to resize a command that has not started.
 const DEADLINE: Duration = Duration::from_secs(15);
@@ -32,7 +32,7 @@ impl Engine {
         endpoint: &Endpoint,
         mut request: Outgoing,
         json: Option<Bytes>,
-    ) -> Answer {
+    ) -> HandlerResult {
         let query = Query::parse(request.query.as_deref());
         if let Some(translated) = translate_query(gap, endpoint, &query)? {
             request.query = Some(translated);

@@ -7,9 +7,9 @@ use serde::de::DeserializeOwned;
 use swarmr_api_types::uri::encode;
 use swarmr_io::fetch::fetch;
 use swarmr_io::pipe::Pipe;
-use swarmr_protocol::load::{HistoryWant, LoadHistory, NodeLoad};
+use swarmr_protocol::load::{HistoryQuery, LoadHistory, NodeLoad};
 
-use crate::Answer;
+use crate::HandlerResult;
 use crate::http::error::ApiError;
 use crate::http::query::Query;
 use crate::http::reply;
@@ -20,12 +20,12 @@ const WANT: &str = "want";
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 
 /// The source of resource usage for this node and its tasks.
-pub trait Measured: Send + Sync + fmt::Debug {
+pub trait UsageSource: Send + Sync + fmt::Debug {
     /// Returns the current usage.
     fn load(&self) -> NodeLoad;
 
     /// Returns past usage.
-    fn load_history(&self, want: HistoryWant) -> LoadHistory;
+    fn load_history(&self, want: HistoryQuery) -> LoadHistory;
 }
 
 /// Fetches another node's current usage over a stream to its QUIC endpoint.
@@ -34,13 +34,13 @@ pub async fn load_of(door: Pipe) -> Result<NodeLoad, String> {
 }
 
 /// Fetches another node's usage history.
-pub async fn load_history_of(door: Pipe, want: HistoryWant) -> Result<LoadHistory, String> {
+pub async fn load_history_of(door: Pipe, want: HistoryQuery) -> Result<LoadHistory, String> {
     let want = serde_json::to_string(&want).map_err(|error| error.to_string())?;
     get(door, &format!("/load/history?{WANT}={}", encode(&want))).await
 }
 
 /// Handles `GET /load/history`.
-pub(crate) fn history(measured: &dyn Measured, query: Option<&str>) -> Answer {
+pub(crate) fn history(measured: &dyn UsageSource, query: Option<&str>) -> HandlerResult {
     let query = Query::parse(query);
     let want = serde_json::from_str(query.get(WANT).unwrap_or_default());
     let want = want.map_err(|error| ApiError::bad_request(format!("invalid {WANT}: {error}")))?;
@@ -68,7 +68,7 @@ mod tests {
     #[derive(Debug)]
     struct Example;
 
-    impl Measured for Example {
+    impl UsageSource for Example {
         fn load(&self) -> NodeLoad {
             let usage = Usage {
                 cores: Some(0.25),
@@ -81,7 +81,7 @@ mod tests {
             }
         }
 
-        fn load_history(&self, want: HistoryWant) -> LoadHistory {
+        fn load_history(&self, want: HistoryQuery) -> LoadHistory {
             LoadHistory {
                 since: want.since,
                 step_s: want.step_s,
@@ -106,7 +106,7 @@ mod tests {
     #[tokio::test]
     async fn a_manager_hears_what_a_node_measures() {
         assert_eq!(load_of(door(true)).await, Ok(Example.load()));
-        let want = HistoryWant {
+        let want = HistoryQuery {
             of: Subject::Task(TaskId::from_bits(5)),
             since: Timestamp(5_000_000_000),
             step_s: 60,

@@ -7,25 +7,25 @@ use swarmr_state::Record;
 use swarmr_state::audit::file;
 use tokio::task::spawn_blocking;
 
-use crate::Answer;
+use crate::HandlerResult;
 use crate::context::Api;
 use crate::http::error::ApiError;
 use crate::http::instant::instant;
 use crate::http::reply;
-use crate::http::request::Asked;
+use crate::http::request::BufferedRequest;
 
 /// Number of records returned by default.
 const USUAL_LIMIT: usize = 100;
 
 /// Returns the outcome of the write with this idempotency key or operation ID.
-pub(crate) async fn operation(api: &Api, key: &str) -> Answer {
+pub(crate) async fn operation(api: &Api, key: &str) -> HandlerResult {
     let state = api.read().await?;
     let id = OperationId::of_key(key);
     reply::ok(&outcome(state.trail(), id, api.control.now()))
 }
 
 /// Lists the newest matching records, oldest first.
-pub(crate) async fn list(api: &Api, asked: &Asked) -> Answer {
+pub(crate) async fn list(api: &Api, asked: &BufferedRequest) -> HandlerResult {
     let (query, now) = (&asked.query, api.control.now());
     let time = |name: &str| match query.get(name).unwrap_or_default() {
         "" => Ok(None),
@@ -66,7 +66,7 @@ pub(crate) async fn list(api: &Api, asked: &Asked) -> Answer {
     reply::ok(&found)
 }
 
-pub(crate) async fn check(api: &Api) -> Answer {
+pub(crate) async fn check(api: &Api) -> HandlerResult {
     let state = api.read().await?;
     let written = written(api).await?;
     let checking = spawn_blocking(move || file::examine(&written, state.trail()));

@@ -6,23 +6,23 @@ use hyper::StatusCode;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use swarmr_api_types::backup::{BACKUP_KEY_HEADER, Restored};
 use swarmr_control::daemon::RestoreRequest;
-use swarmr_protocol::status::Standing;
+use swarmr_protocol::status::LocalNodeState;
 use swarmr_state::State;
 use swarmr_state::backup::{Backup, BackupError, BackupKey, InvalidKey};
 use tokio::time::timeout;
 
-use crate::Answer;
+use crate::HandlerResult;
 use crate::context::Api;
 use crate::http::error::ApiError;
 use crate::http::reply;
-use crate::http::request::Asked;
+use crate::http::request::BufferedRequest;
 
 /// Deadline for recording a backup in the state. It is short, so that it does not delay the backup.
 const NOTE_DEADLINE: Duration = Duration::from_secs(1);
 
 /// Responds with the encrypted backup. Without a quorum, `stale` backs up this manager's local
 /// state, because that is when a backup may be needed most.
-pub(crate) async fn create(api: &Api, asked: &Asked) -> Answer {
+pub(crate) async fn create(api: &Api, asked: &BufferedRequest) -> HandlerResult {
     let key = key(asked)?;
     let state = match api.read().await {
         Ok(state) => state,
@@ -53,12 +53,12 @@ async fn note(api: &Api) {
 }
 
 /// Verifies that a backup can be restored completely, and reports its contents.
-pub(crate) fn check(asked: &Asked) -> Answer {
+pub(crate) fn check(asked: &BufferedRequest) -> HandlerResult {
     let (backup, state) = read(asked)?;
     reply::ok(&backup.contents(&state))
 }
 
-pub(crate) async fn restore(api: &Api, asked: &Asked) -> Answer {
+pub(crate) async fn restore(api: &Api, asked: &BufferedRequest) -> HandlerResult {
     let (backup, state) = read(asked)?;
     let contents = backup.contents(&state);
     let said = |name: &str| asked.query.get(name).unwrap_or_default().to_owned();
@@ -74,7 +74,7 @@ pub(crate) async fn restore(api: &Api, asked: &Asked) -> Answer {
             Some(node.id)
         }
     };
-    if !matches!(api.control.standing(), Standing::Inactive) {
+    if !matches!(api.control.standing(), LocalNodeState::Inactive) {
         return Err(ApiError::new(
             StatusCode::CONFLICT,
             "this node is part of a cluster: run swarmr leave --force first, or swarmr recover if it has lost its quorum",
@@ -92,7 +92,7 @@ pub(crate) async fn restore(api: &Api, asked: &Asked) -> Answer {
     reply::ok(&Restored { node, contents })
 }
 
-fn read(asked: &Asked) -> Result<(Backup, State), ApiError> {
+fn read(asked: &BufferedRequest) -> Result<(Backup, State), ApiError> {
     Backup::read(&asked.body, &key(asked)?).map_err(|error| {
         let status = match error {
             BackupError::Sealed(_) | BackupError::Empty => StatusCode::BAD_REQUEST,
@@ -102,7 +102,7 @@ fn read(asked: &Asked) -> Result<(Backup, State), ApiError> {
     })
 }
 
-fn key(asked: &Asked) -> Result<BackupKey, ApiError> {
+fn key(asked: &BufferedRequest) -> Result<BackupKey, ApiError> {
     let said = asked.headers.get(BACKUP_KEY_HEADER);
     let said = said.and_then(|value| value.to_str().ok());
     let parsed = said.unwrap_or_default().parse();

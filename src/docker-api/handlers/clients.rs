@@ -6,23 +6,23 @@ use hyper::StatusCode;
 use swarmr_api_types::client::{ClientCreate, ClientCreated, render};
 use swarmr_api_types::host_of;
 use swarmr_net::identity::Ca;
-use swarmr_protocol::status::{Standing, Unavailable};
+use swarmr_protocol::status::{LocalNodeState, Unavailable};
 use swarmr_spec::remote::validate_client_name;
 use swarmr_spec::{ClientId, Nanos, Timestamp};
 use swarmr_state::{Cluster, Op};
 
-use crate::Answer;
+use crate::HandlerResult;
 use crate::context::Api;
 use crate::http::error::ApiError;
 use crate::http::filters::Filters;
-use crate::http::request::Asked;
+use crate::http::request::BufferedRequest;
 use crate::http::{lenient, reply};
 
 pub(crate) const FILTERS: [&str; 2] = ["name", "role"];
 /// Maximum lifetime of a client certificate, the same as that of the cluster's root.
 const LONGEST_LIFETIME: Nanos = Nanos::from_secs(20 * 365 * 24 * 3600);
 
-pub(crate) async fn list(api: &Api, asked: &Asked) -> Answer {
+pub(crate) async fn list(api: &Api, asked: &BufferedRequest) -> HandlerResult {
     let filters = Filters::parse(asked.query.get("filters"), &FILTERS)?;
     filters.check_words("role", &["viewer", "operator", "admin"])?;
     let state = api.read().await?;
@@ -34,7 +34,7 @@ pub(crate) async fn list(api: &Api, asked: &Asked) -> Answer {
     reply::ok(&clients)
 }
 
-pub(crate) async fn create(api: &Api, asked: &Asked) -> Answer {
+pub(crate) async fn create(api: &Api, asked: &BufferedRequest) -> HandlerResult {
     let create: ClientCreate = lenient::read(&asked.body)?;
     if let Some(problem) = validate_client_name(&create.name) {
         return Err(ApiError::invalid("client", vec![problem]));
@@ -89,7 +89,7 @@ pub(crate) async fn create(api: &Api, asked: &Asked) -> Answer {
     reply::json(StatusCode::CREATED, &created)
 }
 
-pub(crate) async fn remove(api: &Api, name: &str) -> Answer {
+pub(crate) async fn remove(api: &Api, name: &str) -> HandlerResult {
     let id = api.read().await?.find_client(name)?.id;
     api.propose(Op::RemoveClient { id }).await?;
     reply::empty(StatusCode::NO_CONTENT)
@@ -100,8 +100,11 @@ pub(crate) async fn remove(api: &Api, name: &str) -> Answer {
 pub(crate) fn address(api: &Api, cluster: &Cluster) -> Option<String> {
     let remote = cluster.spec.remote_api()?;
     let own = match api.control.standing() {
-        Standing::Member { addr, .. } => host_of(&addr).to_owned(),
-        Standing::Inactive | Standing::Pending | Standing::Locked | Standing::Twin { .. } => {
+        LocalNodeState::Member { addr, .. } => host_of(&addr).to_owned(),
+        LocalNodeState::Inactive
+        | LocalNodeState::Pending
+        | LocalNodeState::Locked
+        | LocalNodeState::Twin { .. } => {
             return None;
         }
     };

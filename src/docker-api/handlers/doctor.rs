@@ -4,15 +4,15 @@ use futures::StreamExt;
 use swarmr_api_types::doctor::NodeReport;
 use swarmr_control::status::conditions::with_host_names;
 use swarmr_control::status::name;
-use swarmr_protocol::status::Standing;
+use swarmr_protocol::status::LocalNodeState;
 use swarmr_spec::{NodeId, Role};
 use swarmr_state::Node;
 use swarmr_state::objects::node::NodeState;
 
-use crate::Answer;
+use crate::HandlerResult;
 use crate::context::Api;
 use crate::http::reply;
-use crate::http::request::Asked;
+use crate::http::request::BufferedRequest;
 
 /// Number of nodes that are queried concurrently.
 const AT_ONCE: usize = 32;
@@ -26,10 +26,10 @@ struct Patient {
 }
 
 /// Examines every node when called on a manager, and only the local node on a worker.
-pub(crate) async fn examine(api: &Api, asked: &Asked) -> Answer {
+pub(crate) async fn examine(api: &Api, asked: &BufferedRequest) -> HandlerResult {
     let mend = asked.query.strict_flag("mend")?;
     let patients = match api.control.standing() {
-        Standing::Member {
+        LocalNodeState::Member {
             node,
             role: Role::Worker,
             addr,

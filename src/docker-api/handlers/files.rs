@@ -11,8 +11,8 @@ use crate::context::Api;
 use crate::http::error::ApiError;
 use crate::http::filters::Filters;
 use crate::http::reply;
-use crate::http::request::Asked;
-use crate::{Answer, admit};
+use crate::http::request::BufferedRequest;
+use crate::{HandlerResult, admit};
 
 pub(crate) const FILTERS: [&str; 4] = ["id", "label", "name", "names"];
 
@@ -34,7 +34,7 @@ pub(crate) trait Kept: FileSpec + Sized {
     fn remove(id: Self::Id) -> Op;
 }
 
-pub(crate) async fn list<S: Kept>(api: &Api, asked: &Asked) -> Answer {
+pub(crate) async fn list<S: Kept>(api: &Api, asked: &BufferedRequest) -> HandlerResult {
     let filters = Filters::parse(asked.query.get("filters"), &FILTERS)?;
     let state = api.read().await?;
     let files = S::newest(&state).into_iter();
@@ -45,7 +45,7 @@ pub(crate) async fn list<S: Kept>(api: &Api, asked: &Asked) -> Answer {
     reply::ok(&shown)
 }
 
-pub(crate) async fn create<S: Kept>(api: &Api, asked: &Asked) -> Answer {
+pub(crate) async fn create<S: Kept>(api: &Api, asked: &BufferedRequest) -> HandlerResult {
     let spec = S::admitted(&asked.body)?;
     let warnings = admit::file_warnings(&asked.body)?;
     let id = S::id(api.control.fresh_id());
@@ -57,12 +57,16 @@ pub(crate) async fn create<S: Kept>(api: &Api, asked: &Asked) -> Answer {
     reply::json(StatusCode::CREATED, &created)
 }
 
-pub(crate) async fn inspect<S: Kept>(api: &Api, name: &str) -> Answer {
+pub(crate) async fn inspect<S: Kept>(api: &Api, name: &str) -> HandlerResult {
     let state = api.read().await?;
     reply::ok(&S::shown(S::find(&state, name)?))
 }
 
-pub(crate) async fn update<S: Kept>(api: &Api, asked: &Asked, name: &str) -> Answer {
+pub(crate) async fn update<S: Kept>(
+    api: &Api,
+    asked: &BufferedRequest,
+    name: &str,
+) -> HandlerResult {
     let version = asked.query.version(S::KIND.word())?;
     let state = api.read().await?;
     let file = S::find(&state, name)?;
@@ -73,7 +77,11 @@ pub(crate) async fn update<S: Kept>(api: &Api, asked: &Asked, name: &str) -> Ans
 }
 
 /// Another payload under the same name. Not Docker's. Answers before the services have moved.
-pub(crate) async fn renew<S: Kept>(api: &Api, asked: &Asked, name: &str) -> Answer {
+pub(crate) async fn renew<S: Kept>(
+    api: &Api,
+    asked: &BufferedRequest,
+    name: &str,
+) -> HandlerResult {
     let version = asked.query.version(S::KIND.word())?;
     let former = S::find(&*api.read().await?, name)?.id;
     let spec = S::admitted(&asked.body)?;
@@ -91,7 +99,7 @@ pub(crate) async fn renew<S: Kept>(api: &Api, asked: &Asked, name: &str) -> Answ
 }
 
 /// The new version, and the services that have it.
-pub(crate) fn renewed<S: Kept>(state: &State, id: &str) -> Answer {
+pub(crate) fn renewed<S: Kept>(state: &State, id: &str) -> HandlerResult {
     let ids = [S::find(state, id)?.id.into()].into();
     let moved = state
         .services()
@@ -103,7 +111,7 @@ pub(crate) fn renewed<S: Kept>(state: &State, id: &str) -> Answer {
     reply::json(StatusCode::CREATED, &renewed)
 }
 
-pub(crate) async fn remove<S: Kept>(api: &Api, name: &str) -> Answer {
+pub(crate) async fn remove<S: Kept>(api: &Api, name: &str) -> HandlerResult {
     let id = S::find(&*api.read().await?, name)?.id;
     api.propose(S::remove(id)).await?;
     reply::empty(StatusCode::NO_CONTENT)

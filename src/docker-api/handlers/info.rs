@@ -10,7 +10,7 @@ use swarmr_api_types as wire;
 use swarmr_api_types::EngineVersion;
 use swarmr_api_types::version::{Component, Platform};
 
-use crate::Answer;
+use crate::HandlerResult;
 use crate::context::Api;
 use crate::engine::versions::request::docker_arch;
 use crate::http::query::ApiVersion;
@@ -20,7 +20,7 @@ use crate::http::reply;
 const ENGINE_DEADLINE: Duration = Duration::from_secs(5);
 const OUR_VERSION: &str = env!("CARGO_PKG_VERSION");
 
-pub(crate) fn ping(method: &Method) -> Answer {
+pub(crate) fn ping(method: &Method) -> HandlerResult {
     let body = if method == Method::HEAD { "" } else { "OK" };
     let mut response = Response::new(reply::whole(body));
     let headers = response.headers_mut();
@@ -36,7 +36,7 @@ pub(crate) fn ping(method: &Method) -> Answer {
     Ok(response)
 }
 
-pub(crate) async fn version(api: &Api) -> Answer {
+pub(crate) async fn version(api: &Api) -> HandlerResult {
     let engine = ask_engine(api, "/version")
         .await
         .ok()
@@ -44,7 +44,7 @@ pub(crate) async fn version(api: &Api) -> Answer {
     reply::ok(&merged_version(engine))
 }
 
-pub(crate) async fn info(api: &Api) -> Answer {
+pub(crate) async fn info(api: &Api) -> HandlerResult {
     let engine = ask_engine(api, "/info").await;
     let swarm = wire::info::render(
         &api.control.standing(),

@@ -9,18 +9,18 @@ use swarmr_api_types::image::NodeError;
 use swarmr_api_types::load::{LoadReport, NodeUsage, ServiceUsage, TaskUsage};
 use swarmr_control::status::name;
 use swarmr_protocol::load::{
-    DETAILED_S, HistoryWant, LoadHistory, Loads, REMEMBERED_S, STEPS_MAX, Subject, Usage, WINDOW_S,
+    DETAILED_S, HistoryQuery, LoadHistory, Loads, REMEMBERED_S, STEPS_MAX, Subject, Usage, WINDOW_S,
 };
 use swarmr_spec::{NodeId, ServiceId, TaskId, Timestamp, parse};
 use swarmr_state::{Node, State, Task};
 
-use crate::Answer;
+use crate::HandlerResult;
 use crate::context::Api;
 use crate::http::error::ApiError;
 use crate::http::instant::instant;
 use crate::http::query::Query;
 use crate::http::reply;
-use crate::http::request::Asked;
+use crate::http::request::BufferedRequest;
 
 /// Number of nodes whose history is queried concurrently.
 const AT_ONCE: usize = 32;
@@ -38,7 +38,7 @@ enum Scope {
     Task(TaskId),
 }
 
-pub(crate) async fn show(api: &Api, asked: &Asked) -> Answer {
+pub(crate) async fn show(api: &Api, asked: &BufferedRequest) -> HandlerResult {
     let state = api.read().await?;
     let scope = Scope::read(&state, &asked.query)?;
     let span = Span::read(&asked.query, api.control.now())?;
@@ -72,7 +72,7 @@ async fn history(
         Scope::Task(task) => Subject::Task(task),
     };
     let Span { since, step_s } = span;
-    let want = HistoryWant { of, since, step_s };
+    let want = HistoryQuery { of, since, step_s };
     let nodes = scope.nodes(state).into_iter();
     let nodes = nodes.filter_map(|id| state.node(id).cloned());
     let nodes: Vec<Arc<Node>> = nodes.filter(|node| node.responds()).collect();

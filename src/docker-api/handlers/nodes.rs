@@ -10,12 +10,12 @@ use crate::context::Api;
 use crate::http::error::ApiError;
 use crate::http::filters::Filters;
 use crate::http::reply;
-use crate::http::request::Asked;
-use crate::{Answer, admit};
+use crate::http::request::BufferedRequest;
+use crate::{HandlerResult, admit};
 
 pub(crate) const FILTERS: [&str; 6] = ["id", "label", "membership", "name", "node.label", "role"];
 
-pub(crate) async fn list(api: &Api, asked: &Asked) -> Answer {
+pub(crate) async fn list(api: &Api, asked: &BufferedRequest) -> HandlerResult {
     let mut filters = Filters::parse(asked.query.get("filters"), &FILTERS)?;
     filters.read_enum("role", &["worker", "manager"])?;
     filters.read_enum("membership", &["accepted", "pending"])?;
@@ -30,7 +30,7 @@ pub(crate) async fn list(api: &Api, asked: &Asked) -> Answer {
     reply::ok(&nodes)
 }
 
-pub(crate) async fn inspect(api: &Api, name: &str) -> Answer {
+pub(crate) async fn inspect(api: &Api, name: &str) -> HandlerResult {
     let state = api.read().await?;
     let node = state.find_node(name)?;
     reply::ok(&wire::node::render(
@@ -41,7 +41,7 @@ pub(crate) async fn inspect(api: &Api, name: &str) -> Answer {
     ))
 }
 
-pub(crate) async fn update(api: &Api, asked: &Asked, name: &str) -> Answer {
+pub(crate) async fn update(api: &Api, asked: &BufferedRequest, name: &str) -> HandlerResult {
     let version = asked.query.version("node")?;
     let spec = admit::node(&asked.body)?;
     let drain_limit = drain_limit(asked)?;
@@ -82,7 +82,7 @@ fn refuse_role(state: &State, node: &Node, role: Role) -> Result<(), ApiError> {
 
 /// For how long tasks may take to leave a node that is drained: `drainTimeout=5m`, or none at all
 /// with `force=1`.
-fn drain_limit(asked: &Asked) -> Result<Option<Nanos>, ApiError> {
+fn drain_limit(asked: &BufferedRequest) -> Result<Option<Nanos>, ApiError> {
     if asked.query.strict_flag("force")? {
         return Ok(Some(Nanos::ZERO));
     }
@@ -98,7 +98,7 @@ fn drain_limit(asked: &Asked) -> Result<Option<Nanos>, ApiError> {
     }
 }
 
-pub(crate) async fn remove(api: &Api, asked: &Asked, name: &str) -> Answer {
+pub(crate) async fn remove(api: &Api, asked: &BufferedRequest, name: &str) -> HandlerResult {
     let force = asked.query.loose_flag("force");
     let id = api.read().await?.find_node(name)?.id;
     api.propose(Op::RemoveNode { id, force }).await?;
@@ -106,7 +106,7 @@ pub(crate) async fn remove(api: &Api, asked: &Asked, name: &str) -> Answer {
 }
 
 /// Lets a manager lead.
-pub(crate) async fn lead(api: &Api, name: &str) -> Answer {
+pub(crate) async fn lead(api: &Api, name: &str) -> HandlerResult {
     let state = api.read().await?;
     let node = state.find_node(name)?;
     if node.member.is_none() {

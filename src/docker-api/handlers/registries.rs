@@ -8,12 +8,12 @@ use crate::context::Api;
 use crate::http::error::ApiError;
 use crate::http::filters::Filters;
 use crate::http::reply;
-use crate::http::request::Asked;
-use crate::{Answer, admit};
+use crate::http::request::BufferedRequest;
+use crate::{HandlerResult, admit};
 
 pub(crate) const FILTERS: [&str; 1] = ["name"];
 
-pub(crate) async fn list(api: &Api, asked: &Asked) -> Answer {
+pub(crate) async fn list(api: &Api, asked: &BufferedRequest) -> HandlerResult {
     let filters = Filters::parse(asked.query.get("filters"), &FILTERS)?;
     let state = api.read().await?;
     let registries = state
@@ -23,13 +23,13 @@ pub(crate) async fn list(api: &Api, asked: &Asked) -> Answer {
     reply::ok(&registries)
 }
 
-pub(crate) async fn login(api: &Api, asked: &Asked) -> Answer {
+pub(crate) async fn login(api: &Api, asked: &BufferedRequest) -> HandlerResult {
     let (name, credential) = admit::registry(&asked.body)?;
     api.propose(Op::SetRegistry { name, credential }).await?;
     reply::empty(StatusCode::OK)
 }
 
-pub(crate) async fn remove(api: &Api, name: &str) -> Answer {
+pub(crate) async fn remove(api: &Api, name: &str) -> HandlerResult {
     let name = admit::registry_name(name)
         .map_err(|problem| ApiError::invalid("registry", vec![problem]))?;
     api.propose(Op::RemoveRegistry { name }).await?;

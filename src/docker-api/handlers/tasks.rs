@@ -7,12 +7,12 @@ use std::sync::Arc;
 use swarmr_api_types as wire;
 use swarmr_state::{State, Task};
 
-use crate::Answer;
+use crate::HandlerResult;
 use crate::context::Api;
 use crate::http::error::ApiError;
 use crate::http::filters::Filters;
 use crate::http::reply;
-use crate::http::request::Asked;
+use crate::http::request::BufferedRequest;
 
 pub(crate) const FILTERS: [&str; 8] = [
     "_up-to-date",
@@ -42,7 +42,7 @@ const TASK_STATES: [&str; 14] = [
     "orphaned",
 ];
 
-pub(crate) async fn list(api: &Api, asked: &Asked) -> Answer {
+pub(crate) async fn list(api: &Api, asked: &BufferedRequest) -> HandlerResult {
     let mut filters = Filters::parse(asked.query.get("filters"), &FILTERS)?;
     filters.read_enum("desired-state", &TASK_STATES)?;
     let state = api.read().await?;
@@ -58,7 +58,7 @@ pub(crate) async fn list(api: &Api, asked: &Asked) -> Answer {
     reply::ok(&tasks)
 }
 
-pub(crate) async fn inspect(api: &Api, name: &str) -> Answer {
+pub(crate) async fn inspect(api: &Api, name: &str) -> HandlerResult {
     let state = api.read().await?;
     let task = state.find_task(name)?;
     reply::ok(&wire::task::render(task, &state))

@@ -6,17 +6,17 @@ use swarmr_spec::{Nanos, Timestamp, TokenId};
 use swarmr_state::objects::token::JoinToken;
 use swarmr_state::{Op, State};
 
-use crate::Answer;
+use crate::HandlerResult;
 use crate::context::Api;
 use crate::http::error::ApiError;
 use crate::http::filters::Filters;
-use crate::http::request::Asked;
+use crate::http::request::BufferedRequest;
 use crate::http::{lenient, reply};
 
 pub(crate) const FILTERS: [&str; 2] = ["label", "role"];
 const LONGEST_LABEL: usize = 200;
 
-pub(crate) async fn list(api: &Api, asked: &Asked) -> Answer {
+pub(crate) async fn list(api: &Api, asked: &BufferedRequest) -> HandlerResult {
     let filters = Filters::parse(asked.query.get("filters"), &FILTERS)?;
     filters.check_words("role", &["worker", "manager"])?;
     let (state, now) = (api.read().await?, api.control.now());
@@ -28,7 +28,7 @@ pub(crate) async fn list(api: &Api, asked: &Asked) -> Answer {
     reply::ok(&tokens)
 }
 
-pub(crate) async fn create(api: &Api, asked: &Asked) -> Answer {
+pub(crate) async fn create(api: &Api, asked: &BufferedRequest) -> HandlerResult {
     let create: TokenCreate = lenient::read(&asked.body)?;
     if create.lifetime.is_some_and(|life| life <= Nanos::ZERO) {
         return Err(ApiError::bad_request(
@@ -64,11 +64,11 @@ pub(crate) async fn create(api: &Api, asked: &Asked) -> Answer {
     made(&api.control.local_state(), &id.to_string(), now)
 }
 
-pub(crate) fn made(state: &State, id: &str, now: Timestamp) -> Answer {
+pub(crate) fn made(state: &State, id: &str, now: Timestamp) -> HandlerResult {
     reply::json(StatusCode::CREATED, &render(state.find_token(id)?, now))
 }
 
-pub(crate) async fn remove(api: &Api, name: &str) -> Answer {
+pub(crate) async fn remove(api: &Api, name: &str) -> HandlerResult {
     let id = api.read().await?.find_token(name)?.id;
     api.propose(Op::RemoveToken { id }).await?;
     reply::empty(StatusCode::NO_CONTENT)

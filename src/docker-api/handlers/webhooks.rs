@@ -9,12 +9,12 @@ use crate::context::Api;
 use crate::http::error::ApiError;
 use crate::http::filters::Filters;
 use crate::http::reply;
-use crate::http::request::Asked;
-use crate::{Answer, admit};
+use crate::http::request::BufferedRequest;
+use crate::{HandlerResult, admit};
 
 pub(crate) const FILTERS: [&str; 1] = ["name"];
 
-pub(crate) async fn list(api: &Api, asked: &Asked) -> Answer {
+pub(crate) async fn list(api: &Api, asked: &BufferedRequest) -> HandlerResult {
     let filters = Filters::parse(asked.query.get("filters"), &FILTERS)?;
     let state = api.read().await?;
     let webhooks = state
@@ -24,20 +24,20 @@ pub(crate) async fn list(api: &Api, asked: &Asked) -> Answer {
     reply::ok(&webhooks)
 }
 
-pub(crate) async fn create(api: &Api, asked: &Asked) -> Answer {
+pub(crate) async fn create(api: &Api, asked: &BufferedRequest) -> HandlerResult {
     let (name, want) = admit::webhook(&asked.body)?;
     api.propose(Op::CreateWebhook { name, want }).await?;
     reply::empty(StatusCode::CREATED)
 }
 
-pub(crate) async fn remove(api: &Api, name: &str) -> Answer {
+pub(crate) async fn remove(api: &Api, name: &str) -> HandlerResult {
     let name = name.to_owned();
     api.propose(Op::RemoveWebhook { name }).await?;
     reply::empty(StatusCode::NO_CONTENT)
 }
 
 /// Sends a test event from this manager and reports the result.
-pub async fn test(api: &Api, name: &str) -> Answer {
+pub async fn test(api: &Api, name: &str) -> HandlerResult {
     let state = api.read().await?;
     let webhook = state.webhook(name).ok_or_else(|| {
         let why = format!("webhook {name} not found");

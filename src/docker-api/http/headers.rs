@@ -3,7 +3,7 @@
 use hyper::Request;
 use hyper::header::{self, HeaderMap, HeaderName, HeaderValue};
 use swarmr_control::daemon::Control;
-use swarmr_protocol::status::Standing;
+use swarmr_protocol::status::LocalNodeState;
 use swarmr_spec::Role;
 
 use super::query::ApiVersion;
@@ -26,13 +26,13 @@ pub(crate) fn request_id<B>(request: &Request<B>, control: &dyn Control) -> Head
 }
 
 /// Adds the common headers. Responses from the engine get them too.
-pub(crate) fn add_headers(headers: &mut HeaderMap, standing: &Standing, id: HeaderValue) {
+pub(crate) fn add_headers(headers: &mut HeaderMap, standing: &LocalNodeState, id: HeaderValue) {
     let part = match standing {
-        Standing::Inactive => "inactive",
-        Standing::Pending => "pending",
-        Standing::Locked => "locked",
-        Standing::Twin { .. } => "error",
-        Standing::Member { role, .. } => match role {
+        LocalNodeState::Inactive => "inactive",
+        LocalNodeState::Pending => "pending",
+        LocalNodeState::Locked => "locked",
+        LocalNodeState::Twin { .. } => "error",
+        LocalNodeState::Member { role, .. } => match role {
             Role::Manager => "active/manager",
             Role::Worker => "active/worker",
         },

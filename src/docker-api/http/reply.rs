@@ -7,7 +7,7 @@ use hyper::{Response, StatusCode};
 use serde::Serialize;
 
 use super::error::ApiError;
-use crate::{Answer, Body};
+use crate::{Body, HandlerResult};
 
 /// Returns a body from bytes in memory.
 pub fn whole(bytes: impl Into<Bytes>) -> Body {
@@ -17,7 +17,7 @@ pub fn whole(bytes: impl Into<Bytes>) -> Body {
 }
 
 /// Returns a JSON response.
-pub(crate) fn json(status: StatusCode, value: &impl Serialize) -> Answer {
+pub(crate) fn json(status: StatusCode, value: &impl Serialize) -> HandlerResult {
     let bytes = serde_json::to_vec(value).map_err(|error| {
         ApiError::new(
             StatusCode::INTERNAL_SERVER_ERROR,
@@ -33,12 +33,12 @@ pub(crate) fn json(status: StatusCode, value: &impl Serialize) -> Answer {
 }
 
 /// Returns a JSON response with status 200.
-pub(crate) fn ok(value: &impl Serialize) -> Answer {
+pub(crate) fn ok(value: &impl Serialize) -> HandlerResult {
     json(StatusCode::OK, value)
 }
 
 /// Returns a response without a body.
-pub(crate) fn empty(status: StatusCode) -> Answer {
+pub(crate) fn empty(status: StatusCode) -> HandlerResult {
     let mut response = Response::new(whole(Bytes::new()));
     *response.status_mut() = status;
     Ok(response)

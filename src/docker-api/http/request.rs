@@ -28,7 +28,7 @@ const MAX_DISCARDED_BYTES: usize = 256 << 20;
 /// A request whose body has been read completely. A client that is still writing when the response
 /// arrives would treat that as a broken connection.
 #[derive(Debug, Clone)]
-pub struct Asked {
+pub struct BufferedRequest {
     pub version: ApiVersion,
     pub method: Method,
     /// Path and query as the client encoded them, without the version prefix.
@@ -38,7 +38,7 @@ pub struct Asked {
     pub body: Bytes,
 }
 
-impl Asked {
+impl BufferedRequest {
     pub(crate) async fn read(
         version: ApiVersion,
         path: &str,

@@ -8,7 +8,7 @@ use swarmr_api_types::{AGE_HEADER, STALE_HEADER};
 use swarmr_protocol::status::Lag;
 
 use super::error::ApiError;
-use super::request::Asked;
+use super::request::BufferedRequest;
 use crate::Body;
 
 /// Seconds since this manager was last in contact with the others.
@@ -18,7 +18,7 @@ const BEHIND: HeaderName = HeaderName::from_static("x-swarmr-behind");
 
 /// Returns whether the request selects a stale read, by `?stale=true` or by a header. Routes
 /// without stale reads ignore the header.
-pub(crate) fn is_wanted(asked: &Asked, route: &Route) -> Result<bool, ApiError> {
+pub(crate) fn is_wanted(asked: &BufferedRequest, route: &Route) -> Result<bool, ApiError> {
     if !route.shows_state() {
         return Ok(false);
     }

@@ -9,7 +9,7 @@ use swarmr_api_types::doctor::NodeReport;
 use swarmr_api_types::image::{ImageList, ImageRemoved};
 use swarmr_api_types::load::LoadReport;
 use swarmr_api_types::page::{PageLinks, PageOpen};
-use swarmr_api_types::planning::{Explanation, Rehearsal};
+use swarmr_api_types::planning::{DryRun, Explanation};
 use swarmr_api_types::registry::{Registry, RegistryLogin};
 use swarmr_api_types::revision::Revision;
 use swarmr_api_types::route::Route;
@@ -332,7 +332,7 @@ pub(super) fn describe(route: &Route) -> Operation {
         }
         Route::ServicePlan(None) => new("What making a service would do. Nothing is done.")
             .takes::<ServiceSpec>()
-            .answers::<Rehearsal>(),
+            .answers::<DryRun>(),
         Route::ServicePlan(Some(_)) => new("What an update would do. Nothing is done.")
             .word(
                 "steer",
@@ -348,7 +348,7 @@ pub(super) fn describe(route: &Route) -> Operation {
                 "To the spec before the last update.",
             )
             .takes::<ServiceSpec>()
-            .answers::<Rehearsal>(),
+            .answers::<DryRun>(),
         Route::ServiceLogs(_) => logs("What a service's tasks have written."),
 
         Route::TaskList => new("Tasks.")

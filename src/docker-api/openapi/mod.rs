@@ -12,12 +12,12 @@ use swarmr_api_types::ErrorBody;
 
 use self::operation::Operation;
 use self::paths::Request;
-use crate::Answer;
+use crate::HandlerResult;
 use crate::http::query::ApiVersion;
 use crate::http::reply;
 
 /// Handles `GET /swarmr/v1/openapi.json`.
-pub(crate) fn answer() -> Answer {
+pub(crate) fn answer() -> HandlerResult {
     reply::ok(&document())
 }
 

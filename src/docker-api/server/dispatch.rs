@@ -1,7 +1,7 @@
 //! The way of a request to its handler: the version in the path, who may ask, and the route.
 
 use hyper::{Method, Request};
-use swarmr_access::{Denied, Look};
+use swarmr_access::{BodyCheck, Denied};
 use swarmr_api_types::route::{Route, methods_of, route};
 use swarmr_api_types::uri::segments;
 use swarmr_control::request::caller::Caller;
@@ -17,12 +17,12 @@ use crate::handlers::{
 };
 use crate::http::error::ApiError;
 use crate::http::query::split_version;
-use crate::http::request::Asked;
+use crate::http::request::BufferedRequest;
 use crate::http::upload::Upload;
 use crate::http::{reply, stale};
-use crate::{Answer, openapi};
+use crate::{HandlerResult, openapi};
 
-pub(crate) async fn dispatch(api: &Server, request: Request<Upload>) -> Answer {
+pub(crate) async fn dispatch(api: &Server, request: Request<Upload>) -> HandlerResult {
     let (version, path) = split_version(request.uri().path())?;
     let path = path.to_owned();
     let look = authorize_route(&api.caller, request.method(), &path)?;
@@ -45,20 +45,22 @@ pub(crate) async fn dispatch(api: &Server, request: Request<Upload>) -> Answer {
         Route::VolumeRestore(name) => return volumes::archive::restore(api, request, name).await,
         _ => {}
     }
-    let asked = Asked::read(version, &path, request).await?;
+    let asked = BufferedRequest::read(version, &path, request).await?;
     respond(api, &asked, route).await
 }
 
 /// Checks the caller's role against a route, and returns the check that its body needs. `path` has no
 /// version.
-fn authorize_route(caller: &Caller, method: &Method, path: &str) -> Result<Look, ApiError> {
+fn authorize_route(caller: &Caller, method: &Method, path: &str) -> Result<BodyCheck, ApiError> {
     if caller.role() == ClientRole::Admin {
-        return Ok(Look::Nothing);
+        return Ok(BodyCheck::Nothing);
     }
     let parts = segments(path);
     let parts: Vec<&str> = parts.iter().map(String::as_str).collect();
     let rule = swarmr_access::rule(method.as_str(), &parts);
-    let (needs, look) = rule.map_or((ClientRole::Admin, Look::Nothing), |rule| (rule.2, rule.3));
+    let (needs, look) = rule.map_or((ClientRole::Admin, BodyCheck::Nothing), |rule| {
+        (rule.2, rule.3)
+    });
     if caller.role() >= needs {
         return Ok(look);
     }
@@ -66,7 +68,7 @@ fn authorize_route(caller: &Caller, method: &Method, path: &str) -> Result<Look,
     Err(caller.refuse(&Denied { needs, why }).into())
 }
 
-async fn respond(api: &Server, asked: &Asked, route: Route) -> Answer {
+async fn respond(api: &Server, asked: &BufferedRequest, route: Route) -> HandlerResult {
     if let Some(write) = &api.write {
         return idempotency::once(write, api, asked, &route, handle(api, asked, route.clone()))
             .await;
@@ -82,7 +84,7 @@ async fn respond(api: &Server, asked: &Asked, route: Route) -> Answer {
     Ok(response)
 }
 
-async fn handle(api: &Server, asked: &Asked, route: Route) -> Answer {
+async fn handle(api: &Server, asked: &BufferedRequest, route: Route) -> HandlerResult {
     match route {
         Route::Ping => info::ping(&asked.method),
         Route::Version => info::version(api).await,

@@ -11,11 +11,11 @@ use swarmr_spec::operation::MAX_KEY_BYTES;
 use swarmr_state::State;
 
 use super::replay::repeat;
-use crate::Answer;
+use crate::HandlerResult;
 use crate::context::Api;
 use crate::http::error::ApiError;
 use crate::http::query::split_version;
-use crate::http::request::Asked;
+use crate::http::request::BufferedRequest;
 
 /// Starts the write of a request that changes the cluster. Returns `None` for any other request.
 pub(crate) fn write_of<B>(
@@ -42,10 +42,10 @@ pub(crate) fn add_header(write: &IdempotentWrite, headers: &mut HeaderMap) {
 pub(crate) async fn once(
     write: &IdempotentWrite,
     api: &Api,
-    asked: &Asked,
+    asked: &BufferedRequest,
     route: &Route,
-    handler: impl Future<Output = Answer>,
-) -> Answer {
+    handler: impl Future<Output = HandlerResult>,
+) -> HandlerResult {
     let replay = |state: &State| match write.earlier_attempt(state) {
         Ok(entry) => entry.map(|entry| repeat(api, state, route, &entry.record)),
         Err(rejected) => Some(Err(rejected.into())),

@@ -33,7 +33,7 @@ use tokio_util::task::TaskTracker;
 use tracing::Instrument as _;
 
 use self::tls::Guest;
-use self::ui::{Came, Doorbell, Front};
+use self::ui::{Doorbell, RequestOrigin, UiHandler};
 use crate::Body;
 use crate::context::Api;
 use crate::engine::Engine;
@@ -59,7 +59,7 @@ pub async fn serve(
     listener: UnixListener,
     control: Arc<dyn Control>,
     engine: EngineAddress,
-    front: Arc<dyn Front>,
+    front: Arc<dyn UiHandler>,
     shutdown: CancellationToken,
 ) {
     let (_, none) = mpsc::channel(1);
@@ -77,7 +77,7 @@ pub async fn serve_with_tasks(
     from_tasks: mpsc::Receiver<TaskConnection>,
     request: RequestContext,
     engine: EngineAddress,
-    front: Arc<dyn Front>,
+    front: Arc<dyn UiHandler>,
 ) {
     let (tasks, shutdown) = (TaskTracker::new(), request.shutdown.clone());
     let api = Api {
@@ -153,7 +153,7 @@ async fn answer_tasks(
 #[derive(Debug, Clone)]
 pub struct Server {
     api: Api,
-    pub front: Arc<dyn Front>,
+    pub front: Arc<dyn UiHandler>,
     pub(crate) doorbell: Doorbell,
 }
 
@@ -248,7 +248,9 @@ async fn answer(
         match entrance {
             Entrance::Socket => dispatch(api, request).await,
             Entrance::Elsewhere(guest) => tls::answer(api, guest, request).await,
-            Entrance::Loopback(from) => ui::answer(api, Came::locally(from), request).await,
+            Entrance::Loopback(from) => {
+                ui::answer(api, RequestOrigin::locally(from), request).await
+            }
             Entrance::Page => ui::answer_insider(api, request).await,
         }
     };

@@ -8,13 +8,13 @@ use swarmr_api_types::{Created, NetworkCreated, ServiceUpdated};
 use swarmr_spec::{ConfigSpec, RequestId, SecretSpec};
 use swarmr_state::{Record, State};
 
-use crate::Answer;
+use crate::HandlerResult;
 use crate::context::Api;
 use crate::handlers::{files, networks, services, tokens};
 use crate::http::error::ApiError;
 use crate::http::reply;
 
-pub(crate) fn repeat(api: &Api, state: &State, route: &Route, record: &Record) -> Answer {
+pub(crate) fn repeat(api: &Api, state: &State, route: &Route, record: &Record) -> HandlerResult {
     // A prune succeeds even if some of its networks were in use again.
     if let Some(refused) = &record.refused
         && *route != Route::NetworkPrune
@@ -61,6 +61,6 @@ pub(crate) fn repeat(api: &Api, state: &State, route: &Route, record: &Record) -
     }
 }
 
-fn created(what: &impl Serialize) -> Answer {
+fn created(what: &impl Serialize) -> HandlerResult {
     reply::json(StatusCode::CREATED, what)
 }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use swarmr_protocol::control::{Answer, Ask};
+use swarmr_protocol::control::{ControlRequest, ControlResponse};
 use swarmr_state::command::Op;
 use swarmr_state::objects::cluster::FormerManager;
 use tokio_util::sync::CancellationToken;
@@ -21,7 +21,7 @@ pub(super) async fn run(store: Store, term: u64, over: CancellationToken) {
         let state = states.borrow_and_update().clone();
         let former = state.cluster().map(|it| it.former_managers.clone());
         let former = former.unwrap_or_default();
-        let question = Ask::Superseded {
+        let question = ControlRequest::Superseded {
             term,
             managers: state.manager_addrs(),
         };
@@ -38,10 +38,10 @@ pub(super) async fn run(store: Store, term: u64, over: CancellationToken) {
     }
 }
 
-async fn tell(store: &Store, former: &FormerManager, question: &Ask) {
+async fn tell(store: &Store, former: &FormerManager, question: &ControlRequest) {
     let (node, addr) = (former.node, &former.addr);
     match ask(store.pool(), node, addr, question, ANSWER_DEADLINE).await {
-        Ok(Answer::Done) => {
+        Ok(ControlResponse::Done) => {
             tracing::info!(%node, "a manager of the group that was lost knows that it is over");
             let told = store.propose_here(Op::FormerManagerTold { node }).await;
             if let Err(error) = told {

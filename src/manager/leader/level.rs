@@ -5,10 +5,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use swarmr_protocol::control::{Answer, Ask};
+use swarmr_protocol::control::{ControlRequest, ControlResponse};
 use swarmr_spec::NodeId;
 use swarmr_state::command::{Op, RaiseLevel};
-use swarmr_state::{Level, Named as _, Reply, State};
+use swarmr_state::{ClusterVersion, Named as _, Reply, State};
 use tokio_util::sync::CancellationToken;
 
 use crate::peers::ask;
@@ -53,13 +53,18 @@ pub(super) async fn run(store: Store, me: NodeId, over: CancellationToken) {
     }
 }
 
-async fn raise(store: &Store, state: &Arc<State>, me: NodeId, level: Level) -> Result<(), String> {
+async fn raise(
+    store: &Store,
+    state: &Arc<State>,
+    me: NodeId,
+    level: ClusterVersion,
+) -> Result<(), String> {
     let mut managers: Vec<_> = state.managers().collect();
     // Prepare one at a time, because each may be briefly unavailable. This manager goes last,
     // because it then loses leadership.
     managers.sort_by_key(|manager| manager.id == me);
     for manager in managers {
-        let question = Ask::PrepareLevel { level };
+        let question = ControlRequest::PrepareLevel { level };
         let asked = ask(
             store.pool(),
             manager.id,
@@ -68,8 +73,8 @@ async fn raise(store: &Store, state: &Arc<State>, me: NodeId, level: Level) -> R
             PREPARE_DEADLINE,
         );
         match asked.await {
-            Ok(Answer::Done) => {}
-            Ok(Answer::Refused(why)) => {
+            Ok(ControlResponse::Done) => {}
+            Ok(ControlResponse::Refused(why)) => {
                 return Err(format!("manager {}: {why}", manager.name_text()));
             }
             Ok(other) => return Err(format!("manager {}: {other:?}", manager.name_text())),

@@ -14,7 +14,7 @@ use swarmr_spec::{ClusterSpec, Nanos, NodeId};
 use swarmr_state::command::{NodeObservation, Op};
 use swarmr_state::objects::fence::FENCED_AFTER;
 use swarmr_state::objects::node::{Node, NodeDescription, NodeState, NodeStatus};
-use swarmr_state::{Level, State};
+use swarmr_state::{ClusterVersion, State};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -193,7 +193,7 @@ impl Liveness {
                 // Below level 3 an unreachable node cannot be fenced, which would delay strict services.
                 let is_live = view.live_hosts.contains(&id)
                     && !node.goes_down()
-                    && state.level() >= Level::THIRD;
+                    && state.level() >= ClusterVersion::THIRD;
                 let grace = is_live.then(|| daemon_timeout.to_std());
                 self.look_at(node, (absence, grace), tolerated, remark(node.id))
             })

@@ -24,13 +24,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use swarmr_io::clock::Clock;
-use swarmr_plan::Agenda;
+use swarmr_plan::WorkQueue;
 use swarmr_protocol::session::ToManager;
 use swarmr_spec::NodeId;
 use swarmr_state::assignment::Stamp;
 use swarmr_state::command::{NodeObservation, Op};
 use swarmr_state::objects::node::NodeState;
-use swarmr_state::{Level, Reply, State};
+use swarmr_state::{ClusterVersion, Reply, State};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -91,7 +91,7 @@ pub(crate) struct Leader {
     store: Store,
     clock: Arc<dyn Clock>,
     term: u64,
-    agenda: Agenda,
+    agenda: WorkQueue,
     sessions: Sessions,
     twins: Twins,
     draining: Draining,
@@ -136,7 +136,7 @@ pub(crate) fn lead(
         store,
         clock,
         term,
-        agenda: Agenda::new_leader(),
+        agenda: WorkQueue::new_leader(),
         sessions: Sessions::default(),
         twins: Twins::default(),
         draining: Draining::default(),
@@ -299,7 +299,7 @@ impl Leader {
     /// the declaration, which only delays the replacement.
     async fn note_silences(&mut self, state: &State, news: &[NodeObservation]) {
         let silences = self.liveness.silences(news);
-        if silences.is_empty() || state.level() < Level::THIRD {
+        if silences.is_empty() || state.level() < ClusterVersion::THIRD {
             return;
         }
         if let Err(error) = self.store.propose_here(Op::NoteSilences(silences)).await {

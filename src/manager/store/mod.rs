@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use swarmr_io::clock::Clock;
 use swarmr_net::quic::Pool;
-use swarmr_protocol::control::{Answer, Ask};
+use swarmr_protocol::control::{ControlRequest, ControlResponse};
 use swarmr_protocol::status::Unavailable;
 use swarmr_raft::{Raft, ReadError, Status};
 use swarmr_spec::{NodeId, Timestamp};
@@ -252,10 +252,10 @@ impl Store {
             Some(leader) if leader.node == to => Ok(()),
             Some(leader) => {
                 let left = deadline.saturating_duration_since(Instant::now());
-                let question = Ask::HandOver { to };
+                let question = ControlRequest::HandOver { to };
                 match ask(&self.pool, leader.node, &leader.addr, &question, left).await {
-                    Ok(Answer::Done) => Ok(()),
-                    Ok(Answer::Refused(why)) => Err(failed(why)),
+                    Ok(ControlResponse::Done) => Ok(()),
+                    Ok(ControlResponse::Refused(why)) => Err(failed(why)),
                     Ok(other) => Err(failed(format!("the leader answered {other:?}"))),
                     Err(error) => Err(failed(error.to_string())),
                 }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use swarmr_protocol::control::{Answer, Ask};
+use swarmr_protocol::control::{ControlRequest, ControlResponse};
 use swarmr_protocol::status::{ProposeError, Unavailable};
 use swarmr_raft::ReadError;
 use swarmr_state::encoding::codec;
@@ -12,7 +12,7 @@ use swarmr_state::{Command, Op, Origin, Rejected, Reply};
 use tokio::time::{Instant, sleep_until};
 
 use super::{LEADER_PATIENCE, Leader, PATIENCE, Store};
-use crate::peers::{AskError, ask, connect};
+use crate::peers::{PeerCallError, ask, connect};
 
 /// A proposal that Raft has not refused within this time has been appended. Slightly more than the
 /// longest election timeout.
@@ -165,8 +165,10 @@ impl Store {
         let Proposal { op, origin } = proposal.clone();
         let op = Box::new(op);
         let question = match origin {
-            Some(origin) if self.state().level() >= Origin::LEVEL => Ask::ProposeFor { op, origin },
-            _ => Ask::Propose(op),
+            Some(origin) if self.state().level() >= Origin::LEVEL => {
+                ControlRequest::ProposeFor { op, origin }
+            }
+            _ => ControlRequest::Propose(op),
         };
         let deadline = asked + PATIENCE;
         let left = deadline.saturating_duration_since(Instant::now());
@@ -183,24 +185,26 @@ impl Store {
             () = self.majority_lost(asked) => return lost(),
         };
         match answer {
-            Ok(Answer::Proposed { reply, index }) => {
+            Ok(ControlResponse::Proposed { reply, index }) => {
                 let left = deadline.saturating_duration_since(Instant::now());
                 // The write is durable even if this manager lags behind.
                 let _ = self.raft.wait_applied(index, left).await;
                 Once::Replied(reply)
             }
-            Ok(Answer::NotLeader { .. }) => Once::NotTaken("the leader just changed".to_owned()),
-            Err(error @ AskError::Unreachable { .. }) => Once::NotTaken(error.to_string()),
+            Ok(ControlResponse::NotLeader { .. }) => {
+                Once::NotTaken("the leader just changed".to_owned())
+            }
+            Err(error @ PeerCallError::Unreachable { .. }) => Once::NotTaken(error.to_string()),
             // A leader of an older release cannot decode the operation.
-            Ok(Answer::Refused(why)) => match self.state().permits(&proposal.op) {
+            Ok(ControlResponse::Refused(why)) => match self.state().permits(&proposal.op) {
                 Ok(()) => Once::Failed(Unavailable::NoQuorum(why).into()),
                 Err(why) => Once::Replied(Reply::Rejected(why)),
             },
-            Ok(Answer::Unknown(why)) => Once::Lost(why),
+            Ok(ControlResponse::Unknown(why)) => Once::Lost(why),
             Ok(other) => Once::Failed(ProposeError::Unknown(format!(
                 "the leader answered {other:?}"
             ))),
-            Err(error @ AskError::Silent { .. }) => Once::Lost(error.to_string()),
+            Err(error @ PeerCallError::Silent { .. }) => Once::Lost(error.to_string()),
         }
     }
 

@@ -7,8 +7,8 @@ use swarmr_state::command::ServiceScaling;
 use swarmr_state::objects::task::Waiting;
 use swarmr_state::{Change, Command, Op, Service, State};
 
-use crate::look;
-use crate::nodes::capacity::Board;
+use crate::nodes::capacity::CapacityTracker;
+use crate::reconcile;
 
 /// Returns how many of `replicas` could be placed, and why the next one could not. It runs the
 /// planner on a copy of the state.
@@ -31,7 +31,7 @@ pub(super) fn placeable(
     let mut unplaced: BTreeSet<TaskId> = waiting.map(|task| task.id).collect();
     let now = now.max(copy.clock());
     let mut why = String::new();
-    for change in look(&copy, service.id, now, &mut Board::new(&copy)).changes {
+    for change in reconcile(&copy, service.id, now, &mut CapacityTracker::new(&copy)).changes {
         match change {
             Change::CreateTask(new) | Change::ReplaceTask { new, .. } if new.node.is_none() => {
                 unplaced.insert(new.id);

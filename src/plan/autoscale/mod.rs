@@ -25,7 +25,7 @@ const ADDED: u64 = 4;
 
 /// The metrics of one task, as far as they are known.
 #[derive(Debug, Clone, PartialEq, Default)]
-pub struct Figures {
+pub struct ScalingMetrics {
     pub cores: Option<f64>,
     pub memory_bytes: Option<u64>,
     pub connections_per_s: Option<f64>,
@@ -36,7 +36,7 @@ pub struct Figures {
 }
 
 /// Metrics by task. A task without an entry has reported nothing.
-pub type Measured = BTreeMap<TaskId, Figures>;
+pub type Measured = BTreeMap<TaskId, ScalingMetrics>;
 
 /// Computes the recommended replica count of a service. Returns `None` if it is not autoscaled.
 pub fn autoscale(

@@ -8,7 +8,7 @@ use swarmr_spec::{Nanos, Timestamp};
 use swarmr_state::objects::task::Slot;
 use swarmr_state::{Service, State, Task};
 
-use super::{Figures, Measured};
+use super::{Measured, ScalingMetrics};
 
 /// Relative deviation from the target within which the replica count is left unchanged.
 const TOLERANCE: f64 = 0.1;
@@ -122,7 +122,12 @@ fn serving<'a>(state: &'a State, service: &Service) -> impl Iterator<Item = &'a 
 }
 
 /// Returns a task's value of a metric. Percentages are relative to the task's own spec.
-fn figure(service: &Service, task: &Task, figures: &Figures, measure: Measure<'_>) -> Option<f64> {
+fn figure(
+    service: &Service,
+    task: &Task,
+    figures: &ScalingMetrics,
+    measure: Measure<'_>,
+) -> Option<f64> {
     let percent = |used: f64| {
         let spec = service.spec_at(task.spec_version).unwrap_or(&service.spec);
         Some(used / spec.share_of(measure)? as f64 * 100.0)

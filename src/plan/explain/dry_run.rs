@@ -10,8 +10,8 @@ use swarmr_state::objects::service::RolloutState;
 use swarmr_state::objects::task::{DesiredState, Slot, TaskState, Waiting};
 use swarmr_state::{Change, Command, Op, Rejected, Reply, State, Task};
 
-use crate::look;
-use crate::nodes::capacity::Board;
+use crate::nodes::capacity::CapacityTracker;
+use crate::reconcile;
 
 /// How long a container takes to start or to stop.
 const TICK: Nanos = Nanos::from_secs(1);
@@ -22,7 +22,7 @@ const ROUNDS: usize = 20_000;
 
 /// The steps of a dry run, in order.
 #[derive(Debug, Clone, PartialEq, Default)]
-pub struct Rehearsal {
+pub struct DryRun {
     pub steps: Vec<(Nanos, Step)>,
     /// Whether the steps were truncated.
     pub cut_short: bool,
@@ -61,19 +61,19 @@ pub enum Step {
 }
 
 /// Simulates a change of one service. Fails if `apply` rejects the operation.
-pub fn rehearse(
+pub fn dry_run(
     state: &State,
     op: Op,
     service: ServiceId,
     now: Timestamp,
-) -> Result<Rehearsal, Rejected> {
+) -> Result<DryRun, Rejected> {
     let begin = now.max(state.clock());
     let mut stage = Stage {
         state: state.clone(),
         service,
         begin,
         now: begin,
-        rehearsal: Rehearsal::default(),
+        rehearsal: DryRun::default(),
     };
     if let Reply::Rejected(why) = stage.apply(op) {
         return Err(why);
@@ -101,7 +101,7 @@ struct Stage {
     service: ServiceId,
     begin: Timestamp,
     now: Timestamp,
-    rehearsal: Rehearsal,
+    rehearsal: DryRun,
 }
 
 impl Stage {
@@ -119,7 +119,12 @@ impl Stage {
     fn plan(&mut self) -> Option<Timestamp> {
         loop {
             let at = self.now.max(self.state.clock());
-            let look = look(&self.state, self.service, at, &mut Board::new(&self.state));
+            let look = reconcile(
+                &self.state,
+                self.service,
+                at,
+                &mut CapacityTracker::new(&self.state),
+            );
             if look.changes.is_empty() || self.rehearsal.steps.len() >= STEPS {
                 return look.wake_at;
             }
@@ -289,7 +294,7 @@ impl Stage {
         )
     }
 
-    fn end(mut self) -> Rehearsal {
+    fn end(mut self) -> DryRun {
         let mut waiting: Vec<(Slot, Waiting)> = self
             .state
             .tasks_of(self.service)

@@ -12,11 +12,11 @@ use swarmr_state::objects::task::NodeRejection;
 use swarmr_state::{Node, Usage};
 
 use crate::nodes::filters::{Needs, network_rejection};
-use crate::reconcile::scheduler::affinity::{Kind, Neighbours};
+use crate::reconcile::scheduler::affinity::{Affinity, Kind};
 
 /// One reason why a node cannot run a task.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Obstacle {
+pub enum FilterFailure {
     State(NodeState),
     Availability(Availability),
     /// Its host is shutting down.
@@ -58,7 +58,7 @@ pub enum Obstacle {
     },
 }
 
-impl Obstacle {
+impl FilterFailure {
     /// Returns the corresponding filter rejection.
     pub const fn rejection(&self) -> NodeRejection {
         match self {
@@ -83,7 +83,7 @@ impl Obstacle {
     }
 }
 
-impl fmt::Display for Obstacle {
+impl fmt::Display for FilterFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::State(NodeState::Down) => f.write_str("the node is down"),
@@ -155,51 +155,51 @@ pub(crate) fn bytes(count: i64) -> String {
 /// passes the filters.
 pub(crate) fn of(
     needs: &Needs<'_>,
-    neighbours: &Neighbours<'_>,
+    neighbours: &Affinity<'_>,
     node: &Node,
     usage: &Usage,
     own: u64,
-) -> Vec<Obstacle> {
+) -> Vec<FilterFailure> {
     let mut found = Vec::new();
     if node.status.state != NodeState::Ready {
-        found.push(Obstacle::State(node.status.state));
+        found.push(FilterFailure::State(node.status.state));
     }
     if node.spec.availability != Availability::Active {
-        found.push(Obstacle::Availability(node.spec.availability));
+        found.push(FilterFailure::Availability(node.spec.availability));
     }
     if node.goes_down() {
-        found.push(Obstacle::Shutdown);
+        found.push(FilterFailure::Shutdown);
     }
     amounts(needs, node, usage, &mut found);
     if let Err(short) = needs.ask.claim(&node.description, &usage.taken) {
-        found.extend(short.into_iter().map(Obstacle::Short));
+        found.extend(short.into_iter().map(FilterFailure::Short));
     }
     for (kind, name) in needs.plugins.missing_on(node) {
-        found.push(Obstacle::Plugin {
+        found.push(FilterFailure::Plugin {
             kind,
             name: name.to_owned(),
         });
     }
     for text in needs.unmet_constraints(node) {
-        found.push(Obstacle::Constraint(text.to_owned()));
+        found.push(FilterFailure::Constraint(text.to_owned()));
     }
     if !needs.runs_on(node) {
         let wanted = needs.platforms.iter();
-        found.push(Obstacle::Platform {
+        found.push(FilterFailure::Platform {
             wanted: wanted
                 .map(|platform| format!("{}/{}", platform.os, platform.architecture))
                 .collect(),
             has: format!("{}/{}", node.description.os, node.description.architecture),
         });
     }
-    found.extend(needs.blocked_network(node).map(Obstacle::Network));
+    found.extend(needs.blocked_network(node).map(FilterFailure::Network));
     for port in &needs.reserved.host_ports {
         if usage.has_port(port) {
-            found.push(Obstacle::HostPort(*port));
+            found.push(FilterFailure::HostPort(*port));
         }
     }
     if needs.max_replicas > 0 && own >= needs.max_replicas {
-        found.push(Obstacle::MaxReplicas {
+        found.push(FilterFailure::MaxReplicas {
             limit: needs.max_replicas,
             has: own,
         });
@@ -207,8 +207,8 @@ pub(crate) fn of(
     for broken in neighbours.broken_on(node) {
         let rule = broken.rule.to_string();
         found.push(match broken.kind {
-            Kind::Together(_) => Obstacle::Affinity { rule },
-            Kind::Apart(_) => Obstacle::AntiAffinity {
+            Kind::Together(_) => FilterFailure::Affinity { rule },
+            Kind::Apart(_) => FilterFailure::AntiAffinity {
                 rule,
                 owner: broken.owner.to_owned(),
             },
@@ -217,19 +217,19 @@ pub(crate) fn of(
     found
 }
 
-fn amounts(needs: &Needs<'_>, node: &Node, usage: &Usage, found: &mut Vec<Obstacle>) {
+fn amounts(needs: &Needs<'_>, node: &Node, usage: &Usage, found: &mut Vec<FilterFailure>) {
     let (asked, has) = (&needs.reserved, &node.description);
     let free = |has: i64, used: i64| has.saturating_sub(used).max(0);
     let cpus = free(has.nano_cpus, usage.nano_cpus);
     if asked.nano_cpus > cpus {
-        found.push(Obstacle::Cpus {
+        found.push(FilterFailure::Cpus {
             asked: asked.nano_cpus,
             free: cpus,
         });
     }
     let memory = free(has.memory_bytes, usage.memory_bytes);
     if asked.memory_bytes > memory {
-        found.push(Obstacle::Memory {
+        found.push(FilterFailure::Memory {
             asked: asked.memory_bytes,
             free: memory,
         });
@@ -241,5 +241,5 @@ fn amounts(needs: &Needs<'_>, node: &Node, usage: &Usage, found: &mut Vec<Obstac
 pub struct Verdict {
     pub node: NodeId,
     /// Empty if the node is eligible.
-    pub obstacles: Vec<Obstacle>,
+    pub obstacles: Vec<FilterFailure>,
 }

@@ -4,17 +4,17 @@
 use std::collections::BTreeMap;
 
 use swarmr_spec::{NodeId, ServiceId, ServiceSpec, Timestamp};
-use swarmr_state::objects::drain_blocker::Stay;
+use swarmr_state::objects::drain_blocker::DrainBlocker;
 use swarmr_state::objects::task::{Slot, Waiting};
 use swarmr_state::objects::volume::VolumeProblem;
 use swarmr_state::{Node, State, Task};
 
 use super::filter_failures::{self, Verdict};
-use super::suggestions::{self, Remedy};
-use crate::nodes::capacity::Board;
+use super::suggestions::{self, Suggestion};
+use crate::nodes::capacity::CapacityTracker;
 use crate::nodes::filters::Needs;
-use crate::reconcile::reconciler::Desk;
-use crate::reconcile::scheduler::affinity::Neighbours;
+use crate::reconcile::reconciler::ServiceReconciler;
+use crate::reconcile::scheduler::affinity::Affinity;
 use crate::reconcile::scheduler::place::own_by_node;
 use crate::reconcile::wait::Wait;
 
@@ -39,16 +39,16 @@ pub struct WaitingTasks {
     /// The filter results of each node. Empty if the tasks are not waiting for a node.
     pub nodes: Vec<Verdict>,
     /// Suggestions that would let one of them run, smallest change first.
-    pub remedies: Vec<Remedy>,
+    pub remedies: Vec<Suggestion>,
 }
 
 /// Explains the current state of a service. This is a pure function, so any manager can answer.
 pub fn explain(state: &State, service: ServiceId, now: Timestamp) -> Explanation {
     let now = now.max(state.clock());
-    let Some(desk) = Desk::of(state, service, now) else {
+    let Some(desk) = ServiceReconciler::of(state, service, now) else {
         return Explanation::default();
     };
-    let board = Board::new(state);
+    let board = CapacityTracker::new(state);
     let mut waiting: Vec<WaitingTasks> = Vec::new();
     for task in desk
         .tasks()
@@ -77,10 +77,17 @@ pub fn explain(state: &State, service: ServiceId, now: Timestamp) -> Explanation
     }
 }
 
-fn look_into(desk: &Desk<'_>, board: &Board<'_>, task: &Task, reason: &Waiting) -> WaitingTasks {
+fn look_into(
+    desk: &ServiceReconciler<'_>,
+    board: &CapacityTracker<'_>,
+    task: &Task,
+    reason: &Waiting,
+) -> WaitingTasks {
     let (nodes, remedies) = match reason {
         Waiting::NoSuitableNode(_) => judge(desk, board, task, task.slot.node()),
-        Waiting::Leaving(Stay::NowhereElse(why)) if matches!(**why, Waiting::NoSuitableNode(_)) => {
+        Waiting::Leaving(DrainBlocker::NowhereElse(why))
+            if matches!(**why, Waiting::NoSuitableNode(_)) =>
+        {
             judge(desk, board, task, task.slot.node())
         }
         Waiting::Volume(wait) if matches!(wait.problem, VolumeProblem::Rejected(_)) => {
@@ -98,16 +105,13 @@ fn look_into(desk: &Desk<'_>, board: &Board<'_>, task: &Task, reason: &Waiting) 
 }
 
 fn judge(
-    desk: &Desk<'_>,
-    board: &Board<'_>,
+    desk: &ServiceReconciler<'_>,
+    board: &CapacityTracker<'_>,
     task: &Task,
     only: Option<NodeId>,
-) -> (Vec<Verdict>, Vec<Remedy>) {
+) -> (Vec<Verdict>, Vec<Suggestion>) {
     let spec: &ServiceSpec = desk.placing_spec_of(task);
-    let (needs, neighbours) = (
-        Needs::of(desk.state, spec),
-        Neighbours::of(desk, board, spec),
-    );
+    let (needs, neighbours) = (Needs::of(desk.state, spec), Affinity::of(desk, board, spec));
     let own: BTreeMap<NodeId, u64> = own_by_node(desk);
     let (mut verdicts, mut remedies) = (Vec::new(), Vec::new());
     let candidates = desk
@@ -134,7 +138,7 @@ fn judge(
         });
     }
     remedies.retain(|remedy| !remedy.fixes.is_empty());
-    remedies.sort_by_key(Remedy::size);
+    remedies.sort_by_key(Suggestion::size);
     remedies.dedup_by(|remedy, former| remedy.repeats(former));
     let fewest = remedies.first().map_or(0, |remedy| remedy.fixes.len());
     remedies.retain(|remedy| remedy.fixes.len() == fewest);
@@ -143,6 +147,11 @@ fn judge(
 }
 
 /// Returns whether all affinity rules allow a task of the modified spec on the modified node.
-fn keeps_rules(desk: &Desk<'_>, board: &Board<'_>, spec: &ServiceSpec, node: &Node) -> bool {
-    Neighbours::of(desk, board, spec).reject(node).is_none()
+fn keeps_rules(
+    desk: &ServiceReconciler<'_>,
+    board: &CapacityTracker<'_>,
+    spec: &ServiceSpec,
+    node: &Node,
+) -> bool {
+    Affinity::of(desk, board, spec).reject(node).is_none()
 }

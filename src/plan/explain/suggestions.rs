@@ -11,9 +11,9 @@ use swarmr_state::objects::claims::{Claims, Shortage};
 use swarmr_state::objects::node::NodeState;
 use swarmr_state::{Node, State, Task, Usage};
 
-use super::filter_failures::{self, Obstacle, bytes, cpus};
+use super::filter_failures::{self, FilterFailure, bytes, cpus};
 use crate::nodes::filters::Needs;
-use crate::reconcile::scheduler::affinity::Neighbours;
+use crate::reconcile::scheduler::affinity::Affinity;
 
 /// One change to the service, to a node, or to the tasks on that node.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -79,13 +79,13 @@ pub enum Fix {
 
 /// Changes that together let a task run on one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Remedy {
+pub struct Suggestion {
     /// The node's name.
     pub node: String,
     pub fixes: Vec<Fix>,
 }
 
-impl Remedy {
+impl Suggestion {
     /// Describes the changes for a user.
     pub fn text(&self) -> String {
         let texts: Vec<String> = self.fixes.iter().map(|fix| fix.text(&self.node)).collect();
@@ -183,60 +183,62 @@ impl Fix {
     }
 
     /// Returns the change that removes an obstacle, or `None` if no single change does.
-    fn of(obstacle: &Obstacle, node: &Node, state: &State) -> Option<Self> {
+    fn of(obstacle: &FilterFailure, node: &Node, state: &State) -> Option<Self> {
         Some(match obstacle {
-            Obstacle::State(_) => Self::Return,
-            Obstacle::Availability(_) => Self::Activate,
+            FilterFailure::State(_) => Self::Return,
+            FilterFailure::Availability(_) => Self::Activate,
             // The host will be back soon.
-            Obstacle::Shutdown => return None,
+            FilterFailure::Shutdown => return None,
             // A network cannot be changed, only replaced.
-            Obstacle::Network(_) => return None,
-            Obstacle::Cpus { asked, free } if *free >= MIN_NANO_CPUS => Self::ReserveCpus {
+            FilterFailure::Network(_) => return None,
+            FilterFailure::Cpus { asked, free } if *free >= MIN_NANO_CPUS => Self::ReserveCpus {
                 less: asked - free,
                 nano: *free,
             },
-            Obstacle::Cpus { asked, free } => (node.description.nano_cpus >= *asked)
+            FilterFailure::Cpus { asked, free } => (node.description.nano_cpus >= *asked)
                 .then_some(Self::FreeCpus { nano: asked - free })?,
-            Obstacle::Memory { asked, free } if *free >= MIN_MEMORY_BYTES => Self::ReserveMemory {
-                less: asked - free,
-                bytes: *free,
-            },
-            Obstacle::Memory { asked, free } => (node.description.memory_bytes >= *asked)
+            FilterFailure::Memory { asked, free } if *free >= MIN_MEMORY_BYTES => {
+                Self::ReserveMemory {
+                    less: asked - free,
+                    bytes: *free,
+                }
+            }
+            FilterFailure::Memory { asked, free } => (node.description.memory_bytes >= *asked)
                 .then_some(Self::FreeMemory {
                     bytes: asked - free,
                 })?,
-            Obstacle::Short(Shortage::Generic { kind, asked, free }) if *free > 0 => {
+            FilterFailure::Short(Shortage::Generic { kind, asked, free }) if *free > 0 => {
                 Self::ReserveGeneric {
                     less: asked - free,
                     kind: kind.clone(),
                     value: *free,
                 }
             }
-            Obstacle::Short(Shortage::Devices { kind, free, .. }) if *free > 0 => {
+            FilterFailure::Short(Shortage::Devices { kind, free, .. }) if *free > 0 => {
                 Self::AskForDevices {
                     kind: kind.clone(),
                     count: *free,
                 }
             }
-            Obstacle::Short(shortage) => free(shortage, node, state)?,
-            Obstacle::Plugin { kind, name } => Self::AddPlugin {
+            FilterFailure::Short(shortage) => free(shortage, node, state)?,
+            FilterFailure::Plugin { kind, name } => Self::AddPlugin {
                 kind,
                 name: name.clone(),
             },
-            Obstacle::Constraint(text) => match label_of(text) {
+            FilterFailure::Constraint(text) => match label_of(text) {
                 Some((key, value)) => Self::SetLabel { key, value },
                 None => Self::DropConstraint { text: text.clone() },
             },
-            Obstacle::Platform { .. } => Self::UseImageFor {
+            FilterFailure::Platform { .. } => Self::UseImageFor {
                 os: node.description.os.clone(),
                 architecture: node.description.architecture.clone(),
             },
-            Obstacle::HostPort(port) => Self::FreePort {
+            FilterFailure::HostPort(port) => Self::FreePort {
                 port: *port,
                 holder: holder_of(state, node, port)?,
             },
-            Obstacle::MaxReplicas { has, .. } => Self::RaiseMaxReplicas { limit: has + 1 },
-            Obstacle::Affinity { rule } | Obstacle::AntiAffinity { rule, .. } => {
+            FilterFailure::MaxReplicas { has, .. } => Self::RaiseMaxReplicas { limit: has + 1 },
+            FilterFailure::Affinity { rule } | FilterFailure::AntiAffinity { rule, .. } => {
                 Self::Prefer { rule: rule.clone() }
             }
         })
@@ -318,9 +320,9 @@ pub(crate) fn of(
     node: &Node,
     usage: &Usage,
     own: u64,
-    found: &[Obstacle],
+    found: &[FilterFailure],
     neighbours: &dyn Fn(&ServiceSpec, &Node) -> bool,
-) -> Option<Remedy> {
+) -> Option<Suggestion> {
     let mut fixes = found
         .iter()
         .map(|obstacle| Fix::of(obstacle, node, state))
@@ -331,9 +333,9 @@ pub(crate) fn of(
     for fix in &fixes {
         fix.apply(&mut spec, &mut changed, &mut usage);
     }
-    let none = Neighbours::default();
+    let none = Affinity::default();
     let left = filter_failures::of(&Needs::of(state, &spec), &none, &changed, &usage, own);
-    (left.is_empty() && neighbours(&spec, &changed)).then(|| Remedy {
+    (left.is_empty() && neighbours(&spec, &changed)).then(|| Suggestion {
         node: node.description.hostname.clone(),
         fixes,
     })

@@ -3,7 +3,7 @@
 //!
 //! A view ranks the eligible nodes for one kind of spec, as if the service had no tasks yet. A
 //! reconciliation borrows it, adds its own service's tasks, and restores it afterwards. Intervening
-//! changes on nodes are read from the journals of the state and of the `Board`.
+//! changes on nodes are read from the journals of the state and of the `CapacityTracker`.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use swarmr_spec::{NodeId, ServiceSpec};
 use swarmr_state::objects::usage::Reserved;
 use swarmr_state::{Node, State};
 
-use super::capacity::Board;
+use super::capacity::CapacityTracker;
 use super::filters::{Needs, has_room};
 use super::spread::{Candidate, Leaf, Rank, Tally, Tree, levels, value_of};
 
@@ -46,26 +46,26 @@ pub(crate) fn strategy_of(spec: &ServiceSpec) -> Strategy {
 
 /// The cached views of one leadership term.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Views {
+pub(crate) struct CandidateCache {
     /// Ordered from least to most recently used.
-    views: Vec<View>,
+    views: Vec<Ranking>,
     /// Counts the passes.
     pass: u64,
 }
 
-impl Views {
+impl CandidateCache {
     /// Starts a new pass. The placements of earlier passes may not have been committed.
     pub(crate) const fn begin_pass(&mut self) {
         self.pass += 1;
     }
 
-    pub(crate) fn take(&mut self, kind: &Kind) -> View {
+    pub(crate) fn take(&mut self, kind: &Kind) -> Ranking {
         let place = self.views.iter().rposition(|view| view.kind == *kind);
         let mut view = match place {
             Some(place) => self.views.remove(place),
-            None => View {
+            None => Ranking {
                 kind: kind.clone(),
-                ..View::default()
+                ..Ranking::default()
             },
         };
         if view.pass != self.pass {
@@ -76,7 +76,7 @@ impl Views {
         view
     }
 
-    pub(crate) fn give_back(&mut self, view: View) {
+    pub(crate) fn give_back(&mut self, view: Ranking) {
         if self.views.len() == KEPT {
             self.views.remove(0);
         }
@@ -87,7 +87,7 @@ impl Views {
 /// The node ranking for one kind of spec. It contains all nodes of the cluster. Ineligible ones
 /// have no rank, but their tasks still count towards their branch.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct View {
+pub(crate) struct Ranking {
     kind: Kind,
     tree: Tree,
     entries: Vec<Entry>,
@@ -119,12 +119,12 @@ struct Entry {
     round: u64,
 }
 
-impl View {
+impl Ranking {
     /// Applies the changes since the view was last used.
     pub(crate) fn catch_up(
         &mut self,
         state: &State,
-        board: &Board<'_>,
+        board: &CapacityTracker<'_>,
         spec: &ServiceSpec,
         needs: &Needs<'_>,
     ) {
@@ -214,7 +214,7 @@ impl View {
 
     /// Ranks a candidate as if the service had no tasks on it. A node without capacity gets no
     /// rank.
-    fn rest(&mut self, candidate: Candidate, board: &Board<'_>) {
+    fn rest(&mut self, candidate: Candidate, board: &CapacityTracker<'_>) {
         let entry = &self.entries[candidate];
         let rank = entry.node.as_ref().filter(|_| entry.suits);
         let rank = rank.and_then(|node| {
@@ -229,8 +229,8 @@ impl View {
     }
 
     /// Restores the ranks of `candidates` as if the service had no tasks on them. This also catches
-    /// up with the `Board`'s journal, whose new entries are all among these candidates.
-    pub(crate) fn settle(&mut self, candidates: &mut Vec<Candidate>, board: &Board<'_>) {
+    /// up with the `CapacityTracker`'s journal, whose new entries are all among these candidates.
+    pub(crate) fn settle(&mut self, candidates: &mut Vec<Candidate>, board: &CapacityTracker<'_>) {
         candidates.sort_unstable();
         candidates.dedup();
         for candidate in candidates {

@@ -7,10 +7,10 @@ use swarmr_spec::by_id::ById;
 use swarmr_spec::{NetworkId, NodeId, ServiceId};
 use swarmr_state::{State, Task, Usage};
 
-use super::candidate_cache::Views;
+use super::candidate_cache::CandidateCache;
 
 #[derive(Debug)]
-pub(crate) struct Board<'a> {
+pub(crate) struct CapacityTracker<'a> {
     state: &'a State,
     /// Usage of the nodes on which the pass has placed or evicted tasks.
     usage: ById<NodeId, Usage>,
@@ -20,7 +20,7 @@ pub(crate) struct Board<'a> {
     taken: BTreeMap<NetworkId, u64>,
     /// Nodes that the pass has added to a network.
     joined: BTreeSet<(NetworkId, NodeId)>,
-    views: Views,
+    views: CandidateCache,
     /// Nodes whose usage the pass has changed, in that order.
     journal: Vec<NodeId>,
     /// Nodes that have changed since all services were last reconciled, or `None` if that is
@@ -31,15 +31,15 @@ pub(crate) struct Board<'a> {
     is_new: bool,
 }
 
-impl<'a> Board<'a> {
+impl<'a> CapacityTracker<'a> {
     pub(crate) fn new(state: &'a State) -> Self {
-        Self::with(state, Views::default(), None)
+        Self::with(state, CandidateCache::default(), None)
     }
 
     /// Creates the tracker for the next pass, reusing the cached rankings of the last one.
     pub(crate) fn with(
         state: &'a State,
-        mut views: Views,
+        mut views: CandidateCache,
         changed: Option<BTreeSet<NodeId>>,
     ) -> Self {
         views.begin_pass();
@@ -68,11 +68,11 @@ impl<'a> Board<'a> {
         self.is_new = is_new;
     }
 
-    pub(crate) fn into_views(self) -> Views {
+    pub(crate) fn into_views(self) -> CandidateCache {
         self.views
     }
 
-    pub(crate) const fn views(&mut self) -> &mut Views {
+    pub(crate) const fn views(&mut self) -> &mut CandidateCache {
         &mut self.views
     }
 

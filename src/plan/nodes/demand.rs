@@ -3,16 +3,16 @@
 
 use swarmr_spec::{NetworkId, NodeId, ServiceSpec};
 use swarmr_state::State;
-use swarmr_state::objects::claims::{Ask, Claims};
+use swarmr_state::objects::claims::{Claims, ResourceRequest};
 use swarmr_state::objects::usage::Reserved;
 
-use super::capacity::Board;
+use super::capacity::CapacityTracker;
 
 #[derive(Debug)]
 pub(crate) struct Demand<'a> {
     pub(crate) reserved: Reserved,
     pub(crate) networks: Vec<NetworkId>,
-    pub(crate) ask: Ask<'a>,
+    pub(crate) ask: ResourceRequest<'a>,
 }
 
 impl<'a> Demand<'a> {
@@ -20,7 +20,7 @@ impl<'a> Demand<'a> {
         Self {
             reserved: Reserved::of(spec),
             networks: state.networks_of(spec),
-            ask: Ask::of(spec),
+            ask: ResourceRequest::of(spec),
         }
     }
 
@@ -29,7 +29,7 @@ impl<'a> Demand<'a> {
         &self,
         state: &State,
         node: NodeId,
-        board: &Board<'_>,
+        board: &CapacityTracker<'_>,
     ) -> Option<Box<Claims>> {
         if self.ask.is_empty() {
             return None;

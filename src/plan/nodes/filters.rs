@@ -4,11 +4,11 @@ use swarmr_spec::constraint::Constraint;
 use swarmr_spec::network::DEFAULT_BRIDGE;
 use swarmr_spec::service::Platform;
 use swarmr_spec::{NetworkId, ServiceSpec};
-use swarmr_state::objects::claims::{Ask, Shortage};
+use swarmr_state::objects::claims::{ResourceRequest, Shortage};
 use swarmr_state::objects::host_network::BlockedNetwork;
 use swarmr_state::objects::task::NodeRejection;
 use swarmr_state::objects::usage::Reserved;
-use swarmr_state::{Level, Node, State, Usage};
+use swarmr_state::{ClusterVersion, Node, State, Usage};
 
 use super::plugins::Plugins;
 
@@ -17,7 +17,7 @@ use super::plugins::Plugins;
 pub(crate) struct Needs<'a> {
     pub(crate) reserved: Reserved,
     /// Generic resources and devices.
-    pub(crate) ask: Ask<'a>,
+    pub(crate) ask: ResourceRequest<'a>,
     pub(crate) plugins: Plugins<'a>,
     /// Each constraint's text and parsed form. No node satisfies one that cannot be parsed
     /// (`None`).
@@ -37,7 +37,7 @@ impl<'a> Needs<'a> {
         let placement = template.placement.as_ref();
         Self {
             reserved: Reserved::of(spec),
-            ask: Ask::of(spec),
+            ask: ResourceRequest::of(spec),
             plugins: Plugins::of(spec),
             constraints: placement
                 .iter()
@@ -111,7 +111,7 @@ impl<'a> Needs<'a> {
 
     /// A network of the spec that the node cannot connect tasks to.
     pub(crate) fn blocked_network(&self, node: &Node) -> Option<BlockedNetwork> {
-        if self.combines_default_bridge && node.description.level() < Level::THIRD {
+        if self.combines_default_bridge && node.description.level() < ClusterVersion::THIRD {
             return Some(BlockedNetwork {
                 name: DEFAULT_BRIDGE.to_owned(),
                 conflict: None,

@@ -4,16 +4,16 @@ use std::collections::BTreeSet;
 
 use swarmr_spec::Mode;
 use swarmr_spec::extension::dependency::{Condition, Dependency};
-use swarmr_state::objects::dependency::{Standing, Unmet};
+use swarmr_state::objects::dependency::{DependencyState, Unmet};
 use swarmr_state::objects::job::{Job, Outcome, completed_by_run};
 use swarmr_state::objects::task::{Slot, TaskState};
 use swarmr_state::{Service, State, Task};
 
-use super::reconciler::Desk;
+use super::reconciler::ServiceReconciler;
 
 /// Returns the first unmet dependency. With `of_updates`, only dependencies that gate updates are
 /// considered.
-pub(crate) fn unmet(desk: &Desk<'_>, of_updates: bool) -> Option<Unmet> {
+pub(crate) fn unmet(desk: &ServiceReconciler<'_>, of_updates: bool) -> Option<Unmet> {
     let extension = desk.service.spec.swarmr.as_ref()?;
     extension
         .depends_on
@@ -36,7 +36,7 @@ fn lacks(state: &State, dependency: &Dependency, of_updates: bool) -> Option<Unm
         return if of_updates {
             None
         } else {
-            unmet(Standing::Missing)
+            unmet(DependencyState::Missing)
         };
     };
     let rolls = service
@@ -44,11 +44,11 @@ fn lacks(state: &State, dependency: &Dependency, of_updates: bool) -> Option<Unm
         .as_ref()
         .is_some_and(|rollout| rollout.state.is_active());
     if of_updates && rolls {
-        return unmet(Standing::Updating);
+        return unmet(DependencyState::Updating);
     }
     match progress(state, service, dependency.condition) {
         (reached, wanted) if reached >= wanted => None,
-        (reached, wanted) => unmet(Standing::Tasks { reached, wanted }),
+        (reached, wanted) => unmet(DependencyState::Tasks { reached, wanted }),
     }
 }
 

@@ -8,8 +8,8 @@ use swarmr_state::objects::claims::Claims;
 use swarmr_state::objects::task::{DesiredState, TaskState};
 use swarmr_state::{Node, Task};
 
-use super::reconciler::Desk;
-use crate::nodes::capacity::Board;
+use super::reconciler::ServiceReconciler;
+use crate::nodes::capacity::CapacityTracker;
 use crate::nodes::filters::Needs;
 
 const MISPLACED: &str = "assigned node no longer meets constraints";
@@ -17,7 +17,7 @@ const MISPLACED: &str = "assigned node no longer meets constraints";
 /// Rejects misplaced tasks. Their slots are then handled as after any other failure. Paused nodes
 /// keep their tasks, and drained or down nodes lose them anyway. A task is checked again only when
 /// its node may have changed.
-pub(crate) fn reject_misplaced(desk: &mut Desk<'_>, board: &mut Board<'_>) {
+pub(crate) fn reject_misplaced(desk: &mut ServiceReconciler<'_>, board: &mut CapacityTracker<'_>) {
     let placed: Vec<_> = desk
         .tasks()
         .filter(|task| task.is_wanted() && task.occupies_node())
@@ -51,7 +51,12 @@ pub(crate) fn reject_misplaced(desk: &mut Desk<'_>, board: &mut Board<'_>) {
 
 /// Returns whether a node is still eligible for a task. Always true for global services, whose
 /// tasks on ineligible nodes are stopped instead of rejected.
-fn suits(desk: &Desk<'_>, needs: &BTreeMap<u64, Needs<'_>>, task: &Task, node: &Node) -> bool {
+fn suits(
+    desk: &ServiceReconciler<'_>,
+    needs: &BTreeMap<u64, Needs<'_>>,
+    task: &Task,
+    node: &Node,
+) -> bool {
     let version = if desk.is_clean(task) {
         desk.service.spec_version
     } else {
@@ -61,7 +66,7 @@ fn suits(desk: &Desk<'_>, needs: &BTreeMap<u64, Needs<'_>>, task: &Task, node: &
     global || needs.get(&version).is_none_or(|needs| needs.suits(node))
 }
 
-fn overcommits(task: &Task, node: &Node, board: &Board<'_>) -> bool {
+fn overcommits(task: &Task, node: &Node, board: &CapacityTracker<'_>) -> bool {
     let (usage, has) = (board.usage(node.id), &node.description);
     let exceeds = |claims: &Claims| usage.taken.exceeds(claims, has);
     task.claims.as_deref().is_some_and(exceeds)

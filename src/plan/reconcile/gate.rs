@@ -4,10 +4,10 @@
 use swarmr_spec::{Nanos, Timestamp, retry_after};
 use swarmr_state::objects::fence::FENCED_AFTER;
 use swarmr_state::objects::task::{CrashLoop, DesiredState, Fence, TaskState, Waiting};
-use swarmr_state::{Level, Task};
+use swarmr_state::{ClusterVersion, Task};
 
 use super::depends;
-use super::reconciler::Desk;
+use super::reconciler::ServiceReconciler;
 
 /// Maximum wait for a predecessor to stop, unless the two tasks must never run at once.
 const PATIENCE: Nanos = Nanos::from_secs(60);
@@ -16,7 +16,7 @@ const PATIENCE: Nanos = Nanos::from_secs(60);
 const LONGEST_REASON: usize = 120;
 
 /// Sets tasks whose gates are open to running, and records what the others wait for.
-pub(crate) fn open(desk: &mut Desk<'_>) {
+pub(crate) fn open(desk: &mut ServiceReconciler<'_>) {
     let ready: Vec<_> = desk
         .tasks()
         .filter(|task| task.desired == DesiredState::Ready && !task.has_ended())
@@ -40,7 +40,7 @@ pub(crate) fn open(desk: &mut Desk<'_>) {
 
 /// Returns whether an unresponsive node may still be running this task's predecessor. An unplaced
 /// task cannot start anyway, and that node may be back by the time that it is placed.
-fn former_may_return(desk: &Desk<'_>, task: &Task) -> bool {
+fn former_may_return(desk: &ServiceReconciler<'_>, task: &Task) -> bool {
     task.gate.after.is_some()
         && desk
             .in_slot(task.slot)
@@ -48,7 +48,7 @@ fn former_may_return(desk: &Desk<'_>, task: &Task) -> bool {
 }
 
 /// Returns what keeps a gate closed, and until when at the latest.
-fn closed(desk: &Desk<'_>, task: &Task) -> Option<(Waiting, Option<Timestamp>)> {
+fn closed(desk: &ServiceReconciler<'_>, task: &Task) -> Option<(Waiting, Option<Timestamp>)> {
     let delayed_until = task.gate.not_before.filter(|start| *start > desk.now);
     if let Some(start) = delayed_until.filter(|_| !has_image_arrived(desk, task)) {
         return Some((restart_delay(desk, task, start), Some(start)));
@@ -75,15 +75,15 @@ fn closed(desk: &Desk<'_>, task: &Task) -> Option<(Waiting, Option<Timestamp>)> 
 
 /// Whether the agent has found the image that the rejected attempt lacked, which it reports by
 /// preparing the task. Older agents prepare every task at once, so theirs means nothing.
-fn has_image_arrived(desk: &Desk<'_>, task: &Task) -> bool {
+fn has_image_arrived(desk: &ServiceReconciler<'_>, task: &Task) -> bool {
     let node = task.node.and_then(|node| desk.state.node(node));
     task.restarts.rejections > 0
         && task.status.state >= TaskState::Preparing
-        && node.is_some_and(|node| node.description.level() >= Level::THIRD)
+        && node.is_some_and(|node| node.description.level() >= ClusterVersion::THIRD)
 }
 
 /// Returns the fence to wait for, if an unresponsive node may still be running the previous task.
-fn fence(desk: &Desk<'_>, former: &Task) -> Option<Fence> {
+fn fence(desk: &ServiceReconciler<'_>, former: &Task) -> Option<Fence> {
     let node = former
         .node
         .filter(|_| desk.is_lost(former) && desk.state.may_run_unseen(former))?;
@@ -94,7 +94,7 @@ fn fence(desk: &Desk<'_>, former: &Task) -> Option<Fence> {
     })
 }
 
-fn restart_delay(desk: &Desk<'_>, task: &Task, until: Timestamp) -> Waiting {
+fn restart_delay(desk: &ServiceReconciler<'_>, task: &Task, until: Timestamp) -> Waiting {
     let last = desk
         .in_slot(task.slot)
         .rev()
@@ -132,7 +132,7 @@ fn abridged(text: &str) -> String {
 
 /// Returns the oldest task of the slot that has yet to stop. Checking only the direct predecessor
 /// is not enough, because that may itself have been waiting for another task.
-fn predecessor<'a>(desk: &'a Desk<'_>, task: &Task) -> Option<&'a Task> {
+fn predecessor<'a>(desk: &'a ServiceReconciler<'_>, task: &Task) -> Option<&'a Task> {
     task.gate.after?;
     desk.in_slot(task.slot)
         .take_while(|other| other.id != task.id)

@@ -1,17 +1,17 @@
 //! Global services: one task on every eligible node. On a draining node, that task keeps running
 //! until all movable tasks have left, because they may depend on it.
 
-use swarmr_state::objects::drain_blocker::Stay;
+use swarmr_state::objects::drain_blocker::DrainBlocker;
 use swarmr_state::objects::task::{DesiredState, Slot, TaskState, Waiting};
 use swarmr_state::{Node, State};
 
-use super::reconciler::Desk;
+use super::reconciler::ServiceReconciler;
 use super::{node_loss, replicas, restart, volumes};
 use crate::nodes::filters::Needs;
 
 /// Creates missing tasks and stops those on nodes that are no longer eligible. Returns the
 /// remaining slots.
-pub(crate) fn settle(desk: &mut Desk<'_>) -> Vec<Slot> {
+pub(crate) fn settle(desk: &mut ServiceReconciler<'_>) -> Vec<Slot> {
     let needs = Needs::of(desk.state, &desk.service.spec);
     let (state, service, now) = (desk.state, desk.service, desk.now);
     let suits = |node: &Node| needs.suits(node) && volumes::allow_global(state, service, node.id);
@@ -72,9 +72,9 @@ fn has_movable_tasks(state: &State, node: &Node) -> bool {
         .any(|task| !task.has_ended() && task.slot.node().is_none())
 }
 
-fn stay_till_last(desk: &mut Desk<'_>, slot: Slot, node: &Node) {
+fn stay_till_last(desk: &mut ServiceReconciler<'_>, slot: Slot, node: &Node) {
     for task in desk.wanted(slot) {
-        desk.hold(task.id, Waiting::Leaving(Stay::Last));
+        desk.hold(task.id, Waiting::Leaving(DrainBlocker::Last));
     }
     if let Some(deadline) = node.drained_by() {
         desk.wake(deadline);

@@ -6,9 +6,9 @@ use swarmr_spec::{Nanos, Timestamp};
 use swarmr_state::objects::node::NodeState;
 use swarmr_state::objects::task::{Displaced, Replacement, TaskState, Waiting};
 use swarmr_state::objects::volume::VolumeProblem;
-use swarmr_state::{Change, Level, Node, Task};
+use swarmr_state::{Change, ClusterVersion, Node, Task};
 
-use super::reconciler::Desk;
+use super::reconciler::ServiceReconciler;
 use super::volumes;
 use crate::nodes::filters::Needs;
 use crate::reconcile::scheduler::place;
@@ -19,7 +19,7 @@ pub(crate) fn may_return(node: &Node, now: Timestamp) -> bool {
 }
 
 /// Why a task is kept although its node is down; `None` if it is not.
-pub(crate) fn reason_to_keep(desk: &Desk<'_>, task: &Task) -> Option<Waiting> {
+pub(crate) fn reason_to_keep(desk: &ServiceReconciler<'_>, task: &Task) -> Option<Waiting> {
     let node = desk.state.node(task.node?)?;
     if !may_return(node, desk.now) || !desk.is_lost(task) {
         return None;
@@ -46,7 +46,7 @@ pub(crate) fn reason_to_keep(desk: &Desk<'_>, task: &Task) -> Option<Waiting> {
 
 /// Whether `--replace-after never` forbids a second copy of a task whose node has failed. An update then
 /// waits for that node too.
-pub(crate) fn forbids_duplicate(desk: &Desk<'_>, task: &Task) -> bool {
+pub(crate) fn forbids_duplicate(desk: &ServiceReconciler<'_>, task: &Task) -> bool {
     desk.service.spec.replace_after() == Some(ReplaceAfter::Never)
         && task
             .node
@@ -54,7 +54,7 @@ pub(crate) fn forbids_duplicate(desk: &Desk<'_>, task: &Task) -> bool {
             .is_some_and(|node| may_return(node, desk.now) && !node.is_drained())
 }
 
-fn default_setting(desk: &Desk<'_>, task: &Task) -> ReplaceAfter {
+fn default_setting(desk: &ServiceReconciler<'_>, task: &Task) -> ReplaceAfter {
     let has_local_data = || volumes::of(desk, task).iter().any(|used| used.is_local());
     ReplaceAfter::Silence(if desk.service.spec.is_single() || has_local_data() {
         ReplaceAfter::CAUTIOUS
@@ -65,7 +65,7 @@ fn default_setting(desk: &Desk<'_>, task: &Task) -> ReplaceAfter {
 
 /// Whether a replacement could be placed. Affinity rules are left out, because the task itself still
 /// counts for them. If they leave the replacement without a node, the task is reinstated on return.
-fn has_other_node(desk: &Desk<'_>, task: &Task) -> bool {
+fn has_other_node(desk: &ServiceReconciler<'_>, task: &Task) -> bool {
     let needs = Needs::of(desk.state, desk.placing_spec_of(task));
     let own = (needs.max_replicas > 0).then(|| place::own_by_node(desk));
     desk.state.nodes().any(|node| {
@@ -76,7 +76,7 @@ fn has_other_node(desk: &Desk<'_>, task: &Task) -> bool {
 }
 
 /// Records why a task is kept, and schedules the time at which that ends.
-pub(crate) fn keep(desk: &mut Desk<'_>, task: &Task, reason: Waiting) {
+pub(crate) fn keep(desk: &mut ServiceReconciler<'_>, task: &Task, reason: Waiting) {
     if let Waiting::NodeDown(Replacement::At(at)) = reason {
         desk.wake(at);
     }
@@ -85,18 +85,18 @@ pub(crate) fn keep(desk: &mut Desk<'_>, task: &Task, reason: Waiting) {
         desk.wake(deadline);
     }
     // Managers of earlier levels cannot decode these reasons.
-    if desk.state.level() >= Level::THIRD {
+    if desk.state.level() >= ClusterVersion::THIRD {
         desk.hold(task.id, reason);
     }
 }
 
 /// Marks a task that was just stopped, if the reason is that its node is down.
-pub(crate) fn displace(desk: &mut Desk<'_>, task: &Task) {
+pub(crate) fn displace(desk: &mut ServiceReconciler<'_>, task: &Task) {
     let node = task.node.and_then(|node| desk.state.node(node));
     let Some(node) = node.filter(|node| node.is_down() && !node.status.has_left()) else {
         return;
     };
-    if desk.state.level() < Level::THIRD {
+    if desk.state.level() < ClusterVersion::THIRD {
         return;
     }
     let is_revocable = task.status.state == TaskState::Running
@@ -115,7 +115,7 @@ pub(crate) fn displace(desk: &mut Desk<'_>, task: &Task) {
 
 /// Reinstates displaced tasks whose nodes returned before their replacements ran, and gives up those
 /// that were overtaken. Returns whether any is reinstated; the service is then reconciled again.
-pub(crate) fn settle_displaced(desk: &mut Desk<'_>) -> bool {
+pub(crate) fn settle_displaced(desk: &mut ServiceReconciler<'_>) -> bool {
     let displaced = desk.tasks().filter(|task| task.may_be_reinstated());
     let mut reinstates = false;
     for task in displaced.cloned().collect::<Vec<_>>() {
@@ -135,7 +135,7 @@ pub(crate) fn settle_displaced(desk: &mut Desk<'_>) -> bool {
     reinstates
 }
 
-fn is_still_useful(desk: &Desk<'_>, task: &Task, node: &Node) -> bool {
+fn is_still_useful(desk: &ServiceReconciler<'_>, task: &Task, node: &Node) -> bool {
     let mut successors = desk.in_slot(task.slot).filter(|other| {
         other.id != task.id && (other.is_wanted() || other.meta.created_at > task.meta.created_at)
     });

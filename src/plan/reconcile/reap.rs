@@ -5,9 +5,9 @@ use swarmr_spec::{Nanos, ServiceId, TaskId, Timestamp};
 use swarmr_state::objects::task::{DesiredState, Slot, TaskState};
 use swarmr_state::{Change, State, Task};
 
-use super::reconciler::Desk;
+use super::reconciler::ServiceReconciler;
 use super::{job, restart, volumes};
-use crate::Look;
+use crate::ReconcileResult;
 
 /// How long a task on a down node is assumed to be possibly running before it is marked as
 /// orphaned.
@@ -15,8 +15,8 @@ const ORPHANED_AFTER: Nanos = Nanos::from_secs(24 * 60 * 60);
 const ORPHANED: &str = "its node has been down for a day";
 
 /// Cleans up the remaining tasks of a removed service.
-pub(crate) fn remains(state: &State, service: ServiceId, now: Timestamp) -> Look {
-    let mut look = Look::default();
+pub(crate) fn remains(state: &State, service: ServiceId, now: Timestamp) -> ReconcileResult {
+    let mut look = ReconcileResult::default();
     for task in state.tasks_of(service) {
         match given_up_at(state, task) {
             _ if task.may_be_forgotten() => {
@@ -36,7 +36,7 @@ pub(crate) fn remains(state: &State, service: ServiceId, now: Timestamp) -> Look
 }
 
 /// Deletes the tasks of a service that no longer need to be kept.
-pub(crate) fn forget(desk: &mut Desk<'_>) {
+pub(crate) fn forget(desk: &mut ServiceReconciler<'_>) {
     give_up(desk);
     let limit = desk
         .state
@@ -58,7 +58,7 @@ pub(crate) fn forget(desk: &mut Desk<'_>) {
 }
 
 /// Marks stopping tasks as orphaned once their node has been down for a day.
-fn give_up(desk: &mut Desk<'_>) {
+fn give_up(desk: &mut ServiceReconciler<'_>) {
     let stopping: Vec<_> = desk
         .tasks()
         .filter(|task| !task.is_wanted())
@@ -84,7 +84,7 @@ fn given_up_at(state: &State, task: &Task) -> Option<Timestamp> {
 /// Deletes the oldest finished tasks of a slot beyond the limit, which also counts its live tasks.
 /// It keeps as many as the restart policy counts, and keeps the last one if only that shows that
 /// the slot has used up its attempts.
-fn trim(desk: &mut Desk<'_>, slot: Slot, limit: usize) {
+fn trim(desk: &mut ServiceReconciler<'_>, slot: Slot, limit: usize) {
     let Some(newest) = desk.in_slot(slot).next_back() else {
         return;
     };

@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use swarmr_spec::NodeId;
 use swarmr_state::objects::task::{DesiredState, Gate, Slot, TaskState};
 
-use super::reconciler::Desk;
+use super::reconciler::ServiceReconciler;
 use super::{restart, volumes};
 
 /// Maximum number of slots that one reconciliation creates. Later passes create the rest.
 const SLOTS_AT_ONCE: u64 = 10_000;
 
 /// Creates missing tasks and removes surplus slots. Returns the remaining slots, in order.
-pub(crate) fn settle(desk: &mut Desk<'_>) -> Vec<Slot> {
+pub(crate) fn settle(desk: &mut ServiceReconciler<'_>) -> Vec<Slot> {
     let replicas = desk.service.spec.replicas().unwrap_or(0);
     let slots = desk.slots();
     let mut held: Vec<Slot> = slots
@@ -41,7 +41,7 @@ pub(crate) fn settle(desk: &mut Desk<'_>) -> Vec<Slot> {
 }
 
 /// Fills the lowest free slot numbers, after the vacant slots that have a bound volume.
-fn add(desk: &mut Desk<'_>, held: &[Slot], missing: u64) -> Vec<Slot> {
+fn add(desk: &mut ServiceReconciler<'_>, held: &[Slot], missing: u64) -> Vec<Slot> {
     let mut bound = if volumes::are_mounted(desk) {
         desk.slots()
     } else {
@@ -83,7 +83,7 @@ fn add(desk: &mut Desk<'_>, held: &[Slot], missing: u64) -> Vec<Slot> {
 /// most tasks, then the highest numbers, so that the nodes stay balanced. Slots with bound volumes
 /// are dropped by number alone, highest first, so that a redeployed service finds the volumes of
 /// the slots that were kept.
-fn keep_best(desk: &Desk<'_>, held: &mut Vec<Slot>, count: usize) {
+fn keep_best(desk: &ServiceReconciler<'_>, held: &mut Vec<Slot>, count: usize) {
     let is_bound = |slot: &Slot| {
         desk.wanted(*slot)
             .iter()
@@ -132,7 +132,7 @@ fn keep_best(desk: &Desk<'_>, held: &mut Vec<Slot>, count: usize) {
 }
 
 /// Removes a slot, including its task history.
-pub(crate) fn remove(desk: &mut Desk<'_>, slot: Slot) {
+pub(crate) fn remove(desk: &mut ServiceReconciler<'_>, slot: Slot) {
     let tasks: Vec<_> = desk.in_slot(slot).map(|task| task.id).collect();
     for task in tasks {
         desk.set_desired(task, DesiredState::Remove);

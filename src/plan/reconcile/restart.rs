@@ -6,22 +6,22 @@ use std::sync::Arc;
 use swarmr_spec::extension::Backoff;
 use swarmr_spec::policy::RestartCondition;
 use swarmr_spec::{Nanos, RestartPolicy, TaskId, Timestamp, retry_after};
-use swarmr_state::encoding::rare::Rare;
+use swarmr_state::encoding::rare::DefaultBox;
 use swarmr_state::objects::task::{DesiredState, Gate, Restarts, Slot, TaskState};
-use swarmr_state::{Level, Task};
+use swarmr_state::{ClusterVersion, Task};
 
 use super::node_loss;
-use super::reconciler::{Desk, Successor};
+use super::reconciler::{ServiceReconciler, Successor};
 use crate::reconcile::rollout::flight;
 
 /// Creates successors for the ended and lost tasks of these slots.
-pub(crate) fn repair(desk: &mut Desk<'_>, slots: &[Slot]) {
+pub(crate) fn repair(desk: &mut ServiceReconciler<'_>, slots: &[Slot]) {
     for slot in desk.restless(slots) {
         repair_slot(desk, slot);
     }
 }
 
-fn repair_slot(desk: &mut Desk<'_>, slot: Slot) {
+fn repair_slot(desk: &mut ServiceReconciler<'_>, slot: Slot) {
     let wanted = desk.wanted(slot);
     let heir = heir(desk, &wanted);
     for task in &wanted {
@@ -46,7 +46,7 @@ fn repair_slot(desk: &mut Desk<'_>, slot: Slot) {
 
 /// Chooses which of a slot's ended or lost tasks gets a successor. Among those whose policy allows
 /// one, it is the newest or, while a rollout is paused, the one from before the rollout.
-fn heir(desk: &Desk<'_>, wanted: &[Arc<Task>]) -> Option<TaskId> {
+fn heir(desk: &ServiceReconciler<'_>, wanted: &[Arc<Task>]) -> Option<TaskId> {
     let mut due = wanted.iter().filter(|task| {
         let policy = desk.restart_policy_of(task);
         if task.has_ended() {
@@ -62,18 +62,18 @@ fn heir(desk: &Desk<'_>, wanted: &[Arc<Task>]) -> Option<TaskId> {
     Some(former.unwrap_or(newest).id)
 }
 
-fn is_paused(desk: &Desk<'_>) -> bool {
+fn is_paused(desk: &ServiceReconciler<'_>) -> bool {
     let rollout = desk.rollout.as_ref();
     rollout.is_some_and(|rollout| rollout.state.is_paused())
 }
 
 /// Returns whether a slot needs a new task: it has no desired task and has not finished for good.
-pub(crate) fn is_vacant(desk: &Desk<'_>, slot: Slot) -> bool {
+pub(crate) fn is_vacant(desk: &ServiceReconciler<'_>, slot: Slot) -> bool {
     desk.in_slot(slot).all(|task| !task.is_wanted()) && !is_finished(desk, slot)
 }
 
 /// Returns whether a slot's last task has ended and the restart policy allows no other.
-pub(crate) fn is_finished(desk: &Desk<'_>, slot: Slot) -> bool {
+pub(crate) fn is_finished(desk: &ServiceReconciler<'_>, slot: Slot) -> bool {
     desk.in_slot(slot).next_back().is_some_and(|newest| {
         let policy = desk.restart_policy_of(newest);
         let stopped_since = desk
@@ -92,7 +92,7 @@ pub(crate) fn is_finished(desk: &Desk<'_>, slot: Slot) -> bool {
 
 /// Creates a task for a vacant slot. It waits for any task that is still stopping there, unless
 /// that task was given up. A slot that never had a task gets `newcomer_version`.
-pub(crate) fn fill(desk: &mut Desk<'_>, slot: Slot, newcomer_version: u64) {
+pub(crate) fn fill(desk: &mut ServiceReconciler<'_>, slot: Slot, newcomer_version: u64) {
     let newest = desk.in_slot(slot).next_back();
     let spec_version = newest.map_or(newcomer_version, |newest| desk.successor_version(newest));
     let after = newest.and_then(|newest| desk.still_stopping(newest));
@@ -106,7 +106,7 @@ pub(crate) fn fill(desk: &mut Desk<'_>, slot: Slot, newcomer_version: u64) {
 
 /// Whether a task's node was removed, is down, or has passed its drain deadline. Always false for
 /// global services, whose tasks do not move. [`node_loss`] decides when such a task is replaced.
-pub(crate) fn has_lost_node(desk: &Desk<'_>, task: &Task) -> bool {
+pub(crate) fn has_lost_node(desk: &ServiceReconciler<'_>, task: &Task) -> bool {
     let (None, Some(node)) = (task.slot.node(), task.node) else {
         return false;
     };
@@ -117,7 +117,7 @@ pub(crate) fn has_lost_node(desk: &Desk<'_>, task: &Task) -> bool {
 
 /// Returns whether another task of the slot makes a successor unnecessary: an up-to-date one, or
 /// any task if this one is outdated. While a rollout is paused, any live task is enough.
-fn has_stand_in(desk: &Desk<'_>, wanted: &[Arc<Task>], task: &Task) -> bool {
+fn has_stand_in(desk: &ServiceReconciler<'_>, wanted: &[Arc<Task>], task: &Task) -> bool {
     let paused = is_paused(desk);
     let clean = desk.is_clean(task);
     wanted
@@ -171,7 +171,7 @@ fn recent(
 }
 
 /// Returns the successor for another attempt after the restart delay.
-fn restarted(desk: &Desk<'_>, task: &Task) -> Successor {
+fn restarted(desk: &ServiceReconciler<'_>, task: &Task) -> Successor {
     let policy = desk.restart_policy_of(task);
     let ended_at = task.status.applied_at;
     let spec_version = desk.successor_version(task);
@@ -183,13 +183,13 @@ fn restarted(desk: &Desk<'_>, task: &Task) -> Successor {
     let (delay, streak, rejections) = back_off(desk, task, &backoff, streak);
     let not_before = Some(ended_at + delay).filter(|start| *start > desk.now);
     let restarts = if keeps_count(desk, task, spec_version) {
-        Rare::from(Restarts {
+        DefaultBox::from(Restarts {
             streak,
             rejections,
             ..counted(&task.restarts, ended_at, &policy)
         })
     } else {
-        Rare::default()
+        DefaultBox::default()
     };
     Successor {
         spec_version,
@@ -208,7 +208,12 @@ fn restarted(desk: &Desk<'_>, task: &Task) -> Successor {
 /// The delay after an ended task, and its successor's [`Restarts::streak`] and
 /// [`Restarts::rejections`]. Rejections and exits back off separately: a registry outage must not
 /// lengthen the delay after a later crash, nor a crash loop the delay after a failed pull.
-fn back_off(desk: &Desk<'_>, task: &Task, backoff: &Backoff, streak: u64) -> (Nanos, u64, u64) {
+fn back_off(
+    desk: &ServiceReconciler<'_>,
+    task: &Task,
+    backoff: &Backoff,
+    streak: u64,
+) -> (Nanos, u64, u64) {
     let rejections = task.restarts.rejections;
     if task.status.state != TaskState::Rejected {
         let exits = streak.saturating_sub(rejections);
@@ -219,7 +224,7 @@ fn back_off(desk: &Desk<'_>, task: &Task, backoff: &Backoff, streak: u64) -> (Na
         return (delay, exits + 1, 0);
     }
     // Older managers would drop the count.
-    let (in_a_row, counted) = match desk.state.level() >= Level::THIRD {
+    let (in_a_row, counted) = match desk.state.level() >= ClusterVersion::THIRD {
         true => (rejections, rejections + 1),
         false => (streak, 0),
     };
@@ -230,7 +235,7 @@ fn back_off(desk: &Desk<'_>, task: &Task, backoff: &Backoff, streak: u64) -> (Na
 
 /// Returns whether the attempt count carries over, which it does only for the same or an equivalent
 /// spec.
-fn keeps_count(desk: &Desk<'_>, task: &Task, spec_version: u64) -> bool {
+fn keeps_count(desk: &ServiceReconciler<'_>, task: &Task, spec_version: u64) -> bool {
     spec_version == task.spec_version || desk.is_clean(task)
 }
 
@@ -251,12 +256,12 @@ fn counted(restarts: &Restarts, at: Timestamp, policy: &RestartPolicy) -> Restar
 
 /// Returns the successor that continues the same attempt on another node. This is not a failure, so
 /// no restart is counted, no new delay applies, and an in-flight slot stays in flight.
-pub(crate) fn moved(desk: &Desk<'_>, task: &Task) -> Successor {
+pub(crate) fn moved(desk: &ServiceReconciler<'_>, task: &Task) -> Successor {
     let spec_version = desk.successor_version(task);
     let restarts = if keeps_count(desk, task, spec_version) {
         task.restarts.clone()
     } else {
-        Rare::default()
+        DefaultBox::default()
     };
     Successor {
         spec_version,

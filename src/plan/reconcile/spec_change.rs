@@ -4,7 +4,7 @@ use swarmr_spec::ServiceSpec;
 
 /// How an older spec of a service differs from the current one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kinship {
+pub(crate) enum SpecChange {
     /// Both produce identical tasks.
     Same,
     /// Only the placement differs. A task may stay if its node is eligible under the current spec.
@@ -13,7 +13,7 @@ pub(crate) enum Kinship {
     Different,
 }
 
-impl Kinship {
+impl SpecChange {
     pub(crate) fn between(old: &ServiceSpec, wanted: &ServiceSpec) -> Self {
         if old.networks != wanted.networks
             || old.endpoint_spec != wanted.endpoint_spec

@@ -4,12 +4,12 @@ use swarmr_state::objects::service::Rollout;
 use swarmr_state::objects::task::DesiredState;
 
 use super::reap;
-use super::reconciler::Desk;
+use super::reconciler::ServiceReconciler;
 use super::wait::Wait;
 
 /// Stops the remaining tasks. The slots are kept and any rollout waits, so both resume when the
 /// service is started.
-pub(crate) fn settle(desk: &mut Desk<'_>) {
+pub(crate) fn settle(desk: &mut ServiceReconciler<'_>) {
     let wanted: Vec<_> = desk
         .tasks()
         .filter(|task| task.is_wanted())

@@ -11,7 +11,7 @@ use swarmr_state::Task;
 use swarmr_state::objects::task::{DesiredState, Slot};
 
 #[derive(Debug, Default)]
-pub(crate) struct Roster<'a> {
+pub(crate) struct TaskIndex<'a> {
     /// The state's tasks in ID order, followed by the newly created ones.
     entries: Vec<Entry<'a>>,
     /// The IDs of the state's tasks.
@@ -47,7 +47,7 @@ struct Group {
     end: usize,
 }
 
-impl<'a> Roster<'a> {
+impl<'a> TaskIndex<'a> {
     /// Builds the index from the state's tasks, which must be ordered by ID.
     pub(crate) fn of(tasks: impl Iterator<Item = &'a Arc<Task>>) -> Self {
         let mut roster = Self::default();

@@ -20,7 +20,7 @@ use swarmr_spec::{Digest, Timestamp};
 pub const PIECE_BYTES: u64 = 1 << 20;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub enum Ask {
+pub enum ImageRequest {
     /// Looks up the image that the node's engine has under this reference.
     Find { reference: String },
     /// Returns an image's contents. If the node has to export the image from its engine, the
@@ -40,7 +40,7 @@ pub enum Ask {
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub enum Answer {
+pub enum ImageResponse {
     Found(Box<Found>),
     Described(Box<ImageContents>),
     Offered(LayerOffer),
@@ -107,3 +107,11 @@ pub struct HeldImage {
     pub bytes: u64,
     pub created_at: Timestamp,
 }
+
+/// Deprecated name of [`ImageRequest`].
+#[doc(hidden)]
+pub use self::ImageRequest as Ask;
+
+/// Deprecated name of [`ImageResponse`].
+#[doc(hidden)]
+pub use self::ImageResponse as Answer;

@@ -12,7 +12,7 @@ use bollard::models::{
 use swarmr_net::overlay::mac_of;
 use swarmr_runtime::RuntimeError;
 use swarmr_runtime::container::{
-    ContainerNetwork, ContainerWant, HostPort, LocalEndpoint, Networking,
+    ContainerNetwork, DesiredContainer, HostPort, LocalEndpoint, Networking,
 };
 use swarmr_spec::container::Healthcheck;
 use swarmr_spec::extension::HostConfig as HostConfigAsked;
@@ -37,7 +37,7 @@ pub(crate) struct CreateRequest {
 
 /// Builds the requests for an engine with API version 1.`minor`.
 pub(crate) fn create_request(
-    want: &ContainerWant,
+    want: &DesiredContainer,
     minor: usize,
 ) -> Result<CreateRequest, RuntimeError> {
     let spec = &want.spec;
@@ -74,7 +74,7 @@ pub(crate) fn create_request(
     Ok(CreateRequest { body, connect })
 }
 
-fn host_config(want: &ContainerWant, minor: usize) -> Result<HostConfig, RuntimeError> {
+fn host_config(want: &DesiredContainer, minor: usize) -> Result<HostConfig, RuntimeError> {
     let spec = &want.spec;
     let dns = spec.dns_config.clone().unwrap_or_default();
     let asked = asked(&want.host_config)?;
@@ -127,7 +127,7 @@ fn asked(host_config: &HostConfigAsked) -> Result<HostConfig, RuntimeError> {
 }
 
 /// Returns the engine's `MemorySwap`, which is the total of memory and swap.
-fn memory_swap(want: &ContainerWant) -> Option<i64> {
+fn memory_swap(want: &DesiredContainer) -> Option<i64> {
     let beyond = want.swap.bytes?;
     Some(match beyond {
         ..0 => -1,
@@ -135,7 +135,7 @@ fn memory_swap(want: &ContainerWant) -> Option<i64> {
     })
 }
 
-fn network_mode(want: &ContainerWant) -> Option<String> {
+fn network_mode(want: &DesiredContainer) -> Option<String> {
     match &want.networking {
         Networking::Overlays(networks) => {
             networks.first().map(|network| network.engine_name.clone())
@@ -150,7 +150,7 @@ fn network_mode(want: &ContainerWant) -> Option<String> {
 }
 
 fn endpoints(
-    want: &ContainerWant,
+    want: &DesiredContainer,
     minor: usize,
 ) -> (Option<NetworkingConfig>, Vec<(String, EndpointSettings)>) {
     let networks = match &want.networking {
@@ -217,7 +217,7 @@ fn health_config(check: &Healthcheck, minor: usize) -> HealthConfig {
     }
 }
 
-fn ulimits(want: &ContainerWant) -> Vec<ResourcesUlimits> {
+fn ulimits(want: &DesiredContainer) -> Vec<ResourcesUlimits> {
     want.spec
         .ulimits
         .iter()
@@ -241,7 +241,7 @@ fn extra_hosts(lines: &[String]) -> Vec<String> {
         .collect()
 }
 
-fn devices(want: &ContainerWant) -> Vec<ApiDevice> {
+fn devices(want: &DesiredContainer) -> Vec<ApiDevice> {
     let devices = want.devices.iter().map(|device| ApiDevice {
         path_on_host: text(&device.path_on_host),
         path_in_container: text(&device.path_in_container),
@@ -250,7 +250,7 @@ fn devices(want: &ContainerWant) -> Vec<ApiDevice> {
     devices.collect()
 }
 
-fn device_requests(want: &ContainerWant) -> Vec<ApiDeviceRequest> {
+fn device_requests(want: &DesiredContainer) -> Vec<ApiDeviceRequest> {
     let requests = want.device_requests.iter().map(|request| ApiDeviceRequest {
         driver: text(&request.driver),
         count: amount(request.count),
@@ -290,7 +290,7 @@ fn port_bindings(ports: &[HostPort]) -> Option<PortMap> {
 }
 
 /// Returns the security options, including those translated from Docker's `Privileges`.
-fn security_options(want: &ContainerWant) -> Vec<String> {
+fn security_options(want: &DesiredContainer) -> Vec<String> {
     let mut options = want.host_config.security_opt.clone();
     let Some(privileges) = want.spec.other.get("Privileges") else {
         return options;

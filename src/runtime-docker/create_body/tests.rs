@@ -9,8 +9,8 @@ use swarmr_spec::service::{LogDriver, Resources};
 
 use super::*;
 
-fn want(spec: Value) -> ContainerWant {
-    ContainerWant {
+fn want(spec: Value) -> DesiredContainer {
+    DesiredContainer {
         name: "web.1.x".to_owned(),
         labels: [("a".to_owned(), "b".to_owned())].into(),
         spec: serde_json::from_value::<ContainerSpec>(spec).unwrap(),
@@ -97,7 +97,7 @@ fn network(name: &str, last: u8, internal: bool) -> ContainerNetwork {
     }
 }
 
-fn rendered(want: &ContainerWant, minor: usize) -> (Value, Value) {
+fn rendered(want: &DesiredContainer, minor: usize) -> (Value, Value) {
     let request = create_request(want, minor).unwrap();
     (
         serde_json::to_value(request.body).unwrap(),

@@ -20,11 +20,11 @@ use tokio::sync::broadcast;
 
 use super::state::FakeContainer;
 use super::{FakeRuntime, Listened, exited, lock, no_such, volumes};
-use crate::container::ContainerWant;
+use crate::container::DesiredContainer;
 use crate::counters::Counters;
 use crate::counters::kernel::Kernel;
 use crate::{
-    ContainerView, EngineNetwork, EngineNetworkWant, EngineVolume, EventKind, ExitRecord,
+    ContainerView, DesiredEngineNetwork, EngineNetwork, EngineVolume, EventKind, ExitRecord,
     LABEL_CLUSTER, ListedContainer, ListenedPorts, PullPolicy, Runtime, RuntimeError, RuntimeEvent,
     VolumeUsers,
 };
@@ -94,7 +94,7 @@ impl Runtime for FakeRuntime {
         Ok(())
     }
 
-    async fn create(&self, want: &ContainerWant) -> Result<String, RuntimeError> {
+    async fn create(&self, want: &DesiredContainer) -> Result<String, RuntimeError> {
         self.check_up()?;
         if want.spec.image.contains("hang-create") {
             std::future::pending::<()>().await;
@@ -260,7 +260,7 @@ impl Runtime for FakeRuntime {
         Ok(news.boxed())
     }
 
-    async fn ensure_network(&self, want: &EngineNetworkWant) -> Result<(), RuntimeError> {
+    async fn ensure_network(&self, want: &DesiredEngineNetwork) -> Result<(), RuntimeError> {
         self.check_up()?;
         self.change(|state| state.ensure_network(want))
     }

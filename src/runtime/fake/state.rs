@@ -12,9 +12,9 @@ use swarmr_spec::network::Subnet;
 use swarmr_spec::{ClusterId, NetworkId, TaskId};
 
 use super::exited;
-use crate::container::{ContainerWant, Networking};
+use crate::container::{DesiredContainer, Networking};
 use crate::counters::Counters;
-use crate::{ContainerView, EngineNetworkWant, ExitRecord, Health, Phase, RuntimeError};
+use crate::{ContainerView, DesiredEngineNetwork, ExitRecord, Health, Phase, RuntimeError};
 
 /// The memory usage reported for every running container.
 const MEMORY_BYTES: u64 = 16 << 20;
@@ -146,7 +146,7 @@ impl FakeState {
             .or_else(|| self.containers.values().find(|it| it.name == container))
     }
 
-    pub(super) fn create(&mut self, want: &ContainerWant) -> Result<String, RuntimeError> {
+    pub(super) fn create(&mut self, want: &DesiredContainer) -> Result<String, RuntimeError> {
         let image = &want.spec.image;
         let must_be_pulled = image.contains("missing") || image.contains("private");
         if must_be_pulled && !self.pulled.contains(image) {
@@ -186,7 +186,10 @@ impl FakeState {
         Ok(id)
     }
 
-    fn addresses(&self, want: &ContainerWant) -> Result<BTreeMap<String, Ipv4Addr>, RuntimeError> {
+    fn addresses(
+        &self,
+        want: &DesiredContainer,
+    ) -> Result<BTreeMap<String, Ipv4Addr>, RuntimeError> {
         let Networking::Overlays(networks) = &want.networking else {
             return Ok(BTreeMap::new());
         };
@@ -248,7 +251,10 @@ impl FakeState {
         Ok((found.id.clone(), found.task(), started.is_running()))
     }
 
-    pub(super) fn ensure_network(&mut self, want: &EngineNetworkWant) -> Result<(), RuntimeError> {
+    pub(super) fn ensure_network(
+        &mut self,
+        want: &DesiredEngineNetwork,
+    ) -> Result<(), RuntimeError> {
         if let Some(known) = self.networks.get(&want.name) {
             if known.gateway == want.gateway && known.subnet == want.subnet {
                 return Ok(());

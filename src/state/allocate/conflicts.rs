@@ -1,6 +1,6 @@
 //! Keeping overlay subnets away from the networks of the hosts.
 //!
-//! Managers below [`Level::THIRD`] drop the hosts' networks from node descriptions, so nothing
+//! Managers below [`ClusterVersion::THIRD`] drop the hosts' networks from node descriptions, so nothing
 //! here has an effect until the cluster has reached that level.
 
 use std::collections::BTreeMap;
@@ -11,7 +11,7 @@ use swarmr_spec::{NetworkId, NodeId};
 
 use crate::State;
 use crate::objects::host_network::{BlockedNetwork, Prefix};
-use crate::objects::level::Level;
+use crate::objects::level::ClusterVersion;
 use crate::objects::network::{Holder, Network};
 use crate::objects::node::Node;
 use crate::objects::tunnel;
@@ -82,7 +82,7 @@ impl UsedRanges {
 impl State {
     pub(super) fn used_ranges(&self) -> UsedRanges {
         let mut used = UsedRanges::default();
-        if self.level() < Level::THIRD {
+        if self.level() < ClusterVersion::THIRD {
             return used;
         }
         for (address, length, kind) in RESERVED {
@@ -106,7 +106,7 @@ impl State {
     /// Recomputes which networks each node cannot install. Returns the nodes for which that
     /// changed, with their previous values.
     pub(crate) fn refresh_blocked_networks(&mut self) -> Vec<(NodeId, Option<Arc<Node>>)> {
-        if self.level() < Level::THIRD {
+        if self.level() < ClusterVersion::THIRD {
             return Vec::new();
         }
         self.renumber_unused_networks();
@@ -153,7 +153,7 @@ impl State {
             })?;
             Some((network.id, blocked(network.name(), Some(conflict))))
         });
-        let is_too_old = description.level() < Level::THIRD;
+        let is_too_old = description.level() < ClusterVersion::THIRD;
         let local = self.local_networks.values().filter(|_| is_too_old);
         let local = local.map(|network| (network.id, blocked(network.name(), None)));
         overlays.chain(local).collect()

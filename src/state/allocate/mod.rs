@@ -14,7 +14,7 @@ use swarmr_spec::service::PublishMode;
 use swarmr_spec::{NetworkId, NetworkSpec, NodeId, ServiceId, ServiceSpec, TaskId};
 
 use crate::State;
-use crate::objects::level::Level;
+use crate::objects::level::ClusterVersion;
 use crate::objects::local_network::LocalNetwork;
 use crate::objects::network::{Holder, Layout, Network};
 use crate::objects::rejected::Rejected;
@@ -280,7 +280,7 @@ impl State {
         meta: crate::objects::meta::Meta,
     ) -> Result<Network, Rejected> {
         let (subnet, subnet6, vni) = self.allocate_network(&spec)?;
-        let layout = Layout::of(&spec, subnet).filter(|_| self.level() >= Level::THIRD);
+        let layout = Layout::of(&spec, subnet).filter(|_| self.level() >= ClusterVersion::THIRD);
         let gateway = layout.map_or(Layout::GATEWAY, |it| it.gateway);
         Ok(Network {
             id,

@@ -10,7 +10,7 @@ use swarmr_spec::subnet6::Subnet6;
 use super::conflicts::UsedRanges;
 use crate::State;
 use crate::objects::host_network::Prefix;
-use crate::objects::level::Level;
+use crate::objects::level::ClusterVersion;
 use crate::objects::rejected::Rejected;
 
 /// VNIs of overlay networks: Docker's range.
@@ -123,7 +123,7 @@ impl State {
         let (pools, prefix) = self.cluster.as_ref().map_or((&[][..], 24), |cluster| {
             (cluster.address_pools.as_slice(), cluster.subnet_prefix)
         });
-        let is_recent = self.level() >= Level::THIRD;
+        let is_recent = self.level() >= ClusterVersion::THIRD;
         let start = match is_recent && pools == [DEFAULT_POOL] {
             true => DEFAULT_POOL_START,
             false => Ipv4Addr::UNSPECIFIED,

@@ -8,7 +8,7 @@ use super::{Applied, check_version};
 use crate::State;
 use crate::command::{InitCluster, Reply};
 use crate::objects::cluster::{Cluster, JoinTokens};
-use crate::objects::level::Level;
+use crate::objects::level::ClusterVersion;
 use crate::objects::meta::Meta;
 use crate::objects::rejected::{Kind, Rejected};
 
@@ -68,7 +68,7 @@ impl State {
             self.touched.everything(index);
         }
         cluster.spec = spec;
-        if cluster.certificate_life() != life && cluster.level >= Level::SECOND {
+        if cluster.certificate_life() != life && cluster.level >= ClusterVersion::SECOND {
             cluster.certificates_since = index;
             self.touched.everything(index);
         }

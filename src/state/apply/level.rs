@@ -7,7 +7,7 @@ use swarmr_spec::Timestamp;
 use super::Applied;
 use crate::State;
 use crate::command::{RaiseLevel, Reply};
-use crate::objects::level::Level;
+use crate::objects::level::ClusterVersion;
 use crate::objects::rejected::{Kind, Rejected};
 
 impl State {
@@ -31,7 +31,7 @@ impl State {
             if let Some(node) = self.nodes.get_mut(&id) {
                 let node = Arc::make_mut(node);
                 let reported = description.host_network.data_path_addr;
-                if let Some(address) = reported.filter(|_| raise.level >= Level::THIRD) {
+                if let Some(address) = reported.filter(|_| raise.level >= ClusterVersion::THIRD) {
                     node.data_path_addr = address;
                 }
                 node.description = description;
@@ -39,7 +39,7 @@ impl State {
             self.index_node(id);
         }
         self.rebuild_volume_index();
-        if raise.level >= Level::THIRD {
+        if raise.level >= ClusterVersion::THIRD {
             self.bind_existing_volumes(index, at);
         }
         self.host_networks_changed(index);

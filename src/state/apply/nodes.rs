@@ -10,7 +10,7 @@ use swarmr_spec::{Availability, Mode, Nanos, NodeId, NodeSpec, Role, ServiceId, 
 use super::{Applied, check_version, not_found};
 use crate::State;
 use crate::command::{AddNode, NodeObservation, Reply};
-use crate::objects::level::Level;
+use crate::objects::level::ClusterVersion;
 use crate::objects::meta::Meta;
 use crate::objects::node::{Node, NodeState, NodeStatus, RaftMember, Shutdown};
 use crate::objects::rejected::{Kind, Rejected};
@@ -164,7 +164,7 @@ impl State {
         news: Vec<NodeObservation>,
     ) -> Applied {
         let mut seen = Vec::with_capacity(news.len());
-        let follows_addresses = self.level() >= Level::THIRD;
+        let follows_addresses = self.level() >= ClusterVersion::THIRD;
         for observation in news {
             let Some(node) = self.nodes.get_mut(&observation.node) else {
                 continue;
@@ -230,7 +230,7 @@ impl State {
     }
 
     pub(super) fn node_fenced(&mut self, index: u64, id: NodeId, since: Timestamp) -> Applied {
-        let fences_unreachable = self.level() >= Level::THIRD;
+        let fences_unreachable = self.level() >= ClusterVersion::THIRD;
         let node = self
             .nodes
             .get_mut(&id)

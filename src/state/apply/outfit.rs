@@ -5,7 +5,7 @@ use std::sync::Arc;
 use swarmr_spec::{NetworkId, NodeId, ServiceId, TaskId, Timestamp};
 
 use crate::State;
-use crate::objects::claims::{Ask, Claims};
+use crate::objects::claims::{Claims, ResourceRequest};
 use crate::objects::service::Service;
 use crate::objects::task::{Attachment, Slot, Task, TaskState};
 use crate::objects::usage::Reserved;
@@ -60,7 +60,7 @@ impl State {
                 spec_version,
                 reserved: Reserved::of(spec),
                 networks: self.networks_of(spec),
-                asks: !Ask::of(spec).is_empty(),
+                asks: !ResourceRequest::of(spec).is_empty(),
                 has_volumes: spec.has_named_volumes(),
             })
         });
@@ -86,7 +86,8 @@ impl State {
         }
         let claims = match spec.filter(|_| outfit.asks) {
             Some(spec) => {
-                let claims = Ask::of(spec).claim(&on.description, &self.usage(node).taken);
+                let claims =
+                    ResourceRequest::of(spec).claim(&on.description, &self.usage(node).taken);
                 Some(Box::new(claims.map_err(|_| Refused::NoRoom)?))
             }
             None => None,

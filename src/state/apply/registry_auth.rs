@@ -6,7 +6,7 @@ use swarmr_spec::ServiceId;
 
 use crate::State;
 use crate::command::Reply;
-use crate::objects::registry_auth::{Login, registries};
+use crate::objects::registry_auth::{RegistryAuth, registries};
 use crate::objects::rejected::Rejected;
 use crate::objects::service::Service;
 
@@ -17,7 +17,7 @@ impl State {
         &mut self,
         applied: Result<Reply, Rejected>,
         id: ServiceId,
-        login: Option<Login>,
+        login: Option<RegistryAuth>,
     ) -> Result<Reply, Rejected> {
         let has_none = |service: &Service| service.logins.is_empty() && login.is_none();
         if applied.is_err() || self.services.get(&id).is_none_or(|it| has_none(it)) {

@@ -5,23 +5,23 @@ use std::sync::Arc;
 use swarmr_spec::{ClusterSpec, Role, ServiceSpec};
 
 use crate::State;
-use crate::command::{Change, Op, ServiceChange, Steer};
-use crate::objects::level::{Level, NotUnderstood};
+use crate::command::{Change, Op, ServiceAction, ServiceChange};
+use crate::objects::level::{ClusterVersion, NotUnderstood};
 use crate::objects::node::{Node, NodeState};
 use crate::objects::rejected::Rejected;
 use crate::store::find::Named as _;
 
 impl State {
     /// Returns the cluster's level, which all managers support.
-    pub fn level(&self) -> Level {
+    pub fn level(&self) -> ClusterVersion {
         let cluster = self.cluster.as_ref();
-        cluster.map_or(Level::FIRST, |cluster| cluster.level)
+        cluster.map_or(ClusterVersion::FIRST, |cluster| cluster.level)
     }
 
     /// Checks that this build supports the state's level.
     pub fn check_level(&self) -> Result<(), NotUnderstood> {
         match self.level() {
-            level if level > Level::NEWEST => Err(NotUnderstood(level)),
+            level if level > ClusterVersion::NEWEST => Err(NotUnderstood(level)),
             _ => Ok(()),
         }
     }
@@ -33,13 +33,13 @@ impl State {
     }
 
     /// Returns the level to which the cluster can be raised now, if any.
-    pub fn next_level(&self) -> Option<Level> {
+    pub fn next_level(&self) -> Option<ClusterVersion> {
         // Return early, because this is called on every state change.
-        if self.level() >= Level::NEWEST {
+        if self.level() >= ClusterVersion::NEWEST {
             return None;
         }
         let known = self.managers().map(|node| node.description.level()).min()?;
-        let known = known.min(Level::NEWEST);
+        let known = known.min(ClusterVersion::NEWEST);
         let is_held = self.cluster()?.spec.holds_level();
         (known > self.level() && !is_held && self.managers().all(|it| is_ready(it)))
             .then_some(known)
@@ -78,8 +78,8 @@ impl State {
     }
 
     /// Describes what keeps the cluster below `needs`, and how to fix it.
-    fn why_below(&self, needs: Level) -> String {
-        let named = |is_meant: fn(&Node, Level) -> bool| {
+    fn why_below(&self, needs: ClusterVersion) -> String {
+        let named = |is_meant: fn(&Node, ClusterVersion) -> bool| {
             let managers = self.managers().filter(|node| is_meant(node, needs));
             let names: Vec<&str> = managers.map(|node| node.name_text()).collect();
             names.join(", ")
@@ -103,37 +103,37 @@ pub(crate) fn is_ready(node: &Node) -> bool {
 }
 
 /// The level at which all managers treat a service with this spec alike.
-pub(crate) fn needs_of(spec: &ServiceSpec) -> Level {
+pub(crate) fn needs_of(spec: &ServiceSpec) -> ClusterVersion {
     let pins_a_volume = spec.named_volumes().any(|mount| mount.pin() == Some(true));
     match spec.autoscale() {
         _ if spec.combines_default_bridge() || spec.replace_after().is_some() || pins_a_volume => {
-            Level::THIRD
+            ClusterVersion::THIRD
         }
-        Some(_) => Level::SECOND,
-        None => Level::FIRST,
+        Some(_) => ClusterVersion::SECOND,
+        None => ClusterVersion::FIRST,
     }
 }
 
 impl Op {
     /// Returns the lowest level at which all managers apply this operation identically. The matches
     /// here and below have no wildcard arm, so that every new operation must be classified.
-    pub fn needs(&self) -> Level {
+    pub fn needs(&self) -> ClusterVersion {
         match self {
             Self::UpdateCluster { spec, .. } | Self::ChangeRoot { spec, .. }
                 if spec.denies_task_host_access() || spec.daemon_timeout() != ClusterSpec::DAEMON_TIMEOUT =>
             {
-                Level::THIRD
+                ClusterVersion::THIRD
             }
             Self::UpdateCluster {
                 spec, unlock_key, ..
             } if unlock_key.is_some() || spec.locks_managers() || spec.autopilot().is_some() => {
-                Level::SECOND
+                ClusterVersion::SECOND
             }
             Self::SteerService { steer, .. } => steer.needs(),
             Self::CreateService { spec, .. } => needs_of(spec),
             Self::UpdateService { change, .. } => match &**change {
                 ServiceChange::Spec(spec) => needs_of(spec),
-                ServiceChange::RollBack => Level::FIRST,
+                ServiceChange::RollBack => ClusterVersion::FIRST,
             },
             Self::Plan(changes) => {
                 let needs = changes.iter().map(Change::needs);
@@ -164,7 +164,7 @@ impl Op {
             | Self::Rebalance { .. }
             | Self::Report(_)
             // Proposed only after all managers have confirmed that they support it.
-            | Self::RaiseLevel(_) => Level::FIRST,
+            | Self::RaiseLevel(_) => ClusterVersion::FIRST,
             Self::Recover(_)
             | Self::FormerManagerTold { .. }
             | Self::ChangeRoot { .. }
@@ -181,20 +181,20 @@ impl Op {
             | Self::CreateWebhook { .. }
             | Self::RemoveWebhook { .. }
             | Self::NoteDeliveries(_)
-            | Self::NodeShutsDown { .. } => Level::SECOND,
+            | Self::NodeShutsDown { .. } => ClusterVersion::SECOND,
             Self::CreateLocalNetwork { .. }
             | Self::ReserveAttachment { .. }
             | Self::ChangeAttachments { .. }
             | Self::ChangeVolume { .. }
             | Self::ReportTransfer { .. }
-            | Self::NoteSilences(_) => Level::THIRD,
+            | Self::NoteSilences(_) => ClusterVersion::THIRD,
         }
     }
 }
 
 impl Change {
     /// Like [`Op::needs`]. The planner emits no change that exceeds the state's level.
-    const fn needs(&self) -> Level {
+    const fn needs(&self) -> ClusterVersion {
         match self {
             Self::CreateTask(_)
             | Self::ReplaceTask { .. }
@@ -206,16 +206,16 @@ impl Change {
             | Self::SetRollout { .. }
             | Self::SetJob { .. }
             | Self::EndRebalance { .. }
-            | Self::RollBack { .. } => Level::FIRST,
+            | Self::RollBack { .. } => ClusterVersion::FIRST,
             Self::BindVolumes { .. } | Self::SetDisplaced { .. } | Self::Reinstate { .. } => {
-                Level::THIRD
+                ClusterVersion::THIRD
             }
         }
     }
 }
 
-impl Steer {
-    const fn needs(self) -> Level {
+impl ServiceAction {
+    const fn needs(self) -> ClusterVersion {
         match self {
             Self::Promote { .. }
             | Self::Pause
@@ -223,7 +223,7 @@ impl Steer {
             | Self::RollBackTo { .. }
             | Self::Restart { .. }
             | Self::Stop
-            | Self::Start => Level::FIRST,
+            | Self::Start => ClusterVersion::FIRST,
         }
     }
 }

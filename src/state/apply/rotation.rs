@@ -9,7 +9,7 @@ use crate::State;
 use crate::command::Reply;
 use crate::objects::certificate::Revocation;
 use crate::objects::cluster::JoinTokens;
-use crate::objects::level::Level;
+use crate::objects::level::ClusterVersion;
 use crate::objects::node::Node;
 use crate::objects::rejected::Rejected;
 use crate::objects::rotation::{FormerRoot, RootChange, Rotation};
@@ -114,7 +114,7 @@ impl State {
     /// Revokes a removed node for as long as its certificate may be valid. A manager could have
     /// signed further certificates for itself, so it stays revoked until the root is replaced.
     pub(super) fn revoke(&mut self, at: Timestamp, node: &Node) {
-        if self.level() < Level::SECOND {
+        if self.level() < ClusterVersion::SECOND {
             return;
         }
         let Some(cluster) = &mut self.cluster else {

@@ -12,9 +12,9 @@ use super::{Applied, check_version, jobs, not_found};
 use crate::State;
 use crate::command::Reply;
 use crate::objects::job::{Job, completed_by_run};
-use crate::objects::level::Level;
+use crate::objects::level::ClusterVersion;
 use crate::objects::meta::Meta;
-use crate::objects::registry_auth::Logins;
+use crate::objects::registry_auth::RegistryAuths;
 use crate::objects::rejected::{Kind, Rejected};
 use crate::objects::revision::RevisionCause;
 use crate::objects::scaling::Scaling;
@@ -58,7 +58,7 @@ impl State {
         }
         // Names that differ only in case are one name to DNS.
         let differs_in_case =
-            || self.level() >= Level::THIRD && self.has_name_in_any_case(&spec.name);
+            || self.level() >= ClusterVersion::THIRD && self.has_name_in_any_case(&spec.name);
         if self.service_names.contains_key(&spec.name) || differs_in_case() {
             return Err(Rejected::NameTaken {
                 kind: Kind::Service,
@@ -90,7 +90,7 @@ impl State {
             renewed: 0,
             job,
             rebalance: false,
-            logins: Logins::new(),
+            logins: RegistryAuths::new(),
             scaling,
         };
         service.record_revision(at, RevisionCause::Created);
@@ -150,7 +150,7 @@ impl State {
                 ..Rollout::started(state, rollout.target, at, message)
             };
         }
-        if !redeploys && self.level() >= Level::THIRD {
+        if !redeploys && self.level() >= ClusterVersion::THIRD {
             // As in Docker, whose CLI stops waiting as soon as it sees a completed update.
             service.rollout.take_if(|rollout| !rollout.is_unfinished());
         }

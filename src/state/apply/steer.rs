@@ -7,7 +7,7 @@ use swarmr_spec::{Mode, ServiceId, Timestamp};
 
 use super::Applied;
 use crate::State;
-use crate::command::{Reply, Steer};
+use crate::command::{Reply, ServiceAction};
 use crate::objects::rejected::Rejected;
 use crate::objects::service::{Hold, Rollout, RolloutState, Service};
 
@@ -17,21 +17,21 @@ impl State {
         index: u64,
         at: Timestamp,
         id: ServiceId,
-        steer: Steer,
+        steer: ServiceAction,
     ) -> Applied {
         let service = self.known_service(id)?;
-        if let Steer::RollBackTo { revision } = steer {
+        if let ServiceAction::RollBackTo { revision } = steer {
             return self.roll_back_to(index, at, id, revision);
         }
         let mut service = Service::clone(service);
         let changed = match steer {
-            Steer::Promote { from, to_the_end } => promote(&mut service, from, to_the_end)?,
-            Steer::Pause => pause(&mut service)?,
-            Steer::Resume => resume(&mut service, at)?,
-            Steer::Restart { seen } => restart(&mut service, index, at, seen)?,
-            Steer::Stop => stop(&mut service)?,
-            Steer::Start => start(&mut service, at),
-            Steer::RollBackTo { .. } => false,
+            ServiceAction::Promote { from, to_the_end } => promote(&mut service, from, to_the_end)?,
+            ServiceAction::Pause => pause(&mut service)?,
+            ServiceAction::Resume => resume(&mut service, at)?,
+            ServiceAction::Restart { seen } => restart(&mut service, index, at, seen)?,
+            ServiceAction::Stop => stop(&mut service)?,
+            ServiceAction::Start => start(&mut service, at),
+            ServiceAction::RollBackTo { .. } => false,
         };
         if changed {
             service.meta.write(index, at);

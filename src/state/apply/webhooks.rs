@@ -9,7 +9,7 @@ use crate::State;
 use crate::command::Reply;
 use crate::objects::meta::Meta;
 use crate::objects::rejected::{Kind, Rejected};
-use crate::objects::webhook::{Delivered, Webhook, WebhookWant};
+use crate::objects::webhook::{Delivered, Webhook, WebhookSpec};
 
 /// Maximum number of webhooks. The leader delivers to each of them.
 const MOST: usize = 100;
@@ -20,7 +20,7 @@ impl State {
         index: u64,
         at: Timestamp,
         name: String,
-        want: WebhookWant,
+        want: WebhookSpec,
     ) -> Applied {
         if self.webhooks.contains_key(&name) {
             let kind = Kind::Webhook;

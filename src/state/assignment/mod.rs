@@ -20,7 +20,7 @@ use swarmr_spec::{ClusterId, NodeId, Role, ServiceId, TaskId};
 
 use crate::State;
 use crate::objects::certificate::AssignedTrust;
-use crate::objects::level::Level;
+use crate::objects::level::ClusterVersion;
 use crate::objects::local_network::LocalNetwork;
 use crate::objects::members::ClusterMembers;
 use crate::objects::node::Node;
@@ -34,7 +34,7 @@ pub use files::AssignedFile;
 pub use logins::AssignedLogin;
 pub use networks::{AssignedNetwork, NetworkEndpoint, NetworkService, Peer, SHORT_ID, ServicePort};
 pub use published::PublishedPort;
-pub use tasks::{AssignedDevice, AssignedSpec, AssignedTask, Want};
+pub use tasks::{AssignedDevice, AssignedSpec, AssignedTask, DesiredPhase};
 
 /// Orders assignments by the leader's term, then by revision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
@@ -79,7 +79,7 @@ pub struct Assignment {
     pub trust: AssignedTrust,
     /// The cluster's format level, which determines the node's on-disk format.
     #[serde(default)]
-    pub level: Level,
+    pub level: ClusterVersion,
     /// Whether tasks may connect to the node's own addresses.
     #[serde(default, skip_serializing_if = "is_default")]
     pub host_access: bool,
@@ -137,7 +137,7 @@ impl State {
         let cluster = self.cluster()?;
         let this = self.node(node)?;
         let tasks: Vec<&Arc<Task>> = self.tasks_on(node).filter(|task| !is_over(task)).collect();
-        let is_recent = cluster.level >= Level::THIRD;
+        let is_recent = cluster.level >= ClusterVersion::THIRD;
         Some(Assignment {
             // Closed while managers can still be downgraded: the setting that closes it needs
             // this level too.
@@ -255,3 +255,7 @@ impl State {
         })
     }
 }
+
+/// Deprecated name of [`DesiredPhase`].
+#[doc(hidden)]
+pub use self::DesiredPhase as Want;

@@ -13,7 +13,7 @@ use swarmr_spec::template::{TemplateFields, expand};
 use swarmr_spec::{NetworkId, NetworkSpec, NodeId, ServiceId, TaskId};
 
 use crate::State;
-use crate::objects::level::Level;
+use crate::objects::level::ClusterVersion;
 use crate::objects::meta::Meta;
 use crate::objects::network::{Held, Holder, Network};
 use crate::objects::node::Node;
@@ -207,7 +207,7 @@ impl State {
                 false => self.private_addresses(&peers),
             },
             containers: self.running_containers(network.id),
-            definition: (self.level() >= Level::THIRD)
+            definition: (self.level() >= ClusterVersion::THIRD)
                 .then(|| (network.meta, network.spec.clone())),
             peers,
             services: self.services_on(network),
@@ -278,7 +278,7 @@ impl State {
         let mut endpoints: BTreeMap<ServiceId, Vec<NetworkEndpoint>> = BTreeMap::new();
         let mut partly_open = BTreeSet::new();
         // Names must not come and go with the release of whichever manager leads.
-        let has_new_names = self.level() >= Level::THIRD;
+        let has_new_names = self.level() >= ClusterVersion::THIRD;
         for (offset, holder) in &network.held {
             let Holder::Task(id) = holder else { continue };
             let (Some(task), Some(address)) = (self.task(*id), network.subnet.host(*offset)) else {

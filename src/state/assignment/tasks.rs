@@ -10,7 +10,7 @@ use swarmr_spec::service::{PortConfig, PublishMode};
 use swarmr_spec::{ServiceId, ServiceSpec, TaskId};
 
 use crate::State;
-use crate::objects::level::Level;
+use crate::objects::level::ClusterVersion;
 use crate::objects::node::Node;
 use crate::objects::task::{Attachment, DesiredState, PreparationDelay, Slot, Task};
 
@@ -30,7 +30,7 @@ pub struct AssignedTask {
     pub service: ServiceId,
     pub slot: Slot,
     pub spec_version: u64,
-    pub want: Want,
+    pub want: DesiredPhase,
     pub attachments: Vec<Attachment>,
     /// The generic resources allocated to it.
     #[serde(default)]
@@ -54,7 +54,7 @@ pub struct AssignedDevice {
 
 /// The desired state of a task, as sent to the agent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Want {
+pub enum DesiredPhase {
     Ready,
     Running,
     /// About to stop. The task is no longer among this assignment's backends, but must not be
@@ -92,7 +92,7 @@ impl State {
 }
 
 /// Returns whether the task can be left out of the assignment. An agent treats a missing task as
-/// `Want::Removed`. Other finished tasks stay listed, so that their containers and logs are kept.
+/// `DesiredPhase::Removed`. Other finished tasks stay listed, so that their containers and logs are kept.
 pub(super) fn is_over(task: &Task) -> bool {
     task.desired == DesiredState::Remove && task.has_ended()
 }
@@ -115,22 +115,24 @@ pub(super) fn assigned_task(task: &Task, node: &Node, drained: &BTreeSet<TaskId>
         spec_version: task.spec_version,
         want: match task.desired {
             // A finished task never runs again, whatever its desired state.
-            DesiredState::Ready | DesiredState::Running if task.has_ended() => Want::Stopped,
-            DesiredState::Ready => Want::Ready,
-            DesiredState::Running => Want::Running,
+            DesiredState::Ready | DesiredState::Running if task.has_ended() => {
+                DesiredPhase::Stopped
+            }
+            DesiredState::Ready => DesiredPhase::Ready,
+            DesiredState::Running => DesiredPhase::Running,
             // A node that returns keeps it running until the planner has decided.
-            DesiredState::Shutdown if task.may_be_reinstated() => Want::Running,
+            DesiredState::Shutdown if task.may_be_reinstated() => DesiredPhase::Running,
             DesiredState::Shutdown | DesiredState::Remove
                 if !drained.contains(&task.id) && !task.has_ended() =>
             {
-                Want::Draining
+                DesiredPhase::Draining
             }
-            DesiredState::Shutdown => Want::Stopped,
-            DesiredState::Remove => Want::Removed,
+            DesiredState::Shutdown => DesiredPhase::Stopped,
+            DesiredState::Remove => DesiredPhase::Removed,
         },
         attachments: task.attachments.to_vec(),
         delay: task
             .preparation_delay()
-            .filter(|_| node.description.level() >= Level::THIRD),
+            .filter(|_| node.description.level() >= ClusterVersion::THIRD),
     }
 }

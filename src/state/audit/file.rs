@@ -3,7 +3,7 @@
 
 use swarmr_spec::Digest;
 
-use super::log::{Entry, Trail};
+use super::log::{AuditLog, Entry};
 use super::record::{Link, Record};
 
 /// Maximum number of problems that are reported individually.
@@ -29,7 +29,7 @@ fn read(line: &str) -> Option<(Digest, Record, &str)> {
 
 /// Returns all records, oldest first: those on disk, then those in the state that have not been
 /// written yet. Unreadable lines are skipped.
-pub fn records(written: &str, trail: &Trail) -> Vec<Record> {
+pub fn records(written: &str, trail: &AuditLog) -> Vec<Record> {
     let mut records: Vec<Record> = written
         .lines()
         .filter_map(|line| Some(read(line)?.1))
@@ -41,7 +41,7 @@ pub fn records(written: &str, trail: &Trail) -> Vec<Record> {
 
 /// The result of verifying the whole audit log.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Examination {
+pub struct Verification {
     /// The number of the oldest available record.
     pub first: u64,
     /// The head of the chain in the replicated state.
@@ -52,7 +52,7 @@ pub struct Examination {
 
 /// Verifies the hash chain from the lines on disk up to the replicated head. An attacker who edits
 /// a record can recompute the later hashes on disk, but not those in the replicated state.
-pub fn examine(written: &str, trail: &Trail) -> Examination {
+pub fn examine(written: &str, trail: &AuditLog) -> Verification {
     let mut walk = Walk::default();
     for (place, line) in written.lines().enumerate() {
         match read(line) {
@@ -63,7 +63,7 @@ pub fn examine(written: &str, trail: &Trail) -> Examination {
     for entry in trail.after(walk.former.map_or(0, |former| former.number)) {
         walk.step(trail, entry.record.number, entry.hash, &entry.json);
     }
-    Examination {
+    Verification {
         first: walk.first.unwrap_or(0),
         head: trail.head(),
         problems: walk.problems,
@@ -78,7 +78,7 @@ struct Walk {
 }
 
 impl Walk {
-    fn step(&mut self, trail: &Trail, number: u64, hash: Digest, json: &str) {
+    fn step(&mut self, trail: &AuditLog, number: u64, hash: Digest, json: &str) {
         let here = Link { number, hash };
         self.first.get_or_insert(number);
         // Records before the first one may have been deleted to free space.
@@ -119,3 +119,6 @@ fn missing(first: u64, last: u64) -> String {
         false => format!("records {first} to {last} are missing"),
     }
 }
+
+#[deprecated(note = "use `Verification`")]
+pub type Examination = Verification;

@@ -15,7 +15,7 @@ use crate::objects::rejected::Rejected;
 
 /// The most recent audit records.
 #[derive(Debug, Clone, Default)]
-pub struct Trail {
+pub struct AuditLog {
     /// Oldest first.
     entries: Vector<Arc<Entry>>,
     /// Index: the number of each operation's record.
@@ -46,7 +46,7 @@ pub(crate) struct Stored {
     records: Vec<(Record, u64)>,
 }
 
-impl Trail {
+impl AuditLog {
     /// Number of records kept in the state. Managers write all records to disk.
     pub const LENGTH: usize = 2_048;
 
@@ -215,3 +215,6 @@ impl Entry {
         }
     }
 }
+
+#[deprecated(note = "use `AuditLog`")]
+pub type Trail = AuditLog;

@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use swarmr_spec::{Availability, NodeId, NodeSpec, Role, ServiceId};
 
 use crate::State;
-use crate::command::{Op, ServiceChange, Steer};
+use crate::command::{Op, ServiceAction, ServiceChange};
 use crate::objects::rotation::RootChange;
 use crate::objects::volume::VolumeAction;
 
@@ -79,13 +79,13 @@ impl State {
             Op::Rebalance { service } => self.about_service("service rebalance", *service),
             Op::SteerService { id, steer } => {
                 let action = match steer {
-                    Steer::Promote { .. } => "service promote",
-                    Steer::Pause => "service pause",
-                    Steer::Resume => "service resume",
-                    Steer::RollBackTo { .. } => "service rollback",
-                    Steer::Restart { .. } => "service restart",
-                    Steer::Stop => "service stop",
-                    Steer::Start => "service start",
+                    ServiceAction::Promote { .. } => "service promote",
+                    ServiceAction::Pause => "service pause",
+                    ServiceAction::Resume => "service resume",
+                    ServiceAction::RollBackTo { .. } => "service rollback",
+                    ServiceAction::Restart { .. } => "service restart",
+                    ServiceAction::Stop => "service stop",
+                    ServiceAction::Start => "service start",
                 };
                 self.about_service(action, *id)
             }

@@ -109,7 +109,7 @@ mod tests {
 
     use super::*;
     use crate::command::{Command, Op};
-    use crate::objects::level::{Level, Release};
+    use crate::objects::level::{ClusterVersion, Release};
     use crate::testing::{add_node, begun_by};
 
     const KEY: BackupKey = BackupKey::new([7; 32]);
@@ -137,7 +137,7 @@ mod tests {
 
     #[test]
     fn what_is_read_can_be_restored() {
-        let contents = read_back(&cluster(&Level::NEWEST.to_string())).unwrap();
+        let contents = read_back(&cluster(&ClusterVersion::NEWEST.to_string())).unwrap();
         let found = (contents.cluster, contents.nodes, contents.networks);
         assert_eq!(found, (ClusterId::from_bits(1), 1, 1));
         let newer = read_back(&cluster("99")).unwrap_err().to_string();

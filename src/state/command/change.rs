@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 use swarmr_spec::{NodeId, ServiceId, TaskId, Timestamp};
 
-use crate::encoding::rare::Rare;
+use crate::encoding::rare::DefaultBox;
 use crate::objects::job::Job;
 use crate::objects::service::Rollout;
 use crate::objects::task::{DesiredState, Displaced, Gate, Restarts, Slot, TaskState, Waiting};
@@ -111,12 +111,12 @@ pub struct NewTask {
     #[serde(default)]
     pub node: Option<NodeId>,
     pub desired: DesiredState,
-    pub gate: Rare<Gate>,
+    pub gate: DefaultBox<Gate>,
     #[serde(default)]
     pub in_rollout: bool,
     #[serde(default)]
     pub in_move: bool,
     #[serde(default)]
     pub taken_at: Option<Timestamp>,
-    pub restarts: Rare<Restarts>,
+    pub restarts: DefaultBox<Restarts>,
 }

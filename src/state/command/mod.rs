@@ -21,10 +21,10 @@ use swarmr_spec::{
 use self::origin::{Origin, Refusal};
 use crate::objects::alert::{Alert, AlertKey};
 use crate::objects::cluster::{Authority, JoinTokens};
-use crate::objects::level::Level;
+use crate::objects::level::ClusterVersion;
 use crate::objects::node::{NodeDescription, NodeState};
 use crate::objects::registry::Credential;
-use crate::objects::registry_auth::Login;
+use crate::objects::registry_auth::RegistryAuth;
 use crate::objects::rejected::Rejected;
 use crate::objects::rotation::RootChange;
 use crate::objects::scaling::Peak;
@@ -32,7 +32,7 @@ use crate::objects::standalone::{AttachRequest, AttachmentChanges};
 use crate::objects::task::{ContainerStatus, TaskState};
 use crate::objects::token::JoinToken;
 use crate::objects::volume::{TransferReport, VolumeAction};
-use crate::objects::webhook::{Delivered, WebhookWant};
+use crate::objects::webhook::{Delivered, WebhookSpec};
 
 pub use change::{Change, NewTask};
 
@@ -107,7 +107,7 @@ pub enum Op {
         spec: Box<ServiceSpec>,
         /// Credentials for the registry of its image.
         #[serde(default)]
-        login: Option<Login>,
+        login: Option<RegistryAuth>,
     },
     UpdateService {
         id: ServiceId,
@@ -115,7 +115,7 @@ pub enum Op {
         change: Box<ServiceChange>,
         /// Replaces the stored credentials for that registry.
         #[serde(default)]
-        login: Option<Login>,
+        login: Option<RegistryAuth>,
     },
     RemoveService {
         id: ServiceId,
@@ -189,7 +189,7 @@ pub enum Op {
     /// Performs a service action that leaves the spec unchanged.
     SteerService {
         id: ServiceId,
-        steer: Steer,
+        steer: ServiceAction,
     },
     /// Rebalances a service's tasks across the nodes once.
     Rebalance {
@@ -255,7 +255,7 @@ pub enum Op {
     NoteBackup,
     CreateWebhook {
         name: String,
-        want: WebhookWant,
+        want: WebhookSpec,
     },
     RemoveWebhook {
         name: String,
@@ -308,7 +308,7 @@ pub enum ServiceChange {
 /// An action on a service's rollout or tasks. None needs a version, because each is idempotent and
 /// is rejected where it does not apply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Steer {
+pub enum ServiceAction {
     /// Promotes an update that is waiting at step `from`, to the next step or to the end.
     Promote {
         from: u64,
@@ -363,7 +363,7 @@ pub struct InitCluster {
 /// managers.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct RaiseLevel {
-    pub level: Level,
+    pub level: ClusterVersion,
     /// The log index at which the leader queried them.
     pub seen: u64,
     /// The leader's descriptions of all nodes. Managers at the previous level have dropped the
@@ -426,3 +426,7 @@ pub enum Reply {
     },
     Rejected(Rejected),
 }
+
+/// Deprecated name of [`ServiceAction`].
+#[doc(hidden)]
+pub use self::ServiceAction as Steer;

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use swarmr_spec::{NodeId, OperationId};
 
-use crate::objects::level::Level;
+use crate::objects::level::ClusterVersion;
 
 /// A client's request to a manager. Internal operations have no origin.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,7 +24,7 @@ pub struct Origin {
 impl Origin {
     /// The level from which commands carry an origin. Older managers would neither record it nor
     /// detect retries.
-    pub const LEVEL: Level = Level::SECOND;
+    pub const LEVEL: ClusterVersion = ClusterVersion::SECOND;
 }
 
 /// A request that the client's role denied, and that therefore changed nothing.

@@ -6,34 +6,34 @@ use std::ops::{Deref, DerefMut};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// A type with a shared static instance of its default value.
-pub trait Usual: Default + PartialEq + 'static {
+pub trait SharedDefault: Default + PartialEq + 'static {
     const USUAL: &'static Self;
 }
 
 /// A value that occupies one word while it equals the default, and is boxed otherwise. It
 /// dereferences to `T`.
 #[derive(Clone)]
-pub struct Rare<T>(Option<Box<T>>);
+pub struct DefaultBox<T>(Option<Box<T>>);
 
-impl<T: Usual> Rare<T> {
+impl<T: SharedDefault> DefaultBox<T> {
     pub fn into_inner(self) -> T {
         self.0.map_or_else(T::default, |value| *value)
     }
 }
 
-impl<T: Usual> From<T> for Rare<T> {
+impl<T: SharedDefault> From<T> for DefaultBox<T> {
     fn from(value: T) -> Self {
         Self((value != *T::USUAL).then(|| Box::new(value)))
     }
 }
 
-impl<T> Default for Rare<T> {
+impl<T> Default for DefaultBox<T> {
     fn default() -> Self {
         Self(None)
     }
 }
 
-impl<T: Usual> Deref for Rare<T> {
+impl<T: SharedDefault> Deref for DefaultBox<T> {
     type Target = T;
 
     fn deref(&self) -> &T {
@@ -41,37 +41,45 @@ impl<T: Usual> Deref for Rare<T> {
     }
 }
 
-impl<T: Usual> DerefMut for Rare<T> {
+impl<T: SharedDefault> DerefMut for DefaultBox<T> {
     fn deref_mut(&mut self) -> &mut T {
         self.0.get_or_insert_default()
     }
 }
 
-impl<T: Usual> PartialEq for Rare<T> {
+impl<T: SharedDefault> PartialEq for DefaultBox<T> {
     fn eq(&self, other: &Self) -> bool {
         **self == **other
     }
 }
 
-impl<T: Usual + Eq> Eq for Rare<T> {}
+impl<T: SharedDefault + Eq> Eq for DefaultBox<T> {}
 
-impl<T: Usual + fmt::Debug> fmt::Debug for Rare<T> {
+impl<T: SharedDefault + fmt::Debug> fmt::Debug for DefaultBox<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Debug::fmt(&**self, f)
     }
 }
 
-impl<T: Usual + Serialize> Serialize for Rare<T> {
+impl<T: SharedDefault + Serialize> Serialize for DefaultBox<T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         (**self).serialize(serializer)
     }
 }
 
-impl<'de, T: Usual + Deserialize<'de>> Deserialize<'de> for Rare<T> {
+impl<'de, T: SharedDefault + Deserialize<'de>> Deserialize<'de> for DefaultBox<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         T::deserialize(deserializer).map(Self::from)
     }
 }
+
+/// Deprecated name of [`DefaultBox`].
+#[doc(hidden)]
+pub use self::DefaultBox as Rare;
+
+/// Deprecated name of [`SharedDefault`].
+#[doc(hidden)]
+pub use self::SharedDefault as Usual;
 
 #[cfg(test)]
 mod tests {
@@ -82,16 +90,19 @@ mod tests {
 
     #[test]
     fn a_rare_value_reads_as_it_is() {
-        let usual = Rare::<Gate>::default();
+        let usual = DefaultBox::<Gate>::default();
         assert_eq!(*usual, Gate::default());
-        let mut other = Rare::from(Gate {
+        let mut other = DefaultBox::from(Gate {
             not_before: Some(Timestamp(1)),
             ..Gate::default()
         });
         assert_ne!(usual, other);
         let json = serde_json::to_string(&other).unwrap();
         assert_eq!(json, serde_json::to_string(&*other).unwrap());
-        assert_eq!(serde_json::from_str::<Rare<Gate>>(&json).unwrap(), other);
+        assert_eq!(
+            serde_json::from_str::<DefaultBox<Gate>>(&json).unwrap(),
+            other
+        );
         other.not_before = None;
         assert_eq!(usual, other, "it is the value that counts");
         assert_eq!(other.into_inner(), Gate::default());

@@ -7,7 +7,7 @@ use swarmr_spec::network::Subnet;
 use swarmr_spec::{ClusterId, ClusterSpec, NodeId, UnlockKey};
 
 use super::certificate::Revocation;
-use super::level::Level;
+use super::level::ClusterVersion;
 use super::meta::Meta;
 use super::rotation::{FormerRoot, Rotation};
 use super::token::JoinToken;
@@ -56,7 +56,7 @@ pub struct Cluster {
     pub tokens: Vec<Arc<JoinToken>>,
     /// The format level that all managers support.
     #[serde(default)]
-    pub level: Level,
+    pub level: ClusterVersion,
 }
 
 /// A manager of a lost group, which may return without knowing the current managers.

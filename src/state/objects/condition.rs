@@ -40,7 +40,7 @@ pub enum Scarce {
 
 /// The free capacity of a file system.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Room {
+pub struct DiskSpace {
     pub bytes: u64,
     /// Free inodes, or `None` if the file system does not count them.
     pub files: Option<u64>,
@@ -59,7 +59,7 @@ impl Shortage {
     /// space exceeds the requirement by an eighth.
     pub fn find(
         path: &str,
-        room: Room,
+        room: DiskSpace,
         snapshot_bytes: u64,
         segment_bytes: u64,
         before: Option<&Self>,
@@ -108,6 +108,9 @@ impl fmt::Display for Shortage {
     }
 }
 
+#[deprecated(note = "use `DiskSpace`")]
+pub type Room = DiskSpace;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -121,7 +124,7 @@ mod tests {
         snapshot: u64,
         before: Option<&Shortage>,
     ) -> Option<Shortage> {
-        let room = Room {
+        let room = DiskSpace {
             bytes: mib * MIB,
             files,
         };

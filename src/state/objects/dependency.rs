@@ -15,12 +15,12 @@ use crate::State;
 pub struct Unmet {
     pub service: String,
     pub condition: Condition,
-    pub standing: Standing,
+    pub standing: DependencyState,
 }
 
 /// The progress of a service that another one waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Standing {
+pub enum DependencyState {
     /// There is no such service yet.
     Missing,
     /// The service is being updated. Dependent updates wait until it has finished.
@@ -35,11 +35,11 @@ impl fmt::Display for Unmet {
             service, condition, ..
         } = self;
         match self.standing {
-            Standing::Missing => {
+            DependencyState::Missing => {
                 write!(f, "waiting for service {service}, which does not exist yet")
             }
-            Standing::Updating => write!(f, "waiting for the update of service {service}"),
-            Standing::Tasks { reached, wanted } => write!(
+            DependencyState::Updating => write!(f, "waiting for the update of service {service}"),
+            DependencyState::Tasks { reached, wanted } => write!(
                 f,
                 "waiting for service {service} to be {condition}: {reached} of {wanted} tasks are"
             ),
@@ -107,3 +107,7 @@ impl State {
         }
     }
 }
+
+/// Deprecated name of [`DependencyState`].
+#[doc(hidden)]
+pub use self::DependencyState as Standing;

@@ -9,7 +9,7 @@ use super::task::{Slot, Waiting};
 
 /// What a running task waits for before it leaves its node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Stay {
+pub enum DrainBlocker {
     /// No other node can run it, for the given reason. It keeps running until one can, or until the
     /// drain's deadline.
     NowhereElse(Box<Waiting>),
@@ -25,14 +25,14 @@ pub enum Stay {
     Last,
 }
 
-impl Stay {
+impl DrainBlocker {
     /// Whether the task will not leave unless something else changes.
     pub const fn is_blocked(&self) -> bool {
         matches!(self, Self::NowhereElse(_))
     }
 }
 
-impl fmt::Display for Stay {
+impl fmt::Display for DrainBlocker {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NowhereElse(why) => write!(f, "cannot leave its node: {why}"),
@@ -47,3 +47,7 @@ impl fmt::Display for Stay {
         }
     }
 }
+
+/// Deprecated name of [`DrainBlocker`].
+#[doc(hidden)]
+pub use self::DrainBlocker as Stay;

@@ -17,9 +17,9 @@ use super::node::NodeDescription;
 /// read, or would interpret differently.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct Level(u32);
+pub struct ClusterVersion(u32);
 
-impl Level {
+impl ClusterVersion {
     /// The level of releases that predate format levels.
     pub const FIRST: Self = Self(1);
     /// Encryption at rest and autolock, root rotation, certificate revocation, expiring join
@@ -38,19 +38,19 @@ impl Level {
     }
 }
 
-impl Default for Level {
+impl Default for ClusterVersion {
     fn default() -> Self {
         Self::FIRST
     }
 }
 
-impl fmt::Display for Level {
+impl fmt::Display for ClusterVersion {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
     }
 }
 
-impl FromStr for Level {
+impl FromStr for ClusterVersion {
     type Err = ParseIntError;
 
     fn from_str(text: &str) -> Result<Self, ParseIntError> {
@@ -62,14 +62,14 @@ impl FromStr for Level {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Release {
     /// The newest level that it supports.
-    pub level: Level,
+    pub level: ClusterVersion,
     pub version: String,
 }
 
 impl Release {
     pub fn of_this_program() -> Self {
         Self {
-            level: Level::NEWEST,
+            level: ClusterVersion::NEWEST,
             version: env!("CARGO_PKG_VERSION").to_owned(),
         }
     }
@@ -79,14 +79,18 @@ impl Release {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the cluster is at level {0}, and this swarmr understands none above {newest}: upgrade swarmr on this node",
-    newest = Level::NEWEST
+    newest = ClusterVersion::NEWEST
 )]
-pub struct NotUnderstood(pub Level);
+pub struct NotUnderstood(pub ClusterVersion);
 
 impl NodeDescription {
     /// Returns the newest level that the node supports.
-    pub fn level(&self) -> Level {
+    pub fn level(&self) -> ClusterVersion {
         let release = self.release.as_ref();
-        release.map_or(Level::FIRST, |release| release.level)
+        release.map_or(ClusterVersion::FIRST, |release| release.level)
     }
 }
+
+/// Deprecated name of [`ClusterVersion`].
+#[doc(hidden)]
+pub use self::ClusterVersion as Level;

@@ -12,7 +12,7 @@ use swarmr_spec::{ServiceSpec, image};
 
 /// The credentials that a client sends with a service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Login {
+pub struct RegistryAuth {
     /// The registry's host, with its port if one is given.
     pub registry: String,
     /// Docker's `AuthConfig`, as JSON.
@@ -20,7 +20,7 @@ pub struct Login {
 }
 
 /// Credentials by registry.
-pub type Logins = BTreeMap<String, SecretPayload>;
+pub type RegistryAuths = BTreeMap<String, SecretPayload>;
 
 /// Returns the registries of a spec's images, including those of its init containers.
 pub fn registries(spec: &ServiceSpec) -> BTreeSet<&str> {
@@ -31,3 +31,10 @@ pub fn registries(spec: &ServiceSpec) -> BTreeSet<&str> {
         .map(image::registry)
         .collect()
 }
+
+#[deprecated(note = "use `RegistryAuth`")]
+pub type Login = RegistryAuth;
+
+/// Deprecated name of [`RegistryAuths`].
+#[doc(hidden)]
+pub use self::RegistryAuths as Logins;

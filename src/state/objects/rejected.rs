@@ -5,7 +5,7 @@ use swarmr_spec::network::Subnet;
 use swarmr_spec::subnet6::Subnet6;
 use swarmr_spec::{OperationId, TaskId};
 
-use super::level::Level;
+use super::level::ClusterVersion;
 
 /// A refusal: what, got, allowed, and what to do next, as far as the state knows.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
@@ -120,8 +120,8 @@ pub enum Rejected {
     TokenSpent { problem: String },
     #[error("this needs level {needs}, and the cluster is at level {level}: {why}")]
     LevelTooLow {
-        needs: Level,
-        level: Level,
+        needs: ClusterVersion,
+        level: ClusterVersion,
         why: String,
     },
     #[error(
@@ -130,8 +130,8 @@ pub enum Rejected {
     )]
     ManagerTooOld {
         name: String,
-        known: Level,
-        level: Level,
+        known: ClusterVersion,
+        level: ClusterVersion,
     },
     #[error(
         "the Idempotency-Key came before, with another request (swarmr op {operation} shows it): nothing was done; \

@@ -11,10 +11,10 @@ use swarmr_spec::{NetworkId, NodeId, ServiceId, TaskId, Timestamp};
 
 use super::container::ContainerId;
 use super::dependency::Unmet;
-use super::drain_blocker::Stay;
+use super::drain_blocker::DrainBlocker;
 use super::meta::Meta;
 use super::volume::VolumeWait;
-use crate::encoding::rare::{Rare, Usual};
+use crate::encoding::rare::{DefaultBox, SharedDefault};
 use crate::encoding::text::Text;
 use crate::objects::claims::Claims;
 use crate::objects::usage::Reserved;
@@ -43,7 +43,7 @@ pub struct Task {
     #[serde(default)]
     pub running_since: Option<Timestamp>,
     /// What must have happened before a prepared task may start.
-    pub gate: Rare<Gate>,
+    pub gate: DefaultBox<Gate>,
     /// Whether it replaced another task in a rollout. Its slot is in flight until it runs.
     #[serde(default)]
     pub in_rollout: bool,
@@ -55,7 +55,7 @@ pub struct Task {
     #[serde(default)]
     pub taken_at: Option<Timestamp>,
     /// Earlier attempts of the same slot at the same spec.
-    pub restarts: Rare<Restarts>,
+    pub restarts: DefaultBox<Restarts>,
     /// The reason why it is not progressing, if there is one.
     pub waiting: Option<Box<Waiting>>,
     /// Set if it was replaced because its node was declared down.
@@ -279,7 +279,7 @@ pub struct Gate {
     pub dependencies: bool,
 }
 
-impl Usual for Gate {
+impl SharedDefault for Gate {
     const USUAL: &'static Self = &Self {
         not_before: None,
         after: None,
@@ -311,7 +311,7 @@ pub struct Restarts {
     pub rejections: u64,
 }
 
-impl Usual for Restarts {
+impl SharedDefault for Restarts {
     const USUAL: &'static Self = &Self {
         count: 0,
         recent: Vec::new(),
@@ -334,7 +334,7 @@ pub enum Waiting {
     /// A dependency has not reached the required state.
     Dependency(Box<Unmet>),
     /// It is running, but has to leave its node.
-    Leaving(Stay),
+    Leaving(DrainBlocker),
     /// It is in a restart delay after several consecutive restarts.
     CrashLoop(Box<CrashLoop>),
     /// The previous task of its strict service may still be running on an unresponsive node.

@@ -8,7 +8,7 @@ use swarmr_spec::extension::PortBinding;
 use swarmr_spec::service::PublishMode;
 use swarmr_spec::{NodeId, ServiceSpec};
 
-use super::claims::{Claims, Taken};
+use super::claims::{ClaimedResources, Claims};
 use super::task::Task;
 
 /// The resources that one task reserves.
@@ -51,7 +51,7 @@ pub struct Usage {
     /// The host ports in use, with the number of tasks that hold each.
     pub host_ports: BTreeMap<PortBinding, u32>,
     /// Generic resources and devices.
-    pub taken: Taken,
+    pub taken: ClaimedResources,
 }
 
 /// The usage of a node without tasks.
@@ -61,7 +61,7 @@ pub(crate) static NONE: Usage = Usage {
     nano_cpus: 0,
     memory_bytes: 0,
     host_ports: BTreeMap::new(),
-    taken: Taken::NONE,
+    taken: ClaimedResources::NONE,
 };
 
 impl Usage {

@@ -13,13 +13,13 @@ use super::meta::Meta;
 pub struct Webhook {
     pub name: String,
     pub meta: Meta,
-    pub want: WebhookWant,
+    pub want: WebhookSpec,
     pub progress: Delivered,
 }
 
 /// The settings of a webhook.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct WebhookWant {
+pub struct WebhookSpec {
     /// `http://…` or `https://…`. It may contain a password.
     pub url: String,
     /// The kinds of objects whose events it receives, such as `alert` or `service`.
@@ -38,10 +38,13 @@ pub struct Delivered {
     pub trouble: String,
 }
 
-impl fmt::Debug for WebhookWant {
+impl fmt::Debug for WebhookSpec {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("WebhookWant")
             .field("events", &self.events)
             .finish_non_exhaustive()
     }
 }
+
+#[deprecated(note = "use `WebhookSpec`")]
+pub type WebhookWant = WebhookSpec;

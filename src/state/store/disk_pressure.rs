@@ -8,16 +8,16 @@ use swarmr_spec::NodeId;
 
 use super::find::Named as _;
 use crate::State;
-use crate::command::{Op, Steer};
+use crate::command::{Op, ServiceAction};
 use crate::objects::condition::Shortage;
 use crate::objects::node::{Node, NodeState};
 
 /// Too few managers have free disk space. Every change is written by a majority, so a majority must
 /// be ready and have space.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct NoRoom(Vec<(String, Shortage)>);
+pub struct DiskPressure(Vec<(String, Shortage)>);
 
-impl fmt::Display for NoRoom {
+impl fmt::Display for DiskPressure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(
             "the disks of too many managers are nearly full, so nothing is written that can wait: ",
@@ -34,7 +34,7 @@ impl fmt::Display for NoRoom {
 
 impl State {
     /// Returns the reason for refusing writes that need disk space, if there is one.
-    pub fn no_room(&self) -> Option<NoRoom> {
+    pub fn no_room(&self) -> Option<DiskPressure> {
         let managers: Vec<_> = self.nodes().filter(|it| it.member.is_some()).collect();
         let with_room = managers.iter().filter(|it| has_room(it)).count();
         let short = managers.iter().filter_map(|it| {
@@ -43,7 +43,7 @@ impl State {
         });
         let short: Vec<_> = short.collect();
         let is_majority = 2 * with_room > managers.len();
-        (!is_majority && !short.is_empty()).then_some(NoRoom(short))
+        (!is_majority && !short.is_empty()).then_some(DiskPressure(short))
     }
 
     /// Returns a manager with free disk space that can take over from `leader`, if the leader's
@@ -87,7 +87,9 @@ impl Op {
             | Self::CreateToken(_)
             | Self::SetRegistry { .. }
             | Self::CreateWebhook { .. } => true,
-            Self::SteerService { steer, .. } => !matches!(steer, Steer::Pause | Steer::Stop),
+            Self::SteerService { steer, .. } => {
+                !matches!(steer, ServiceAction::Pause | ServiceAction::Stop)
+            }
             Self::InitCluster(_)
             | Self::UpdateCluster { .. }
             | Self::AddNode(_)
@@ -125,3 +127,7 @@ impl Op {
         }
     }
 }
+
+/// Deprecated name of [`DiskPressure`].
+#[doc(hidden)]
+pub use self::DiskPressure as NoRoom;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use swarmr_spec::{ClientId, NetworkId, NodeId, ServiceId, Timestamp};
 
-use crate::audit::log::{self, Trail};
+use crate::audit::log::{self, AuditLog};
 use crate::encoding::codec::{self, DecodeError};
 use crate::objects::alert::{Alert, AlertKey};
 use crate::objects::client::Client;
@@ -138,7 +138,7 @@ impl State {
                 .map(|webhook| (webhook.name.clone(), webhook))
                 .collect::<Table<String, Webhook>>(),
             backed_up_at: stored.backed_up_at,
-            trail: Trail::from_stored(stored.trail),
+            trail: AuditLog::from_stored(stored.trail),
             local_networks: stored
                 .local_networks
                 .into_iter()

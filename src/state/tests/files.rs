@@ -10,7 +10,7 @@ use swarmr_spec::{SecretId, SecretSpec};
 use super::rules::rejected;
 use super::*;
 use crate::assignment::Stamp;
-use crate::command::{ServiceChange, Steer};
+use crate::command::{ServiceAction, ServiceChange};
 use crate::objects::rejected::{Kind, Rejected};
 use crate::objects::task::TaskState;
 use crate::store::check::check;
@@ -114,7 +114,7 @@ fn services_move_to_the_new_version_in_one_step_and_can_return() {
     ));
 
     // Roll one service back to the first version. The next renewal moves all services to the third.
-    let (id, steer) = (service(1), Steer::RollBackTo { revision: 1 });
+    let (id, steer) = (service(1), ServiceAction::RollBackTo { revision: 1 });
     log.apply(Op::SteerService { id, steer });
     assert_eq!(referred(&log.state, 1), [secret(1).into()]);
     renew(&mut log, 2, 3, "a");

@@ -5,7 +5,7 @@ use swarmr_spec::{NodeSpec, TokenId};
 use super::rules::rejected;
 use super::*;
 use crate::command::{NodeObservation, RaiseLevel};
-use crate::objects::level::{Level, NotUnderstood};
+use crate::objects::level::{ClusterVersion, NotUnderstood};
 use crate::objects::node::NodeState;
 use crate::objects::rejected::Rejected;
 
@@ -59,7 +59,7 @@ impl Log {
         }]));
     }
 
-    fn raise(&mut self, level: Level, seen: u64) -> Reply {
+    fn raise(&mut self, level: ClusterVersion, seen: u64) -> Reply {
         let nodes = self.state.nodes();
         let nodes = nodes.map(|node| (node.id, node.description.clone()));
         let raise = RaiseLevel {
@@ -80,7 +80,7 @@ fn what_is_newer_waits_for_the_last_manager_which_is_named() {
     let mut log = older_managers(3);
     assert_eq!(
         (log.state.level(), log.state.next_level()),
-        (Level::FIRST, None)
+        (ClusterVersion::FIRST, None)
     );
     log.upgrade(3);
     log.upgrade(1);
@@ -89,17 +89,17 @@ fn what_is_newer_waits_for_the_last_manager_which_is_named() {
     assert_eq!(log.state.next_level(), None);
 
     log.upgrade(2);
-    assert_eq!(log.state.next_level(), Some(Level::NEWEST));
+    assert_eq!(log.state.next_level(), Some(ClusterVersion::NEWEST));
     assert!(log.refusal(&newer_op()).contains("about to rise"));
     log.observe(2, NodeState::Down);
     assert_eq!(log.state.next_level(), None, "it may come back as it was");
     assert!(log.refusal(&newer_op()).contains("manager n2 is not ready"));
 
     log.ready(2);
-    log.raise(Level::SECOND, log.state.index());
+    log.raise(ClusterVersion::SECOND, log.state.index());
     assert_eq!(
         (log.state.level(), log.state.next_level()),
-        (Level::SECOND, Some(Level::THIRD))
+        (ClusterVersion::SECOND, Some(ClusterVersion::THIRD))
     );
     assert_eq!(log.state.permits(&newer_op()), Ok(()));
 
@@ -108,7 +108,7 @@ fn what_is_newer_waits_for_the_last_manager_which_is_named() {
         spec: Box::default(),
     };
     assert!(log.refusal(&third).contains("about to rise"));
-    log.raise(Level::THIRD, log.state.index());
+    log.raise(ClusterVersion::THIRD, log.state.index());
     assert_eq!(
         (log.state.permits(&third), log.state.next_level()),
         (Ok(()), None)
@@ -135,7 +135,7 @@ fn a_demoted_manager_is_waited_for_until_it_has_no_vote() {
     });
     assert_eq!(log.state.next_level(), None);
     log.apply(vote(None));
-    assert_eq!(log.state.next_level(), Some(Level::NEWEST));
+    assert_eq!(log.state.next_level(), Some(ClusterVersion::NEWEST));
 }
 
 #[test]
@@ -164,15 +164,15 @@ fn the_level_does_not_rise_over_a_node_that_has_changed_meanwhile() {
     log.upgrade(1);
     let seen = log.state.index();
     log.apply(Op::AddNode(Box::new(older(2, Role::Manager))));
-    let refused = rejected(log.raise(Level::SECOND, seen));
+    let refused = rejected(log.raise(ClusterVersion::SECOND, seen));
     assert!(matches!(refused, Rejected::Stale { .. }), "{refused}");
-    assert_eq!(log.state.level(), Level::FIRST);
+    assert_eq!(log.state.level(), ClusterVersion::FIRST);
 }
 
 #[test]
 fn managers_that_are_too_old_are_not_made_and_workers_are() {
     let mut log = Log::started();
-    assert_eq!(log.state.level(), Level::NEWEST);
+    assert_eq!(log.state.level(), ClusterVersion::NEWEST);
     let worker = Op::AddNode(Box::new(older(2, Role::Worker)));
     assert_eq!(log.state.permits(&worker), Ok(()));
     log.apply(worker);
@@ -202,7 +202,7 @@ fn nothing_is_kept_that_managers_of_the_first_level_would_not_keep() {
 
 #[test]
 fn a_state_of_a_later_release_is_told_from_others() {
-    let later: Level = "99".parse().expect("a level");
+    let later: ClusterVersion = "99".parse().expect("a level");
     let mut log = Log::started();
     assert_eq!(log.state.check_level(), Ok(()));
     log.raise(later, log.state.index());

@@ -30,7 +30,7 @@ use swarmr_spec::{
 
 use crate::State;
 use crate::command::{AddNode, Command, NewTask, Op, Reply};
-use crate::encoding::rare::Rare;
+use crate::encoding::rare::DefaultBox;
 use crate::objects::cluster::{Authority, JoinTokens};
 use crate::objects::node::NodeDescription;
 use crate::objects::task::{DesiredState, Slot};
@@ -202,10 +202,10 @@ fn new_task(state: &State, id: u128, of: u128, slot: u64) -> NewTask {
         spec_version: version,
         node: None,
         desired: DesiredState::Running,
-        gate: Rare::default(),
+        gate: DefaultBox::default(),
         in_rollout: false,
         in_move: false,
         taken_at: None,
-        restarts: Rare::default(),
+        restarts: DefaultBox::default(),
     }
 }

@@ -5,7 +5,7 @@ use swarmr_spec::secret::SecretPayload;
 use super::*;
 use crate::assignment::{AssignedLogin, Stamp};
 use crate::objects::registry::Credential;
-use crate::objects::registry_auth::Login;
+use crate::objects::registry_auth::RegistryAuth;
 
 fn known(registry: &str, password: &'static str) -> Op {
     Op::SetRegistry {
@@ -39,7 +39,7 @@ fn a_service_without_a_login_has_the_clusters() {
     log.apply(Op::CreateService {
         id: service(2),
         spec: Box::new(image(named("own"), "a.b/own:1")),
-        login: Some(Login {
+        login: Some(RegistryAuth {
             registry: "a.b".to_owned(),
             auth: SecretPayload::new("own"),
         }),

@@ -1,7 +1,7 @@
 //! Managers whose disks are nearly full.
 
 use super::*;
-use crate::command::{NodeObservation, Steer};
+use crate::command::{NodeObservation, ServiceAction};
 use crate::objects::condition::{Condition, Scarce, Shortage};
 use crate::objects::node::NodeState;
 
@@ -97,11 +97,11 @@ fn what_gives_room_back_waits_for_none() {
         spec: Box::default(),
         login: None,
     };
-    for op in [create, steer(Steer::Start)] {
+    for op in [create, steer(ServiceAction::Start)] {
         assert!(op.takes_room(), "{op:?}");
     }
     let remove = Op::RemoveService { id: service(1) };
-    for op in [remove, steer(Steer::Stop), Op::Plan(Vec::new())] {
+    for op in [remove, steer(ServiceAction::Stop), Op::Plan(Vec::new())] {
         assert!(!op.takes_room(), "{op:?}");
     }
 }

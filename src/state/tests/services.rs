@@ -2,8 +2,8 @@
 
 use super::rules::{create_network, rejected, update};
 use super::*;
-use crate::assignment::{Stamp, Want};
-use crate::command::{Change, ServiceChange, Steer};
+use crate::assignment::{DesiredPhase, Stamp};
+use crate::command::{Change, ServiceAction, ServiceChange};
 use crate::objects::rejected::{Kind, Rejected};
 use crate::objects::service::{Rollout, RolloutState};
 use crate::store::check::check;
@@ -48,7 +48,7 @@ fn tasks_of_a_removed_service_are_stopped_as_its_spec_says() {
     for state in [&log.state, &kept] {
         let stamp = Stamp::default();
         let told = state.assignment(node(2), stamp, &[task(1)].into()).unwrap();
-        assert_eq!(told.tasks[0].want, Want::Removed);
+        assert_eq!(told.tasks[0].want, DesiredPhase::Removed);
         assert_eq!(told.specs[0].spec.name, "web");
         assert_eq!(check(state), []);
     }
@@ -84,7 +84,7 @@ fn what_becomes_of_tasks_is_no_reason_to_read_a_spec_again() {
     let read = log.version_of(1);
     log.apply(Op::SteerService {
         id: service(1),
-        steer: Steer::Stop,
+        steer: ServiceAction::Stop,
     });
     assert!(log.version_of(1) > read);
     let mut update = |version| {

@@ -4,9 +4,9 @@ use swarmr_spec::{OperationId, TokenId};
 
 use super::*;
 use crate::audit::file::{examine, last_number, line, records};
-use crate::audit::log::Trail;
+use crate::audit::log::AuditLog;
 use crate::audit::record::{Link, Record};
-use crate::command::Steer;
+use crate::command::ServiceAction;
 use crate::command::origin::{Origin, Refusal};
 use crate::objects::rejected::{Kind, Rejected};
 use crate::objects::token::JoinToken;
@@ -98,7 +98,7 @@ fn a_key_stands_for_one_request() {
     };
     let stop = Op::SteerService {
         id: service(1),
-        steer: Steer::Stop,
+        steer: ServiceAction::Stop,
     };
     let stopped = log.ask(with(1), stop.clone());
     assert_eq!(log.ask(with(1), stop), stopped);
@@ -115,7 +115,7 @@ fn actions_are_named_as_the_commands_are_and_tell_no_secret() {
     log.ask_for(1, 1, "web");
     let steer = Op::SteerService {
         id: service(1),
-        steer: Steer::Stop,
+        steer: ServiceAction::Stop,
     };
     log.ask(origin(2), steer);
     let token = JoinToken {
@@ -175,17 +175,17 @@ fn the_oldest_are_forgotten_and_it_is_known_since_when() {
     let remove = || Op::RemoveService { id: service(9) };
     log.ask_for(1, 1, "web");
     let made_at = log.record(1).at;
-    for operation in 2..=Trail::LENGTH {
+    for operation in 2..=AuditLog::LENGTH {
         log.ask(origin(operation as u128), remove());
     }
     assert_eq!(log.state.trail().forgotten(), None);
-    let last = Trail::LENGTH as u128 + 1;
+    let last = AuditLog::LENGTH as u128 + 1;
     log.ask(origin(last), remove());
     let trail = log.state.trail();
     assert_eq!(trail.forgotten(), Some(made_at));
     assert!(trail.find(OperationId::from_bits(1)).is_none());
-    assert_eq!(trail.entries().count(), Trail::LENGTH);
-    assert_eq!(trail.head().number, Trail::LENGTH as u64 + 1);
+    assert_eq!(trail.entries().count(), AuditLog::LENGTH);
+    assert_eq!(trail.head().number, AuditLog::LENGTH as u64 + 1);
 
     let restored = State::from_snapshot(&log.state.to_snapshot().unwrap()).unwrap();
     assert_eq!(restored.trail().head(), trail.head());
@@ -194,7 +194,7 @@ fn the_oldest_are_forgotten_and_it_is_known_since_when() {
 }
 
 /// Returns an audit log with a few records, and the lines of all but the last two.
-fn written_down() -> (Trail, Vec<String>) {
+fn written_down() -> (AuditLog, Vec<String>) {
     let mut log = Log::started();
     for operation in 1..=8 {
         log.ask_for(operation, operation, &format!("s{operation}"));

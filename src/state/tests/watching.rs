@@ -5,7 +5,7 @@ use swarmr_spec::secret::SecretPayload;
 
 use super::*;
 use crate::objects::alert::{Alert, Severity};
-use crate::objects::webhook::{Delivered, WebhookWant};
+use crate::objects::webhook::{Delivered, WebhookSpec};
 
 pub(super) fn alert(id: &str, about: &str) -> Alert {
     Alert {
@@ -22,7 +22,7 @@ pub(super) fn alert(id: &str, about: &str) -> Alert {
 pub(super) fn create_webhook(name: &str) -> Op {
     Op::CreateWebhook {
         name: name.to_owned(),
-        want: WebhookWant {
+        want: WebhookSpec {
             url: "https://hooks.example/a".to_owned(),
             events: vec!["alert".to_owned()],
             secret: Some(SecretPayload::new("a key")),

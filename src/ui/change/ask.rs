@@ -3,8 +3,8 @@
 use hyper::{Method, Response, StatusCode};
 use maud::{Markup, html};
 use swarmr_api_types::format::planning::rehearsed;
-use swarmr_api_types::planning::Rehearsal;
-use swarmr_docker_api::{Body, Insider, Refusal, Visit};
+use swarmr_api_types::planning::DryRun;
+use swarmr_docker_api::{Body, InProcessClient, Refusal, UiRequest};
 
 use super::Plan;
 use crate::frame::Frame;
@@ -36,7 +36,7 @@ pub(crate) async fn ask(visitor: &Visitor, plan: &Plan) -> Response<Body> {
 }
 
 /// Applies a change and redirects to the result.
-pub(crate) async fn make(visitor: &Visitor, visit: &Visit, plan: Plan) -> Response<Body> {
+pub(crate) async fn make(visitor: &Visitor, visit: &UiRequest, plan: Plan) -> Response<Body> {
     if plan.is_open() {
         return question(visitor, &plan, StatusCode::BAD_REQUEST, Ok(String::new()));
     }
@@ -50,13 +50,13 @@ pub(crate) async fn make(visitor: &Visitor, visit: &Visit, plan: Plan) -> Respon
 }
 
 /// Runs the dry run and formats it as `swarmr service plan` does.
-async fn tell(insider: &Insider, plan: &Plan) -> Result<String, Refusal> {
+async fn tell(insider: &InProcessClient, plan: &Plan) -> Result<String, Refusal> {
     let Some(target) = &plan.rehearsal else {
         return Ok(String::new());
     };
     let body = plan.body.clone();
     let answer = insider.change(Method::POST, target, body, None).await?;
-    let mut rehearsal: Rehearsal = serde_json::from_slice(&answer).unwrap_or_default();
+    let mut rehearsal: DryRun = serde_json::from_slice(&answer).unwrap_or_default();
     if rehearsal.steps.len() > STEPS {
         rehearsal.steps.truncate(STEPS);
         rehearsal.cut_short = true;

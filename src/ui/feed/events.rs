@@ -7,7 +7,7 @@ use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
 use swarmr_api_types::Event;
 use swarmr_client::{Streamed, filters, target};
-use swarmr_docker_api::{Insider, Query};
+use swarmr_docker_api::{InProcessClient, Query};
 use swarmr_spec::Timestamp;
 use tokio::time::timeout;
 
@@ -46,7 +46,7 @@ impl Wanted {
     }
 
     /// Returns the last `most` events that are still available.
-    pub(super) async fn last(&self, insider: &Insider, most: usize) -> Vec<Event> {
+    pub(super) async fn last(&self, insider: &InProcessClient, most: usize) -> Vec<Event> {
         let now = insider.now();
         let mut events = self.stream(insider, Timestamp(0), Some(now));
         let mut last = Vec::new();
@@ -61,13 +61,17 @@ impl Wanted {
         last
     }
 
-    pub(super) fn follow(&self, insider: &Insider, since: Timestamp) -> BoxStream<'static, Event> {
+    pub(super) fn follow(
+        &self,
+        insider: &InProcessClient,
+        since: Timestamp,
+    ) -> BoxStream<'static, Event> {
         self.stream(insider, since, None)
     }
 
     fn stream(
         &self,
-        insider: &Insider,
+        insider: &InProcessClient,
         since: Timestamp,
         until: Option<Timestamp>,
     ) -> BoxStream<'static, Event> {
@@ -112,7 +116,7 @@ fn has(event: &Event, text: &str) -> bool {
 /// Reads a response that has one event per line.
 struct Reading {
     target: String,
-    insider: Insider,
+    insider: InProcessClient,
     answer: Option<Streamed>,
     pending: BytesMut,
 }

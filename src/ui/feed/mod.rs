@@ -24,7 +24,7 @@ pub(crate) use self::events::{KINDS, Wanted};
 pub(crate) use self::whose::Whose;
 use swarmr_api_types::Event;
 use swarmr_api_types::uri::encode;
-use swarmr_docker_api::{Body, Insider, LogLine, LogSubject, LogWant, Query, Visit};
+use swarmr_docker_api::{Body, InProcessClient, LogLine, LogQuery, LogSubject, Query, UiRequest};
 use swarmr_spec::{Nanos, Timestamp};
 use swarmr_state::State;
 
@@ -49,12 +49,12 @@ const OVERLAP: Nanos = Nanos::from_secs(5);
 /// The source of a list.
 #[derive(Debug, Clone)]
 pub(crate) enum Feed {
-    Log(LogWant),
+    Log(LogQuery),
     Events(Wanted),
 }
 
 /// Returns the URL of the stream of new lines.
-pub(crate) fn href(visit: &Visit) -> String {
+pub(crate) fn href(visit: &UiRequest) -> String {
     format!("{}?of={}", path(&["feed"]), encode(&visit.target))
 }
 
@@ -64,7 +64,7 @@ impl Feed {
         let text = query.get("q").unwrap_or_default().trim().to_owned();
         let log = |whose, text| {
             let most = LINES;
-            Self::Log(LogWant { whose, text, most })
+            Self::Log(LogQuery { whose, text, most })
         };
         Some(match view {
             View::Task(name) => {
@@ -78,7 +78,7 @@ impl Feed {
     }
 
     /// Fetches the initial lines.
-    pub(crate) async fn begin(&self, insider: &Insider) -> (Vec<LogLine>, Vec<Event>) {
+    pub(crate) async fn begin(&self, insider: &InProcessClient) -> (Vec<LogLine>, Vec<Event>) {
         match self {
             Self::Log(want) => (insider.last_lines(want).await, Vec::new()),
             Self::Events(wanted) => (Vec::new(), wanted.last(insider, LINES).await),
@@ -86,7 +86,7 @@ impl Feed {
     }
 
     /// Streams rendered lines from `since` on.
-    fn follow(&self, insider: &Insider, since: Timestamp) -> BoxStream<'static, Line> {
+    fn follow(&self, insider: &InProcessClient, since: Timestamp) -> BoxStream<'static, Line> {
         match self {
             Self::Log(want) => {
                 let (lines, insider) = (insider.follow_lines(want, since), insider.clone());
@@ -118,7 +118,7 @@ struct Line {
 /// The state of one browser's feed.
 struct Growing {
     gate: Arc<Gate>,
-    visit: Visit,
+    visit: UiRequest,
     lines: BoxStream<'static, Vec<Line>>,
     /// Time of the newest line sent. A reconnecting browser resumes from there.
     newest: Timestamp,
@@ -130,7 +130,7 @@ struct Growing {
 pub(crate) fn follow(
     gate: Arc<Gate>,
     visitor: &Visitor,
-    visit: Visit,
+    visit: UiRequest,
     feed: &Feed,
     place: OwnedSemaphorePermit,
 ) -> Response<Body> {

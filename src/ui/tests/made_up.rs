@@ -11,7 +11,7 @@ use swarmr_spec::{
     SecretSpec, ServiceId, ServiceSpec, TaskId, Timestamp, TokenId,
 };
 use swarmr_state::command::{NewTask, NodeObservation, TaskReport};
-use swarmr_state::encoding::rare::Rare;
+use swarmr_state::encoding::rare::DefaultBox;
 use swarmr_state::objects::node::NodeState;
 use swarmr_state::objects::task::{
     ContainerStatus, DesiredState, NodeRejection, Slot, TaskState, Waiting,
@@ -85,11 +85,11 @@ pub(super) fn cluster() -> State {
             spec_version,
             node,
             desired: DesiredState::Running,
-            gate: Rare::default(),
+            gate: DefaultBox::default(),
             in_rollout: false,
             in_move: false,
             taken_at: None,
-            restarts: Rare::default(),
+            restarts: DefaultBox::default(),
         })
     };
     let (first, second) = (NodeId::from_bits(1), NodeId::from_bits(2));
@@ -208,11 +208,11 @@ pub(super) fn furnished() -> State {
                 spec_version,
                 node: None,
                 desired: DesiredState::Running,
-                gate: Rare::default(),
+                gate: DefaultBox::default(),
                 in_rollout: false,
                 in_move: false,
                 taken_at: None,
-                restarts: Rare::default(),
+                restarts: DefaultBox::default(),
             }),
             Change::Assign {
                 task,

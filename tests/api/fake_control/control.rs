@@ -9,15 +9,15 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use async_trait::async_trait;
 use swarmr::api::Control;
 use swarmr::api::control::{
-    Consensus, InitRequest, JoinRequest, Lag, LifecycleError, Pipe, ProposeError, RestoreRequest,
-    Standing, Unavailable,
+    Consensus, InitRequest, JoinRequest, Lag, LifecycleError, LocalNodeState, Pipe, ProposeError,
+    RestoreRequest, Unavailable,
 };
-use swarmr::api::wire::doctor::Examination;
-use swarmr::api::wire::planning::{Explanation, Rehearsal};
+use swarmr::api::wire::doctor::DriftReport;
+use swarmr::api::wire::planning::{DryRun, Explanation};
 use swarmr::api::wire::service::Settled;
 use swarmr::daemon::planning;
 use swarmr::message::image::{HeldImage, ImageHolder};
-use swarmr::message::load::{HistoryWant, LoadHistory, Loads, Subject};
+use swarmr::message::load::{HistoryQuery, LoadHistory, Loads, Subject};
 use swarmr::message::volume::HeldVolume;
 use swarmr::spec::{ClusterId, NetworkId, NodeId, Role, ServiceId, TaskId, Timestamp, UnlockKey};
 use swarmr::state::cluster::Authority;
@@ -33,8 +33,8 @@ impl Control for FakeControl {
         _node: NodeId,
         _addr: &str,
         _mend: bool,
-    ) -> Result<Examination, String> {
-        Ok(Examination::default())
+    ) -> Result<DriftReport, String> {
+        Ok(DriftReport::default())
     }
 
     async fn reach_engine(&self, node: NodeId, _addr: &str) -> Result<Pipe, String> {
@@ -89,7 +89,7 @@ impl Control for FakeControl {
         &self,
         node: NodeId,
         _addr: &str,
-        want: HistoryWant,
+        want: HistoryQuery,
     ) -> Result<LoadHistory, String> {
         let load = lock(&self.loads).get(&node).cloned().ok_or("no answer")?;
         let mut history = LoadHistory {
@@ -141,7 +141,7 @@ impl Control for FakeControl {
         Ok(())
     }
 
-    fn standing(&self) -> Standing {
+    fn standing(&self) -> LocalNodeState {
         lock(&self.standing).clone()
     }
 
@@ -160,15 +160,15 @@ impl Control for FakeControl {
     async fn read(&self) -> Result<Arc<State>, Unavailable> {
         assert!(!self.faults.panics.load(Ordering::Relaxed), "told to panic");
         match self.standing() {
-            Standing::Member {
+            LocalNodeState::Member {
                 role: Role::Worker, ..
             } => Err(Unavailable::NotManager),
-            Standing::Member { .. } if self.faults.no_quorum.load(Ordering::Relaxed) => Err(
+            LocalNodeState::Member { .. } if self.faults.no_quorum.load(Ordering::Relaxed) => Err(
                 Unavailable::NoQuorum("no quorum: 1 of 3 managers answer".to_owned()),
             ),
-            Standing::Member { .. } => Ok(self.state()),
-            Standing::Locked => Err(Unavailable::Locked),
-            Standing::Inactive | Standing::Pending | Standing::Twin { .. } => {
+            LocalNodeState::Member { .. } => Ok(self.state()),
+            LocalNodeState::Locked => Err(Unavailable::Locked),
+            LocalNodeState::Inactive | LocalNodeState::Pending | LocalNodeState::Twin { .. } => {
                 Err(Unavailable::NotInCluster)
             }
         }
@@ -199,7 +199,7 @@ impl Control for FakeControl {
     }
 
     async fn init(&self, request: InitRequest) -> Result<NodeId, LifecycleError> {
-        if self.standing() != Standing::Inactive {
+        if self.standing() != LocalNodeState::Inactive {
             return Err(LifecycleError::AlreadyMember);
         }
         let node = NodeId::from_bits(self.fresh_id());
@@ -217,7 +217,7 @@ impl Control for FakeControl {
     }
 
     async fn join(&self, request: JoinRequest) -> Result<NodeId, LifecycleError> {
-        if self.standing() != Standing::Inactive {
+        if self.standing() != LocalNodeState::Inactive {
             return Err(LifecycleError::AlreadyMember);
         }
         if request.token != WORKER_TOKEN {
@@ -245,12 +245,12 @@ impl Control for FakeControl {
 
     async fn leave(&self, force: bool) -> Result<(), LifecycleError> {
         match self.standing() {
-            Standing::Inactive => Err(LifecycleError::NotMember),
+            LocalNodeState::Inactive => Err(LifecycleError::NotMember),
             _ if !force => Err(LifecycleError::Unsafe(
                 "this is the last manager: leaving ends the cluster; use --force".to_owned(),
             )),
             _ => {
-                self.set_standing(Standing::Inactive);
+                self.set_standing(LocalNodeState::Inactive);
                 Ok(())
             }
         }
@@ -292,7 +292,7 @@ impl Control for FakeControl {
         state: &State,
         op: Op,
         service: (ServiceId, &str),
-    ) -> Result<Rehearsal, Rejected> {
+    ) -> Result<DryRun, Rejected> {
         planning::rehearse(state, op, service, self.now())
     }
 

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use swarmr::api::control::{Consensus, Standing};
+use swarmr::api::control::{Consensus, LocalNodeState};
 use swarmr::api::{Control as _, EngineProxy};
 use swarmr::message::image::{HeldImage, ImageHolder};
 use swarmr::message::load::NodeLoad;
@@ -18,7 +18,7 @@ use swarmr::spec::{
 use swarmr::state::cluster::{Authority, JoinTokens};
 use swarmr::state::command::{AddNode, Change, InitCluster, NewTask, NodeObservation, TaskReport};
 use swarmr::state::node::{NodeDescription, NodeState};
-use swarmr::state::rare::Rare;
+use swarmr::state::rare::DefaultBox;
 use swarmr::state::task::{ContainerStatus, DesiredState, Slot, TaskState};
 use swarmr::state::{Command, Op, Origin, Reply, State};
 use tokio::sync::watch;
@@ -41,7 +41,7 @@ pub(crate) struct Faults {
 pub(crate) struct FakeControl {
     state: Mutex<State>,
     publisher: watch::Sender<Arc<State>>,
-    standing: Mutex<Standing>,
+    standing: Mutex<LocalNodeState>,
     consensus: Mutex<Consensus>,
     /// The engine proxies of other nodes.
     proxies: Mutex<BTreeMap<NodeId, EngineProxy>>,
@@ -72,7 +72,7 @@ impl FakeControl {
         Self {
             state: Mutex::default(),
             publisher: watch::channel(Arc::default()).0,
-            standing: Mutex::new(Standing::Inactive),
+            standing: Mutex::new(LocalNodeState::Inactive),
             consensus: Mutex::default(),
             proxies: Mutex::default(),
             ids: AtomicU64::new(1),
@@ -129,7 +129,7 @@ impl FakeControl {
         };
     }
 
-    pub(crate) fn set_standing(&self, standing: Standing) {
+    pub(crate) fn set_standing(&self, standing: LocalNodeState) {
         *lock(&self.standing) = standing;
     }
 
@@ -205,8 +205,8 @@ impl FakeControl {
                 spec_version,
                 node: None,
                 desired,
-                gate: Rare::default(),
-                restarts: Rare::default(),
+                gate: DefaultBox::default(),
+                restarts: DefaultBox::default(),
                 in_rollout: false,
                 in_move: false,
                 taken_at: None,
@@ -272,7 +272,7 @@ impl FakeControl {
             first_raft_id: 1,
         })));
         self.node_state(node, NodeState::Ready);
-        self.set_standing(Standing::Member {
+        self.set_standing(LocalNodeState::Member {
             node,
             cluster,
             role: Role::Manager,

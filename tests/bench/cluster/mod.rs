@@ -5,7 +5,7 @@ mod objects;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use swarmr::plan::Agenda;
+use swarmr::plan::WorkQueue;
 use swarmr::spec::{
     Availability, Nanos, NodeId, NodeSpec, ServiceId, ServiceSpec, TaskId, Timestamp,
 };
@@ -37,7 +37,7 @@ const BATCH: usize = 10_000;
 #[derive(Debug)]
 pub(crate) struct Cluster {
     state: State,
-    agenda: Agenda,
+    agenda: WorkQueue,
     now: Timestamp,
     size: Size,
     next_id: u128,
@@ -77,7 +77,7 @@ impl Cluster {
     fn without_services(size: Size) -> Self {
         let mut cluster = Self {
             state: State::default(),
-            agenda: Agenda::new_leader(),
+            agenda: WorkQueue::new_leader(),
             now: Timestamp(1_700_000_000_000_000_000),
             size,
             next_id: 1,

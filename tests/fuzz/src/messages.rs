@@ -11,7 +11,7 @@ use swarmr::message::join::{
 use swarmr::message::session::{ToAgent, ToManager};
 use swarmr::message::{control, image};
 use swarmr::state::{Command, Op};
-use swarmr_net::gossip::{DATAGRAM_BYTES, Gossip, NodeId, Output, Roster, Time, Timing};
+use swarmr_net::gossip::{DATAGRAM_BYTES, Gossip, MemberRings, NodeId, Output, Time, Timing};
 use swarmr_net::identity::requested_key;
 
 use crate::{Target, target, texts};
@@ -22,10 +22,10 @@ pub(crate) const TARGETS: &[Target] = &[
         // A read index, and the refusal of a malformed request.
         vec![vec![1, 5, 7], vec![1, 6, 0]]
     }),
-    target("control-ask", again::<control::Ask>, || {
+    target("control-ask", again::<control::ControlRequest>, || {
         known("calls", "Ask-")
     }),
-    target("control-answer", again::<control::Answer>, || {
+    target("control-answer", again::<control::ControlResponse>, || {
         known("calls", "Answer-")
     }),
     target("session-to-manager", again::<ToManager>, || {
@@ -44,8 +44,10 @@ pub(crate) const TARGETS: &[Target] = &[
             .map(|name| known("joining", name))
             .concat()
     }),
-    target("image-ask", again::<image::Ask>, || known("images", "Ask-")),
-    target("image-answer", again::<image::Answer>, || {
+    target("image-ask", again::<image::ImageRequest>, || {
+        known("images", "Ask-")
+    }),
+    target("image-answer", again::<image::ImageResponse>, || {
         known("images", "Answer-")
     }),
     target("operation", again::<Op>, || known("operations", "Op-")),
@@ -161,7 +163,7 @@ fn gossip(bytes: &[u8]) -> Option<()> {
     let now = Time::from_micros(1_000_000);
     let mut gossip = Gossip::new(NodeId(1), 5, 1, Timing::default(), now);
     let members = [1, 2, 3, 4].map(NodeId);
-    gossip.set_members(now, Arc::new(Roster::new(members)));
+    gossip.set_members(now, Arc::new(MemberRings::new(members)));
     gossip.receive(now, NodeId(2), bytes);
     gossip.wake(now + Duration::from_secs(30));
     while let Some(output) = gossip.take() {

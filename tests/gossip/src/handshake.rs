@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context, Result};
 use nix::sys::resource::{UsageWho, getrusage};
 use swarmr_net::identity::{Ca, NodeIdentity, NodeKey, Role};
-use swarmr_net::quic::{Access, Connection, Credentials, Door, Router};
+use swarmr_net::quic::{Access, Connection, Credentials, Endpoint, Router};
 use tokio::net::UdpSocket;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -23,8 +23,8 @@ const IP_AND_UDP: u64 = 28;
 /// The QUIC endpoints of two nodes, with certificates like those that managers issue.
 #[derive(Debug)]
 pub struct Doors {
-    client: Door,
-    server: Door,
+    client: Endpoint,
+    server: Endpoint,
     accepted: mpsc::Receiver<Connection>,
 }
 
@@ -101,13 +101,13 @@ impl Doors {
     }
 }
 
-fn door(ca: &Ca, node: &str) -> Result<Door> {
+fn door(ca: &Ca, node: &str) -> Result<Endpoint> {
     let key = NodeKey::generate()?;
     let day = Duration::from_secs(24 * 3_600);
     let (csr, now) = (key.csr()?, SystemTime::now());
     let chain = ca.issue(&csr, node, Role::Worker, CLUSTER, day, now)?;
     let identity = NodeIdentity::from_pem(&chain, key, ca.root_pem())?;
-    Ok(Door::bind(ANY_PORT, Credentials::new(identity)?)?)
+    Ok(Endpoint::bind(ANY_PORT, Credentials::new(identity)?)?)
 }
 
 /// Relays packets between the two ends with a delay.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use swarmr_net::gossip::{
-    Event, Fact, Gossip, NodeId, Output, Phase, Roster, TaskId, Time, Timing,
+    Event, Fact, Gossip, MemberRings, NodeId, Output, Phase, TaskId, Time, Timing,
 };
 
 use crate::dice::mix;
@@ -24,7 +24,7 @@ impl Packet for Vec<u8> {
 
 impl Swarmr {
     /// Starts a new process of the node at `now`.
-    pub fn start(node: usize, start: u64, roster: &Arc<Roster>, seed: u64, now: u64) -> Self {
+    pub fn start(node: usize, start: u64, roster: &Arc<MemberRings>, seed: u64, now: u64) -> Self {
         let now = Time::from_micros(now);
         let seed = mix(seed ^ mix(node as u64));
         let mut gossip = Gossip::new(id(node), start, seed, Timing::default(), now);
@@ -32,8 +32,8 @@ impl Swarmr {
         Self { gossip, changes: 0 }
     }
 
-    pub fn roster(count: usize) -> Arc<Roster> {
-        Arc::new(Roster::new((0..count).map(id)))
+    pub fn roster(count: usize) -> Arc<MemberRings> {
+        Arc::new(MemberRings::new((0..count).map(id)))
     }
 
     /// Creates a cluster in its steady state, with all nodes known and connected, and runs it for

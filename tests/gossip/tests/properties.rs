@@ -7,7 +7,7 @@ use gossipsim::{
     Kind, Machine as _, Network, Stops, Swarmr, Told, Transport, World, crashes, idle_bytes,
     spreads, watch,
 };
-use swarmr_net::gossip::{Gossip, NodeId, Output, Roster, Standing, Time, Timing};
+use swarmr_net::gossip::{Gossip, MemberRings, MemberState, NodeId, Output, Time, Timing};
 
 const SECOND: u64 = 1_000_000;
 
@@ -171,7 +171,11 @@ fn the_halves_of_a_divided_network_find_each_other() {
         for node in living(&world) {
             let gossip = &world.machine(node).gossip;
             for id in Swarmr::roster(60).members() {
-                assert_eq!(gossip.standing(*id), Some(Standing::Alive), "seed {seed}");
+                assert_eq!(
+                    gossip.standing(*id),
+                    Some(MemberState::Alive),
+                    "seed {seed}"
+                );
             }
         }
     }
@@ -233,12 +237,12 @@ fn the_same_seed_gives_the_same_run() {
 fn nobody_outside_the_cluster_is_believed_or_answered() {
     let drain = |gossip: &mut Gossip| std::iter::from_fn(|| gossip.take()).collect::<Vec<_>>();
     let members = [1, 2, 3].map(NodeId);
-    let all = Arc::new(Roster::new(members.into_iter().chain([NodeId(66)])));
+    let all = Arc::new(MemberRings::new(members.into_iter().chain([NodeId(66)])));
     let now = Time::from_micros(SECOND);
     let mut stranger = Gossip::new(NodeId(66), 9, 9, Timing::default(), now);
     stranger.set_members(now, all);
     let mut node = Gossip::new(NodeId(1), 0, 1, Timing::default(), now);
-    node.set_members(now, Arc::new(Roster::new(members)));
+    node.set_members(now, Arc::new(MemberRings::new(members)));
     drain(&mut node);
     let view = node.view();
     let mut said = 0;

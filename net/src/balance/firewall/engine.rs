@@ -13,7 +13,7 @@ use super::rules::{Bridges, bridges};
 use super::{DEADLINE, FirewallError};
 use crate::balance::Family;
 use crate::command::{self, CommandError};
-use crate::overlay::OverlayWant;
+use crate::overlay::DesiredOverlay;
 
 /// Between the two looks that must both find a table empty. A starting engine
 /// removes its rules and writes them again, and a reload may take several steps.
@@ -41,7 +41,7 @@ pub(crate) struct EngineRules {
 
 impl EngineRules {
     /// Takes note of an applied want.
-    pub(crate) fn follow(&mut self, is_wanted: bool, overlay: &OverlayWant) {
+    pub(crate) fn follow(&mut self, is_wanted: bool, overlay: &DesiredOverlay) {
         if !is_wanted {
             *self = Self::default();
             return;

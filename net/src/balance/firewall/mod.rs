@@ -20,7 +20,7 @@ use self::rules::{Bridges, CHAINS, Standing, bridges, change, differences, read,
 use super::Family;
 use super::obstruction::{self, Obstruction};
 use crate::command::{self, CommandError};
-use crate::overlay::OverlayWant;
+use crate::overlay::DesiredOverlay;
 
 pub(super) const DEADLINE: Duration = Duration::from_secs(10);
 
@@ -47,7 +47,7 @@ struct Filter {
 
 impl Firewall {
     /// Installs the rules for the bridges of `overlay` and removes all other swarmr rules.
-    pub async fn put(&mut self, overlay: &OverlayWant) -> Result<(), FirewallError> {
+    pub async fn put(&mut self, overlay: &DesiredOverlay) -> Result<(), FirewallError> {
         let unseen = !self.is_known() || !self.v4.is_open_for(Family::V4, overlay);
         self.v4.put(Family::V4, overlay).await?;
         self.v6.put(Family::V6, overlay).await?;
@@ -67,7 +67,7 @@ impl Firewall {
     /// Returns a description of each difference between the installed and the desired rules.
     pub(crate) async fn compare(
         &mut self,
-        overlay: &OverlayWant,
+        overlay: &DesiredOverlay,
     ) -> Result<Vec<String>, FirewallError> {
         let mut found = self.v4.compare(Family::V4, overlay).await?;
         let more = self.v6.compare(Family::V6, overlay).await?;
@@ -92,11 +92,11 @@ impl Firewall {
 }
 
 impl Filter {
-    fn is_open_for(&self, family: Family, overlay: &OverlayWant) -> bool {
+    fn is_open_for(&self, family: Family, overlay: &DesiredOverlay) -> bool {
         self.known.as_ref() == Some(&bridges(family, overlay))
     }
 
-    async fn put(&mut self, family: Family, overlay: &OverlayWant) -> Result<(), FirewallError> {
+    async fn put(&mut self, family: Family, overlay: &DesiredOverlay) -> Result<(), FirewallError> {
         if self.is_open_for(family, overlay) {
             return Ok(());
         }
@@ -115,7 +115,7 @@ impl Filter {
     async fn compare(
         &mut self,
         family: Family,
-        overlay: &OverlayWant,
+        overlay: &DesiredOverlay,
     ) -> Result<Vec<String>, FirewallError> {
         self.known = None;
         let bridges = bridges(family, overlay);

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use crate::balance::Family;
 use crate::balance::marks::OWN_SERVICE;
-use crate::overlay::{NetworkWant, OverlayWant};
+use crate::overlay::{DesiredNetwork, DesiredOverlay};
 
 /// The engine's chain for third-party rules.
 pub(super) const ENGINES: &str = "DOCKER-USER";
@@ -28,8 +28,8 @@ pub(super) struct Standing {
     input: bool,
 }
 
-pub(super) fn bridges(family: Family, overlay: &OverlayWant) -> Bridges {
-    let speaks = |it: &&NetworkWant| family == Family::V4 || it.subnet6.is_some();
+pub(super) fn bridges(family: Family, overlay: &DesiredOverlay) -> Bridges {
+    let speaks = |it: &&DesiredNetwork| family == Family::V4 || it.subnet6.is_some();
     let networks = overlay.networks.iter().filter(speaks);
     networks.map(|network| network.bridge.clone()).collect()
 }
@@ -135,8 +135,8 @@ mod tests {
 
     use super::*;
 
-    fn network(bridge: &str, internal: bool) -> NetworkWant {
-        NetworkWant {
+    fn network(bridge: &str, internal: bool) -> DesiredNetwork {
+        DesiredNetwork {
             id: bridge.to_owned(),
             bridge: bridge.to_owned(),
             vni: 4097,
@@ -165,7 +165,7 @@ mod tests {
 
     #[test]
     fn every_bridge_is_open_to_itself_and_to_translated_connections() {
-        let mut want = OverlayWant {
+        let mut want = DesiredOverlay {
             networks: vec![network("b", false), network("a", true)],
         };
         let end = "-m comment --comment swarmr -j ACCEPT";

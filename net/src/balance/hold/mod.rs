@@ -26,7 +26,7 @@ use self::socket::{addresses, bind, is_impossible};
 use super::holder::holder_of;
 use super::relay::{Relays, serve};
 use super::sleep::{DOOR, asked_port};
-use super::{Holder, PortBinding, Protocol, RelayWant, SleepWant};
+use super::{DesiredActivation, DesiredRelay, Holder, PortBinding, Protocol};
 
 /// A port cannot be bound, so it is not published on this host.
 #[derive(Debug, Clone, PartialEq, Eq, Error, Serialize, Deserialize)]
@@ -74,7 +74,7 @@ struct PortHold {
     /// Has no socket for a protocol or family that the kernel does not support. No other process
     /// can bind those ports either.
     sockets: Vec<PortSocket>,
-    relay: watch::Sender<RelayWant>,
+    relay: watch::Sender<DesiredRelay>,
 }
 
 #[derive(Debug)]
@@ -88,7 +88,7 @@ struct PortSocket {
 impl Holds {
     /// Binds the ports in `wanted` that are not held yet and updates their relay settings. Releases
     /// a port only if it is now wanted on other addresses.
-    pub fn take(&mut self, wanted: &BTreeMap<PortBinding, RelayWant>) -> Vec<HoldProblem> {
+    pub fn take(&mut self, wanted: &BTreeMap<PortBinding, DesiredRelay>) -> Vec<HoldProblem> {
         let mut problems = Vec::new();
         self.held
             .retain(|held, _| wanted.contains_key(held) || !is_elsewhere(*held, wanted));
@@ -114,7 +114,7 @@ impl Holds {
     }
 
     /// Updates the listeners that hold connections for services that are scaled to zero.
-    pub fn sleep(&mut self, want: &SleepWant) {
+    pub fn sleep(&mut self, want: &DesiredActivation) {
         let is_wanted = |at: &IpAddr, door: &Door| want.doors.get(at) == Some(&door.service);
         self.doors.retain(|at, door| is_wanted(at, door));
         for (&at, &service) in &want.doors {
@@ -185,7 +185,7 @@ impl Door {
     fn open(at: IpAddr, service: Ipv4Addr, relays: &Relays) -> io::Result<Self> {
         let socket = bind(Protocol::Tcp, SocketAddr::from((at, DOOR)))?;
         let listener = TcpListener::from_std(socket.into())?;
-        let want = move |client: &TcpStream| RelayWant {
+        let want = move |client: &TcpStream| DesiredRelay {
             to: asked_port(client)
                 .ok()
                 .map(|port| SocketAddrV4::new(service, port)),
@@ -204,7 +204,7 @@ impl PortHold {
     fn empty() -> Self {
         Self {
             sockets: Vec::new(),
-            relay: watch::Sender::new(RelayWant::default()),
+            relay: watch::Sender::new(DesiredRelay::default()),
         }
     }
 
@@ -227,7 +227,7 @@ impl PortHold {
     }
 
     /// Applies the relay settings to new connections.
-    fn relay(&mut self, binding: PortBinding, want: RelayWant, relays: &Relays) {
+    fn relay(&mut self, binding: PortBinding, want: DesiredRelay, relays: &Relays) {
         self.relay.send_replace(want);
         for socket in &mut self.sockets {
             let is_relayed = socket.ipv6 || want.proxy.is_some() || want.wakes;
@@ -252,7 +252,7 @@ impl PortHold {
 
 /// Returns whether the same port is wanted with a different binding, which `held` could conflict
 /// with.
-fn is_elsewhere(held: PortBinding, wanted: &BTreeMap<PortBinding, RelayWant>) -> bool {
+fn is_elsewhere(held: PortBinding, wanted: &BTreeMap<PortBinding, DesiredRelay>) -> bool {
     let (protocol, port) = (held.protocol, held.port);
     let mut from = wanted.range(PortBinding::everywhere(protocol, port)..);
     let next = from.next().map(|(next, _)| (next.protocol, next.port));
@@ -282,9 +282,11 @@ mod tests {
         listener.local_addr().unwrap().port()
     }
 
-    fn wants(bindings: impl IntoIterator<Item = PortBinding>) -> BTreeMap<PortBinding, RelayWant> {
+    fn wants(
+        bindings: impl IntoIterator<Item = PortBinding>,
+    ) -> BTreeMap<PortBinding, DesiredRelay> {
         let bindings = bindings.into_iter();
-        bindings.map(|it| (it, RelayWant::default())).collect()
+        bindings.map(|it| (it, DesiredRelay::default())).collect()
     }
 
     /// Polls `done` for a while. A child process that another test is spawning may briefly keep a

@@ -12,7 +12,7 @@ use std::ops::Range;
 use super::element::{Class, Edit, Element};
 use super::segment::Side;
 use super::subnets::Subnets;
-use super::{Address, PortBinding, PublishedWant, VipWant};
+use super::{Address, DesiredPort, DesiredVip, PortBinding};
 
 /// Maximum length of the service name in an element's comment.
 const COMMENT_CHARS: usize = 60;
@@ -41,8 +41,8 @@ struct Placed<A> {
 #[derive(Debug)]
 pub(super) struct Places<A> {
     subnets: Subnets<A>,
-    vips: Vec<VipWant<A>>,
-    published: Vec<PublishedWant<A>>,
+    vips: Vec<DesiredVip<A>>,
+    published: Vec<DesiredPort<A>>,
     shown: Vec<A>,
     placed: BTreeMap<Key<A>, Placed<A>>,
     /// Reference counts of VIPs and of serving containers.
@@ -110,8 +110,8 @@ impl<A: Address> Places<A> {
         let (gone, come) = differing(&self.published, &side.published, whole);
         let come = &side.published[come];
         let gone: Vec<_> = self.published.splice(gone, come.iter().cloned()).collect();
-        let kept: BTreeSet<_> = come.iter().map(PublishedWant::binding).collect();
-        for port in gone.iter().map(PublishedWant::binding) {
+        let kept: BTreeSet<_> = come.iter().map(DesiredPort::binding).collect();
+        for port in gone.iter().map(DesiredPort::binding) {
             if !kept.contains(&port) {
                 self.place(Key::Port(port), None, &mut change);
             }
@@ -148,7 +148,7 @@ impl<A: Address> Places<A> {
         }
     }
 
-    fn place_vip(&mut self, vip: &VipWant<A>, change: &mut Change<A>) {
+    fn place_vip(&mut self, vip: &DesiredVip<A>, change: &mut Change<A>) {
         let key = Key::Service(vip.address);
         if !self.subnets.have(vip.address) {
             return self.place(key, None, change);
@@ -159,7 +159,7 @@ impl<A: Address> Places<A> {
         self.place(key, Some(placed), change);
     }
 
-    fn place_port(&mut self, port: &PublishedWant<A>, change: &mut Change<A>) {
+    fn place_port(&mut self, port: &DesiredPort<A>, change: &mut Change<A>) {
         let key = Key::Port(port.binding());
         let backends = port.backends.iter().copied();
         let reachable = backends.filter(|it| self.subnets.have(*it)).collect();

@@ -8,7 +8,7 @@ use proptest::prelude::*;
 
 use super::super::element::Set;
 use super::super::segment::Segment;
-use super::super::{BalanceWant, Protocol};
+use super::super::{DesiredBalancing, Protocol};
 use super::*;
 
 fn ip(last: u8) -> Ipv4Addr {
@@ -38,7 +38,7 @@ fn subnet(third: u8, internal: bool) -> Segment<Ipv4Addr> {
 fn side(
     segments: Vec<Segment<Ipv4Addr>>,
     shown: Vec<Ipv4Addr>,
-    balance: &BalanceWant,
+    balance: &DesiredBalancing,
 ) -> Side<'_, Ipv4Addr> {
     Side {
         segments,
@@ -54,8 +54,8 @@ fn side(
     }
 }
 
-fn vip(last: u8, backends: &[u8], sticky: bool) -> VipWant {
-    VipWant {
+fn vip(last: u8, backends: &[u8], sticky: bool) -> DesiredVip {
+    DesiredVip {
         name: format!("web-{last}"),
         address: ip(last),
         backends: backends.iter().map(|it| ip(*it)).collect(),
@@ -63,8 +63,8 @@ fn vip(last: u8, backends: &[u8], sticky: bool) -> VipWant {
     }
 }
 
-fn port(number: u16, backends: Vec<Ipv4Addr>) -> PublishedWant {
-    PublishedWant {
+fn port(number: u16, backends: Vec<Ipv4Addr>) -> DesiredPort {
+    DesiredPort {
         name: "web".to_owned(),
         protocol: Protocol::Tcp,
         port: number,
@@ -79,11 +79,11 @@ fn port(number: u16, backends: Vec<Ipv4Addr>) -> PublishedWant {
     }
 }
 
-fn balance(vips: Vec<VipWant>, published: Vec<PublishedWant>) -> BalanceWant {
-    BalanceWant {
+fn balance(vips: Vec<DesiredVip>, published: Vec<DesiredPort>) -> DesiredBalancing {
+    DesiredBalancing {
         vips,
         published,
-        ..BalanceWant::default()
+        ..DesiredBalancing::default()
     }
 }
 
@@ -208,7 +208,7 @@ fn a_name_cannot_break_out_of_its_comment() {
     assert_eq!(comment("a\"; flush ruleset \n#"), "aflushruleset");
 }
 
-fn some_balance() -> impl Strategy<Value = BalanceWant> {
+fn some_balance() -> impl Strategy<Value = DesiredBalancing> {
     let backends = || prop::collection::vec(10_u8..20, 0..5);
     let vips = prop::collection::btree_map(100_u8..106, (backends(), any::<bool>()), 0..5);
     let ports = prop::collection::btree_map(80_u16..86, backends(), 0..5);
@@ -230,7 +230,7 @@ proptest! {
     ) {
         let mut places = Places::default();
         let mut kernel = Kernel::default();
-        let mut before = BalanceWant::default();
+        let mut before = DesiredBalancing::default();
         for (want, shown) in &wants {
             let old = kernel.clone();
             let subnets = match shown {
@@ -251,7 +251,7 @@ proptest! {
                 prop_assert_eq!(&now, &set);
                 prop_assert!(leads.len() == vip.backends.len());
                 // During the change, a packet may see the old class and the new slots.
-                let served = before.vips.iter().any(|it: &VipWant| {
+                let served = before.vips.iter().any(|it: &DesiredVip| {
                     it.address == vip.address && !it.backends.is_empty()
                 });
                 if served && !vip.backends.is_empty() {

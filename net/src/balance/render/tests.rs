@@ -5,17 +5,17 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 
-use super::super::{BalanceWant, VipWant};
+use super::super::{DesiredBalancing, DesiredVip};
 use super::*;
-use crate::overlay::{NetworkWant, OverlayWant, PeerWant, RemoteWant, Subnet};
+use crate::overlay::{DesiredNetwork, DesiredOverlay, DesiredPeer, DesiredRemote, Subnet};
 
 fn ip(last: u8) -> Ipv4Addr {
     Ipv4Addr::new(10, 0, 1, last)
 }
 
-fn network() -> NetworkWant {
+fn network() -> DesiredNetwork {
     let vtep = Ipv4Addr::new(192, 0, 2, 2);
-    NetworkWant {
+    DesiredNetwork {
         id: "app".to_owned(),
         bridge: "br-app".to_owned(),
         vni: 4097,
@@ -26,18 +26,18 @@ fn network() -> NetworkWant {
         subnet: Subnet::new(ip(0), 24).unwrap(),
         subnet6: None,
         gateway: ip(1),
-        peers: vec![PeerWant {
+        peers: vec![DesiredPeer {
             vtep,
             gateway: ip(2),
         }],
         peer_sources: Vec::new(),
-        remotes: vec![RemoteWant::new(ip(21), vtep)],
+        remotes: vec![DesiredRemote::new(ip(21), vtep)],
         vips: vec![ip(100), ip(101)],
         internal: false,
     }
 }
 
-pub(in crate::balance) fn overlay() -> OverlayWant {
+pub(in crate::balance) fn overlay() -> DesiredOverlay {
     let mut secret = network();
     secret.bridge = "br-in".to_owned();
     secret.vni = 4098;
@@ -48,19 +48,19 @@ pub(in crate::balance) fn overlay() -> OverlayWant {
     secret.vips = Vec::new();
     secret.underlay = None;
     secret.internal = true;
-    OverlayWant {
+    DesiredOverlay {
         networks: vec![network(), secret],
     }
 }
 
 fn rendered() -> Ruleset {
-    let (overlay, balance) = (overlay(), BalanceWant::default());
+    let (overlay, balance) = (overlay(), DesiredBalancing::default());
     let (services, ports) = classes();
     render(&Side::v4(&overlay, &balance), (&services, &ports))
 }
 
 fn rendered6() -> Ruleset {
-    let (mut overlay, balance) = (overlay(), BalanceWant::default());
+    let (mut overlay, balance) = (overlay(), DesiredBalancing::default());
     for (number, network) in overlay.networks.iter_mut().enumerate() {
         network.subnet6 = Some(format!("fd00:{number}::/64").parse().unwrap());
     }
@@ -128,16 +128,16 @@ fn smaller_classes_are_asked_first_and_sticky_ones_last() {
 #[test]
 fn callers_wait_at_a_door_of_their_own_network() {
     let (overlay, address) = (overlay(), ip(100));
-    let vip = VipWant {
+    let vip = DesiredVip {
         name: "web".to_owned(),
         address,
         backends: Vec::new(),
         sticky: false,
     };
-    let balance = BalanceWant {
+    let balance = DesiredBalancing {
         vips: vec![vip],
         waking: BTreeSet::from([address]),
-        ..BalanceWant::default()
+        ..DesiredBalancing::default()
     };
     let (services, ports) = classes();
     let ruleset = render(&Side::v4(&overlay, &balance), (&services, &ports));

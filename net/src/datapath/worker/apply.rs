@@ -4,20 +4,20 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use super::Worker;
-use crate::balance::{BalanceWant, Flows, Outcome, PortBinding, Protocol, SleepWant};
-use crate::datapath::{Problem, Want};
-use crate::overlay::{OverlayWant, Plan};
+use crate::balance::{DesiredActivation, DesiredBalancing, Flows, Outcome, PortBinding, Protocol};
+use crate::datapath::{DesiredState, Problem};
+use crate::overlay::{DesiredOverlay, Plan};
 
 /// The cleanup that remains after a desired state has been applied.
 #[must_use]
 pub(super) struct Change {
-    before: Option<Want>,
+    before: Option<DesiredState>,
     outcome: Outcome,
 }
 
 impl Worker {
     /// Applies `want`, and returns the problems and the remaining cleanup.
-    pub(super) async fn apply(&mut self, want: Want) -> (Vec<Problem>, Change) {
+    pub(super) async fn apply(&mut self, want: DesiredState) -> (Vec<Problem>, Change) {
         let mut problems = Vec::new();
         let is_first = !std::mem::replace(&mut self.has_applied, true);
         if want.tunnel.is_some() {
@@ -81,7 +81,7 @@ impl Worker {
         self.copy_engine_rules().await;
     }
 
-    async fn open_firewall(&mut self, ready: &OverlayWant, problems: &mut Vec<Problem>) {
+    async fn open_firewall(&mut self, ready: &DesiredOverlay, problems: &mut Vec<Problem>) {
         if let Err(error) = self.firewall.put(ready).await {
             problems.push(error.into());
         }
@@ -90,7 +90,7 @@ impl Worker {
     }
 
     /// Applies the additive half of the overlay changes.
-    async fn build(&mut self, want: &OverlayWant, problems: &mut Vec<Problem>) -> Option<Plan> {
+    async fn build(&mut self, want: &DesiredOverlay, problems: &mut Vec<Problem>) -> Option<Plan> {
         let mut found = Vec::new();
         let mut plan = self.overlay.plan(want, &mut found).await?;
         let mut failed = self.overlay.grow(want, &plan).await;
@@ -107,8 +107,8 @@ impl Worker {
 
     async fn balance(
         &mut self,
-        want: &Want,
-        ready: &OverlayWant,
+        want: &DesiredState,
+        ready: &DesiredOverlay,
         problems: &mut Vec<Problem>,
     ) -> Outcome {
         let mut balance = Cow::Borrowed(&want.balance);
@@ -154,7 +154,7 @@ impl Worker {
 
     /// Updates the scale-to-zero state. This comes last, so that waiting connections are not
     /// released before the rules are in place.
-    async fn sleep(&mut self, want: &SleepWant, problems: &mut Vec<Problem>) {
+    async fn sleep(&mut self, want: &DesiredActivation, problems: &mut Vec<Problem>) {
         if let Err(error) = self.services.sleep(want).await {
             problems.push(error.into());
         }
@@ -166,7 +166,7 @@ impl Worker {
 
     /// Deletes conntrack entries that predate a newly published UDP port, so that the next packet
     /// is balanced even if the sender never pauses.
-    async fn take_over_udp(&mut self, balance: &BalanceWant) {
+    async fn take_over_udp(&mut self, balance: &DesiredBalancing) {
         let served: BTreeSet<u16> = balance
             .published
             .iter()
@@ -181,14 +181,14 @@ impl Worker {
         self.balanced_udp = served;
     }
 
-    async fn tunnel(&mut self, want: &Want, problems: &mut Vec<Problem>) {
+    async fn tunnel(&mut self, want: &DesiredState, problems: &mut Vec<Problem>) {
         let want = want.tunnel.as_ref();
         if let Err(error) = self.carrier.put(want, &mut self.services).await {
             problems.push(error.into());
         }
     }
 
-    async fn name(&mut self, want: &Want, problems: &mut Vec<Problem>) {
+    async fn name(&mut self, want: &DesiredState, problems: &mut Vec<Problem>) {
         match self.services.name(&want.dns).await {
             Ok(unheard) => problems.extend(unheard.into_iter().map(Problem::from)),
             Err(error) => problems.push(error.into()),
@@ -197,7 +197,10 @@ impl Worker {
 }
 
 /// Removes the published ports that `kept` rejects. Copies nothing if it accepts all.
-fn publish_only(balance: &mut Cow<'_, BalanceWant>, mut kept: impl FnMut(PortBinding) -> bool) {
+fn publish_only(
+    balance: &mut Cow<'_, DesiredBalancing>,
+    mut kept: impl FnMut(PortBinding) -> bool,
+) {
     let published = balance.published.iter();
     let kept: Vec<bool> = published.map(|port| kept(port.binding())).collect();
     if kept.iter().all(|kept| *kept) {
@@ -209,14 +212,17 @@ fn publish_only(balance: &mut Cow<'_, BalanceWant>, mut kept: impl FnMut(PortBin
 }
 
 /// Returns `want` without the networks whose bridge does not exist yet.
-pub(super) fn in_place<'a>(want: &'a OverlayWant, plan: Option<&Plan>) -> Cow<'a, OverlayWant> {
+pub(super) fn in_place<'a>(
+    want: &'a DesiredOverlay,
+    plan: Option<&Plan>,
+) -> Cow<'a, DesiredOverlay> {
     let missing = plan.map_or(&[][..], |plan| &plan.missing);
     if missing.is_empty() {
         return Cow::Borrowed(want);
     }
     let networks = want.networks.iter().enumerate();
     let present = networks.filter(|(position, _)| !missing.contains(position));
-    Cow::Owned(OverlayWant {
+    Cow::Owned(DesiredOverlay {
         networks: present.map(|(_, network)| network.clone()).collect(),
     })
 }

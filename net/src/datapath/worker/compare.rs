@@ -2,8 +2,8 @@
 
 use super::Worker;
 use super::apply::in_place;
-use crate::datapath::figures::backends;
-use crate::datapath::{Comparison, Drift, Figures, Part};
+use crate::datapath::stats::backends;
+use crate::datapath::{Comparison, Drift, Part, Stats};
 use crate::in_words;
 use crate::overlay::{OverlayProblem, Plan};
 use crate::tunnel;
@@ -67,10 +67,10 @@ impl Worker {
         plan
     }
 
-    pub(super) async fn count(&mut self) -> Figures {
+    pub(super) async fn count(&mut self) -> Stats {
         // Metrics that are unavailable are left out.
         let plane = self.services.figures().await.unwrap_or_default();
-        Figures {
+        Stats {
             backends: self.want.as_ref().map_or(0, backends),
             changes: self.changes,
             mended: self.memory.counts(),

@@ -14,10 +14,10 @@ use tokio::time::{Instant, MissedTickBehavior, interval, interval_at};
 use super::carrier::Carrier;
 use super::drift::Memory;
 use super::leftovers::Leftovers;
-use super::{Comparison, Figures, Problem, StartError, Want};
+use super::{Comparison, DesiredState, Problem, StartError, Stats};
 use crate::balance::{EngineRules, Firewall, Tables};
 use crate::dataplane::Services;
-use crate::fence::FenceWant;
+use crate::fence::DesiredFence;
 use crate::overlay::{LinkEvents, Overlay};
 
 /// Interval between drift checks.
@@ -43,12 +43,12 @@ const RESTART_PAUSE: Duration = Duration::from_millis(100);
 
 /// A request to the task, with the channel for its response.
 pub(super) enum Request {
-    Apply(Box<Want>, oneshot::Sender<Vec<Problem>>),
+    Apply(Box<DesiredState>, oneshot::Sender<Vec<Problem>>),
     Settle(oneshot::Sender<()>),
-    Fence(FenceWant, oneshot::Sender<Option<Problem>>),
+    Fence(DesiredFence, oneshot::Sender<Option<Problem>>),
     Reconcile(oneshot::Sender<Vec<Problem>>),
     Compare(oneshot::Sender<Comparison>),
-    Count(oneshot::Sender<Figures>),
+    Count(oneshot::Sender<Stats>),
     Close(oneshot::Sender<()>),
     Remove(oneshot::Sender<Vec<Problem>>),
 }
@@ -67,7 +67,7 @@ pub(super) struct Worker {
     carrier: Carrier,
     leftovers: Leftovers,
     /// The latest desired state. Nothing is touched before the first one.
-    want: Option<Want>,
+    want: Option<DesiredState>,
     /// Whether any desired state was applied. `want` is empty while it is reapplied.
     has_applied: bool,
     /// UDP ports that the balancer serves.
@@ -239,7 +239,7 @@ impl Worker {
     }
 
     /// Applies `want` and cleans up stale connections.
-    async fn change(&mut self, want: Want) -> Vec<Problem> {
+    async fn change(&mut self, want: DesiredState) -> Vec<Problem> {
         let (problems, change) = self.apply(want).await;
         self.settle(change).await;
         problems
@@ -257,7 +257,7 @@ impl Worker {
     async fn remove(mut self) -> Vec<Problem> {
         self.overlay.doubt();
         self.firewall.doubt();
-        let mut problems = self.change(Want::default()).await;
+        let mut problems = self.change(DesiredState::default()).await;
         if let Err(error) = self.tables.remove().await {
             problems.push(error.into());
         }

@@ -16,10 +16,10 @@ use super::message::{Answer, Ask, GENERATION, PlaneFigures};
 use super::server::{others_in, socket_in};
 use super::talk::{talk, yield_all};
 use super::wanted::Wanted;
-use crate::balance::{HoldProblem, PortBinding, RelayWant, SleepWant};
+use crate::balance::{DesiredActivation, DesiredRelay, HoldProblem, PortBinding};
 use crate::dns::{ListenProblem, Table};
-use crate::fence::FenceWant;
-use crate::tunnel::TunnelWant;
+use crate::fence::DesiredFence;
+use crate::tunnel::DesiredTunnel;
 
 /// The command that starts the data plane process.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -85,7 +85,7 @@ impl Remote {
 
     pub(super) async fn hold(
         &mut self,
-        ports: &BTreeMap<PortBinding, RelayWant>,
+        ports: &BTreeMap<PortBinding, DesiredRelay>,
     ) -> Result<(BTreeSet<PortBinding>, Vec<HoldProblem>), RemoteError> {
         self.wanted.ports.extend(ports);
         if !self.wanted.needs_process() {
@@ -146,7 +146,7 @@ impl Remote {
         }
     }
 
-    pub(super) async fn tunnel(&mut self, want: Option<&TunnelWant>) -> Result<(), RemoteError> {
+    pub(super) async fn tunnel(&mut self, want: Option<&DesiredTunnel>) -> Result<(), RemoteError> {
         let want = want.cloned().map(Box::new);
         if self.wanted.tunnel.as_ref() != Some(&want) {
             self.wanted.tunnel = Some(want.clone());
@@ -171,7 +171,7 @@ impl Remote {
         }
     }
 
-    pub(super) async fn fence(&mut self, want: FenceWant) -> Result<(), RemoteError> {
+    pub(super) async fn fence(&mut self, want: DesiredFence) -> Result<(), RemoteError> {
         self.wanted.fence = Some(want.clone());
         if !self.wanted.needs_process() {
             return self.end_if_nothing().await;
@@ -182,7 +182,7 @@ impl Remote {
         }
     }
 
-    pub(super) async fn sleep(&mut self, want: &SleepWant) -> Result<(), RemoteError> {
+    pub(super) async fn sleep(&mut self, want: &DesiredActivation) -> Result<(), RemoteError> {
         let former = self.wanted.sleep.replace(want.clone());
         if !self.wanted.needs_process() {
             return self.end_if_nothing().await;

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
 
-use super::{BridgeHave, Have, Mac, NetworkWant, OverlayWant, TunnelHave, mac_of};
+use super::{
+    DesiredNetwork, DesiredOverlay, Mac, ObservedBridge, ObservedOverlay, ObservedTunnel, mac_of,
+};
 
 /// The name prefix that identifies swarmr's VXLAN devices.
 pub(super) const TUNNEL_PREFIX: &str = "swx-";
@@ -21,7 +23,7 @@ pub enum Step {
     AddTunnel {
         name: String,
         bridge: String,
-        tunnel: TunnelHave,
+        tunnel: ObservedTunnel,
     },
     DeleteTunnel {
         name: String,
@@ -116,7 +118,7 @@ impl Plan {
 ///
 /// A bridge in `have` that no network needs was used by swarmr earlier, so swarmr's configuration
 /// is removed from it.
-pub fn diff(want: &OverlayWant, have: &Have) -> Plan {
+pub fn diff(want: &DesiredOverlay, have: &ObservedOverlay) -> Plan {
     let mut plan = Plan::default();
     let mut wanted_bridges = BTreeSet::new();
     let mut wanted_tunnels = BTreeSet::new();
@@ -146,7 +148,7 @@ pub fn diff(want: &OverlayWant, have: &Have) -> Plan {
 
 /// Returns whether the engine has finished creating the bridge. It adds the gateway address last,
 /// and fails if another process gets there first.
-pub(super) fn is_made(want: &NetworkWant, have: &BridgeHave) -> bool {
+pub(super) fn is_made(want: &DesiredNetwork, have: &ObservedBridge) -> bool {
     let gateway = (want.gateway.into(), want.subnet.prefix());
     let twin = want.twin(want.gateway).zip(want.subnet6);
     let twin = twin.map(|(address, subnet)| (address.into(), subnet.prefix()));
@@ -154,7 +156,7 @@ pub(super) fn is_made(want: &NetworkWant, have: &BridgeHave) -> bool {
     gateways.all(|gateway| have.addresses.contains(&gateway))
 }
 
-fn diff_bridge(want: &NetworkWant, have: &BridgeHave, plan: &mut Plan) {
+fn diff_bridge(want: &DesiredNetwork, have: &ObservedBridge, plan: &mut Plan) {
     let bridge = || want.bridge.clone();
     let mac = mac_of(want.gateway);
     if have.mac != mac || have.mtu != want.mtu || !have.up {
@@ -213,9 +215,9 @@ fn diff_bridge(want: &NetworkWant, have: &BridgeHave, plan: &mut Plan) {
     }
 }
 
-fn diff_tunnel(want: &NetworkWant, have: &Have, plan: &mut Plan) {
+fn diff_tunnel(want: &DesiredNetwork, have: &ObservedOverlay, plan: &mut Plan) {
     let name = tunnel_name(want.vni);
-    let fresh = TunnelHave {
+    let fresh = ObservedTunnel {
         vni: want.vni,
         port: want.port,
         // The kernel reports no local address for a device that has `0.0.0.0`.
@@ -245,8 +247,8 @@ fn diff_tunnel(want: &NetworkWant, have: &Have, plan: &mut Plan) {
 }
 
 /// Returns whether the device's settings match, ignoring its entries.
-fn is_like(have: &TunnelHave, fresh: &TunnelHave) -> bool {
-    let bare = TunnelHave {
+fn is_like(have: &ObservedTunnel, fresh: &ObservedTunnel) -> bool {
+    let bare = ObservedTunnel {
         floods: BTreeSet::new(),
         forwards: BTreeMap::new(),
         entries: BTreeSet::new(),
@@ -255,7 +257,7 @@ fn is_like(have: &TunnelHave, fresh: &TunnelHave) -> bool {
     bare == *fresh
 }
 
-fn diff_entries(want: &NetworkWant, name: &str, have: &TunnelHave, plan: &mut Plan) {
+fn diff_entries(want: &DesiredNetwork, name: &str, have: &ObservedTunnel, plan: &mut Plan) {
     let tunnel = || name.to_owned();
     let floods: BTreeSet<_> = want.peers.iter().map(|peer| peer.vtep).collect();
     for &vtep in floods.difference(&have.floods) {
@@ -314,7 +316,7 @@ const fn whole(address: IpAddr) -> u8 {
 }
 
 /// Removes swarmr's configuration from a bridge that it no longer uses.
-fn clear_bridge(name: &str, have: &BridgeHave, plan: &mut Plan) {
+fn clear_bridge(name: &str, have: &ObservedBridge, plan: &mut Plan) {
     let ours = |(address, prefix): &&(IpAddr, u8)| *prefix == whole(*address);
     for &(address, prefix) in have.addresses.iter().filter(ours) {
         plan.shrink.push(Step::DeleteAddress {

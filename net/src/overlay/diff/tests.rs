@@ -3,10 +3,10 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::overlay::{PeerWant, RemoteWant, Subnet};
+use crate::overlay::{DesiredPeer, DesiredRemote, Subnet};
 
-fn bridge() -> BridgeHave {
-    BridgeHave {
+fn bridge() -> ObservedBridge {
+    ObservedBridge {
         mac: Mac([2, 0, 0, 0, 0, 9]),
         mtu: 1500,
         up: true,
@@ -16,8 +16,8 @@ fn bridge() -> BridgeHave {
     }
 }
 
-fn network() -> NetworkWant {
-    NetworkWant {
+fn network() -> DesiredNetwork {
+    DesiredNetwork {
         id: "app".to_owned(),
         bridge: "br-app".to_owned(),
         vni: 4097,
@@ -28,12 +28,12 @@ fn network() -> NetworkWant {
         subnet: "10.0.1.0/24".parse().unwrap(),
         subnet6: None,
         gateway: Ipv4Addr::new(10, 0, 1, 1),
-        peers: vec![PeerWant {
+        peers: vec![DesiredPeer {
             vtep: Ipv4Addr::new(192, 0, 2, 2),
             gateway: Ipv4Addr::new(10, 0, 1, 2),
         }],
         peer_sources: Vec::new(),
-        remotes: vec![RemoteWant::new(
+        remotes: vec![DesiredRemote::new(
             Ipv4Addr::new(10, 0, 1, 21),
             Ipv4Addr::new(192, 0, 2, 2),
         )],
@@ -42,18 +42,18 @@ fn network() -> NetworkWant {
     }
 }
 
-fn settled() -> (OverlayWant, Have) {
-    let want = OverlayWant {
+fn settled() -> (DesiredOverlay, ObservedOverlay) {
+    let want = DesiredOverlay {
         networks: vec![network()],
     };
-    let mut have = Have::default();
+    let mut have = ObservedOverlay::default();
     have.bridges.insert("br-app".to_owned(), bridge());
     let plan = diff(&want, &have);
     run(&plan, &mut have);
     (want, have)
 }
 
-fn run(plan: &Plan, have: &mut Have) {
+fn run(plan: &Plan, have: &mut ObservedOverlay) {
     for step in plan.grow.iter().chain(&plan.shrink) {
         have.take(step);
     }
@@ -65,10 +65,10 @@ fn lines(steps: &[Step]) -> Vec<String> {
 
 #[test]
 fn a_new_network_is_built_whole_in_the_growing_half() {
-    let want = OverlayWant {
+    let want = DesiredOverlay {
         networks: vec![network()],
     };
-    let mut have = Have::default();
+    let mut have = ObservedOverlay::default();
     have.bridges.insert("br-app".to_owned(), bridge());
     let plan = diff(&want, &have);
     assert_eq!(
@@ -94,7 +94,7 @@ fn a_new_network_is_built_whole_in_the_growing_half() {
 fn a_network_with_ipv6_has_every_address_twice_and_every_station_once() {
     let mut both = network();
     both.subnet6 = Some("fd00:1::/64".parse().unwrap());
-    let want = OverlayWant {
+    let want = DesiredOverlay {
         networks: vec![both],
     };
     let (_, mut have) = settled();
@@ -125,10 +125,10 @@ fn nothing_is_done_where_nothing_changed() {
 
 #[test]
 fn a_network_without_its_bridge_is_left_out_and_named() {
-    let want = OverlayWant {
+    let want = DesiredOverlay {
         networks: vec![network()],
     };
-    let plan = diff(&want, &Have::default());
+    let plan = diff(&want, &ObservedOverlay::default());
     assert!(plan.is_empty());
     assert_eq!(plan.missing, [0]);
 }
@@ -187,7 +187,7 @@ fn a_tunnel_with_the_wrong_port_is_made_anew_with_all_its_entries() {
 #[test]
 fn a_network_that_is_gone_leaves_the_engines_own_address_only() {
     let (_, mut have) = settled();
-    let plan = diff(&OverlayWant::default(), &have);
+    let plan = diff(&DesiredOverlay::default(), &have);
     assert!(plan.grow.is_empty());
     run(&plan, &mut have);
     let left = &have.bridges["br-app"];
@@ -226,10 +226,10 @@ prop_compose! {
         port in prop_oneof![Just(4789_u16), Just(4790)],
         mtu in prop_oneof![Just(1450_u32), Just(1370)],
         dual in any::<bool>(),
-    ) -> NetworkWant {
+    ) -> DesiredNetwork {
         let ip = |last| Ipv4Addr::new(10, 0, position, last);
         let vtep = |last| Ipv4Addr::new(192, 0, 2, last);
-        NetworkWant {
+        DesiredNetwork {
             bridge: format!("br-{position}"),
             vni: 4096 + u32::from(position),
             port,
@@ -237,17 +237,17 @@ prop_compose! {
             subnet: Subnet::new(ip(0), 24).unwrap(),
             subnet6: dual.then(|| format!("fd00:0:0:{position}::/64").parse().unwrap()),
             gateway: ip(1),
-            peers: peers.iter().map(|&it| PeerWant { vtep: vtep(it), gateway: ip(it) }).collect(),
-            remotes: remotes.iter().map(|(&it, &host)| RemoteWant::new(ip(it), vtep(host))).collect(),
+            peers: peers.iter().map(|&it| DesiredPeer { vtep: vtep(it), gateway: ip(it) }).collect(),
+            remotes: remotes.iter().map(|(&it, &host)| DesiredRemote::new(ip(it), vtep(host))).collect(),
             vips: vips.into_iter().map(ip).collect(),
             ..network()
         }
     }
 }
 
-fn some_want() -> impl Strategy<Value = OverlayWant> {
+fn some_want() -> impl Strategy<Value = DesiredOverlay> {
     let network = |position| prop::option::of(some_network(position));
-    (network(1), network(2), network(3)).prop_map(|(a, b, c)| OverlayWant {
+    (network(1), network(2), network(3)).prop_map(|(a, b, c)| DesiredOverlay {
         networks: [a, b, c].into_iter().flatten().collect(),
     })
 }
@@ -259,9 +259,9 @@ proptest! {
         second in some_want(),
         absent in prop::option::of(1_u8..4),
     ) {
-        let mut have = Have::default();
+        let mut have = ObservedOverlay::default();
         for position in (1..4).filter(|it| Some(*it) != absent) {
-            have.bridges.insert(format!("br-{position}"), BridgeHave {
+            have.bridges.insert(format!("br-{position}"), ObservedBridge {
                 addresses: BTreeSet::from([
                     (IpAddr::from([10, 0, position, 1]), 24),
                     (IpAddr::from([0xfd00, 0, 0, u16::from(position), 0, 0, 0, 1]), 64),
@@ -273,7 +273,7 @@ proptest! {
             run(&diff(want, &have), &mut have);
             prop_assert!(diff(want, &have).is_empty());
         }
-        run(&diff(&OverlayWant::default(), &have), &mut have);
+        run(&diff(&DesiredOverlay::default(), &have), &mut have);
         prop_assert!(have.tunnels.is_empty());
     }
 }

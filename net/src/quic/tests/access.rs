@@ -92,7 +92,7 @@ async fn a_worker_cannot_reach_a_manager_route_and_its_handler_never_runs() {
 async fn without_a_certificate_only_anonymous_routes_are_open() {
     let cluster = Cluster::new("c1");
     let server = cluster.serving_manager("m1");
-    let stranger = Door::bind_anonymous(loopback()).unwrap();
+    let stranger = Endpoint::bind_anonymous(loopback()).unwrap();
     let digest = cluster.ca.digest();
     for alpn in [ECHO, CONTROL] {
         let error = stranger

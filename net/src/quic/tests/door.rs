@@ -18,7 +18,7 @@ async fn a_door_on_the_wildcard_serves_and_dials() {
     let cluster = Cluster::new("c1");
     let wildcard = "0.0.0.0:0".parse().unwrap();
     let credentials = Credentials::new(cluster.identity("m1", Role::Manager)).unwrap();
-    let server = Door::bind(wildcard, credentials).unwrap();
+    let server = Endpoint::bind(wildcard, credentials).unwrap();
     server.serve(echo_routes()).unwrap();
     let port = address(&server).port();
     let client = cluster.door("w1", Role::Worker);
@@ -174,7 +174,7 @@ async fn routes_can_be_replaced_while_connections_stay() {
 async fn a_port_in_use_is_named() {
     let taken = std::net::UdpSocket::bind(loopback()).unwrap();
     let address = taken.local_addr().unwrap();
-    let error = Door::bind_anonymous(address).unwrap_err();
+    let error = Endpoint::bind_anonymous(address).unwrap_err();
     assert!(error.to_string().contains(&address.to_string()));
     assert_eq!(error.source.kind(), std::io::ErrorKind::AddrInUse);
 }

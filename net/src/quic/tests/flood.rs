@@ -24,7 +24,7 @@ async fn one_way_relay(target: SocketAddr, tasks: &mut JoinSet<()>) -> SocketAdd
     address
 }
 
-fn flood(attacker: &Door, relay: SocketAddr, digest: [u8; 32], tasks: &mut JoinSet<()>) {
+fn flood(attacker: &Endpoint, relay: SocketAddr, digest: [u8; 32], tasks: &mut JoinSet<()>) {
     for _ in 0..64 {
         let attacker = attacker.clone();
         tasks.spawn(async move {
@@ -46,7 +46,7 @@ async fn half_open_handshakes_are_bounded_and_do_not_keep_a_node_out() {
     };
     let server = door_with(cluster.identity("m1", Role::Manager), limits);
     server.serve(echo_routes()).unwrap();
-    let attacker = Door::bind_anonymous(loopback()).unwrap();
+    let attacker = Endpoint::bind_anonymous(loopback()).unwrap();
     let mut tasks = JoinSet::new();
     let relay = one_way_relay(address(&server), &mut tasks).await;
     flood(&attacker, relay, cluster.ca.digest(), &mut tasks);
@@ -102,7 +102,7 @@ async fn connections_without_a_certificate_are_bounded_per_address() {
     };
     let server = door_with(cluster.identity("m1", Role::Manager), limits);
     server.serve(echo_routes()).unwrap();
-    let stranger = Door::bind_anonymous(loopback()).unwrap();
+    let stranger = Endpoint::bind_anonymous(loopback()).unwrap();
     let connect = || stranger.connect_pinned(address(&server), cluster.ca.digest(), OPEN, PATIENCE);
     let _held = [connect().await.unwrap(), connect().await.unwrap()];
     assert!(matches!(
@@ -127,7 +127,7 @@ async fn a_stranger_cannot_hold_more_streams_than_allowed() {
     let server = cluster.door("m1", Role::Manager);
     let (router, _) = counting(Router::new(), OPEN, Access::Anonymous);
     server.serve(router).unwrap();
-    let stranger = Door::bind_anonymous(loopback()).unwrap();
+    let stranger = Endpoint::bind_anonymous(loopback()).unwrap();
     let connection = stranger
         .connect_pinned(address(&server), cluster.ca.digest(), OPEN, PATIENCE)
         .await

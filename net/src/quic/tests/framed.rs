@@ -6,7 +6,7 @@ use super::*;
 
 const MAX: usize = 1 << 20;
 
-async fn sessions(max_frame: usize) -> (Door, Door, Connection) {
+async fn sessions(max_frame: usize) -> (Endpoint, Endpoint, Connection) {
     let cluster = Cluster::new("c1");
     let server = cluster.door("m1", Role::Manager);
     let router = Router::new().route(

@@ -37,7 +37,7 @@ async fn a_node_joins_with_a_token_and_is_a_member_at_once() {
     });
     server.serve(router).unwrap();
 
-    let joiner = Door::bind_anonymous(loopback()).unwrap();
+    let joiner = Endpoint::bind_anonymous(loopback()).unwrap();
     let connection = joiner
         .connect_pinned(address(&server), *token.digest(), OPEN, PATIENCE)
         .await
@@ -70,7 +70,7 @@ async fn a_node_joins_with_a_token_and_is_a_member_at_once() {
 async fn a_manager_under_another_root_than_the_tokens_is_refused() {
     let cluster = Cluster::new("c1");
     let server = cluster.serving_manager("m1");
-    let joiner = Door::bind_anonymous(loopback()).unwrap();
+    let joiner = Endpoint::bind_anonymous(loopback()).unwrap();
     for bit in [0, 100, 255] {
         let mut digest = cluster.ca.digest();
         digest[bit / 8] ^= 1 << (bit % 8);
@@ -92,7 +92,7 @@ async fn showing_the_right_root_without_being_under_it_is_not_enough() {
         NodeIdentity::from_pem(&chain, impostor.key().clone(), fake.ca.root_pem()).unwrap();
     let server = door_with(impostor, Limits::default());
     server.serve(echo_routes()).unwrap();
-    let joiner = Door::bind_anonymous(loopback()).unwrap();
+    let joiner = Endpoint::bind_anonymous(loopback()).unwrap();
     let error = joiner
         .connect_pinned(address(&server), real.ca.digest(), OPEN, PATIENCE)
         .await
@@ -105,7 +105,7 @@ async fn a_worker_cannot_pass_for_a_manager_to_one_who_joins() {
     let cluster = Cluster::new("c1");
     let worker = cluster.door("w1", Role::Worker);
     worker.serve(echo_routes()).unwrap();
-    let joiner = Door::bind_anonymous(loopback()).unwrap();
+    let joiner = Endpoint::bind_anonymous(loopback()).unwrap();
     let error = joiner
         .connect_pinned(address(&worker), cluster.ca.digest(), OPEN, PATIENCE)
         .await
@@ -117,7 +117,7 @@ async fn a_worker_cannot_pass_for_a_manager_to_one_who_joins() {
 async fn without_an_identity_a_door_neither_dials_members_nor_lets_anyone_in() {
     let cluster = Cluster::new("c1");
     let server = cluster.serving_manager("m1");
-    let nobody = Door::bind_anonymous(loopback()).unwrap();
+    let nobody = Endpoint::bind_anonymous(loopback()).unwrap();
     nobody.serve(echo_routes()).unwrap();
     let error = nobody
         .connect(address(&server), "m1", ECHO, PATIENCE)

@@ -54,7 +54,7 @@ async fn who_came_under_a_root_that_was_given_up_can_be_sent_away() {
         )
     };
     let (former, present) = (door(&old, "w1"), door(&new, "w2"));
-    let connect = |door: Door| {
+    let connect = |door: Endpoint| {
         let server = address(&server);
         async move { door.connect(server, "m1", ECHO, PATIENCE).await.unwrap() }
     };
@@ -80,7 +80,7 @@ async fn disconnect_closes_live_connections_of_that_node_only() {
         cluster.door("w1", Role::Worker),
         cluster.door("w2", Role::Worker),
     );
-    let connect = |door: Door| {
+    let connect = |door: Endpoint| {
         let server = address(&server);
         async move { door.connect(server, "m1", ECHO, PATIENCE).await.unwrap() }
     };
@@ -207,7 +207,7 @@ async fn a_connection_without_a_certificate_ends_after_its_lifetime() {
     };
     let server = door_with(cluster.identity("m1", Role::Manager), limits);
     server.serve(echo_routes()).unwrap();
-    let stranger = Door::bind_anonymous(loopback()).unwrap();
+    let stranger = Endpoint::bind_anonymous(loopback()).unwrap();
     let connection = stranger
         .connect_pinned(address(&server), cluster.ca.digest(), OPEN, PATIENCE)
         .await

@@ -53,28 +53,28 @@ impl Cluster {
         NodeIdentity::from_pem(&chain, key, roots_pem).unwrap()
     }
 
-    fn door(&self, node: &str, role: Role) -> Door {
+    fn door(&self, node: &str, role: Role) -> Endpoint {
         door_with(self.identity(node, role), Limits::default())
     }
 
     /// Starts a manager that echoes calls on all three routes.
-    fn serving_manager(&self, node: &str) -> Door {
+    fn serving_manager(&self, node: &str) -> Endpoint {
         let door = self.door(node, Role::Manager);
         door.serve(echo_routes()).unwrap();
         door
     }
 }
 
-fn door_with(identity: NodeIdentity, limits: Limits) -> Door {
+fn door_with(identity: NodeIdentity, limits: Limits) -> Endpoint {
     let credentials = Credentials::new(identity).unwrap();
-    Door::bind_with(loopback(), credentials, limits).unwrap()
+    Endpoint::bind_with(loopback(), credentials, limits).unwrap()
 }
 
 fn loopback() -> SocketAddr {
     "127.0.0.1:0".parse().unwrap()
 }
 
-fn address(door: &Door) -> SocketAddr {
+fn address(door: &Endpoint) -> SocketAddr {
     door.local_addr().unwrap()
 }
 
@@ -132,7 +132,7 @@ fn counting(router: Router, alpn: &'static str, access: Access) -> (Router, Arc<
 struct Killable {
     runtime: tokio::runtime::Runtime,
     address: SocketAddr,
-    door: Door,
+    door: Endpoint,
 }
 
 impl Killable {
@@ -143,13 +143,13 @@ impl Killable {
     /// Starts a manager that has no identity yet when its socket is bound.
     fn join(identity: NodeIdentity, limits: Limits) -> Self {
         Self::run(|| {
-            let door = Door::bind_with(loopback(), Credentials::anonymous(), limits).unwrap();
+            let door = Endpoint::bind_with(loopback(), Credentials::anonymous(), limits).unwrap();
             door.adopt(identity).unwrap();
             door
         })
     }
 
-    fn run(open: impl FnOnce() -> Door) -> Self {
+    fn run(open: impl FnOnce() -> Endpoint) -> Self {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .enable_all()

@@ -4,7 +4,7 @@ use super::*;
 
 const MAX: usize = 1 << 20;
 
-fn pool(door: &Door) -> Pool {
+fn pool(door: &Endpoint) -> Pool {
     Pool::new(door, PoolOptions::default())
 }
 
@@ -168,11 +168,11 @@ fn patient_limits() -> Limits {
 }
 
 /// Binds the address again, retrying until the old runtime's last task has released the socket.
-async fn rebind(identity: NodeIdentity, address: SocketAddr) -> Door {
+async fn rebind(identity: NodeIdentity, address: SocketAddr) -> Endpoint {
     let binding = async {
         loop {
             let credentials = Credentials::new(identity.clone()).unwrap();
-            match Door::bind_with(address, credentials, patient_limits()) {
+            match Endpoint::bind_with(address, credentials, patient_limits()) {
                 Ok(door) => return door,
                 Err(_) => tokio::time::sleep(Duration::from_millis(5)).await,
             }

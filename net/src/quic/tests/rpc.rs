@@ -4,7 +4,7 @@ use std::sync::atomic::AtomicBool;
 
 use super::*;
 
-async fn pair(router: Router) -> (Door, Door, Connection) {
+async fn pair(router: Router) -> (Endpoint, Endpoint, Connection) {
     let cluster = Cluster::new("c1");
     let server = cluster.door("m1", Role::Manager);
     server.serve(router).unwrap();

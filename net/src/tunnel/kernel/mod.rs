@@ -16,7 +16,7 @@ use std::time::Duration;
 use nix::errno::Errno;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{Traffic, TunnelError, TunnelWant, device};
+use super::{DesiredTunnel, Traffic, TunnelError, device};
 use crate::overlay::NetlinkError;
 use greetings::Greetings;
 use state::diff;
@@ -33,7 +33,7 @@ const LOOKS_AFTER: [Duration; 6] = {
 pub struct KernelTunnel {
     wireguard: Arc<Wireguard>,
     /// The last desired state.
-    want: Option<TunnelWant>,
+    want: Option<DesiredTunnel>,
     /// Whether the device is believed to match `want`.
     is_settled: bool,
     follower: Option<AbortOnDropHandle<()>>,
@@ -52,7 +52,7 @@ impl KernelTunnel {
     }
 
     /// Applies `want`. Sessions with remaining peers continue.
-    pub async fn put(&mut self, want: &TunnelWant) -> Result<(), TunnelError> {
+    pub async fn put(&mut self, want: &DesiredTunnel) -> Result<(), TunnelError> {
         if self.is_settled && self.want.as_ref() == Some(want) {
             return Ok(());
         }
@@ -101,8 +101,8 @@ impl KernelTunnel {
 /// Reconciles the device with `want`, and returns whether anything had to change.
 async fn mend(
     wireguard: &Wireguard,
-    want: &TunnelWant,
-    before: Option<&TunnelWant>,
+    want: &DesiredTunnel,
+    before: Option<&DesiredTunnel>,
 ) -> Result<bool, NetlinkError> {
     let state = wireguard.read().await?;
     let steps = diff(want, before, &state);
@@ -111,7 +111,7 @@ async fn mend(
 }
 
 /// Switches to a peer's next key as soon as the peer uses it.
-async fn follow(wireguard: Arc<Wireguard>, want: TunnelWant) {
+async fn follow(wireguard: Arc<Wireguard>, want: DesiredTunnel) {
     let followed = async {
         let greetings = Greetings::open(want.port).map_err(NetlinkError::Socket)?;
         loop {

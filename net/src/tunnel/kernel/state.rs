@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
 
-use crate::tunnel::want::in_use;
-use crate::tunnel::{DEVICE, PrivateKey, PublicKey, TunnelPeer, TunnelWant};
+use crate::tunnel::desired::in_use;
+use crate::tunnel::{DEVICE, DesiredTunnel, PrivateKey, PublicKey, TunnelPeer};
 
 /// The observed state of the device.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -49,7 +49,11 @@ pub(super) struct Acquaintance {
 
 /// Returns the steps to reach `want`, in an order that leaves no address without a key for longer
 /// than necessary. `before` is the previous desired state.
-pub(super) fn diff(want: &TunnelWant, before: Option<&TunnelWant>, state: &State) -> Vec<Step> {
+pub(super) fn diff(
+    want: &DesiredTunnel,
+    before: Option<&DesiredTunnel>,
+    state: &State,
+) -> Vec<Step> {
     let mut steps = Vec::new();
     if state.port != want.port {
         steps.push(Step::Listen(want.port));
@@ -85,7 +89,7 @@ pub(super) fn diff(want: &TunnelWant, before: Option<&TunnelWant>, state: &State
 
 /// Returns whether the peer's configured endpoint has changed. Otherwise the kernel learns the
 /// actual endpoint from the peer's packets.
-fn has_moved(peer: &TunnelPeer, before: Option<&TunnelWant>) -> bool {
+fn has_moved(peer: &TunnelPeer, before: Option<&DesiredTunnel>) -> bool {
     let mut before = before.iter().flat_map(|before| &before.peers);
     let before = before.find(|it| it.address == peer.address);
     before.is_some_and(|before| before.endpoint != peer.endpoint)

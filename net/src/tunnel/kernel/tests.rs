@@ -6,7 +6,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::state::{Acquaintance, PeerState, State, Step, diff};
-use crate::tunnel::{PrivateKey, PublicKey, TunnelPeer, TunnelWant};
+use crate::tunnel::{DesiredTunnel, PrivateKey, PublicKey, TunnelPeer};
 
 fn key(number: u8) -> PrivateKey {
     format!("{number:064x}").parse().unwrap()
@@ -24,8 +24,8 @@ fn peer(number: u8, keys: &[u8]) -> TunnelPeer {
     }
 }
 
-fn want(own: &[u8], peers: Vec<TunnelPeer>) -> TunnelWant {
-    TunnelWant {
+fn want(own: &[u8], peers: Vec<TunnelPeer>) -> DesiredTunnel {
+    DesiredTunnel {
         address: address(1),
         prefix: 16,
         mtu: 1440,
@@ -61,7 +61,7 @@ impl State {
         }
     }
 
-    fn becomes(&mut self, want: &TunnelWant) {
+    fn becomes(&mut self, want: &DesiredTunnel) {
         let steps = diff(want, None, self);
         self.follow(&steps);
     }
@@ -127,7 +127,7 @@ fn where_a_peer_was_heard_is_believed_until_it_is_said_to_have_moved() {
     assert_eq!(known.endpoint, Some(moved.peers[0].endpoint.into()));
 }
 
-fn any_want() -> impl Strategy<Value = TunnelWant> {
+fn any_want() -> impl Strategy<Value = DesiredTunnel> {
     // Each key belongs to only one peer.
     let keys = |peer: u8| vec(0..4_u8, 0..3).prop_map(move |it| (peer, it));
     (vec(1..5_u8, 0..3), keys(1), keys(2), keys(3)).prop_map(|(own, a, b, c)| {

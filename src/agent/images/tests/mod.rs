@@ -10,15 +10,15 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use futures::future::join_all;
 use swarmr_net::identity::{Ca, NodeIdentity, NodeKey, Role as Certified};
-use swarmr_net::quic::{Access, Credentials, Door, PoolOptions, Router, serve_calls};
+use swarmr_net::quic::{Access, Credentials, Endpoint, PoolOptions, Router, serve_calls};
 use swarmr_protocol::IMAGE;
-use swarmr_protocol::image::{Answer, Ask, Found, ImageLayer, LayerOffer};
+use swarmr_protocol::image::{Found, ImageLayer, ImageRequest, ImageResponse, LayerOffer};
 use swarmr_runtime::fake::FakeRuntime;
 use swarmr_spec::{ClusterId, NodeId, Role};
 use swarmr_state::assignment::{ManagerAddr, Stamp};
 use swarmr_state::encoding::codec;
 use swarmr_state::objects::certificate::AssignedTrust;
-use swarmr_state::objects::level::Level;
+use swarmr_state::objects::level::ClusterVersion;
 use swarmr_state::objects::members::{ClusterMember, ClusterMembers};
 
 use self::engine::{Built, Engine};
@@ -30,7 +30,7 @@ const NAME: &str = "missing:1";
 struct Node {
     engine: Arc<Engine>,
     images: Arc<Images>,
-    door: Door,
+    door: Endpoint,
     folder: tempfile::TempDir,
 }
 
@@ -62,7 +62,7 @@ impl Node {
 fn nodes(count: u128) -> Vec<Node> {
     let cluster = ClusterId::from_bits(7);
     let ca = Ca::create(&cluster.to_string(), SystemTime::now()).unwrap();
-    let doors: Vec<(NodeId, Door)> = (1..=count)
+    let doors: Vec<(NodeId, Endpoint)> = (1..=count)
         .map(|number| {
             let id = NodeId::from_bits(number);
             let key = NodeKey::generate().unwrap();
@@ -76,7 +76,7 @@ fn nodes(count: u128) -> Vec<Node> {
             let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
             (
                 id,
-                Door::bind(loopback, Credentials::new(identity).unwrap()).unwrap(),
+                Endpoint::bind(loopback, Credentials::new(identity).unwrap()).unwrap(),
             )
         })
         .collect();
@@ -93,7 +93,7 @@ fn nodes(count: u128) -> Vec<Node> {
         .collect()
 }
 
-fn node(cluster: ClusterId, id: NodeId, door: Door, members: &[ClusterMember]) -> Node {
+fn node(cluster: ClusterId, id: NodeId, door: Endpoint, members: &[ClusterMember]) -> Node {
     let pool = Pool::new(&door, PoolOptions::default());
     for member in members {
         pool.set_address(&member.node.to_string(), member.addr.unwrap());
@@ -119,7 +119,7 @@ fn node(cluster: ClusterId, id: NodeId, door: Door, members: &[ClusterMember]) -
         tunnel: None,
         members: ClusterMembers(members.to_vec()),
         trust: AssignedTrust::default(),
-        level: Level::default(),
+        level: ClusterVersion::default(),
         host_access: false,
         volume_transfers: Vec::new(),
         node_addresses: Vec::new(),
@@ -225,14 +225,14 @@ async fn what_nobody_has_is_refused_with_what_to_do() {
 }
 
 /// Responds as a malicious node that claims to have everything and sends wrong data.
-async fn lie(ask: Ask, image: &Built) -> Answer {
+async fn lie(ask: ImageRequest, image: &Built) -> ImageResponse {
     match ask {
-        Ask::Find { .. } => Answer::Found(Box::new(Found {
+        ImageRequest::Find { .. } => ImageResponse::Found(Box::new(Found {
             image: image.id(),
             hostname: "liar".to_owned(),
             details: None,
         })),
-        Ask::Describe { .. } => Answer::Described(Box::new(ImageContents {
+        ImageRequest::Describe { .. } => ImageResponse::Described(Box::new(ImageContents {
             config: Bytes::from_static(b"{\"rootfs\":{\"diff_ids\":[]}}"),
             layers: vec![ImageLayer {
                 digest: image.digests()[0],
@@ -240,13 +240,15 @@ async fn lie(ask: Ask, image: &Built) -> Answer {
             }],
             manifests: Vec::new(),
         })),
-        Ask::Offer { .. } => Answer::Offered(LayerOffer {
+        ImageRequest::Offer { .. } => ImageResponse::Offered(LayerOffer {
             bytes: 0,
             is_whole: true,
             is_busy: false,
             served: 0,
         }),
-        Ask::Piece { .. } => Answer::Piece(image.layers[0].iter().map(|byte| !byte).collect()),
+        ImageRequest::Piece { .. } => {
+            ImageResponse::Piece(image.layers[0].iter().map(|byte| !byte).collect())
+        }
     }
 }
 

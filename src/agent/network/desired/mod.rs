@@ -10,11 +10,13 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use swarmr_net::balance::{
-    BalanceWant, Protocol as NetProtocol, ProxyProtocol as NetProxyProtocol, PublishedWant, VipWant,
+    DesiredBalancing, DesiredPort, DesiredVip, Protocol as NetProtocol,
+    ProxyProtocol as NetProxyProtocol,
 };
 use swarmr_net::dns::Table;
 use swarmr_net::overlay::{
-    Mac, NetworkWant, OverlayWant, PeerWant, RemoteWant, Subnet as NetSubnet, Subnet6 as NetSubnet6,
+    DesiredNetwork, DesiredOverlay, DesiredPeer, DesiredRemote, Mac, Subnet as NetSubnet,
+    Subnet6 as NetSubnet6,
 };
 use swarmr_net::tunnel::{DEVICE, PrivateKey};
 use swarmr_spec::NodeId;
@@ -24,7 +26,7 @@ use swarmr_spec::network::{Subnet, TUNNEL_PORT};
 use swarmr_spec::service::Protocol;
 use swarmr_spec::subnet6::Subnet6;
 use swarmr_state::assignment::{
-    AssignedNetwork, Assignment, NetworkEndpoint, NetworkService, PublishedPort, Want,
+    AssignedNetwork, Assignment, DesiredPhase, NetworkEndpoint, NetworkService, PublishedPort,
 };
 
 use super::gossip_health::{Out, Silence};
@@ -87,14 +89,14 @@ pub fn wants(assignment: &Assignment, out: &Out, underlay: &Underlay) -> Network
     let services = backend_selection::services(assignment);
     NetworkWants {
         tunnel: tunnel::want(assignment, underlay),
-        overlay: OverlayWant {
+        overlay: DesiredOverlay {
             networks: assignment
                 .networks
                 .iter()
                 .map(|network| overlay(network, assignment, underlay))
                 .collect(),
         },
-        balance: BalanceWant {
+        balance: DesiredBalancing {
             vips: assignment
                 .networks
                 .iter()
@@ -150,13 +152,17 @@ fn addresses_of(
         .collect()
 }
 
-fn overlay(network: &AssignedNetwork, assignment: &Assignment, underlay: &Underlay) -> NetworkWant {
+fn overlay(
+    network: &AssignedNetwork,
+    assignment: &Assignment,
+    underlay: &Underlay,
+) -> DesiredNetwork {
     let vteps: BTreeMap<NodeId, Ipv4Addr> = network
         .peers
         .iter()
         .map(|peer| (peer.node, peer.vtep))
         .collect();
-    NetworkWant {
+    DesiredNetwork {
         id: network.id.to_string(),
         bridge: bridge_name(network.id),
         vni: network.vni,
@@ -174,7 +180,7 @@ fn overlay(network: &AssignedNetwork, assignment: &Assignment, underlay: &Underl
         peers: network
             .peers
             .iter()
-            .map(|peer| PeerWant {
+            .map(|peer| DesiredPeer {
                 vtep: peer.vtep,
                 gateway: peer.gateway,
             })
@@ -185,12 +191,12 @@ fn overlay(network: &AssignedNetwork, assignment: &Assignment, underlay: &Underl
             .flat_map(|service| &service.endpoints)
             .filter_map(|endpoint| {
                 let vtep = vteps.get(&endpoint.node)?;
-                Some(RemoteWant::new(endpoint.address, *vtep))
+                Some(DesiredRemote::new(endpoint.address, *vtep))
             })
             .chain(network.containers.iter().filter_map(|(node, container)| {
-                let remote = RemoteWant::new(container.address?, *vteps.get(node)?);
+                let remote = DesiredRemote::new(container.address?, *vteps.get(node)?);
                 let mac = container.mac.map_or(remote.mac, Mac);
-                Some(RemoteWant { mac, ..remote })
+                Some(DesiredRemote { mac, ..remote })
             }))
             .collect(),
         vips: network
@@ -266,9 +272,9 @@ fn vips<'a>(
     network: &'a AssignedNetwork,
     here: NodeId,
     out: &'a Out,
-) -> impl Iterator<Item = VipWant> + 'a {
+) -> impl Iterator<Item = DesiredVip> + 'a {
     network.services.iter().filter_map(move |service| {
-        Some(VipWant {
+        Some(DesiredVip {
             name: format!("{} on {}", service.name, network.name),
             address: service.virtual_address?,
             backends: backend_selection::steered(serving_addresses(service, out), service, here),
@@ -284,7 +290,7 @@ fn published(
     shunned: &[BTreeSet<Ipv4Addr>; 2],
     service: Option<&NetworkService>,
     here: NodeId,
-) -> PublishedWant {
+) -> DesiredPort {
     let [never, rather_not] = shunned;
     let backends = port.backends.iter().filter(|it| !never.contains(it));
     let (suspected, heard): (Vec<_>, Vec<_>) =
@@ -295,7 +301,7 @@ fn published(
         None => best,
     };
     let six = backends.iter().filter(|it| port.backends6.contains(it));
-    PublishedWant {
+    DesiredPort {
         name: port.service_name.clone(),
         protocol: match port.protocol {
             Protocol::Tcp => NetProtocol::Tcp,
@@ -321,11 +327,11 @@ fn published(
 }
 
 /// Expands a port that is bound to specific host addresses into one entry per address.
-fn at_addresses(port: &PublishedPort, want: PublishedWant) -> Vec<PublishedWant> {
+fn at_addresses(port: &PublishedPort, want: DesiredPort) -> Vec<DesiredPort> {
     match &port.host_ips[..] {
         [] => vec![want],
         ips => {
-            let at = |ip: &IpAddr| PublishedWant {
+            let at = |ip: &IpAddr| DesiredPort {
                 host_ip: Some(*ip),
                 ..want.clone()
             };
@@ -342,7 +348,7 @@ fn callers(assignment: &Assignment) -> BTreeMap<Ipv4Addr, Vec<String>> {
     let (stopped, live): (Vec<_>, Vec<_>) = assignment
         .tasks
         .iter()
-        .partition(|task| matches!(task.want, Want::Stopped | Want::Removed));
+        .partition(|task| matches!(task.want, DesiredPhase::Stopped | DesiredPhase::Removed));
     for task in stopped.into_iter().chain(live) {
         let networks: Vec<String> = task
             .attachments

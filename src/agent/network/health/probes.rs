@@ -13,7 +13,7 @@ use swarmr_state::assignment::{Assignment, PublishedPort};
 use swarmr_state::objects::node::NodeDescription;
 use tokio::sync::watch;
 
-use crate::network::gossip_health::Hearsay;
+use crate::network::gossip_health::GossipHealth;
 use crate::network::progress::Progress;
 use crate::network_driver::NetworkDriver;
 
@@ -37,7 +37,7 @@ pub(crate) struct Prober {
     pub(crate) tunnel_port: u16,
     pub(crate) assignment: watch::Receiver<Option<Arc<Assignment>>>,
     pub(crate) progress: watch::Receiver<Progress>,
-    pub(crate) hearsay: watch::Receiver<Arc<Hearsay>>,
+    pub(crate) hearsay: watch::Receiver<Arc<GossipHealth>>,
     pub(crate) machine: watch::Receiver<NodeDescription>,
 }
 

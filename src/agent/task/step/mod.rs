@@ -9,7 +9,7 @@ use std::borrow::Cow;
 use serde::{Deserialize, Serialize};
 use swarmr_runtime::{Health, Phase};
 use swarmr_spec::Timestamp;
-use swarmr_state::assignment::Want;
+use swarmr_state::assignment::DesiredPhase;
 use swarmr_state::objects::task::{ContainerStatus, TaskState};
 
 use super::fence::Permit;
@@ -84,7 +84,7 @@ pub(crate) enum NetworksReady {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Situation<'a> {
     /// The desired state, or `None` if the task is no longer assigned.
-    pub(crate) want: Option<Want>,
+    pub(crate) want: Option<DesiredPhase>,
     /// The restart delay has not elapsed.
     pub(crate) delayed: bool,
     pub(crate) sight: &'a Sight,
@@ -172,13 +172,17 @@ pub(crate) fn step(situation: &Situation<'_>) -> Step {
     }
     match situation.want {
         None => vanish(situation),
-        Some(Want::Removed) => remove(situation),
-        Some(Want::Stopped) => stop(situation),
-        Some(Want::Draining) if !situation.facts.was_started() && !is_running(situation) => {
+        Some(DesiredPhase::Removed) => remove(situation),
+        Some(DesiredPhase::Stopped) => stop(situation),
+        Some(DesiredPhase::Draining)
+            if !situation.facts.was_started() && !is_running(situation) =>
+        {
             // The task never received traffic, so there is nothing to drain.
             stop(situation)
         }
-        Some(Want::Ready | Want::Running | Want::Draining) => run(situation),
+        Some(DesiredPhase::Ready | DesiredPhase::Running | DesiredPhase::Draining) => {
+            run(situation)
+        }
     }
 }
 
@@ -265,7 +269,9 @@ fn run_init(situation: &Situation<'_>, init: Init<'_>) -> Step {
         Sight::Unknown => Step::Observe,
         Sight::Absent => prepare(situation),
         // Do not start yet: it could interfere with the previous task, which is still running.
-        Sight::Present(Phase::Created) if situation.want == Some(Want::Ready) => Step::Wait(None),
+        Sight::Present(Phase::Created) if situation.want == Some(DesiredPhase::Ready) => {
+            Step::Wait(None)
+        }
         Sight::Present(Phase::Created) => match situation.networks {
             NetworksReady::Missing(reason) | NetworksReady::Behind(reason) => {
                 Step::Wait(reason.clone())
@@ -313,7 +319,7 @@ fn launch(situation: &Situation<'_>) -> Step {
     if situation.facts.state < TaskState::Ready {
         return tell(TaskState::Ready, "prepared");
     }
-    if situation.want == Some(Want::Ready) {
+    if situation.want == Some(DesiredPhase::Ready) {
         return Step::Wait(None);
     }
     match situation.networks {

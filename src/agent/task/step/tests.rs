@@ -18,12 +18,12 @@ fn facts(state: TaskState) -> Facts {
     }
 }
 
-fn next(want: impl Into<Option<Want>>, sight: Sight, state: TaskState) -> Step {
+fn next(want: impl Into<Option<DesiredPhase>>, sight: Sight, state: TaskState) -> Step {
     next_with(want, sight, &facts(state), &NetworksReady::Ready)
 }
 
 fn next_with(
-    want: impl Into<Option<Want>>,
+    want: impl Into<Option<DesiredPhase>>,
     sight: Sight,
     facts: &Facts,
     networks: &NetworksReady,
@@ -44,7 +44,7 @@ fn next_with(
 fn next_permitted(permit: Permit, sight: Sight, facts: &Facts) -> Step {
     step(&Situation {
         delayed: false,
-        want: Some(Want::Running),
+        want: Some(DesiredPhase::Running),
         sight: &sight,
         facts,
         networks: &NetworksReady::Ready,
@@ -100,7 +100,7 @@ fn a_wanted_task_goes_from_assigned_to_running_one_step_at_a_time() {
     ];
     for (sight, state, want) in rows {
         assert_eq!(
-            next(Want::Running, sight.clone(), state),
+            next(DesiredPhase::Running, sight.clone(), state),
             want,
             "{sight:?} at {state:?}"
         );
@@ -109,15 +109,23 @@ fn a_wanted_task_goes_from_assigned_to_running_one_step_at_a_time() {
 
 #[test]
 fn a_task_that_is_to_be_ready_is_created_and_parked() {
-    let parked = next(Want::Ready, Sight::Present(CREATED), TaskState::Ready);
+    let parked = next(
+        DesiredPhase::Ready,
+        Sight::Present(CREATED),
+        TaskState::Ready,
+    );
     assert_eq!(parked, Step::Wait(None));
-    let created = next(Want::Ready, Sight::Absent, TaskState::Preparing);
+    let created = next(DesiredPhase::Ready, Sight::Absent, TaskState::Preparing);
     assert_eq!(created, Step::Create);
 }
 
 #[test]
 fn what_is_not_known_is_looked_at_first() {
-    for want in [None, Some(Want::Running), Some(Want::Stopped)] {
+    for want in [
+        None,
+        Some(DesiredPhase::Running),
+        Some(DesiredPhase::Stopped),
+    ] {
         assert_eq!(
             next(want, Sight::Unknown, TaskState::Running),
             Step::Observe
@@ -130,7 +138,7 @@ fn an_image_that_the_engine_lacks_is_pulled_before_the_next_try() {
     let step = step(&Situation {
         delayed: false,
         init: None,
-        want: Some(Want::Running),
+        want: Some(DesiredPhase::Running),
         sight: &Sight::Absent,
         facts: &facts(TaskState::Preparing),
         networks: &NetworksReady::Behind(None),
@@ -146,7 +154,8 @@ fn nothing_is_created_before_its_networks_and_nothing_started_before_its_tables(
     let reason = Some("subnet taken".to_owned());
     let missing = NetworksReady::Missing(reason.clone());
     let behind = NetworksReady::Behind(None);
-    let at = |state, sight, networks| next_with(Want::Running, sight, &facts(state), networks);
+    let at =
+        |state, sight, networks| next_with(DesiredPhase::Running, sight, &facts(state), networks);
     assert_eq!(
         at(TaskState::Preparing, Sight::Absent, &missing),
         Step::Wait(reason)
@@ -168,7 +177,13 @@ fn nothing_is_created_before_its_networks_and_nothing_started_before_its_tables(
 
 #[test]
 fn a_task_with_a_health_check_runs_when_it_is_healthy_and_fails_when_it_is_not() {
-    let at = |state, health| next(Want::Running, Sight::Present(Phase::Running(health)), state);
+    let at = |state, health| {
+        next(
+            DesiredPhase::Running,
+            Sight::Present(Phase::Running(health)),
+            state,
+        )
+    };
     let reason = Some("waiting for its health check to pass".to_owned());
     assert_eq!(
         at(TaskState::Starting, Health::Starting),
@@ -191,7 +206,7 @@ fn a_task_with_a_health_check_runs_when_it_is_healthy_and_fails_when_it_is_not()
     };
     let after = |phase| {
         next_with(
-            Want::Running,
+            DesiredPhase::Running,
             Sight::Present(phase),
             &doomed,
             &NetworksReady::Ready,
@@ -210,7 +225,11 @@ fn a_task_with_a_health_check_runs_when_it_is_healthy_and_fails_when_it_is_not()
 
 #[test]
 fn an_exit_that_is_not_zero_is_a_failure_with_its_causes() {
-    let plain = next(Want::Running, Sight::Present(exited(3)), TaskState::Running);
+    let plain = next(
+        DesiredPhase::Running,
+        Sight::Present(exited(3)),
+        TaskState::Running,
+    );
     assert_eq!(
         told(&plain),
         Some((TaskState::Failed, "task: non-zero exit (3)"))
@@ -220,13 +239,17 @@ fn an_exit_that_is_not_zero_is_a_failure_with_its_causes() {
         out_of_memory: true,
         error: String::new(),
     };
-    let killed = next(Want::Running, Sight::Present(killed), TaskState::Running);
+    let killed = next(
+        DesiredPhase::Running,
+        Sight::Present(killed),
+        TaskState::Running,
+    );
     assert!(told(&killed).unwrap().1.contains("memory"), "{killed:?}");
 }
 
 #[test]
 fn a_task_is_never_run_twice() {
-    let removed = next(Want::Running, Sight::Absent, TaskState::Running);
+    let removed = next(DesiredPhase::Running, Sight::Absent, TaskState::Running);
     assert_eq!(told(&removed).unwrap().0, TaskState::Failed);
     for state in [
         TaskState::Complete,
@@ -239,10 +262,10 @@ fn a_task_is_never_run_twice() {
             Sight::Present(CREATED),
             Sight::Present(exited(1)),
         ] {
-            assert_eq!(next(Want::Running, sight, state), Step::Wait(None));
+            assert_eq!(next(DesiredPhase::Running, sight, state), Step::Wait(None));
         }
         assert_eq!(
-            next(Want::Running, Sight::Present(RUNNING), state),
+            next(DesiredPhase::Running, Sight::Present(RUNNING), state),
             Step::Stop
         );
     }
@@ -250,17 +273,21 @@ fn a_task_is_never_run_twice() {
 
 #[test]
 fn a_draining_task_goes_on_running_and_one_that_never_started_just_ends() {
-    let serving = next(Want::Draining, Sight::Present(RUNNING), TaskState::Running);
+    let serving = next(
+        DesiredPhase::Draining,
+        Sight::Present(RUNNING),
+        TaskState::Running,
+    );
     assert_eq!(serving, Step::Wait(None));
     for (sight, state) in [
         (Sight::Absent, TaskState::Preparing),
         (Sight::Present(CREATED), TaskState::Ready),
     ] {
-        let ended = next(Want::Draining, sight, state);
+        let ended = next(DesiredPhase::Draining, sight, state);
         assert_eq!(told(&ended).unwrap().0, TaskState::Shutdown);
     }
     let ended = next(
-        Want::Draining,
+        DesiredPhase::Draining,
         Sight::Present(exited(1)),
         TaskState::Running,
     );
@@ -273,26 +300,41 @@ fn a_stopped_task_keeps_its_container_and_a_removed_one_does_not() {
     use TaskState::{Ready, Running, Shutdown};
     let shutdown = tell(Shutdown, "shutdown");
     let rows = [
-        (Want::Stopped, Present(RUNNING), Running, Step::Stop),
+        (DesiredPhase::Stopped, Present(RUNNING), Running, Step::Stop),
         (
-            Want::Stopped,
+            DesiredPhase::Stopped,
             Present(exited(143)),
             Running,
             shutdown.clone(),
         ),
         (
-            Want::Stopped,
+            DesiredPhase::Stopped,
             Present(exited(143)),
             Shutdown,
             Step::Wait(None),
         ),
-        (Want::Stopped, Present(CREATED), Ready, shutdown.clone()),
-        (Want::Stopped, Absent, Ready, shutdown.clone()),
-        (Want::Removed, Present(RUNNING), Running, Step::Stop),
-        (Want::Removed, Present(exited(0)), Running, shutdown.clone()),
-        (Want::Removed, Present(exited(0)), Shutdown, Step::Remove),
-        (Want::Removed, Absent, Shutdown, Step::Wait(None)),
-        (Want::Removed, Absent, Ready, shutdown),
+        (
+            DesiredPhase::Stopped,
+            Present(CREATED),
+            Ready,
+            shutdown.clone(),
+        ),
+        (DesiredPhase::Stopped, Absent, Ready, shutdown.clone()),
+        (DesiredPhase::Removed, Present(RUNNING), Running, Step::Stop),
+        (
+            DesiredPhase::Removed,
+            Present(exited(0)),
+            Running,
+            shutdown.clone(),
+        ),
+        (
+            DesiredPhase::Removed,
+            Present(exited(0)),
+            Shutdown,
+            Step::Remove,
+        ),
+        (DesiredPhase::Removed, Absent, Shutdown, Step::Wait(None)),
+        (DesiredPhase::Removed, Absent, Ready, shutdown),
     ];
     for (want, sight, state, expected) in rows {
         assert_eq!(
@@ -321,7 +363,7 @@ fn nobody_is_sent_to_an_application_that_does_not_listen_yet() {
         step(&Situation {
             delayed: false,
             init: None,
-            want: Some(Want::Running),
+            want: Some(DesiredPhase::Running),
             sight: &Sight::Present(Phase::Running(health)),
             facts: &Facts {
                 state,
@@ -354,7 +396,7 @@ fn nobody_is_sent_to_an_application_that_does_not_listen_yet() {
 fn an_init_container_runs_to_its_end_before_the_next() {
     use Sight::{Absent, Present};
     const DOING: &str = "preparing: init 1 of 2 migrate";
-    let at = |want: Want, sight: &Sight, state, message: &str| {
+    let at = |want: DesiredPhase, sight: &Sight, state, message: &str| {
         let facts = Facts {
             message: message.to_owned(),
             ..facts(state)
@@ -377,21 +419,38 @@ fn an_init_container_runs_to_its_end_before_the_next() {
     };
     let preparing = |want, sight| at(want, &sight, TaskState::Preparing, DOING);
     assert_eq!(
-        at(Want::Running, &Absent, TaskState::Accepted, "accepted"),
+        at(
+            DesiredPhase::Running,
+            &Absent,
+            TaskState::Accepted,
+            "accepted"
+        ),
         tell(TaskState::Preparing, DOING)
     );
-    assert_eq!(preparing(Want::Running, Absent), Step::Create);
-    assert_eq!(preparing(Want::Running, Present(CREATED)), Step::Start);
+    assert_eq!(preparing(DesiredPhase::Running, Absent), Step::Create);
+    assert_eq!(
+        preparing(DesiredPhase::Running, Present(CREATED)),
+        Step::Start
+    );
     let reason = Some("waiting for init container migrate to end (1 of 2)".to_owned());
     assert_eq!(
-        preparing(Want::Running, Present(RUNNING)),
+        preparing(DesiredPhase::Running, Present(RUNNING)),
         Step::Wait(reason)
     );
-    assert_eq!(preparing(Want::Running, Present(exited(0))), Step::Advance);
+    assert_eq!(
+        preparing(DesiredPhase::Running, Present(exited(0))),
+        Step::Advance
+    );
     // An init container waits and stops together with its task.
-    assert_eq!(preparing(Want::Ready, Present(CREATED)), Step::Wait(None));
-    assert_eq!(preparing(Want::Stopped, Present(RUNNING)), Step::Stop);
-    let failed = preparing(Want::Running, Present(exited(3)));
+    assert_eq!(
+        preparing(DesiredPhase::Ready, Present(CREATED)),
+        Step::Wait(None)
+    );
+    assert_eq!(
+        preparing(DesiredPhase::Stopped, Present(RUNNING)),
+        Step::Stop
+    );
+    let failed = preparing(DesiredPhase::Running, Present(exited(3)));
     assert_eq!(
         told(&failed),
         Some((

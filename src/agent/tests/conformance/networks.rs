@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 
 use swarmr_runtime::container::{ContainerNetwork, Networking};
-use swarmr_runtime::{EngineNetworkWant, RuntimeError};
+use swarmr_runtime::{DesiredEngineNetwork, RuntimeError};
 
 use super::subject::Subject;
 
@@ -86,7 +86,7 @@ async fn a_network_is_made_once_and_removed_when_nobody_uses_it(subject: &Subjec
 async fn a_network_is_made_anew_for_other_settings(subject: &Subject) {
     let network = subject.network();
     subject.runtime.ensure_network(&network).await.unwrap();
-    let moved = EngineNetworkWant {
+    let moved = DesiredEngineNetwork {
         gateway: network.subnet.host(4).unwrap(),
         ..network
     };
@@ -114,7 +114,7 @@ async fn a_network_is_made_anew_for_other_settings(subject: &Subject) {
 async fn a_subnet_that_is_taken_is_a_conflict_with_its_name(subject: &Subject) {
     let network = subject.network();
     subject.runtime.ensure_network(&network).await.unwrap();
-    let other = EngineNetworkWant {
+    let other = DesiredEngineNetwork {
         subnet: network.subnet,
         gateway: network.gateway,
         ..subject.network()

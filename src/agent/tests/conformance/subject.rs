@@ -4,9 +4,9 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use swarmr_runtime::container::{ContainerWant, Networking, Swap};
+use swarmr_runtime::container::{DesiredContainer, Networking, Swap};
 use swarmr_runtime::fake::FakeRuntime;
-use swarmr_runtime::{EngineNetworkWant, LABEL_CLUSTER, LABEL_TASK, Phase, Runtime};
+use swarmr_runtime::{DesiredEngineNetwork, LABEL_CLUSTER, LABEL_TASK, Phase, Runtime};
 use swarmr_runtime_docker::Docker;
 use swarmr_spec::engine_network::{bridge_name, engine_name};
 use swarmr_spec::extension::HostConfig;
@@ -54,10 +54,10 @@ impl Subject {
         })
     }
 
-    pub(super) fn want(&self, kind: Kind) -> (TaskId, ContainerWant) {
+    pub(super) fn want(&self, kind: Kind) -> (TaskId, DesiredContainer) {
         let task = TaskId::from_bits(rand::random());
         let (image, args) = kind;
-        let want = ContainerWant {
+        let want = DesiredContainer {
             name: format!("s.1.{task}"),
             labels: [
                 (LABEL_TASK.to_owned(), task.to_string()),
@@ -86,11 +86,11 @@ impl Subject {
     }
 
     /// Returns a network with a random subnet, to avoid conflicts with other tests.
-    pub(super) fn network(&self) -> EngineNetworkWant {
+    pub(super) fn network(&self) -> DesiredEngineNetwork {
         let id = NetworkId::from_bits(rand::random());
         let [second, third, ..] = id.bits().to_be_bytes();
         let base = Ipv4Addr::new(10, second, third, 0);
-        EngineNetworkWant {
+        DesiredEngineNetwork {
             name: engine_name("app", id, false),
             bridge: bridge_name(id),
             cluster: self.cluster,
@@ -103,7 +103,7 @@ impl Subject {
         }
     }
 
-    pub(super) async fn started(&self, kind: Kind) -> (TaskId, ContainerWant, String) {
+    pub(super) async fn started(&self, kind: Kind) -> (TaskId, DesiredContainer, String) {
         let (task, want) = self.want(kind);
         let id = self.runtime.create(&want).await.unwrap();
         self.runtime.start(&id).await.unwrap();

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use swarmr_runtime::fake::FakeRuntime;
 use swarmr_spec::TaskId;
-use swarmr_state::assignment::Want;
+use swarmr_state::assignment::DesiredPhase;
 use swarmr_state::objects::task::TaskState;
 
 use super::Node;
@@ -104,7 +104,7 @@ async fn a_new_agent_goes_on_after_the_init_containers_that_have_run() {
 #[tokio::test]
 async fn a_held_task_starts_no_init_container() {
     let (mut node, task) = with_inits(&[("one", "once:1", &[])]);
-    node.fixture.want(task, Want::Ready);
+    node.fixture.want(task, DesiredPhase::Ready);
     let agent = node.start();
     agent.assign(node.fixture.assignment());
     eventually("it is made", async || {
@@ -113,7 +113,7 @@ async fn a_held_task_starts_no_init_container() {
     .await;
     tokio::time::sleep(Duration::from_millis(100)).await;
     assert_eq!(node.engine.created(), 1);
-    node.fixture.want(task, Want::Running);
+    node.fixture.want(task, DesiredPhase::Running);
     agent.assign(node.fixture.assignment());
     reaches(&agent, task, TaskState::Running).await;
     agent.close().await;

@@ -15,7 +15,7 @@ use swarmr_agent::{Agent, FakeNetworkDriver, Taken, remove_everything};
 use swarmr_runtime::Runtime as _;
 use swarmr_runtime::fake::FakeRuntime;
 use swarmr_spec::TaskId;
-use swarmr_state::assignment::{Stamp, Want};
+use swarmr_state::assignment::{DesiredPhase, Stamp};
 use swarmr_state::objects::task::TaskState;
 
 use crate::fixture::{Fixture, eventually, reaches, report_of};
@@ -142,7 +142,7 @@ async fn a_task_ends_only_when_nobody_here_is_sent_to_it() {
     reaches(&agent, task, TaskState::Running).await;
     node.driver.set_busy(true);
     let before = node.driver.applies();
-    node.fixture.want(task, Want::Stopped);
+    node.fixture.want(task, DesiredPhase::Stopped);
     // Add a network, so that the tables have to be rewritten.
     node.fixture.network(2);
     agent.assign(node.fixture.assignment());
@@ -160,7 +160,7 @@ async fn an_older_assignment_and_another_nodes_are_ignored() {
     let (mut node, task) = Node::with_task("web:1");
     let agent = node.start();
     let older = node.fixture.assignment();
-    node.fixture.want(task, Want::Ready);
+    node.fixture.want(task, DesiredPhase::Ready);
     let newer = node.fixture.assignment();
     assert_eq!(agent.assign(newer.clone()), Taken::Newest);
     assert_eq!(agent.assign(older), Taken::Stale);
@@ -174,11 +174,11 @@ async fn an_older_assignment_and_another_nodes_are_ignored() {
 #[tokio::test]
 async fn a_prepared_task_starts_when_it_is_wanted() {
     let (mut node, task) = Node::with_task("web:1");
-    node.fixture.want(task, Want::Ready);
+    node.fixture.want(task, DesiredPhase::Ready);
     let agent = node.start();
     agent.assign(node.fixture.assignment());
     reaches(&agent, task, TaskState::Ready).await;
-    node.fixture.want(task, Want::Running);
+    node.fixture.want(task, DesiredPhase::Running);
     agent.assign(node.fixture.assignment());
     reaches(&agent, task, TaskState::Running).await;
     assert_eq!(node.engine.created(), 1);
@@ -191,12 +191,12 @@ async fn a_stopped_task_is_shut_down_and_its_container_kept_until_it_is_forgotte
     let agent = node.start();
     agent.assign(node.fixture.assignment());
     reaches(&agent, task, TaskState::Running).await;
-    node.fixture.want(task, Want::Draining);
+    node.fixture.want(task, DesiredPhase::Draining);
     agent.assign(node.fixture.assignment());
     let mut applied = agent.applied();
     applied.wait_for(|stamp| stamp.revision == 2).await.unwrap();
     assert_eq!(node.engine.running(), 1);
-    node.fixture.want(task, Want::Stopped);
+    node.fixture.want(task, DesiredPhase::Stopped);
     agent.assign(node.fixture.assignment());
     reaches(&agent, task, TaskState::Shutdown).await;
     assert_eq!(node.engine.containers().len(), 1);
@@ -219,7 +219,7 @@ async fn a_removed_task_is_told_to_be_shut_down_and_loses_its_container() {
     let agent = node.start();
     agent.assign(node.fixture.assignment());
     reaches(&agent, task, TaskState::Running).await;
-    node.fixture.want(task, Want::Removed);
+    node.fixture.want(task, DesiredPhase::Removed);
     agent.assign(node.fixture.assignment());
     reaches(&agent, task, TaskState::Shutdown).await;
     eventually("the container is removed", async || {

@@ -3,7 +3,7 @@
 use swarmr_io::clock::{Clock as _, SystemClock};
 use swarmr_spec::service::GlobalMode;
 use swarmr_spec::{Mode, TaskId};
-use swarmr_state::assignment::Want;
+use swarmr_state::assignment::DesiredPhase;
 use swarmr_state::objects::task::{PreparationDelay, TaskState};
 
 use super::Node;
@@ -12,7 +12,7 @@ use crate::fixture::{reaches, report_of};
 #[tokio::test]
 async fn nothing_is_prepared_during_the_restart_delay() {
     let (mut node, delayed) = Node::with_task("missing:1");
-    node.fixture.want(delayed, Want::Ready);
+    node.fixture.want(delayed, DesiredPhase::Ready);
     node.fixture.tasks[0].delay = Some(PreparationDelay::UntilImageArrives);
     let agent = node.start();
     agent.assign(node.fixture.assignment());

@@ -6,7 +6,7 @@ use swarmr_agent::Agent;
 use swarmr_runtime::EngineVolume;
 use swarmr_runtime::Runtime as _;
 use swarmr_spec::{ContainerSpec, NodeId, parse};
-use swarmr_state::assignment::Want;
+use swarmr_state::assignment::DesiredPhase;
 use swarmr_state::objects::task::TaskState;
 use swarmr_state::objects::volume::AssignedTransfer;
 
@@ -76,7 +76,7 @@ async fn a_volume_is_removed_with_the_containers_of_ended_tasks_only() {
     let refusal = agent.remove_volume("data").await.unwrap_err();
     assert!(refusal.to_string().contains("is in use by container"));
 
-    node.fixture.want(task, Want::Stopped);
+    node.fixture.want(task, DesiredPhase::Stopped);
     agent.assign(node.fixture.assignment());
     reaches(&agent, task, TaskState::Shutdown).await;
     agent.remove_volume("data").await.unwrap();

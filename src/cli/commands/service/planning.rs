@@ -2,7 +2,7 @@
 
 use clap::Args;
 use swarmr_api_types::format::planning::{explained, rehearsed};
-use swarmr_api_types::planning::{Explanation, Rehearsal};
+use swarmr_api_types::planning::{DryRun, Explanation};
 use swarmr_client::target;
 use swarmr_spec::ServiceSpec;
 
@@ -35,7 +35,7 @@ pub(super) async fn explain(context: &Context, args: &ExplainArgs) -> Result<(),
 /// Prints a dry run of `service create`.
 pub(super) async fn rehearse_create(context: &Context, spec: &ServiceSpec) -> Result<(), Failure> {
     let target = target(&["swarmr", "v1", "services", "plan"], &[]);
-    let rehearsal: Rehearsal = context.client.post(&target, spec).await?;
+    let rehearsal: DryRun = context.client.post(&target, spec).await?;
     context.print(&rehearsed(&rehearsal))
 }
 
@@ -47,7 +47,7 @@ pub(super) async fn rehearse_update(
     query: &[(&str, &str)],
 ) -> Result<(), Failure> {
     let target = target(&["swarmr", "v1", "services", service, "plan"], query);
-    let rehearsal: Rehearsal = context.client.post(&target, spec).await?;
+    let rehearsal: DryRun = context.client.post(&target, spec).await?;
     context.print(&rehearsed(&rehearsal))
 }
 

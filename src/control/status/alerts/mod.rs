@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 pub(crate) use swarmr_api_types::alert_kind::*;
 pub use swarmr_api_types::alert_kind::{KINDS, Kind};
-use swarmr_protocol::status::{Consensus, Standing};
+use swarmr_protocol::status::{Consensus, LocalNodeState};
 use swarmr_state::State;
 use swarmr_state::objects::alert::Alert;
 
@@ -96,6 +96,6 @@ pub(crate) async fn follow(control: Arc<dyn Control>, shutdown: CancellationToke
 }
 
 /// Returns whether this node is the leader.
-pub(crate) fn leads(consensus: &Consensus, standing: &Standing) -> bool {
-    matches!(standing, Standing::Member { node, .. } if consensus.leader == Some(*node))
+pub(crate) fn leads(consensus: &Consensus, standing: &LocalNodeState) -> bool {
+    matches!(standing, LocalNodeState::Member { node, .. } if consensus.leader == Some(*node))
 }

@@ -16,7 +16,7 @@ use anyhow::Context as _;
 use serde::{Deserialize, Serialize};
 use swarmr_agent::Vault as _;
 use swarmr_net::identity::{NodeIdentity, PeerIdentity};
-use swarmr_state::Level;
+use swarmr_state::ClusterVersion;
 use swarmr_state::assignment::ManagerAddr;
 use swarmr_state::objects::host_network::HostAddress;
 
@@ -57,7 +57,7 @@ pub(crate) struct Settings {
 pub(crate) struct StateDirectory {
     root: PathBuf,
     keyring: Keyring,
-    level: Arc<Mutex<Level>>,
+    level: Arc<Mutex<ClusterVersion>>,
     /// Set while a small file may still be encrypted with the previous key, or unencrypted.
     is_behind: Arc<AtomicBool>,
     _lock: Arc<nix::fcntl::Flock<File>>,
@@ -110,17 +110,17 @@ impl StateDirectory {
     }
 
     /// Returns the directory's format level.
-    pub(crate) fn level(&self) -> Level {
+    pub(crate) fn level(&self) -> ClusterVersion {
         *self.level.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Raises the directory's level, unless it is already as high. Existing files still have to be
     /// re-encrypted.
-    pub(crate) fn raise_level(&self, level: Level) -> anyhow::Result<()> {
+    pub(crate) fn raise_level(&self, level: ClusterVersion) -> anyhow::Result<()> {
         self.set_level(level.max(self.level()))
     }
 
-    fn set_level(&self, level: Level) -> anyhow::Result<()> {
+    fn set_level(&self, level: ClusterVersion) -> anyhow::Result<()> {
         let mut held = self.level.lock().unwrap_or_else(PoisonError::into_inner);
         if *held != level {
             write_atomically(&self.root.join(VERSION), format!("{level}\n").as_bytes())?;
@@ -326,7 +326,7 @@ impl StateDirectory {
         self.keyring.forget();
         self.is_behind.store(false, Ordering::Relaxed);
         // The next cluster may run an older release.
-        self.set_level(Level::FIRST)
+        self.set_level(ClusterVersion::FIRST)
     }
 
     fn clear(&self, part: &str) -> anyhow::Result<()> {
@@ -340,17 +340,17 @@ impl StateDirectory {
 }
 
 /// Reads the directory's level. A new directory starts at the first level.
-fn read_level(path: &Path) -> anyhow::Result<Level> {
+fn read_level(path: &Path) -> anyhow::Result<ClusterVersion> {
     let text = match fs::read_to_string(path) {
         Ok(text) => text,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-            write_atomically(path, format!("{}\n", Level::FIRST).as_bytes())?;
-            return Ok(Level::FIRST);
+            write_atomically(path, format!("{}\n", ClusterVersion::FIRST).as_bytes())?;
+            return Ok(ClusterVersion::FIRST);
         }
         Err(error) => return Err(error).with_context(|| format!("cannot read {}", path.display())),
     };
-    let known = Level::FIRST..=Level::NEWEST;
-    let level = text.trim().parse::<Level>().ok();
+    let known = ClusterVersion::FIRST..=ClusterVersion::NEWEST;
+    let level = text.trim().parse::<ClusterVersion>().ok();
     let level = level.filter(|level| known.contains(level));
     level.with_context(|| {
         format!(

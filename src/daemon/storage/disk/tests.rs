@@ -10,13 +10,19 @@ fn a_directory_is_of_its_cluster_and_of_none_that_is_newer() {
     let folder = tempfile::tempdir().unwrap();
     let version = || fs::read_to_string(folder.path().join(VERSION)).unwrap();
     let disk = StateDirectory::open(folder.path()).unwrap();
-    assert_eq!((disk.level(), version().as_str()), (Level::FIRST, "1\n"));
-    disk.raise_level(Level::SECOND).unwrap();
-    disk.raise_level(Level::FIRST).unwrap();
-    assert_eq!((disk.level(), version().as_str()), (Level::SECOND, "2\n"));
+    assert_eq!(
+        (disk.level(), version().as_str()),
+        (ClusterVersion::FIRST, "1\n")
+    );
+    disk.raise_level(ClusterVersion::SECOND).unwrap();
+    disk.raise_level(ClusterVersion::FIRST).unwrap();
+    assert_eq!(
+        (disk.level(), version().as_str()),
+        (ClusterVersion::SECOND, "2\n")
+    );
     drop(disk);
     let disk = StateDirectory::open(folder.path()).unwrap();
-    assert_eq!(disk.level(), Level::SECOND);
+    assert_eq!(disk.level(), ClusterVersion::SECOND);
     disk.clear_all().unwrap();
     assert_eq!(version(), "1\n", "whoever left may join an older cluster");
     drop(disk);
@@ -33,7 +39,7 @@ fn the_former_key_stays_until_every_file_is_sealed_anew() {
     let folder = tempfile::tempdir().unwrap();
     let disk = StateDirectory::open(folder.path()).unwrap();
     fs::write(folder.path().join("raft/FORMAT"), "").unwrap();
-    disk.raise_level(Level::SECOND).unwrap();
+    disk.raise_level(ClusterVersion::SECOND).unwrap();
     let obstacle = folder.path().join("agent").join(swarmr_agent::SEALED[0]);
     fs::create_dir(&obstacle).unwrap();
     assert!(disk.seal_anew().is_err());

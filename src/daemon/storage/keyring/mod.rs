@@ -19,7 +19,7 @@ use base64::engine::general_purpose::STANDARD;
 use swarmr_agent::Vault;
 use swarmr_raft::{Former, Seal, Sealing};
 use swarmr_spec::UnlockKey;
-use swarmr_state::Level;
+use swarmr_state::ClusterVersion;
 
 use self::keys::{Before, Keys, Stored};
 
@@ -76,8 +76,8 @@ impl std::fmt::Debug for Held {
 
 impl Held {
     /// Returns the state for a directory without keys.
-    fn none_at(level: Level) -> Self {
-        match level >= Level::SECOND {
+    fn none_at(level: ClusterVersion) -> Self {
+        match level >= ClusterVersion::SECOND {
             true => Self::Nothing,
             false => Self::Unwanted,
         }
@@ -86,7 +86,7 @@ impl Held {
 
 impl Keyring {
     /// Loads the existing keys. New keys are created only when they are needed.
-    pub(crate) fn load(root: &Path, level: Level) -> anyhow::Result<Self> {
+    pub(crate) fn load(root: &Path, level: ClusterVersion) -> anyhow::Result<Self> {
         let path = root.join("node").join("keys");
         let held = match Stored::read(&path)? {
             Some(Stored::Open(keys)) => Held::Open(Box::new(keys)),
@@ -112,7 +112,7 @@ impl Keyring {
 
     /// Enables or disables key creation according to the directory's level. Existing keys are
     /// unaffected.
-    pub(crate) fn follow_level(&self, level: Level) {
+    pub(crate) fn follow_level(&self, level: ClusterVersion) {
         let mut held = self.held();
         if matches!(*held, Held::Unwanted | Held::Nothing) {
             *held = Held::none_at(level);

@@ -15,10 +15,10 @@ impl Disk {
     }
 
     fn start(&self) -> Keyring {
-        self.start_at(Level::NEWEST)
+        self.start_at(ClusterVersion::NEWEST)
     }
 
-    fn start_at(&self, level: Level) -> Keyring {
+    fn start_at(&self, level: ClusterVersion) -> Keyring {
         Keyring::load(self.0.path(), level).unwrap()
     }
 }
@@ -112,7 +112,7 @@ fn a_log_from_before_there_were_keys_is_read_and_sealed_once() {
 #[test]
 fn nothing_is_sealed_while_an_older_swarmr_may_come_back() {
     let disk = Disk::new();
-    let keyring = disk.start_at(Level::FIRST);
+    let keyring = disk.start_at(ClusterVersion::FIRST);
     assert!(!keyring.renew().unwrap() && keyring.sealing().unwrap().is_none());
     assert_eq!(keyring.seal("file", b"text").unwrap(), b"text");
     assert_eq!(keyring.seal_private_key("pem").unwrap(), "pem");
@@ -122,11 +122,11 @@ fn nothing_is_sealed_while_an_older_swarmr_may_come_back() {
     assert!(!keyring.is_settled() && !keyring.path.exists());
 
     fs::write(disk.0.path().join("raft/FORMAT"), "").unwrap();
-    keyring.follow_level(Level::SECOND);
+    keyring.follow_level(ClusterVersion::SECOND);
     assert!(keyring.renew().unwrap());
     assert!(matches!(found(&keyring).former, Former::Plain));
     assert_ne!(keyring.seal("file", b"text").unwrap(), b"text");
-    keyring.follow_level(Level::FIRST);
+    keyring.follow_level(ClusterVersion::FIRST);
     let sealed = keyring.seal("file", b"text").unwrap();
     assert_ne!(sealed, b"text", "keys that are in use stay");
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use hyper::header::{CONTENT_TYPE, HeaderMap, UPGRADE};
 use hyper::{Method, Request, Response};
 use serde_json::Value;
-use swarmr_access::{Denied, Look};
+use swarmr_access::{BodyCheck, Denied};
 use swarmr_api_types::uri::{encode, segments};
 use swarmr_spec::TaskId;
 use swarmr_spec::remote::ClientRole;
@@ -17,7 +17,7 @@ use crate::engine::{Engine, EngineError};
 use crate::http::error::ApiError;
 use crate::http::lenient;
 use crate::http::query::{ApiVersion, Query};
-use crate::http::request::Asked;
+use crate::http::request::BufferedRequest;
 use crate::http::upload::Upload;
 
 /// Deadline for inspecting a container.
@@ -29,14 +29,17 @@ pub(crate) enum Cleared {
     /// The body is streamed unchanged.
     Streamed(Request<Upload>, String),
     /// The body was buffered, authorized and serialized again.
-    Read(Asked),
+    Read(BufferedRequest),
 }
 
 impl Cleared {
     /// Returns the request with its whole body in memory.
-    pub(crate) async fn into_buffered(self, version: ApiVersion) -> Result<Asked, ApiError> {
+    pub(crate) async fn into_buffered(
+        self,
+        version: ApiVersion,
+    ) -> Result<BufferedRequest, ApiError> {
         match self {
-            Self::Streamed(request, path) => Asked::read(version, &path, request).await,
+            Self::Streamed(request, path) => BufferedRequest::read(version, &path, request).await,
             Self::Read(asked) => Ok(asked),
         }
     }
@@ -61,27 +64,27 @@ pub(crate) async fn clear(
     request: Request<Upload>,
     version: ApiVersion,
     path: String,
-    look: Look,
+    look: BodyCheck,
 ) -> Result<Cleared, ApiError> {
     if api.caller.role() == ClientRole::Admin {
         return Ok(Cleared::Streamed(request, path));
     }
     refuse_form(request.headers())?;
     refuse_upgrade(request.headers(), look)?;
-    if look != Look::Nothing {
+    if look != BodyCheck::Nothing {
         let query = Query::parse(request.uri().query());
         api.caller.check(|| swarmr_access::query(query.names()))?;
     }
     match look {
-        Look::Nothing | Look::Proposal => Ok(Cleared::Streamed(request, path)),
-        Look::NewContainer => {
+        BodyCheck::Nothing | BodyCheck::Proposal => Ok(Cleared::Streamed(request, path)),
+        BodyCheck::NewContainer => {
             let state = api.control.local_state();
             let judge =
                 |body: &mut Value| swarmr_access::new_container(body, state.operator_mounts());
             read(api, request, version, &path, judge).await
         }
-        Look::NewVolume => read(api, request, version, &path, swarmr_access::new_volume).await,
-        Look::Exec => {
+        BodyCheck::NewVolume => read(api, request, version, &path, swarmr_access::new_volume).await,
+        BodyCheck::Exec => {
             let parts = segments(&path);
             let exec = parts.get(1).map(String::as_str).unwrap_or_default();
             let found = ask(engine, &format!("/exec/{}/json", encode(exec))).await?;
@@ -89,7 +92,7 @@ pub(crate) async fn clear(
             let_touch(api, engine, container).await?;
             Ok(Cleared::Streamed(request, path))
         }
-        Look::Container => {
+        BodyCheck::Container => {
             let parts = segments(&path);
             let container = parts.get(1).map(String::as_str).unwrap_or_default();
             let id = let_touch(api, engine, container).await?;
@@ -118,7 +121,7 @@ pub(crate) async fn container(
     if api.caller.role() == ClientRole::Admin {
         return Ok(container.to_owned());
     }
-    refuse_upgrade(headers, Look::Container)?;
+    refuse_upgrade(headers, BodyCheck::Container)?;
     let_touch(api, engine, container).await
 }
 
@@ -136,9 +139,9 @@ fn refuse_form(headers: &HeaderMap) -> Result<(), ApiError> {
 
 /// Allows upgrades only for container streams. After an upgrade to another protocol, such as
 /// HTTP/2, a client could send further requests without authorization.
-fn refuse_upgrade(headers: &HeaderMap, look: Look) -> Result<(), ApiError> {
+fn refuse_upgrade(headers: &HeaderMap, look: BodyCheck) -> Result<(), ApiError> {
     let mut asked = headers.get_all(UPGRADE).iter();
-    let is_stream = matches!(look, Look::Container | Look::Exec);
+    let is_stream = matches!(look, BodyCheck::Container | BodyCheck::Exec);
     match asked.all(|to| is_stream && to.as_bytes().eq_ignore_ascii_case(b"tcp")) {
         true => Ok(()),
         false => Err(ApiError::bad_request(
@@ -154,7 +157,7 @@ async fn read(
     path: &str,
     judge: impl FnOnce(&mut Value) -> Result<(), Denied>,
 ) -> Result<Cleared, ApiError> {
-    let mut asked = Asked::read(version, path, request).await?;
+    let mut asked = BufferedRequest::read(version, path, request).await?;
     let mut body = lenient::as_sent(&asked.body)?;
     api.caller.check(|| judge(&mut body))?;
     asked.body = serde_json::to_vec(&body)
@@ -215,14 +218,14 @@ mod tests {
             }
             headers
         };
-        assert_eq!(refuse_upgrade(&asking(&[]), Look::Nothing), Ok(()));
-        assert_eq!(refuse_upgrade(&asking(&["tcp"]), Look::Exec), Ok(()));
+        assert_eq!(refuse_upgrade(&asking(&[]), BodyCheck::Nothing), Ok(()));
+        assert_eq!(refuse_upgrade(&asking(&["tcp"]), BodyCheck::Exec), Ok(()));
         for (protocols, look) in [
-            (&["tcp"][..], Look::Nothing),
-            (&["h2c"], Look::Nothing),
-            (&["h2c"], Look::Exec),
-            (&["tcp, h2c"], Look::Container),
-            (&["tcp", "h2c"], Look::Container),
+            (&["tcp"][..], BodyCheck::Nothing),
+            (&["h2c"], BodyCheck::Nothing),
+            (&["h2c"], BodyCheck::Exec),
+            (&["tcp, h2c"], BodyCheck::Container),
+            (&["tcp", "h2c"], BodyCheck::Container),
         ] {
             let refused = refuse_upgrade(&asking(protocols), look);
             assert!(refused.is_err(), "{protocols:?} {look:?}");

@@ -13,7 +13,7 @@ use swarmr_spec::{NodeId, Timestamp};
 use swarmr_state::{Node, State};
 
 use super::{ENGINE_DEADLINE, elsewhere};
-use crate::Answer;
+use crate::HandlerResult;
 use crate::context::Api;
 use crate::engine::Engine;
 use crate::handlers::networks::{Catalog, Translation};
@@ -21,7 +21,7 @@ use crate::http::error::{ApiError, engine_message};
 use crate::http::filters::Filters;
 use crate::http::query::{ApiVersion, Query};
 use crate::http::reply;
-use crate::http::request::Asked;
+use crate::http::request::BufferedRequest;
 
 /// For another node to list its own: a list waits for nobody longer.
 const LIST_DEADLINE: Duration = Duration::from_secs(3);
@@ -33,7 +33,7 @@ const AT_ONCE: usize = 64;
 const MISSING: HeaderName = HeaderName::from_static("x-swarmr-missing-nodes");
 
 /// This node's containers as its engine lists them, then those of tasks on other nodes.
-pub(crate) async fn list(api: &Api, asked: &Asked) -> Answer {
+pub(crate) async fn list(api: &Api, asked: &BufferedRequest) -> HandlerResult {
     let state = api.control.local_state();
     let translation = Translation::new(&Catalog::cached(api));
     let Some(here) = api
@@ -89,7 +89,11 @@ pub(crate) async fn list(api: &Api, asked: &Asked) -> Answer {
 }
 
 /// The list on a node that asks no other.
-async fn list_local(api: &Api, asked: &Asked, translation: &Translation) -> Answer {
+async fn list_local(
+    api: &Api,
+    asked: &BufferedRequest,
+    translation: &Translation,
+) -> HandlerResult {
     let mut request = asked.clone();
     // The engine explains what is wrong with filters that cannot be read.
     if let Ok(mut filters) = Filters::read(asked.query.get("filters"))
@@ -184,7 +188,12 @@ impl Bound {
 }
 
 impl Wanted {
-    async fn read(api: &Api, here: NodeId, state: &State, asked: &Asked) -> Result<Self, ApiError> {
+    async fn read(
+        api: &Api,
+        here: NodeId,
+        state: &State,
+        asked: &BufferedRequest,
+    ) -> Result<Self, ApiError> {
         let mut filters = Filters::read(asked.query.get("filters"))?;
         let nodes = filters.take("node");
         let nodes = nodes

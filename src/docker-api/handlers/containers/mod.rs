@@ -16,10 +16,10 @@ use tokio::time::timeout;
 
 use self::key_order::{KeyOrder, Ordered};
 pub(crate) use self::list::list;
-use swarmr_access::Look;
+use swarmr_access::BodyCheck;
 use swarmr_api_types::uri::{encode, segments};
 use swarmr_control::status::name;
-use swarmr_protocol::engine::Errand;
+use swarmr_protocol::engine::EngineRequest;
 use swarmr_spec::NodeId;
 use swarmr_state::Node;
 
@@ -32,7 +32,7 @@ use crate::http::error::ApiError;
 use crate::http::query::ApiVersion;
 use crate::http::reply;
 use crate::http::upload::Upload;
-use crate::{Answer, Body};
+use crate::{Body, HandlerResult};
 
 /// For an engine to list its containers, or to say what it knows of one.
 const ENGINE_DEADLINE: Duration = Duration::from_secs(60);
@@ -46,8 +46,8 @@ pub(crate) async fn hand_on(
     request: Request<Upload>,
     version: ApiVersion,
     path: &str,
-    look: Look,
-) -> Answer {
+    look: BodyCheck,
+) -> HandlerResult {
     if let Some(there) = elsewhere(api, path).await? {
         return hand_over(api, request, version, path, there, look).await;
     }
@@ -75,7 +75,11 @@ pub(crate) async fn hand_on(
 }
 
 /// Rewrites the result of inspecting a container so that it names the cluster's networks.
-async fn with_cluster_networks(api: &Api, engine: &Engine, response: Response<Body>) -> Answer {
+async fn with_cluster_networks(
+    api: &Api,
+    engine: &Engine,
+    response: Response<Body>,
+) -> HandlerResult {
     let bytes = engine.read_bytes(response).await?;
     let (mut container, order): (Value, KeyOrder) = (engine.parse(&bytes)?, engine.parse(&bytes)?);
     Translation::new(&Catalog::cached(api)).apply(&mut container);
@@ -88,8 +92,8 @@ pub(crate) async fn connect(
     request: Request<Upload>,
     version: ApiVersion,
     container: &str,
-    look: Look,
-) -> Answer {
+    look: BodyCheck,
+) -> HandlerResult {
     let path = format!("/containers/{}/connect", encode(container));
     if let Some(there) = elsewhere(api, &path).await? {
         return hand_over(api, request, version, &path, there, look).await;
@@ -105,9 +109,9 @@ async fn hand_over(
     version: ApiVersion,
     path: &str,
     there: There,
-    look: Look,
-) -> Answer {
-    let Some(errand) = Errand::read(request.method().as_str(), &there.path) else {
+    look: BodyCheck,
+) -> HandlerResult {
+    let Some(errand) = EngineRequest::read(request.method().as_str(), &there.path) else {
         return Err(ApiError::new(
             StatusCode::CONFLICT,
             format!(
@@ -135,10 +139,10 @@ async fn hand_over(
         false => answer.await?,
     };
     match errand {
-        Errand::Container { action: "exec", .. } if answer.status().is_success() => {
+        EngineRequest::Container { action: "exec", .. } if answer.status().is_success() => {
             with_node(answer, there.node.id).await
         }
-        Errand::Container { action: "json", .. } if answer.status().is_success() => {
+        EngineRequest::Container { action: "json", .. } if answer.status().is_success() => {
             with_cluster_networks(api, &engine, answer).await
         }
         _ => Ok(answer),
@@ -211,7 +215,7 @@ fn read_exec(exec: &str) -> Option<(NodeId, String)> {
 }
 
 /// Puts the node into the id of a command that was just made there.
-async fn with_node(answer: Response<Body>, node: NodeId) -> Answer {
+async fn with_node(answer: Response<Body>, node: NodeId) -> HandlerResult {
     let status = answer.status();
     let broken = |why: String| ApiError::engine_unreachable(format!("node {node}: {why}"));
     let body = answer.into_body().collect().await;

@@ -25,14 +25,14 @@ pub(crate) use swarmr_control::events::changes::OURS;
 
 use crate::context::Api;
 use crate::http::instant::instant;
-use crate::http::request::Asked;
-use crate::{Answer, Body};
+use crate::http::request::BufferedRequest;
+use crate::{Body, HandlerResult};
 
 /// Deadline for all engines to start sending their past events.
 const BEGIN_DEADLINE: Duration = Duration::from_secs(5);
 
 /// Streams past and future events in time order, as one line of JSON each.
-pub(crate) async fn stream(api: &Api, asked: &Asked) -> Answer {
+pub(crate) async fn stream(api: &Api, asked: &BufferedRequest) -> HandlerResult {
     let now = api.control.now();
     let bound = |name: &str| {
         let text = asked.query.get(name).filter(|text| !text.is_empty());

@@ -11,7 +11,7 @@ use super::registry::Repository;
 use super::resolve::resolve;
 use crate::context::Api;
 use crate::http::error::ApiError;
-use crate::http::request::Asked;
+use crate::http::request::BufferedRequest;
 
 /// What the digest of a service's image is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,7 +29,7 @@ enum PinKind {
 /// id. Returns warnings.
 pub(crate) async fn resolve_forced_update(
     api: &Api,
-    asked: &Asked,
+    asked: &BufferedRequest,
     old: &ServiceSpec,
     change: &mut ServiceChange,
 ) -> Result<Vec<String>, ApiError> {

@@ -18,7 +18,7 @@ use swarmr_control::status::name;
 use swarmr_protocol::image::HeldImage;
 use swarmr_spec::{NodeId, image};
 
-use crate::Answer;
+use crate::HandlerResult;
 use crate::context::Api;
 use crate::http::error::ApiError;
 use crate::http::reply;
@@ -35,7 +35,7 @@ struct Stock {
     images: Result<Vec<HeldImage>, String>,
 }
 
-pub(crate) async fn list(api: &Api) -> Answer {
+pub(crate) async fn list(api: &Api) -> HandlerResult {
     let mut list = ImageList::default();
     let mut rows: BTreeMap<(String, String), Image> = BTreeMap::new();
     for stock in stocks(api).await? {
@@ -70,7 +70,7 @@ pub(crate) async fn list(api: &Api) -> Answer {
 }
 
 /// Removes an image, or one of its tags, from every node that has it.
-pub(crate) async fn remove(api: &Api, name: &str) -> Answer {
+pub(crate) async fn remove(api: &Api, name: &str) -> HandlerResult {
     let mut removed = ImageRemoved::default();
     for stock in stocks(api).await? {
         let Ok(images) = &stock.images else { continue };

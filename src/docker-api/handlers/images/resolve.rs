@@ -10,11 +10,11 @@ use swarmr_protocol::image::{ImageHolder, ImageOrigin, select_holder, without_su
 use swarmr_spec::{Digest, NodeId, image};
 
 use super::registry::{self, Repository, is_denial};
-use crate::Answer;
+use crate::HandlerResult;
 use crate::context::Api;
 use crate::http::error::ApiError;
 use crate::http::reply;
-use crate::http::request::Asked;
+use crate::http::request::BufferedRequest;
 
 /// For the registry's answer where it can only add a warning, so that a cluster without internet
 /// access does not wait for Docker Hub.
@@ -31,7 +31,7 @@ pub(crate) struct Resolution {
 }
 
 /// `GET /distribution/{name}/json`, which clients call before they write a service.
-pub(crate) async fn distribution(api: &Api, asked: &Asked, name: &str) -> Answer {
+pub(crate) async fn distribution(api: &Api, asked: &BufferedRequest, name: &str) -> HandlerResult {
     let wants_warnings = asked.query.strict_flag("warnings")?;
     // The name becomes part of a path at the engine.
     image::check_reference(name)

@@ -43,7 +43,7 @@ pub struct LogLine {
 
 /// Which lines somebody wants to see.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct LogWant {
+pub struct LogQuery {
     pub whose: Vec<Subject>,
     /// Only those that have this in them, in whichever case.
     pub text: String,
@@ -52,7 +52,7 @@ pub struct LogWant {
 }
 
 /// The last ones that there are, in the order of their times.
-pub(crate) async fn last_lines(api: &Api, want: &LogWant) -> Vec<LogLine> {
+pub(crate) async fn last_lines(api: &Api, want: &LogQuery) -> Vec<LogLine> {
     let tasks = newest(&api.control.local_state(), &want.whose);
     let search = Search {
         reader: reader(api),
@@ -77,7 +77,7 @@ pub(crate) async fn last_lines(api: &Api, want: &LogWant) -> Vec<LogLine> {
 /// Those that are written from that moment on, as they come: two of different tasks may change places.
 pub(crate) fn follow_lines(
     api: &Api,
-    want: &LogWant,
+    want: &LogQuery,
     since: Timestamp,
 ) -> BoxStream<'static, LogLine> {
     let reader = reader(api);

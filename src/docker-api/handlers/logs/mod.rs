@@ -17,22 +17,22 @@ use hyper::{Response, StatusCode};
 
 use self::entry::Style;
 pub use self::follow::Subject;
-pub use self::lines::{LogLine, LogWant};
+pub use self::lines::{LogLine, LogQuery};
 pub(crate) use self::lines::{all_lines, follow_lines, last_lines};
 use self::merge::Log;
 use self::source::{Extent, Missing, Reader, Source};
 use crate::context::Api;
 use crate::http::error::ApiError;
 use crate::http::query::{ApiVersion, Query};
-use crate::http::request::Asked;
-use crate::{Answer, Body};
+use crate::http::request::BufferedRequest;
+use crate::{Body, HandlerResult};
 
 /// Number of logs that are opened concurrently.
 const AT_ONCE: usize = 64;
 /// The first API version in which the content type distinguishes multiplexed from raw streams.
 const MULTIPLEXED_SINCE: ApiVersion = ApiVersion::new(1, 42);
 
-pub(crate) async fn of_service(api: &Api, asked: &Asked, name: &str) -> Answer {
+pub(crate) async fn of_service(api: &Api, asked: &BufferedRequest, name: &str) -> HandlerResult {
     check_streams(&asked.query)?;
     let state = api.read().await?;
     let service = state.find_service(name)?;
@@ -55,7 +55,7 @@ pub(crate) async fn of_service(api: &Api, asked: &Asked, name: &str) -> Answer {
     Ok(request.answer(api, merged))
 }
 
-pub(crate) async fn of_task(api: &Api, asked: &Asked, name: &str) -> Answer {
+pub(crate) async fn of_task(api: &Api, asked: &BufferedRequest, name: &str) -> HandlerResult {
     check_streams(&asked.query)?;
     let state = api.read().await?;
     let task = state.find_task(name)?;
@@ -105,7 +105,7 @@ struct LogRequest {
 }
 
 impl LogRequest {
-    fn read(api: &Api, asked: &Asked, sources: Vec<Source>) -> Self {
+    fn read(api: &Api, asked: &BufferedRequest, sources: Vec<Source>) -> Self {
         let query = &asked.query;
         let text = |name: &str| query.get(name).map(str::to_owned);
         let is_raw = sources.iter().any(|source| source.is_raw);

@@ -17,10 +17,10 @@ use swarmr_metrics::Page;
 
 use crate::context::Api;
 use crate::http::reply;
-use crate::http::request::Asked;
-use crate::{Answer, Body};
+use crate::http::request::BufferedRequest;
+use crate::{Body, HandlerResult};
 
-pub(crate) async fn answer(api: &Api, asked: &Asked) -> Answer {
+pub(crate) async fn answer(api: &Api, asked: &BufferedRequest) -> HandlerResult {
     let by_task = asked.query.strict_flag("tasks")?;
     Ok(response(text(api, by_task).await))
 }

@@ -7,7 +7,7 @@ use swarmr_api_types as wire;
 use swarmr_protocol::status::Unavailable;
 use swarmr_spec::{NetworkId, NodeId};
 use swarmr_state::assignment::Assignment;
-use swarmr_state::{AnyNetwork, FindError, Level, State};
+use swarmr_state::{AnyNetwork, ClusterVersion, FindError, State};
 
 use crate::context::Api;
 use crate::http::error::ApiError;
@@ -98,7 +98,7 @@ impl Catalog {
     }
 
     /// The cluster's format level; `None` outside a cluster.
-    pub(super) fn level(&self) -> Option<Level> {
+    pub(super) fn level(&self) -> Option<ClusterVersion> {
         match &self.source {
             Source::Manager(state) => Some(state.level()),
             Source::Worker(assignment) => Some(assignment.level),

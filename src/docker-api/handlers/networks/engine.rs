@@ -12,11 +12,11 @@ use swarmr_spec::engine_network::local_network_id;
 use swarmr_spec::remote::ClientRole;
 use swarmr_state::AnyNetwork;
 
-use crate::Answer;
+use crate::HandlerResult;
 use crate::context::Api;
 use crate::engine::versions::complete_network;
 use crate::http::error::ApiError;
-use crate::http::request::Asked;
+use crate::http::request::BufferedRequest;
 
 pub(super) const ENGINE_DEADLINE: Duration = Duration::from_secs(5);
 /// The label of engine networks that carry an overlay.
@@ -33,7 +33,11 @@ pub(super) fn require_admin(api: &Api) -> Result<(), ApiError> {
 }
 
 /// Passes a request about a network that is not the cluster's to the engine.
-pub(super) async fn pass_to_engine(api: &Api, asked: &Asked, name: &str) -> Answer {
+pub(super) async fn pass_to_engine(
+    api: &Api,
+    asked: &BufferedRequest,
+    name: &str,
+) -> HandlerResult {
     if asked.method != Method::GET {
         require_admin(api)?;
     }

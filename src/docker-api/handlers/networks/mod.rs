@@ -26,9 +26,9 @@ use swarmr_state::{AnyNetwork, Op, State};
 use crate::context::Api;
 use crate::http::error::ApiError;
 use crate::http::filters::Filters;
-use crate::http::request::Asked;
+use crate::http::request::BufferedRequest;
 use crate::http::{lenient, reply};
-use crate::{Answer, admit};
+use crate::{HandlerResult, admit};
 
 pub(crate) const FILTERS: [&str; 7] =
     ["dangling", "driver", "id", "label", "name", "scope", "type"];
@@ -38,7 +38,7 @@ const TASKS_STOP_WITHIN: Duration = Duration::from_secs(20);
 /// For a node to report that a standalone container has stopped.
 const REPORT_WITHIN: Duration = Duration::from_secs(3);
 
-pub(crate) async fn list(api: &Api, asked: &Asked) -> Answer {
+pub(crate) async fn list(api: &Api, asked: &BufferedRequest) -> HandlerResult {
     let filters = Filters::parse(asked.query.get("filters"), &FILTERS)?;
     filters.check_words("type", &["custom", "builtin"])?;
     let dangling = filters.flag("dangling")?;
@@ -56,7 +56,7 @@ pub(crate) async fn list(api: &Api, asked: &Asked) -> Answer {
     reply::ok(&networks)
 }
 
-pub(crate) async fn create(api: &Api, asked: &Asked) -> Answer {
+pub(crate) async fn create(api: &Api, asked: &BufferedRequest) -> HandlerResult {
     let create: NetworkCreate = lenient::read(&asked.body)?;
     let is_overlay = create.driver == "overlay";
     if !is_overlay && (create.scope != "swarm" || create.config_only) {
@@ -98,7 +98,7 @@ pub(crate) async fn create(api: &Api, asked: &Asked) -> Answer {
     reply::json(StatusCode::CREATED, &created)
 }
 
-pub(crate) async fn inspect(api: &Api, asked: &Asked, name: &str) -> Answer {
+pub(crate) async fn inspect(api: &Api, asked: &BufferedRequest, name: &str) -> HandlerResult {
     let scope = asked.query.get("scope").unwrap_or_default();
     // Docker's client looks up the networks of a service in this scope and then uses their ids.
     if scope == "swarm" && is_nodes_own(name) {
@@ -124,7 +124,7 @@ pub(crate) async fn inspect(api: &Api, asked: &Asked, name: &str) -> Answer {
     reply::ok(&shown)
 }
 
-pub(crate) async fn remove(api: &Api, asked: &Asked, name: &str) -> Answer {
+pub(crate) async fn remove(api: &Api, asked: &BufferedRequest, name: &str) -> HandlerResult {
     let catalog = Catalog::read(api).await;
     let Some(network) = catalog.find(name)? else {
         return pass_to_engine(api, asked, name).await;

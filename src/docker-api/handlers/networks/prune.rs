@@ -11,13 +11,13 @@ use swarmr_spec::{OperationId, Timestamp};
 use swarmr_state::{Op, State};
 
 use super::engine::{ENGINE_DEADLINE, engine_networks};
-use crate::Answer;
+use crate::HandlerResult;
 use crate::context::Api;
 use crate::http::error::ApiError;
 use crate::http::filters::{Filters, has_label};
 use crate::http::instant::instant;
 use crate::http::reply;
-use crate::http::request::Asked;
+use crate::http::request::BufferedRequest;
 
 pub(crate) const PRUNE_FILTERS: [&str; 3] = ["label", "label!", "until"];
 
@@ -28,7 +28,7 @@ pub(crate) struct Pruned {
 }
 
 /// Removes unused networks: first the cluster's, then the engine's own.
-pub(crate) async fn prune(api: &Api, asked: &Asked) -> Answer {
+pub(crate) async fn prune(api: &Api, asked: &BufferedRequest) -> HandlerResult {
     let filters = Filters::parse(asked.query.get("filters"), &PRUNE_FILTERS)?;
     let until = match filters.values("until") {
         [] => None,
@@ -61,7 +61,7 @@ pub(crate) async fn prune(api: &Api, asked: &Asked) -> Answer {
 }
 
 /// The cluster's networks that an earlier request has removed.
-pub(crate) fn pruned(state: &State, operation: OperationId) -> Answer {
+pub(crate) fn pruned(state: &State, operation: OperationId) -> HandlerResult {
     let steps = (0..).map_while(|step| state.trail().find(operation.step(step)));
     let removed = steps.filter(|entry| entry.record.refused.is_none());
     let networks_deleted = removed.map(|entry| entry.record.name.clone()).collect();

@@ -3,17 +3,22 @@
 use hyper::StatusCode;
 use swarmr_api_types as wire;
 use swarmr_api_types::route::service_action::Verb;
-use swarmr_state::command::Steer;
+use swarmr_state::command::ServiceAction;
 use swarmr_state::{Op, Service, State};
 
-use crate::Answer;
+use crate::HandlerResult;
 use crate::context::Api;
 use crate::http::error::ApiError;
 use crate::http::query::Query;
 use crate::http::reply;
-use crate::http::request::Asked;
+use crate::http::request::BufferedRequest;
 
-pub(crate) async fn steer(api: &Api, asked: &Asked, name: &str, verb: Verb) -> Answer {
+pub(crate) async fn steer(
+    api: &Api,
+    asked: &BufferedRequest,
+    name: &str,
+    verb: Verb,
+) -> HandlerResult {
     let state = api.read().await?;
     let op = change(&state, state.find_service(name)?, verb, &asked.query)?;
     api.propose(op).await?;
@@ -28,33 +33,33 @@ pub(crate) fn change(
     query: &Query,
 ) -> Result<Op, ApiError> {
     let steer = match verb {
-        Verb::Promote => Steer::Promote {
+        Verb::Promote => ServiceAction::Promote {
             from: service.rollout.as_ref().map_or(0, |rollout| rollout.step),
             to_the_end: query.strict_flag("full")?,
         },
-        Verb::Pause => Steer::Pause,
-        Verb::Resume => Steer::Resume,
-        Verb::Rollback => Steer::RollBackTo {
+        Verb::Pause => ServiceAction::Pause,
+        Verb::Resume => ServiceAction::Resume,
+        Verb::Rollback => ServiceAction::RollBackTo {
             revision: number(query.get("revision").unwrap_or_default())?,
         },
-        Verb::Restart => Steer::Restart {
+        Verb::Restart => ServiceAction::Restart {
             seen: state.index(),
         },
-        Verb::Stop => Steer::Stop,
-        Verb::Start => Steer::Start,
+        Verb::Stop => ServiceAction::Stop,
+        Verb::Start => ServiceAction::Start,
     };
     let id = service.id;
     Ok(Op::SteerService { id, steer })
 }
 
 /// Lists all revisions, newest first.
-pub(crate) async fn revisions(api: &Api, name: &str) -> Answer {
+pub(crate) async fn revisions(api: &Api, name: &str) -> HandlerResult {
     let state = api.read().await?;
     reply::ok(&wire::revision::list(state.find_service(name)?))
 }
 
 /// Returns one revision with its spec.
-pub(crate) async fn revision(api: &Api, name: &str, revision: &str) -> Answer {
+pub(crate) async fn revision(api: &Api, name: &str, revision: &str) -> HandlerResult {
     let number = number(revision)?;
     let state = api.read().await?;
     let service = state.find_service(name)?;

@@ -20,22 +20,22 @@ use swarmr_spec::secret::SecretPayload;
 use swarmr_spec::{Mode, RequestId, ServiceId, ServiceSpec, image};
 use swarmr_state::command::ServiceChange;
 use swarmr_state::objects::job::Cause;
-use swarmr_state::{FindError, Login, Op, Rejected, Service, State};
+use swarmr_state::{FindError, Op, RegistryAuth, Rejected, Service, State};
 
 use super::images::{REGISTRY_AUTH, resolve_forced_update};
 use super::volumes;
 use crate::context::Api;
 use crate::http::error::ApiError;
 use crate::http::filters::Filters;
-use crate::http::request::Asked;
+use crate::http::request::BufferedRequest;
 use crate::http::{lenient, reply};
-use crate::{Answer, admit};
+use crate::{HandlerResult, admit};
 
 pub(crate) const FILTERS: [&str; 5] = ["id", "label", "mode", "name", "runtime"];
 /// To say what one of its networks is called.
 const ENGINE_DEADLINE: Duration = Duration::from_secs(5);
 
-pub(crate) async fn list(api: &Api, asked: &Asked) -> Answer {
+pub(crate) async fn list(api: &Api, asked: &BufferedRequest) -> HandlerResult {
     let filters = Filters::parse(asked.query.get("filters"), &FILTERS)?;
     let with_status = asked.query.strict_flag("status")?;
     let state = api.read().await?;
@@ -50,7 +50,7 @@ pub(crate) async fn list(api: &Api, asked: &Asked) -> Answer {
     reply::ok(&services)
 }
 
-pub(crate) async fn create(api: &Api, asked: &Asked) -> Answer {
+pub(crate) async fn create(api: &Api, asked: &BufferedRequest) -> HandlerResult {
     let (id, spec) = new_service(api, asked).await?;
     let login = login(&asked.headers, &spec.task_template.container_spec.image);
     let mut warnings = mistakes(api, asked, &spec)?;
@@ -70,7 +70,10 @@ pub(crate) async fn create(api: &Api, asked: &Asked) -> Answer {
     reply::json(StatusCode::CREATED, &created)
 }
 
-async fn new_service(api: &Api, asked: &Asked) -> Result<(ServiceId, Box<ServiceSpec>), ApiError> {
+async fn new_service(
+    api: &Api,
+    asked: &BufferedRequest,
+) -> Result<(ServiceId, Box<ServiceSpec>), ApiError> {
     let mut spec = admit::service(
         admit::with_name(&asked.body, || names::generated(api.control.fresh_id()))?,
         None,
@@ -83,7 +86,7 @@ async fn new_service(api: &Api, asked: &Asked) -> Result<(ServiceId, Box<Service
 }
 
 /// Why a service's tasks wait.
-pub(crate) async fn explain(api: &Api, name: &str) -> Answer {
+pub(crate) async fn explain(api: &Api, name: &str) -> HandlerResult {
     let state = api.read().await?;
     let service = state.find_service(name)?;
     let mut explanation = api.control.explain(&state, service);
@@ -92,7 +95,7 @@ pub(crate) async fn explain(api: &Api, name: &str) -> Answer {
 }
 
 /// What an update, or without a name a creation, would do. Nothing is done.
-pub(crate) async fn plan(api: &Api, asked: &Asked, name: Option<&str>) -> Answer {
+pub(crate) async fn plan(api: &Api, asked: &BufferedRequest, name: Option<&str>) -> HandlerResult {
     let state = api.read().await?;
     let mut image_warnings = Vec::new();
     let (id, name, missing, op) = match name {
@@ -163,7 +166,7 @@ fn steer_verb(word: &str) -> Result<swarmr_api_types::route::service_action::Ver
     })
 }
 
-pub(crate) async fn inspect(api: &Api, asked: &Asked, name: &str) -> Answer {
+pub(crate) async fn inspect(api: &Api, asked: &BufferedRequest, name: &str) -> HandlerResult {
     let insert_defaults = asked.query.strict_flag("insertDefaults")?;
     let state = api.read().await?;
     let found = state.find_service(name)?;
@@ -183,7 +186,7 @@ pub(crate) async fn inspect(api: &Api, asked: &Asked, name: &str) -> Answer {
     reply::ok(&service)
 }
 
-pub(crate) async fn update(api: &Api, asked: &Asked, name: &str) -> Answer {
+pub(crate) async fn update(api: &Api, asked: &BufferedRequest, name: &str) -> HandlerResult {
     let version = asked.query.version("service")?;
     // Both are kept anyway: a service has the newest login for each registry of its images.
     let auth_from = asked.query.get("registryAuthFrom").unwrap_or_default();
@@ -224,7 +227,11 @@ pub(crate) async fn update(api: &Api, asked: &Asked, name: &str) -> Answer {
 }
 
 /// The probable mistakes in a request, whose admitted form is `spec`.
-fn mistakes(api: &Api, asked: &Asked, spec: &ServiceSpec) -> Result<Vec<String>, ApiError> {
+fn mistakes(
+    api: &Api,
+    asked: &BufferedRequest,
+    spec: &ServiceSpec,
+) -> Result<Vec<String>, ApiError> {
     let mut warnings = admit::service_warnings(&asked.body)?;
     let state = api.control.local_state();
     for attachment in spec
@@ -248,7 +255,11 @@ fn mistakes(api: &Api, asked: &Asked, spec: &ServiceSpec) -> Result<Vec<String>,
 }
 
 /// What a request asks for: another spec, or to roll back.
-async fn change(api: &Api, asked: &Asked, service: &Service) -> Result<ServiceChange, ApiError> {
+async fn change(
+    api: &Api,
+    asked: &BufferedRequest,
+    service: &Service,
+) -> Result<ServiceChange, ApiError> {
     match asked.query.get("rollback").unwrap_or_default() {
         "" | "none" => {}
         "previous" => return Ok(ServiceChange::RollBack),
@@ -271,14 +282,14 @@ async fn change(api: &Api, asked: &Asked, service: &Service) -> Result<ServiceCh
     Ok(ServiceChange::Spec(spec))
 }
 
-pub(crate) async fn remove(api: &Api, name: &str) -> Answer {
+pub(crate) async fn remove(api: &Api, name: &str) -> HandlerResult {
     let id = api.read().await?.find_service(name)?.id;
     api.propose(Op::RemoveService { id }).await?;
     reply::empty(StatusCode::OK)
 }
 
 /// Runs a job now, beside what its schedule says. Not Docker's.
-pub(crate) async fn run_now(api: &Api, name: &str) -> Answer {
+pub(crate) async fn run_now(api: &Api, name: &str) -> HandlerResult {
     let id = api.read().await?.find_service(name)?.id;
     // The same request, sent again, starts no second run.
     let request = match &api.write {
@@ -291,7 +302,7 @@ pub(crate) async fn run_now(api: &Api, name: &str) -> Answer {
 }
 
 /// Which run was started by that request.
-pub(crate) fn run_started(state: &State, service: &str, request: RequestId) -> Answer {
+pub(crate) fn run_started(state: &State, service: &str, request: RequestId) -> HandlerResult {
     let service = state.find_service(service).ok();
     let run = service
         .and_then(|service| service.job.as_ref())
@@ -304,7 +315,7 @@ pub(crate) fn run_started(state: &State, service: &str, request: RequestId) -> A
 }
 
 /// Moves tasks until the service's nodes are even, once. The answer does not wait for that.
-pub(crate) async fn rebalance(api: &Api, name: &str) -> Answer {
+pub(crate) async fn rebalance(api: &Api, name: &str) -> HandlerResult {
     let state = api.read().await?;
     let service = state.find_service(name)?;
     if !matches!(service.spec.mode, Mode::Replicated(_)) {
@@ -366,7 +377,7 @@ async fn nodes_network(api: &Api, id: &str) -> Option<String> {
 
 /// The login that a client sends along, which is for the registry of that image. `{}` means none, and
 /// what cannot be read is no reason to fail.
-pub(crate) fn login(headers: &HeaderMap, image: &str) -> Option<Login> {
+pub(crate) fn login(headers: &HeaderMap, image: &str) -> Option<RegistryAuth> {
     let text = headers.get(&REGISTRY_AUTH)?.to_str().ok()?;
     let text = text.trim_end_matches('=');
     let decoded = base64::engine::general_purpose::URL_SAFE_NO_PAD
@@ -379,7 +390,7 @@ pub(crate) fn login(headers: &HeaderMap, image: &str) -> Option<Login> {
     if auth.is_none() && !matches!(text, "" | "e30") {
         tracing::warn!("the client's X-Registry-Auth cannot be read; it is ignored");
     }
-    Some(Login {
+    Some(RegistryAuth {
         registry: image::registry(image).to_owned(),
         auth: SecretPayload::new(auth?),
     })

@@ -7,7 +7,7 @@ use hyper::StatusCode;
 use swarmr_api_types as wire;
 use swarmr_api_types::cluster;
 use swarmr_control::daemon::LifecycleError;
-use swarmr_protocol::status::{Standing, Unavailable};
+use swarmr_protocol::status::{LocalNodeState, Unavailable};
 use swarmr_spec::UnlockKey;
 use swarmr_spec::remote::ClientRole;
 use swarmr_state::Op;
@@ -17,11 +17,11 @@ use swarmr_state::objects::rotation::RootChange;
 use self::root::Wish;
 use crate::context::Api;
 use crate::http::error::ApiError;
-use crate::http::request::Asked;
+use crate::http::request::BufferedRequest;
 use crate::http::{lenient, reply};
-use crate::{Answer, admit};
+use crate::{HandlerResult, admit};
 
-pub(crate) async fn inspect(api: &Api) -> Answer {
+pub(crate) async fn inspect(api: &Api) -> HandlerResult {
     let state = api.read().await?;
     let cluster = state.cluster().ok_or(Unavailable::NotInCluster)?;
     reply::ok(&match api.caller.role() {
@@ -31,7 +31,7 @@ pub(crate) async fn inspect(api: &Api) -> Answer {
 }
 
 /// Responds with the new node's ID as a bare JSON string.
-pub(crate) async fn init(api: &Api, asked: &Asked) -> Answer {
+pub(crate) async fn init(api: &Api, asked: &BufferedRequest) -> HandlerResult {
     let request = admit::init(&asked.body)?;
     if request.force_new_cluster {
         return recovery::force_new_cluster(api, request).await;
@@ -39,18 +39,18 @@ pub(crate) async fn init(api: &Api, asked: &Asked) -> Answer {
     reply::ok(&api.control.init(request).await?)
 }
 
-pub(crate) async fn join(api: &Api, asked: &Asked) -> Answer {
+pub(crate) async fn join(api: &Api, asked: &BufferedRequest) -> HandlerResult {
     let request = admit::join(&asked.body)?;
     api.control.join(request).await?;
     reply::empty(StatusCode::OK)
 }
 
-pub(crate) async fn leave(api: &Api, asked: &Asked) -> Answer {
+pub(crate) async fn leave(api: &Api, asked: &BufferedRequest) -> HandlerResult {
     api.control.leave(asked.query.loose_flag("force")).await?;
     reply::empty(StatusCode::OK)
 }
 
-pub(crate) async fn update(api: &Api, asked: &Asked) -> Answer {
+pub(crate) async fn update(api: &Api, asked: &BufferedRequest) -> HandlerResult {
     let version = asked.query.version("swarm")?;
     let rotate_worker = asked.query.strict_flag("rotateWorkerToken")?;
     let rotate_manager = asked.query.strict_flag("rotateManagerToken")?;
@@ -109,7 +109,7 @@ pub(crate) async fn update(api: &Api, asked: &Asked) -> Answer {
 }
 
 /// Returns the unlock key, which is empty if autolock is off.
-pub(crate) async fn unlock_key(api: &Api) -> Answer {
+pub(crate) async fn unlock_key(api: &Api) -> HandlerResult {
     let state = api.read().await?;
     let key = state.cluster().and_then(|it| it.unlock_key.as_ref());
     reply::ok(&wire::UnlockKey {
@@ -117,13 +117,15 @@ pub(crate) async fn unlock_key(api: &Api) -> Answer {
     })
 }
 
-pub(crate) async fn unlock(api: &Api, asked: &Asked) -> Answer {
+pub(crate) async fn unlock(api: &Api, asked: &BufferedRequest) -> HandlerResult {
     match api.control.standing() {
-        Standing::Inactive | Standing::Pending => return Err(Unavailable::NotInCluster.into()),
-        Standing::Member { .. } | Standing::Twin { .. } => {
+        LocalNodeState::Inactive | LocalNodeState::Pending => {
+            return Err(Unavailable::NotInCluster.into());
+        }
+        LocalNodeState::Member { .. } | LocalNodeState::Twin { .. } => {
             return Err(LifecycleError::NotLocked.into());
         }
-        Standing::Locked => {}
+        LocalNodeState::Locked => {}
     }
     let request: wire::UnlockKey = lenient::read(&asked.body)?;
     let key = UnlockKey::parse(&request.unlock_key)

@@ -9,9 +9,9 @@ use swarmr_state::Op;
 use crate::context::Api;
 use crate::http::error::ApiError;
 use crate::http::reply;
-use crate::{Answer, admit};
+use crate::{HandlerResult, admit};
 
-pub(crate) async fn force_new_cluster(api: &Api, request: InitRequest) -> Answer {
+pub(crate) async fn force_new_cluster(api: &Api, request: InitRequest) -> HandlerResult {
     let (spec, availability) = (request.spec.clone(), request.availability);
     let node = api.control.init(request).await?;
     // The recovery itself is not a write to the log, so the request has no operation yet.

@@ -19,14 +19,14 @@ use swarmr_io::pipe::Pipe;
 use swarmr_protocol::volume::{ARCHIVE_CHUNK_BYTES, ArchiveError, ArchiveMessage, Quiesce};
 use swarmr_spec::service::Mode;
 use swarmr_spec::{NodeId, ServiceId};
-use swarmr_state::command::Steer;
+use swarmr_state::command::ServiceAction;
 use swarmr_state::objects::volume::VolumeAction;
 use swarmr_state::{Op, State};
 use tokio::io::{ReadHalf, WriteHalf};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 
-use crate::Answer;
+use crate::HandlerResult;
 use crate::context::Api;
 use crate::http::error::ApiError;
 use crate::http::query::Query;
@@ -43,7 +43,7 @@ const DISCARD_FOR: Duration = Duration::from_secs(2);
 /// Chunks of an archive that wait for the client.
 const QUEUE: usize = 4;
 
-pub(crate) async fn backup(api: &Api, request: Request<Upload>, name: &str) -> Answer {
+pub(crate) async fn backup(api: &Api, request: Request<Upload>, name: &str) -> HandlerResult {
     let query = Query::parse(request.uri().query());
     let quiesce = match (query.strict_flag("stop")?, query.strict_flag("pause")?) {
         (true, true) => return Err(ApiError::bad_request("use either stop or pause, not both")),
@@ -94,7 +94,7 @@ pub(crate) async fn backup(api: &Api, request: Request<Upload>, name: &str) -> A
     Ok(response)
 }
 
-pub(crate) async fn restore(api: &Api, request: Request<Upload>, name: &str) -> Answer {
+pub(crate) async fn restore(api: &Api, request: Request<Upload>, name: &str) -> HandlerResult {
     let query = Query::parse(request.uri().query());
     let (api, name, mut body) = (api.clone(), name.to_owned(), request.into_body());
     let (done, result) = oneshot::channel();
@@ -335,12 +335,12 @@ impl Job {
     async fn stop_services(&mut self) -> Result<(), ApiError> {
         let services = services_to_stop(&self.api.control.local_state(), &self.name, self.node)?;
         for (id, _) in &services {
-            self.api.authorize(&steer(*id, Steer::Start))?;
+            self.api.authorize(&steer(*id, ServiceAction::Start))?;
         }
         for (id, name) in services {
             // Listed first, because a proposal that fails may still take effect.
             self.stopped.push((id, name));
-            self.propose(steer(id, Steer::Stop)).await?;
+            self.propose(steer(id, ServiceAction::Stop)).await?;
         }
         let (mut states, name, node) = (self.api.control.watch_state(), &self.name, self.node);
         let stopped = states.wait_for(|state| !state.is_volume_mounted_on(name, node));
@@ -372,7 +372,7 @@ impl Job {
     async fn start_service(&mut self, id: ServiceId) -> Result<(), ApiError> {
         let mut attempts = 1;
         loop {
-            match self.propose(steer(id, Steer::Start)).await {
+            match self.propose(steer(id, ServiceAction::Start)).await {
                 Err(error) if error.status == StatusCode::NOT_FOUND => return Ok(()),
                 Err(_) if attempts < START_ATTEMPTS => attempts += 1,
                 started => return started,
@@ -416,7 +416,7 @@ fn services_to_stop(
     Ok(services)
 }
 
-const fn steer(id: ServiceId, steer: Steer) -> Op {
+const fn steer(id: ServiceId, steer: ServiceAction) -> Op {
     Op::SteerService { id, steer }
 }
 

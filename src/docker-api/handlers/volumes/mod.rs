@@ -18,12 +18,12 @@ use swarmr_state::objects::volume::VolumeAction;
 use swarmr_state::{Op, Rejected, State};
 use tokio::time::{sleep, timeout};
 
-use crate::Answer;
+use crate::HandlerResult;
 use crate::context::Api;
 use crate::http::error::ApiError;
 use crate::http::filters::Filters;
 use crate::http::reply;
-use crate::http::request::Asked;
+use crate::http::request::BufferedRequest;
 
 pub(crate) use prune::prune;
 pub(crate) use warnings::warnings;
@@ -36,7 +36,7 @@ const CONCURRENCY: usize = 32;
 const UNLISTED_WITHIN: Duration = Duration::from_secs(3);
 const UNLISTED_POLL: Duration = Duration::from_millis(25);
 
-pub(crate) async fn list(api: &Api, asked: &Asked) -> Answer {
+pub(crate) async fn list(api: &Api, asked: &BufferedRequest) -> HandlerResult {
     let filters = Filters::parse(asked.query.get("filters"), &FILTERS)?;
     let state = api.read().await?;
     let names = state.volume_names().into_iter();
@@ -61,7 +61,7 @@ pub(crate) async fn list(api: &Api, asked: &Asked) -> Answer {
     reply::ok(&VolumeList { volumes, errors })
 }
 
-pub(crate) async fn inspect(api: &Api, asked: &Asked, name: &str) -> Answer {
+pub(crate) async fn inspect(api: &Api, asked: &BufferedRequest, name: &str) -> HandlerResult {
     let state = api.read().await?;
     let mut volumes = [render(name, &state)];
     if volumes[0].copies.is_empty() {
@@ -113,7 +113,12 @@ async fn add_sizes(api: &Api, state: &State, volumes: &mut [Volume]) -> Vec<Node
     errors
 }
 
-pub(crate) async fn change(api: &Api, asked: &Asked, name: &str, verb: Verb) -> Answer {
+pub(crate) async fn change(
+    api: &Api,
+    asked: &BufferedRequest,
+    name: &str,
+    verb: Verb,
+) -> HandlerResult {
     let state = api.read().await?;
     let action = match (verb, node(asked, &state)?) {
         (Verb::Bind, Some(node)) => {
@@ -170,7 +175,7 @@ fn check_binding(state: &State, name: &str, node: NodeId, force: bool) -> Result
 }
 
 /// Deletes the data of one copy, or of all.
-pub(crate) async fn remove(api: &Api, asked: &Asked, name: &str) -> Answer {
+pub(crate) async fn remove(api: &Api, asked: &BufferedRequest, name: &str) -> HandlerResult {
     let state = api.read().await?;
     let only = node(asked, &state)?;
     let action = VolumeAction::Remove { node: only };
@@ -220,7 +225,7 @@ pub(crate) async fn remove(api: &Api, asked: &Asked, name: &str) -> Answer {
     .into())
 }
 
-fn node(asked: &Asked, state: &State) -> Result<Option<NodeId>, ApiError> {
+fn node(asked: &BufferedRequest, state: &State) -> Result<Option<NodeId>, ApiError> {
     let name = asked.query.get("node").filter(|name| !name.is_empty());
     Ok(name
         .map(|name| state.find_node(name))

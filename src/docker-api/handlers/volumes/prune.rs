@@ -9,19 +9,19 @@ use serde_json::{Value, json};
 use swarmr_api_types::uri::encode;
 use swarmr_spec::service::Labels;
 
-use crate::Answer;
+use crate::HandlerResult;
 use crate::context::Api;
 use crate::http::filters::{Filters, has_label};
 use crate::http::query::ApiVersion;
 use crate::http::reply;
-use crate::http::request::Asked;
+use crate::http::request::BufferedRequest;
 
 const ANONYMOUS_ONLY_SINCE: ApiVersion = ApiVersion::new(1, 42);
 /// The engine walks every file to delete a volume.
 const ENGINE_DEADLINE: Duration = Duration::from_secs(600);
 
 /// Prunes with the meaning that the request has in the client's API version.
-pub(crate) async fn prune(api: &Api, asked: &Asked) -> Answer {
+pub(crate) async fn prune(api: &Api, asked: &BufferedRequest) -> HandlerResult {
     if asked.version < ANONYMOUS_ONLY_SINCE
         || api.engine.newest_version().await? >= ANONYMOUS_ONLY_SINCE
     {

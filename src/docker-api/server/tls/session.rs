@@ -14,10 +14,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::Desk;
 use super::stream::Revocable;
-use crate::Answer;
+use crate::HandlerResult;
 use crate::http::error::ApiError;
 use crate::http::upload::Upload;
-use crate::server::ui::{self, Came};
+use crate::server::ui::{self, RequestOrigin};
 use crate::server::{self, Entrance, Server};
 
 /// Deadline for confirming with a quorum that a client is still valid. After that, this manager's
@@ -117,7 +117,7 @@ async fn locked_out(api: &Server, id: Option<ClientId>) {
 }
 
 /// Handles one request, with the client's current role.
-pub(crate) async fn answer(api: &Server, guest: Guest, request: Request<Upload>) -> Answer {
+pub(crate) async fn answer(api: &Server, guest: Guest, request: Request<Upload>) -> HandlerResult {
     let asked = format!("{} {}", request.method(), request.uri().path());
     let from = guest.from.ip();
     let client = match guest.id {
@@ -128,7 +128,7 @@ pub(crate) async fn answer(api: &Server, guest: Guest, request: Request<Upload>)
         ui::check_sender(api, request.method(), request.headers())?;
     }
     if ui::is_for_page(request.uri().path()) {
-        let came = Came::from_elsewhere(from, client);
+        let came = RequestOrigin::from_elsewhere(from, client);
         return ui::answer(api, came, request).await;
     }
     let Some(id) = guest.id else {

@@ -9,7 +9,7 @@ use hyper::{Method, Request, StatusCode};
 use swarmr_api_types::ErrorCode;
 use swarmr_api_types::planning::Explanation;
 use swarmr_api_types::status::StatusReport;
-use swarmr_client::{Client, ClientError, Door};
+use swarmr_client::{Client, ClientError, Connector};
 use swarmr_control::status;
 use swarmr_io::pipe::Pipe;
 use swarmr_protocol::status::Consensus;
@@ -20,8 +20,8 @@ use tokio::io::duplex;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::Answer;
-use crate::handlers::logs::{self, LogLine, LogWant, Subject};
+use crate::HandlerResult;
+use crate::handlers::logs::{self, LogLine, LogQuery, Subject};
 use crate::http::upload::Upload;
 use crate::server::{self, Entrance, Server};
 
@@ -30,7 +30,7 @@ const PIPE_BYTES: usize = 64 << 10;
 
 /// Calls the API on behalf of a user of the web UI.
 #[derive(Debug, Clone)]
-pub struct Insider {
+pub struct InProcessClient {
     api: Server,
 }
 
@@ -54,7 +54,7 @@ impl From<ClientError> for Refusal {
     }
 }
 
-impl Door for Insider {
+impl Connector for InProcessClient {
     fn open(&self) -> Pipe {
         let (ours, theirs) = duplex(PIPE_BYTES);
         let api = Arc::new(self.api.clone());
@@ -64,7 +64,7 @@ impl Door for Insider {
     }
 }
 
-impl Insider {
+impl InProcessClient {
     pub const fn new(api: Server) -> Self {
         Self { api }
     }
@@ -111,12 +111,12 @@ impl Insider {
     }
 
     /// Returns the last log lines in time order.
-    pub async fn last_lines(&self, want: &LogWant) -> Vec<LogLine> {
+    pub async fn last_lines(&self, want: &LogQuery) -> Vec<LogLine> {
         logs::last_lines(&self.api, want).await
     }
 
     /// Streams log lines from `since` on.
-    pub fn follow_lines(&self, want: &LogWant, since: Timestamp) -> BoxStream<'static, LogLine> {
+    pub fn follow_lines(&self, want: &LogQuery, since: Timestamp) -> BoxStream<'static, LogLine> {
         logs::follow_lines(&self.api, want, since)
     }
 
@@ -160,7 +160,7 @@ impl Insider {
 }
 
 /// Handles a request that the web UI sends on a user's behalf.
-pub(crate) async fn answer_insider(api: &Server, request: Request<Upload>) -> Answer {
+pub(crate) async fn answer_insider(api: &Server, request: Request<Upload>) -> HandlerResult {
     let asked = format!("{} {}", request.method(), request.uri().path());
     let answer = server::dispatch(api, request).await;
     if let Err(error) = &answer

@@ -9,16 +9,16 @@ use swarmr_spec::Nanos;
 use tokio::sync::oneshot;
 
 use super::PATH;
-use crate::Answer;
+use crate::HandlerResult;
 use crate::handlers::clients;
 use crate::http::error::ApiError;
-use crate::http::request::Asked;
+use crate::http::request::BufferedRequest;
 use crate::http::{lenient, reply};
 use crate::server::Server;
 
 const LONGEST_LIFETIME: Nanos = Nanos::from_secs(30 * 24 * 3600);
 
-pub(crate) async fn invite(api: &Server, asked: &Asked) -> Answer {
+pub(crate) async fn invite(api: &Server, asked: &BufferedRequest) -> HandlerResult {
     let open: PageOpen = lenient::read(&asked.body)?;
     let own = api.caller.role();
     let role = open.role.unwrap_or(own);

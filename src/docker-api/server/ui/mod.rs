@@ -1,6 +1,6 @@
 //! The API's side of the web UI: listeners for browsers and the identity of their users. The UI
-//! itself is a layer above, in `src/page`. It is passed to [`super::serve`] as a [`Front`] and
-//! calls the API through an [`Insider`].
+//! itself is a layer above, in `src/page`. It is passed to [`super::serve`] as a [`UiHandler`] and
+//! calls the API through an [`InProcessClient`].
 
 mod in_process;
 mod invite;
@@ -18,7 +18,7 @@ use hyper::{Method, Request, Response};
 use swarmr_control::request::caller::Invitation;
 
 pub(crate) use self::in_process::answer_insider;
-pub use self::in_process::{Insider, Refusal};
+pub use self::in_process::{InProcessClient, Refusal};
 pub(crate) use self::invite::invite;
 pub(crate) use self::listen::{Doorbell, listen};
 pub(crate) use self::sender::check_sender;
@@ -32,7 +32,7 @@ use crate::engine::wants_upgrade;
 use crate::http::query::Query;
 use crate::http::request;
 use crate::http::upload::Upload;
-use crate::{Answer, Body};
+use crate::{Body, HandlerResult};
 
 /// Path prefix of the web UI on every listener.
 pub const PATH: &str = "/page";
@@ -41,7 +41,7 @@ const MAX_STRANGERS_BYTES: usize = 16 << 10;
 
 /// Handles the web UI's requests.
 #[async_trait]
-pub trait Front: fmt::Debug + Send + Sync + 'static {
+pub trait UiHandler: fmt::Debug + Send + Sync + 'static {
     /// Returns a short-lived, single-use sign-in code for the invitation.
     fn invite(&self, invitation: Invitation, now: Timestamp) -> String;
 
@@ -49,14 +49,14 @@ pub trait Front: fmt::Debug + Send + Sync + 'static {
     fn has_guests(&self, now: Timestamp) -> bool;
 
     /// Returns whether the request is authenticated.
-    fn knows(&self, visit: &Visit) -> bool;
+    fn knows(&self, visit: &UiRequest) -> bool;
 
-    async fn answer(&self, visit: Visit) -> Response<Body>;
+    async fn answer(&self, visit: UiRequest) -> Response<Body>;
 }
 
 /// A browser's buffered request.
 #[derive(Debug)]
-pub struct Visit {
+pub struct UiRequest {
     pub method: Method,
     /// Path and query, as the browser encoded them.
     pub target: String,
@@ -66,7 +66,7 @@ pub struct Visit {
     /// The fields of the submitted form.
     pub form: Query,
     pub headers: HeaderMap,
-    pub came: Came,
+    pub came: RequestOrigin,
     /// The pending upgrade, if the browser requested one.
     pub upgrade: Option<OnUpgrade>,
     api: Server,
@@ -74,7 +74,7 @@ pub struct Visit {
 
 /// The origin of a browser's connection.
 #[derive(Debug, Clone)]
-pub struct Came {
+pub struct RequestOrigin {
     pub from: IpAddr,
     /// Whether the connection uses TLS.
     pub is_secure: bool,
@@ -82,7 +82,7 @@ pub struct Came {
     pub client: Option<Arc<Client>>,
 }
 
-impl Came {
+impl RequestOrigin {
     /// A connection over TLS, with or without a client certificate.
     pub(crate) const fn from_elsewhere(from: IpAddr, client: Option<Arc<Client>>) -> Self {
         Self {
@@ -102,10 +102,10 @@ impl Came {
     }
 }
 
-impl Visit {
+impl UiRequest {
     /// Returns API access for the client whose certificate was presented, unless it is revoked or
     /// expired.
-    pub fn as_client(&self) -> Option<Insider> {
+    pub fn as_client(&self) -> Option<InProcessClient> {
         let client = self.came.client.clone()?;
         let from = self.came.from;
         let is_good = self.lets_in(client.id);
@@ -114,7 +114,7 @@ impl Visit {
 
     /// Returns API access for the user of a sign-in link, unless the link's issuer is revoked or
     /// expired.
-    pub fn as_guest(&self, invitation: Arc<Invitation>) -> Option<Insider> {
+    pub fn as_guest(&self, invitation: Arc<Invitation>) -> Option<InProcessClient> {
         let from = self.came.from;
         let is_good = invitation.client.is_none_or(|id| self.lets_in(id));
         is_good.then(|| self.insider(Caller::Guest { invitation, from }))
@@ -138,8 +138,8 @@ impl Visit {
         here.map(|node| node.to_string()).unwrap_or_default()
     }
 
-    fn insider(&self, caller: Caller) -> Insider {
-        Insider::new(self.api.for_caller(caller))
+    fn insider(&self, caller: Caller) -> InProcessClient {
+        InProcessClient::new(self.api.for_caller(caller))
     }
 }
 
@@ -149,12 +149,16 @@ pub(crate) fn is_for_page(path: &str) -> bool {
     rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
-pub(crate) async fn answer(api: &Server, came: Came, mut request: Request<Upload>) -> Answer {
+pub(crate) async fn answer(
+    api: &Server,
+    came: RequestOrigin,
+    mut request: Request<Upload>,
+) -> HandlerResult {
     let upgrades = wants_upgrade(request.headers());
     let upgrade = upgrades.then(|| hyper::upgrade::on(&mut request));
     let (parts, body) = request.into_parts();
     let target = parts.uri.path_and_query();
-    let mut visit = Visit {
+    let mut visit = UiRequest {
         target: target.map(ToString::to_string).unwrap_or_default(),
         path: parts.uri.path().to_owned(),
         query: Query::parse(parts.uri.query()),

@@ -7,7 +7,7 @@ mod next;
 use std::sync::Arc;
 use std::time::Duration;
 
-use swarmr_protocol::control::{Answer, Ask};
+use swarmr_protocol::control::{ControlRequest, ControlResponse};
 use swarmr_raft::Member;
 use swarmr_spec::NodeId;
 use swarmr_state::State;
@@ -64,7 +64,7 @@ async fn carry_out(store: &Store, state: &Arc<State>, next: &Next) -> Result<(),
                 store.pool(),
                 *node,
                 addr,
-                &Ask::PrepareMember {
+                &ControlRequest::PrepareMember {
                     raft_id,
                     level: state.level(),
                 },
@@ -72,9 +72,9 @@ async fn carry_out(store: &Store, state: &Arc<State>, next: &Next) -> Result<(),
             )
             .await;
             let raft_id = match prepared.map_err(|error| error.to_string())? {
-                Answer::Done => raft_id,
+                ControlResponse::Done => raft_id,
                 // An earlier attempt with an unknown outcome already prepared it.
-                Answer::Prepared { raft_id } => raft_id,
+                ControlResponse::Prepared { raft_id } => raft_id,
                 other => return Err(format!("it answered {other:?}")),
             };
             let member = Member {

@@ -7,7 +7,7 @@ use swarmr_spec::{Schedule, Timestamp};
 use swarmr_state::Job;
 use swarmr_state::objects::job::{Cause, Why, completed_by_run};
 
-use crate::reconcile::reconciler::Desk;
+use crate::reconcile::reconciler::ServiceReconciler;
 use crate::reconcile::wait::Wait;
 
 /// Maximum number of missed times that are counted. Beyond it, the count is a lower bound.
@@ -17,7 +17,7 @@ const COUNTED: usize = 1_000;
 ///
 /// A time is marked as handled in the same change that starts its run, so no leader starts it
 /// twice.
-pub(super) fn start(desk: &mut Desk<'_>) -> bool {
+pub(super) fn start(desk: &mut ServiceReconciler<'_>) -> bool {
     let Some(schedule) = desk.service.spec.schedule() else {
         return false;
     };

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use swarmr_spec::TaskId;
 
-use crate::reconcile::reconciler::Desk;
+use crate::reconcile::reconciler::ServiceReconciler;
 
 /// Keeps the tasks of as many finished runs as the cluster's task history limit allows, and deletes
 /// the rest. The current run of a job without a schedule always keeps its tasks, because they
 /// record that it is done.
-pub(crate) fn forget(desk: &mut Desk<'_>) {
+pub(crate) fn forget(desk: &mut ServiceReconciler<'_>) {
     let Some(job) = &desk.job else { return };
     let limit = desk
         .state

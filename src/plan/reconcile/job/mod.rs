@@ -10,9 +10,9 @@ use swarmr_state::Task;
 use swarmr_state::objects::job::Run;
 use swarmr_state::objects::task::DesiredState;
 
-use super::reconciler::Desk;
+use super::reconciler::ServiceReconciler;
 use super::wait::Wait;
-use crate::nodes::capacity::Board;
+use crate::nodes::capacity::CapacityTracker;
 
 /// Maximum time that a run's tasks wait for those of replaced runs to stop.
 const PATIENCE: Nanos = Nanos::from_secs(60);
@@ -20,14 +20,14 @@ const PATIENCE: Nanos = Nanos::from_secs(60);
 pub(crate) use history::forget;
 
 /// Reconciles the active runs, and starts those that are due.
-pub(crate) fn step(desk: &mut Desk<'_>, board: &mut Board<'_>) {
+pub(crate) fn step(desk: &mut ServiceReconciler<'_>, board: &mut CapacityTracker<'_>) {
     settle_runs(desk, board);
     if due::start(desk) {
         settle_runs(desk, board);
     }
 }
 
-fn settle_runs(desk: &mut Desk<'_>, board: &mut Board<'_>) {
+fn settle_runs(desk: &mut ServiceReconciler<'_>, board: &mut CapacityTracker<'_>) {
     stop_ended_runs(desk);
     let Some(job) = &desk.job else { return };
     let mut runs: Vec<Run> = job.live_runs().cloned().collect();
@@ -47,7 +47,7 @@ fn settle_runs(desk: &mut Desk<'_>, board: &mut Board<'_>) {
 }
 
 /// Stops the remaining tasks of runs that a newer run has replaced.
-fn stop_ended_runs(desk: &mut Desk<'_>) {
+fn stop_ended_runs(desk: &mut ServiceReconciler<'_>) {
     let Some(job) = &desk.job else { return };
     let standing = job.standing_run().map(|run| run.number);
     let leftovers: Vec<_> = desk
@@ -77,7 +77,7 @@ pub(crate) fn has_completed(task: &Task) -> bool {
 
 /// Returns whether a run's tasks may be created. They wait for the tasks of replaced runs to stop,
 /// for at most a minute.
-fn may_begin(desk: &mut Desk<'_>, run: &Run) -> bool {
+fn may_begin(desk: &mut ServiceReconciler<'_>, run: &Run) -> bool {
     let until = run.started_at + PATIENCE;
     if until <= desk.now {
         return true;

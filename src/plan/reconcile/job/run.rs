@@ -10,9 +10,9 @@ use swarmr_state::objects::job::{End, Outcome, Run};
 use swarmr_state::objects::task::{DesiredState, Gate, Slot};
 
 use super::has_completed;
-use crate::nodes::capacity::Board;
+use crate::nodes::capacity::CapacityTracker;
 use crate::nodes::filters::Needs;
-use crate::reconcile::reconciler::Desk;
+use crate::reconcile::reconciler::ServiceReconciler;
 use crate::reconcile::rollout::drain;
 use crate::reconcile::wait::Wait;
 use crate::reconcile::{node_loss, replicas, restart, volumes};
@@ -44,8 +44,8 @@ struct Counts {
 /// Restarts failed tasks and, if `may_begin` is set, creates missing ones. Returns the run's
 /// outcome if nothing is left to do.
 pub(super) fn settle(
-    desk: &mut Desk<'_>,
-    board: &mut Board<'_>,
+    desk: &mut ServiceReconciler<'_>,
+    board: &mut CapacityTracker<'_>,
     run: &Run,
     may_begin: bool,
 ) -> Option<End> {
@@ -98,7 +98,7 @@ pub(super) fn same_end(one: &End, other: &End) -> bool {
 }
 
 /// Returns the slots of a run that have tasks. Slots beyond `total` are removed instead.
-fn slots_below(desk: &mut Desk<'_>, run: &Run, total: u64) -> Vec<Slot> {
+fn slots_below(desk: &mut ServiceReconciler<'_>, run: &Run, total: u64) -> Vec<Slot> {
     let (slots, surplus): (Vec<Slot>, Vec<Slot>) = desk
         .slots()
         .into_iter()
@@ -112,7 +112,7 @@ fn slots_below(desk: &mut Desk<'_>, run: &Run, total: u64) -> Vec<Slot> {
 
 /// Returns the nodes of a run: the eligible ones, and those on which it has completed. Tasks on
 /// other nodes are stopped.
-fn nodes(desk: &mut Desk<'_>, run: &Run) -> BTreeSet<NodeId> {
+fn nodes(desk: &mut ServiceReconciler<'_>, run: &Run) -> BTreeSet<NodeId> {
     let spec = desk.service.spec_at(run.spec_version);
     let needs = Needs::of(desk.state, spec.unwrap_or(&desk.service.spec));
     let (state, service, now) = (desk.state, desk.service, desk.now);
@@ -157,7 +157,12 @@ fn nodes(desk: &mut Desk<'_>, run: &Run) -> BTreeSet<NodeId> {
 }
 
 /// If the slot's task was running when its node failed: until when that counts as a brief outage.
-fn outage_ends(desk: &Desk<'_>, slot: Slot, node: NodeId, needs: &Needs<'_>) -> Option<Timestamp> {
+fn outage_ends(
+    desk: &ServiceReconciler<'_>,
+    slot: Slot,
+    node: NodeId,
+    needs: &Needs<'_>,
+) -> Option<Timestamp> {
     let node = desk.state.node(node)?;
     let is_kept = node_loss::may_return(node, desk.now)
         && !node.is_drained()
@@ -168,7 +173,7 @@ fn outage_ends(desk: &Desk<'_>, slot: Slot, node: NodeId, needs: &Needs<'_>) -> 
 }
 
 /// Returns the vacant slots whose nodes accept tasks. A paused node gets no new task.
-fn vacant_on_open_nodes(desk: &Desk<'_>, slots: &[Slot]) -> Vec<Slot> {
+fn vacant_on_open_nodes(desk: &ServiceReconciler<'_>, slots: &[Slot]) -> Vec<Slot> {
     slots
         .iter()
         .copied()
@@ -181,7 +186,7 @@ fn vacant_on_open_nodes(desk: &Desk<'_>, slots: &[Slot]) -> Vec<Slot> {
 }
 
 /// Replaces failed and lost tasks, stops redundant ones, and counts the slots by state.
-fn mend(desk: &mut Desk<'_>, slots: &[Slot]) -> Counts {
+fn mend(desk: &mut ServiceReconciler<'_>, slots: &[Slot]) -> Counts {
     let (done, open): (Vec<Slot>, Vec<Slot>) = slots
         .iter()
         .copied()
@@ -207,7 +212,7 @@ fn mend(desk: &mut Desk<'_>, slots: &[Slot]) -> Counts {
     counts
 }
 
-fn stand(desk: &Desk<'_>, slot: Slot) -> Standing {
+fn stand(desk: &ServiceReconciler<'_>, slot: Slot) -> Standing {
     if desk.in_slot(slot).any(|task| has_completed(task)) {
         Standing::Done
     } else if desk.in_slot(slot).any(|task| task.is_wanted()) {
@@ -220,7 +225,7 @@ fn stand(desk: &Desk<'_>, slot: Slot) -> Standing {
 }
 
 /// Creates tasks for the `count` vacant slots with the lowest numbers.
-fn fill_lowest(desk: &mut Desk<'_>, run: &Run, total: u64, count: u64) {
+fn fill_lowest(desk: &mut ServiceReconciler<'_>, run: &Run, total: u64, count: u64) {
     if count == 0 {
         return;
     }
@@ -238,7 +243,7 @@ fn fill_lowest(desk: &mut Desk<'_>, run: &Run, total: u64, count: u64) {
 }
 
 /// Creates a task for a vacant slot. It waits for any task that is still stopping there.
-fn fill(desk: &mut Desk<'_>, run: &Run, slot: Slot) {
+fn fill(desk: &mut ServiceReconciler<'_>, run: &Run, slot: Slot) {
     let after = desk
         .in_slot(slot)
         .next_back()
@@ -259,7 +264,7 @@ fn fill(desk: &mut Desk<'_>, run: &Run, slot: Slot) {
 }
 
 /// Returns the outcome of a run that has no slots left to do.
-fn end(desk: &Desk<'_>, slots: &[Slot]) -> End {
+fn end(desk: &ServiceReconciler<'_>, slots: &[Slot]) -> End {
     let count = |standing| {
         let slots = slots.iter();
         slots.filter(|slot| stand(desk, **slot) == standing).count() as u64

@@ -3,16 +3,16 @@
 
 use swarmr_spec::{NodeId, TaskId, Timestamp};
 use swarmr_state::command::NewTask;
-use swarmr_state::encoding::rare::Rare;
+use swarmr_state::encoding::rare::DefaultBox;
 use swarmr_state::objects::meta::Meta;
 use swarmr_state::objects::task::{DesiredState, Gate, Restarts, Slot, TaskState, Waiting};
 use swarmr_state::{Change, Task};
 
-use super::Desk;
-use crate::nodes::capacity::Board;
+use super::ServiceReconciler;
+use crate::nodes::capacity::CapacityTracker;
 use crate::reconcile::wait::Wait;
 
-impl Desk<'_> {
+impl ServiceReconciler<'_> {
     pub(crate) fn set_desired(&mut self, id: TaskId, desired: DesiredState) {
         let task = self.task(id);
         let moves = task.is_some_and(|task| task.desired < desired);
@@ -64,7 +64,7 @@ impl Desk<'_> {
             in_rollout: false,
             in_move: false,
             taken_at: None,
-            restarts: Rare::default(),
+            restarts: DefaultBox::default(),
         };
         let new = self.new_task(slot, successor);
         self.changes.push(Change::CreateTask(new));
@@ -96,7 +96,7 @@ impl Desk<'_> {
         id
     }
 
-    pub(crate) fn assign(&mut self, id: TaskId, node: NodeId, board: &mut Board<'_>) {
+    pub(crate) fn assign(&mut self, id: TaskId, node: NodeId, board: &mut CapacityTracker<'_>) {
         let Some(version) = self.task(id).map(|task| task.spec_version) else {
             return;
         };
@@ -225,5 +225,5 @@ pub(crate) struct Successor {
     pub(crate) in_move: bool,
     /// When the rollout took its slot, if that was before this task is created.
     pub(crate) taken_at: Option<Timestamp>,
-    pub(crate) restarts: Rare<Restarts>,
+    pub(crate) restarts: DefaultBox<Restarts>,
 }

@@ -13,11 +13,11 @@ use swarmr_state::objects::service::Rollout;
 use swarmr_state::objects::task::{DesiredState, Slot, TaskState, Waiting};
 use swarmr_state::{Change, Job, Service, State, Task};
 
-use super::spec_change::Kinship;
-use super::task_index::Roster;
+use super::spec_change::SpecChange;
+use super::task_index::TaskIndex;
 use super::wait::Wait;
 use super::{node_loss, volumes};
-use crate::Look;
+use crate::ReconcileResult;
 use crate::nodes::demand::Demand;
 use crate::nodes::filters::Needs;
 use crate::reconcile::rollout::update;
@@ -25,7 +25,7 @@ use crate::reconcile::rollout::update;
 pub(crate) use decisions::Successor;
 
 #[derive(Debug)]
-pub(crate) struct Desk<'a> {
+pub(crate) struct ServiceReconciler<'a> {
     pub(crate) state: &'a State,
     pub(crate) service: &'a Service,
     pub(crate) now: Timestamp,
@@ -37,13 +37,13 @@ pub(crate) struct Desk<'a> {
     /// The working copy, which is written back if it changes.
     pub(crate) job: Option<Job>,
     ids: Ids,
-    roster: Roster<'a>,
+    roster: TaskIndex<'a>,
     /// Slots that may need a decision, that is, all except those whose single task runs as desired.
     restless: BTreeSet<Slot>,
     /// The requirements of each spec version.
     demands: BTreeMap<u64, Arc<Demand<'a>>>,
     /// How each spec version of the existing tasks relates to the current one.
-    kinships: BTreeMap<u64, Kinship>,
+    kinships: BTreeMap<u64, SpecChange>,
     /// The reasons for waiting that this reconciliation has found.
     holds: BTreeMap<TaskId, Waiting>,
     changes: Vec<Change>,
@@ -51,24 +51,24 @@ pub(crate) struct Desk<'a> {
     wake_at: Option<Timestamp>,
 }
 
-impl<'a> Desk<'a> {
+impl<'a> ServiceReconciler<'a> {
     /// Returns `None` if the service does not exist.
     pub(crate) fn of(state: &'a State, id: ServiceId, now: Timestamp) -> Option<Self> {
         let service = state.service(id)?;
-        let kinships: BTreeMap<u64, Kinship> = service
+        let kinships: BTreeMap<u64, SpecChange> = service
             .specs
             .iter()
             .filter(|(version, _)| **version != service.spec_version)
             .map(|(version, spec)| {
                 let kinship = if *version < service.renewed {
-                    Kinship::Different
+                    SpecChange::Different
                 } else {
-                    Kinship::between(spec, &service.spec)
+                    SpecChange::between(spec, &service.spec)
                 };
                 (*version, kinship)
             })
             .collect();
-        let moved = kinships.values().any(|it| *it == Kinship::Moved);
+        let moved = kinships.values().any(|it| *it == SpecChange::Moved);
         let mut desk = Self {
             state,
             service,
@@ -77,7 +77,7 @@ impl<'a> Desk<'a> {
             rollout: service.rollout.clone(),
             job: service.job.clone(),
             ids: ids(state, id),
-            roster: Roster::of(state.tasks_of(id)),
+            roster: TaskIndex::of(state.tasks_of(id)),
             restless: BTreeSet::new(),
             demands: BTreeMap::new(),
             kinships,
@@ -182,13 +182,13 @@ impl<'a> Desk<'a> {
             return true;
         }
         match self.kinships.get(&task.spec_version) {
-            Some(Kinship::Same) => true,
-            Some(Kinship::Moved) => task
+            Some(SpecChange::Same) => true,
+            Some(SpecChange::Moved) => task
                 .node
                 .and_then(|node| self.state.node(node))
                 .zip(self.needs.as_ref())
                 .is_some_and(|(node, needs)| needs.suits(node)),
-            Some(Kinship::Different) | None => false,
+            Some(SpecChange::Different) | None => false,
         }
     }
 
@@ -309,7 +309,7 @@ impl<'a> Desk<'a> {
     }
 
     /// Finishes the reconciliation and returns its result.
-    pub(crate) fn close(mut self) -> Look {
+    pub(crate) fn close(mut self) -> ReconcileResult {
         if let Some(rollout) = self
             .rollout
             .take_if(|rollout| self.service.rollout.as_ref() != Some(rollout))
@@ -332,7 +332,7 @@ impl<'a> Desk<'a> {
             // A run must be recorded before its tasks are created.
             self.changes.insert(0, change);
         }
-        Look {
+        ReconcileResult {
             changes: self.changes,
             wake_at: self.wake_at,
             waits: self.waits,

@@ -8,12 +8,12 @@ use swarmr_state::objects::task::TaskState;
 
 use super::failure_policy::Reason;
 use super::{flight, update};
-use crate::reconcile::reconciler::Desk;
+use crate::reconcile::reconciler::ServiceReconciler;
 
 /// Counts the slots that have newly missed the deadline as failures, and marks them overdue, which
 /// takes them out of flight. A rollout that is not active has no deadline.
 pub(crate) fn count_overdue(
-    desk: &mut Desk<'_>,
+    desk: &mut ServiceReconciler<'_>,
     record: &mut Rollout,
     policy: &UpdatePolicy,
 ) -> Option<Reason> {
@@ -55,7 +55,7 @@ fn ends_at(task: &Task, rollout: &Rollout, allowed: Nanos) -> Timestamp {
 }
 
 /// Describes what a task is waiting for.
-fn lacks(desk: &Desk<'_>, task: &Task) -> String {
+fn lacks(desk: &ServiceReconciler<'_>, task: &Task) -> String {
     if let Some(waiting) = &task.waiting {
         return waiting.to_string();
     }

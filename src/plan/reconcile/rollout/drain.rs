@@ -9,13 +9,13 @@ use std::sync::Arc;
 
 use swarmr_spec::{Nanos, NodeId, Timestamp, UpdateOrder, UpdatePolicy};
 use swarmr_state::Task;
-use swarmr_state::objects::drain_blocker::Stay;
+use swarmr_state::objects::drain_blocker::DrainBlocker;
 use swarmr_state::objects::task::{DesiredState, Gate, Replacement, Slot, TaskState, Waiting};
 
 use super::flight::{self, Flight, Progress};
 use super::update;
-use crate::nodes::capacity::Board;
-use crate::reconcile::reconciler::{Desk, Successor};
+use crate::nodes::capacity::CapacityTracker;
+use crate::reconcile::reconciler::{ServiceReconciler, Successor};
 use crate::reconcile::scheduler::place;
 use crate::reconcile::wait::Wait;
 use crate::reconcile::{restart, volumes};
@@ -29,7 +29,7 @@ pub(crate) struct Pair {
 }
 
 /// Returns the old and the new task of a slot in which a start-first move is in progress.
-pub(crate) fn pair(desk: &Desk<'_>, slot: Slot) -> Option<Pair> {
+pub(crate) fn pair(desk: &ServiceReconciler<'_>, slot: Slot) -> Option<Pair> {
     let mut alive: Vec<Arc<Task>> = desk.wanted(slot);
     alive.retain(|task| !task.has_ended() && !restart::has_lost_node(desk, task));
     let new = alive.pop().filter(|task| task.in_move)?;
@@ -39,7 +39,7 @@ pub(crate) fn pair(desk: &Desk<'_>, slot: Slot) -> Option<Pair> {
 
 /// Completes the moves whose new task is running. Cancels those that are obsolete, because a newer
 /// spec is being rolled out or the new task has lost its placement.
-pub(crate) fn settle(desk: &mut Desk<'_>, slots: &[Slot]) {
+pub(crate) fn settle(desk: &mut ServiceReconciler<'_>, slots: &[Slot]) {
     let rolls = update::advances(desk);
     for slot in desk.restless(slots) {
         let Some(Pair { old, new }) = pair(desk, slot) else {
@@ -54,7 +54,11 @@ pub(crate) fn settle(desk: &mut Desk<'_>, slots: &[Slot]) {
 }
 
 /// Moves the tasks whose turn it is, and records what the others wait for.
-pub(crate) fn step(desk: &mut Desk<'_>, board: &mut Board<'_>, slots: &[Slot]) {
+pub(crate) fn step(
+    desk: &mut ServiceReconciler<'_>,
+    board: &mut CapacityTracker<'_>,
+    slots: &[Slot],
+) {
     let leaving = leaving(desk, slots);
     if leaving.is_empty() {
         return;
@@ -71,7 +75,11 @@ pub(crate) fn step(desk: &mut Desk<'_>, board: &mut Board<'_>, slots: &[Slot]) {
 
 /// Moves all of a job's tasks immediately. They serve no clients, and their work restarts on the
 /// new node.
-pub(crate) fn step_job(desk: &mut Desk<'_>, board: &mut Board<'_>, slots: &[Slot]) {
+pub(crate) fn step_job(
+    desk: &mut ServiceReconciler<'_>,
+    board: &mut CapacityTracker<'_>,
+    slots: &[Slot],
+) {
     let mut places = Places::default();
     for task in leaving(desk, slots) {
         if let Err(why) = leave_at_once(desk, board, &task, &mut places) {
@@ -82,7 +90,7 @@ pub(crate) fn step_job(desk: &mut Desk<'_>, board: &mut Board<'_>, slots: &[Slot
 
 /// Records why a task cannot leave its node yet. A host shutdown does not wait for another node to
 /// be found: the task stops, and its successor waits for a node or for the host to return.
-fn stay(desk: &mut Desk<'_>, task: &Task, why: Stay) {
+fn stay(desk: &mut ServiceReconciler<'_>, task: &Task, why: DrainBlocker) {
     let node = task.node.and_then(|node| desk.state.node(node));
     if why.is_blocked() && node.is_some_and(|node| node.goes_down()) {
         let new = restart::moved(desk, task);
@@ -92,7 +100,7 @@ fn stay(desk: &mut Desk<'_>, task: &Task, why: Stay) {
     if let Some(deadline) = node.and_then(|node| node.drained_by()) {
         desk.wake(deadline);
     }
-    if let Stay::Delay(until) = why {
+    if let DrainBlocker::Delay(until) = why {
         desk.wake(until);
     }
     desk.hold(task.id, Waiting::Leaving(why));
@@ -100,7 +108,7 @@ fn stay(desk: &mut Desk<'_>, task: &Task, why: Stay) {
 
 /// Returns the tasks on draining nodes. Those that are not running come first, because moving them
 /// costs no availability. Tasks of global services are tied to their nodes and are left out.
-fn leaving(desk: &Desk<'_>, slots: &[Slot]) -> Vec<Arc<Task>> {
+fn leaving(desk: &ServiceReconciler<'_>, slots: &[Slot]) -> Vec<Arc<Task>> {
     let mut leaving: Vec<Arc<Task>> = desk
         .restless(slots)
         .into_iter()
@@ -114,30 +122,30 @@ fn leaving(desk: &Desk<'_>, slots: &[Slot]) -> Vec<Arc<Task>> {
 
 /// Moves one task, or returns why it has to stay for now.
 fn leave(
-    desk: &mut Desk<'_>,
-    board: &mut Board<'_>,
+    desk: &mut ServiceReconciler<'_>,
+    board: &mut CapacityTracker<'_>,
     task: &Task,
     policy: &UpdatePolicy,
     flight: &mut Flight,
     places: &mut Places,
-) -> Result<(), Stay> {
+) -> Result<(), DrainBlocker> {
     let newer = desk
         .in_slot(task.slot)
         .rev()
         .take_while(|newer| newer.id != task.id)
         .find(|newer| newer.is_wanted() && !newer.has_ended());
     if let Some(newer) = newer {
-        return Err(Stay::Successor(newer.id));
+        return Err(DrainBlocker::Successor(newer.id));
     }
     if !runs(task) {
         return leave_at_once(desk, board, task, places);
     }
     let rolls = update::advances(desk);
     if rolls && !desk.is_clean(task) {
-        return Err(Stay::Turn);
+        return Err(DrainBlocker::Turn);
     }
     if let Some(until) = failed_until(desk, task) {
-        return Err(Stay::Delay(until));
+        return Err(DrainBlocker::Delay(until));
     }
     let version = desk.successor_version(task);
     // Find a node first, so that a task without one does not use up the in-flight limit.
@@ -150,8 +158,8 @@ fn leave(
 
 /// Replaces a running task with a new one on `node`, in the given order.
 pub(crate) fn take_place(
-    desk: &mut Desk<'_>,
-    board: &mut Board<'_>,
+    desk: &mut ServiceReconciler<'_>,
+    board: &mut CapacityTracker<'_>,
     old: &Task,
     node: NodeId,
     order: UpdateOrder,
@@ -177,11 +185,11 @@ pub(crate) fn take_place(
 }
 
 fn leave_at_once(
-    desk: &mut Desk<'_>,
-    board: &mut Board<'_>,
+    desk: &mut ServiceReconciler<'_>,
+    board: &mut CapacityTracker<'_>,
     task: &Task,
     places: &mut Places,
-) -> Result<(), Stay> {
+) -> Result<(), DrainBlocker> {
     let new = restart::moved(desk, task);
     let node = places.best(desk, board, task, new.spec_version)?;
     let new = desk.replace(task, DesiredState::Shutdown, new);
@@ -199,26 +207,26 @@ struct Places {
 impl Places {
     fn best(
         &mut self,
-        desk: &Desk<'_>,
-        board: &mut Board<'_>,
+        desk: &ServiceReconciler<'_>,
+        board: &mut CapacityTracker<'_>,
         task: &Task,
         version: u64,
-    ) -> Result<NodeId, Stay> {
+    ) -> Result<NodeId, DrainBlocker> {
         let preferred = volumes::preferred_node(desk, board, task);
-        if let Some(node) = preferred.map_err(|why| Stay::NowhereElse(Box::new(why)))? {
+        if let Some(node) = preferred.map_err(|why| DrainBlocker::NowhereElse(Box::new(why)))? {
             return Ok(node);
         }
         let known = self.known.entry(version);
         known
             .or_insert_with(|| place::node_for(desk, board, version))
             .clone()
-            .map_err(|why| Stay::NowhereElse(Box::new(why)))
+            .map_err(|why| DrainBlocker::NowhereElse(Box::new(why)))
     }
 }
 
 /// Returns until when a task whose last move failed is left alone. The wait is its restart policy's
 /// delay.
-fn failed_until(desk: &Desk<'_>, task: &Task) -> Option<Timestamp> {
+fn failed_until(desk: &ServiceReconciler<'_>, task: &Task) -> Option<Timestamp> {
     let last = desk.in_slot(task.slot).next_back()?;
     let failed = last.in_move && last.ended_by_itself();
     let until = last.status.applied_at + desk.restart_policy_of(task).delay();
@@ -232,7 +240,7 @@ fn runs(task: &Task) -> bool {
 /// Returns the slots that are in flight because of a rollout or a move. With stop-first, slots that
 /// are not serving for another reason count too, so that a drain never leaves fewer tasks up than
 /// an update would.
-fn flight(desk: &mut Desk<'_>, slots: &[Slot], policy: &UpdatePolicy) -> Flight {
+fn flight(desk: &mut ServiceReconciler<'_>, slots: &[Slot], policy: &UpdatePolicy) -> Flight {
     let mut flight = Flight::new(policy.parallelism);
     for slot in slots {
         let wanted = desk.wanted(*slot);
@@ -259,18 +267,18 @@ fn flight(desk: &mut Desk<'_>, slots: &[Slot], policy: &UpdatePolicy) -> Flight 
 }
 
 /// Takes one more slot, or returns what prevents that.
-fn take_off(desk: &Desk<'_>, flight: &mut Flight) -> Result<(), Stay> {
+fn take_off(desk: &ServiceReconciler<'_>, flight: &mut Flight) -> Result<(), DrainBlocker> {
     if flight.take_off() {
         return Ok(());
     }
     Err(match flight.waits().as_slice() {
-        [Wait::Delay(until)] => Stay::Delay(*until),
+        [Wait::Delay(until)] => DrainBlocker::Delay(*until),
         [Wait::InFlight(tasks), ..] => tasks
             .iter()
             .filter_map(|task| desk.task(*task))
             .find(|task| !flight::is_in_flight(task))
-            .map_or(Stay::Turn, |task| Stay::Down(task.slot)),
-        _ => Stay::Turn,
+            .map_or(DrainBlocker::Turn, |task| DrainBlocker::Down(task.slot)),
+        _ => DrainBlocker::Turn,
     })
 }
 

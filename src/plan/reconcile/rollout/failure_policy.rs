@@ -8,7 +8,7 @@ use swarmr_state::objects::service::{Hold, Rollout, RolloutState};
 use swarmr_state::objects::task::TaskState;
 
 use super::{deadline, update};
-use crate::reconcile::reconciler::Desk;
+use crate::reconcile::reconciler::ServiceReconciler;
 
 /// Whether reconciliation continues with the current spec.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub(crate) struct Reason {
 /// Counts the failures since the last reconciliation and applies the policy's failure action. While
 /// a user has paused the rollout, failures are still counted, but the action waits until it is
 /// resumed.
-pub(crate) fn count_failures(desk: &mut Desk<'_>) -> Judgement {
+pub(crate) fn count_failures(desk: &mut ServiceReconciler<'_>) -> Judgement {
     let Some(mut rollout) = desk
         .rollout
         .clone()
@@ -57,7 +57,7 @@ pub(crate) fn count_failures(desk: &mut Desk<'_>) -> Judgement {
 }
 
 fn act(
-    desk: &mut Desk<'_>,
+    desk: &mut ServiceReconciler<'_>,
     mut rollout: Rollout,
     policy: &UpdatePolicy,
     reason: Reason,
@@ -92,7 +92,11 @@ fn too_many(rollout: &Rollout, policy: &UpdatePolicy) -> bool {
 }
 
 /// Counts the new tasks that have failed or exited early.
-fn count_ended(desk: &Desk<'_>, rollout: &mut Rollout, policy: &UpdatePolicy) -> Option<Reason> {
+fn count_ended(
+    desk: &ServiceReconciler<'_>,
+    rollout: &mut Rollout,
+    policy: &UpdatePolicy,
+) -> Option<Reason> {
     let mut failed: Vec<_> = desk
         .tasks()
         .filter(|task| is_failure(desk, task, rollout, policy))
@@ -124,7 +128,12 @@ impl Reason {
 /// Returns whether a task is its slot's first attempt with the rollout's spec, and ended on its own
 /// before it had run for the monitor time. Later attempts and overdue slots add no information
 /// about the spec.
-fn is_failure(desk: &Desk<'_>, task: &Task, rollout: &Rollout, policy: &UpdatePolicy) -> bool {
+fn is_failure(
+    desk: &ServiceReconciler<'_>,
+    task: &Task,
+    rollout: &Rollout,
+    policy: &UpdatePolicy,
+) -> bool {
     let of_rollout = task.spec_version == rollout.target
         && task.meta.created_at > rollout.started_at
         && task.restarts.count == 0
@@ -136,7 +145,7 @@ fn is_failure(desk: &Desk<'_>, task: &Task, rollout: &Rollout, policy: &UpdatePo
     of_rollout && uncounted && early && task.is_wanted() && ended_badly(desk, task)
 }
 
-fn ended_badly(desk: &Desk<'_>, task: &Task) -> bool {
+fn ended_badly(desk: &ServiceReconciler<'_>, task: &Task) -> bool {
     match task.status.state {
         TaskState::Failed | TaskState::Rejected => true,
         // A clean exit is a failure only if the policy would restart the task.

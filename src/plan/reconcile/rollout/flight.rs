@@ -6,10 +6,10 @@
 
 use swarmr_spec::{Nanos, TaskId, Timestamp, UpdateOrder};
 use swarmr_state::Task;
-use swarmr_state::encoding::rare::Rare;
+use swarmr_state::encoding::rare::DefaultBox;
 use swarmr_state::objects::task::{DesiredState, Gate, Slot, TaskState};
 
-use crate::reconcile::reconciler::{Desk, Successor};
+use crate::reconcile::reconciler::{ServiceReconciler, Successor};
 use crate::reconcile::wait::Wait;
 
 /// The slots of one service that are in flight, and how many more may be.
@@ -47,7 +47,7 @@ impl Flight {
     }
 
     /// Counts a slot according to its progress.
-    pub(crate) fn note(&mut self, desk: &mut Desk<'_>, progress: Progress) {
+    pub(crate) fn note(&mut self, desk: &mut ServiceReconciler<'_>, progress: Progress) {
         match progress {
             Progress::InFlight(task) => self.tasks.push(task),
             Progress::Delay(until) => {
@@ -100,7 +100,7 @@ pub(crate) fn taken_at(task: &Task) -> Timestamp {
 }
 
 /// Returns whether a slot missed the progress deadline and is no longer waited for.
-pub(crate) fn is_overdue(desk: &Desk<'_>, slot: Slot) -> bool {
+pub(crate) fn is_overdue(desk: &ServiceReconciler<'_>, slot: Slot) -> bool {
     desk.rollout
         .as_ref()
         .is_some_and(|rollout| rollout.overdue.contains(&slot))
@@ -108,7 +108,7 @@ pub(crate) fn is_overdue(desk: &Desk<'_>, slot: Slot) -> bool {
 
 /// Returns the progress of a slot whose task is up to date. Only a slot's first attempt counts,
 /// because later ones add no information.
-pub(crate) fn progress(desk: &Desk<'_>, task: &Task, delay: Nanos) -> Progress {
+pub(crate) fn progress(desk: &ServiceReconciler<'_>, task: &Task, delay: Nanos) -> Progress {
     if is_overdue(desk, task.slot) {
         return Progress::Landed;
     }
@@ -140,7 +140,12 @@ pub(crate) fn progress(desk: &Desk<'_>, task: &Task, delay: Nanos) -> Progress {
 /// Replaces a slot's task with one of the current spec. With stop-first, the new task waits until
 /// the old one has stopped. With start-first, the old one keeps running until the new one runs.
 /// `in_flight` sets whether the slot counts as in flight until then.
-pub(crate) fn replace(desk: &mut Desk<'_>, old: &Task, order: UpdateOrder, in_flight: bool) {
+pub(crate) fn replace(
+    desk: &mut ServiceReconciler<'_>,
+    old: &Task,
+    order: UpdateOrder,
+    in_flight: bool,
+) {
     let serves = old.is_wanted() && old.status.state == TaskState::Running;
     let start_first = order == UpdateOrder::StartFirst && serves && !desk.is_lost(old);
     let (old_desired, after) = if start_first {
@@ -161,7 +166,7 @@ pub(crate) fn replace(desk: &mut Desk<'_>, old: &Task, order: UpdateOrder, in_fl
         in_rollout: in_flight,
         in_move: false,
         taken_at: None,
-        restarts: Rare::default(),
+        restarts: DefaultBox::default(),
     };
     desk.replace(old, old_desired, successor);
 }

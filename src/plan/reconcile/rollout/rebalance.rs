@@ -17,11 +17,11 @@ use swarmr_state::objects::task::{DesiredState, Slot, TaskState};
 use swarmr_state::{Change, Node, Task};
 
 use super::{drain, update};
-use crate::nodes::capacity::Board;
+use crate::nodes::capacity::CapacityTracker;
 use crate::nodes::filters::Needs;
 use crate::nodes::spread::value_of;
-use crate::reconcile::reconciler::Desk;
-use crate::reconcile::scheduler::affinity::Neighbours;
+use crate::reconcile::reconciler::ServiceReconciler;
+use crate::reconcile::scheduler::affinity::Affinity;
 use crate::reconcile::volumes;
 
 /// How long a node must have accepted tasks before automatic rebalancing moves any to it. A
@@ -33,7 +33,11 @@ const PACE: Nanos = Nanos::from_secs(5);
 const AFTER_FAILURE: Nanos = Nanos::from_secs(60);
 
 /// Starts the next move, if one is due.
-pub(crate) fn step(desk: &mut Desk<'_>, board: &mut Board<'_>, slots: &[Slot]) {
+pub(crate) fn step(
+    desk: &mut ServiceReconciler<'_>,
+    board: &mut CapacityTracker<'_>,
+    slots: &[Slot],
+) {
     let extension = desk.service.spec.swarmr.as_ref();
     let always = extension.is_some_and(|it| it.rebalance == Some(Rebalance::Auto));
     let asked = desk.service.rebalance;
@@ -76,7 +80,7 @@ fn wants_spread(extension: &Extension) -> bool {
 
 /// Returns the single task of each slot, provided that each is running on a node where it may stay
 /// and that no rollout is active or paused.
-fn all_serving(desk: &Desk<'_>, slots: &[Slot]) -> Option<Vec<Arc<Task>>> {
+fn all_serving(desk: &ServiceReconciler<'_>, slots: &[Slot]) -> Option<Vec<Arc<Task>>> {
     let rollout = desk.rollout.as_ref();
     if rollout.is_some_and(Rollout::is_unfinished) {
         return None;
@@ -99,7 +103,7 @@ fn all_serving(desk: &Desk<'_>, slots: &[Slot]) -> Option<Vec<Arc<Task>>> {
 }
 
 /// Returns the end of the pause after the last move, if it has not passed.
-fn paused_until(desk: &Desk<'_>) -> Option<Timestamp> {
+fn paused_until(desk: &ServiceReconciler<'_>) -> Option<Timestamp> {
     let delay = update::policy(desk).delay;
     let pace = if delay > PACE { delay } else { PACE };
     desk.tasks()
@@ -132,7 +136,12 @@ struct Nodes<'a> {
 }
 
 impl<'a> Nodes<'a> {
-    fn of(desk: &Desk<'a>, board: &Board<'_>, running: &[Arc<Task>], asked: bool) -> Self {
+    fn of(
+        desk: &ServiceReconciler<'a>,
+        board: &CapacityTracker<'_>,
+        running: &[Arc<Task>],
+        asked: bool,
+    ) -> Self {
         let mut counts: BTreeMap<NodeId, u64> = BTreeMap::new();
         for node in running.iter().filter_map(|task| task.node) {
             *counts.entry(node).or_default() += 1;
@@ -142,7 +151,7 @@ impl<'a> Nodes<'a> {
             Needs::of(desk.state, spec),
             crate::nodes::spread::levels(spec),
         );
-        let neighbours = Neighbours::of(desk, board, spec);
+        let neighbours = Affinity::of(desk, board, spec);
         let networks = desk.state.networks_of(spec);
         let place = |node: &'a Arc<Node>| {
             let tasks = counts.get(&node.id).copied().unwrap_or(0);
@@ -169,7 +178,7 @@ impl<'a> Nodes<'a> {
 
     /// Returns the source and target of the next move. Returns `None` if the service is balanced,
     /// or must wait until a node has been stable for long enough.
-    fn best(mut self, desk: &mut Desk<'_>) -> Option<(NodeId, NodeId)> {
+    fn best(mut self, desk: &mut ServiceReconciler<'_>) -> Option<(NodeId, NodeId)> {
         let places: Vec<&Place<'_>> = self.places.iter().collect();
         let (from, to) = improve(&places, 0)?;
         let quiet_at = self.places.iter().find(|it| it.node == to)?.quiet_at;

@@ -8,7 +8,7 @@ use swarmr_spec::Timestamp;
 use swarmr_spec::extension::Step;
 use swarmr_state::objects::service::{Hold, Rollout, RolloutState};
 
-use crate::reconcile::reconciler::Desk;
+use crate::reconcile::reconciler::ServiceReconciler;
 use crate::reconcile::wait::{Stage, Wait};
 
 /// The current step of an update.
@@ -32,7 +32,7 @@ impl Next {
 }
 
 /// Returns the step that currently limits the service's update, or `None` if it may take all slots.
-pub(crate) fn next(desk: &Desk<'_>) -> Option<Next> {
+pub(crate) fn next(desk: &ServiceReconciler<'_>) -> Option<Next> {
     let rollout = desk.rollout.as_ref().filter(|it| it.is_unfinished())?;
     if rollout.state.is_rollback() || rollout.restart {
         return None;
@@ -49,7 +49,12 @@ pub(crate) fn next(desk: &Desk<'_>) -> Option<Next> {
 
 /// Waits for promotion or for the step's delay, and then advances. The step was completed at
 /// `since`, and its tasks have run for the monitor time.
-pub(crate) fn rest(desk: &mut Desk<'_>, rollout: &mut Rollout, stage: Stage, since: Timestamp) {
+pub(crate) fn rest(
+    desk: &mut ServiceReconciler<'_>,
+    rollout: &mut Rollout,
+    stage: Stage,
+    since: Timestamp,
+) {
     let Some(next) = next(desk) else {
         return;
     };
@@ -70,7 +75,7 @@ pub(crate) fn rest(desk: &mut Desk<'_>, rollout: &mut Rollout, stage: Stage, sin
 }
 
 /// Lifts the wait for promotion because the step has more to do, for example after scaling.
-pub(crate) fn go_on(desk: &mut Desk<'_>) {
+pub(crate) fn go_on(desk: &mut ServiceReconciler<'_>) {
     if let Some(rollout) = desk.rollout.as_mut()
         && rollout.hold == Some(Hold::Promotion)
         && rollout.state == RolloutState::Updating

@@ -15,11 +15,11 @@ use swarmr_state::objects::task::{DesiredState, Slot, TaskState};
 use super::flight::{self, Flight, Progress};
 use super::{drain, steps};
 use crate::reconcile::depends;
-use crate::reconcile::reconciler::Desk;
+use crate::reconcile::reconciler::ServiceReconciler;
 use crate::reconcile::wait::{Stage, Wait};
 
 /// Returns the policy that currently governs replacing the service's tasks.
-pub(crate) fn policy(desk: &Desk<'_>) -> UpdatePolicy {
+pub(crate) fn policy(desk: &ServiceReconciler<'_>) -> UpdatePolicy {
     let rolling_back = desk
         .rollout
         .as_ref()
@@ -33,7 +33,7 @@ pub(crate) fn policy(desk: &Desk<'_>) -> UpdatePolicy {
 
 /// Returns whether a rollout is actively replacing outdated tasks. One that waits for promotion is
 /// not, however long it waits.
-pub(crate) fn advances(desk: &Desk<'_>) -> bool {
+pub(crate) fn advances(desk: &ServiceReconciler<'_>) -> bool {
     desk.rollout
         .as_ref()
         .is_some_and(|rollout| rollout.state.is_active() && rollout.hold.is_none())
@@ -51,7 +51,7 @@ enum Standing {
 }
 
 /// Performs the steps that are due in `slots`, and updates the rollout's state.
-pub(crate) fn step(desk: &mut Desk<'_>, slots: &[Slot]) {
+pub(crate) fn step(desk: &mut ServiceReconciler<'_>, slots: &[Slot]) {
     let policy = policy(desk);
     let (mut dirty, mut closed, mut moving) = (Vec::new(), 0, 0);
     let mut flight = Flight::new(policy.parallelism);
@@ -115,7 +115,7 @@ pub(crate) fn step(desk: &mut Desk<'_>, slots: &[Slot]) {
 
 /// Returns whether a new task can run in a slot. It cannot if the slot is tied to a node that
 /// accepts no tasks.
-pub(crate) fn is_open(desk: &Desk<'_>, slot: Slot) -> bool {
+pub(crate) fn is_open(desk: &ServiceReconciler<'_>, slot: Slot) -> bool {
     slot.node().is_none_or(|node| {
         let node = desk.state.node(node);
         node.is_some_and(|node| node.takes_tasks())
@@ -123,7 +123,7 @@ pub(crate) fn is_open(desk: &Desk<'_>, slot: Slot) -> bool {
 }
 
 /// Classifies a slot and stops its redundant tasks.
-fn stand(desk: &mut Desk<'_>, slot: Slot, policy: &UpdatePolicy) -> Standing {
+fn stand(desk: &mut ServiceReconciler<'_>, slot: Slot, policy: &UpdatePolicy) -> Standing {
     if let Some(moving) = drain::pair(desk, slot) {
         return if flight::is_overdue(desk, slot) {
             Standing::Clean(Progress::Landed)
@@ -158,7 +158,7 @@ fn stand(desk: &mut Desk<'_>, slot: Slot, policy: &UpdatePolicy) -> Standing {
 
 /// Classifies a slot that has no up-to-date task. Of several tasks, the serving one is kept until
 /// its turn.
-fn stand_dirty(desk: &mut Desk<'_>, slot: Slot, wanted: &[Arc<Task>]) -> Standing {
+fn stand_dirty(desk: &mut ServiceReconciler<'_>, slot: Slot, wanted: &[Arc<Task>]) -> Standing {
     let serving = wanted
         .iter()
         .find(|task| task.status.state == TaskState::Running && !desk.is_lost(task));
@@ -179,7 +179,7 @@ fn stand_dirty(desk: &mut Desk<'_>, slot: Slot, wanted: &[Arc<Task>]) -> Standin
 /// In a staged update, the newest of the outdated specs goes next, because that is what the
 /// previous steps were trying out.
 fn take(
-    desk: &mut Desk<'_>,
+    desk: &mut ServiceReconciler<'_>,
     mut dirty: Vec<Arc<Task>>,
     mut flight: Flight,
     order: UpdateOrder,
@@ -225,7 +225,7 @@ const fn spend(room: &mut u64) -> bool {
 
 /// Completes the rollout, or its current step, once all slots have been settled for the monitor
 /// time.
-fn record(desk: &mut Desk<'_>, settled: bool, monitor: Nanos, stage: Option<Stage>) {
+fn record(desk: &mut ServiceReconciler<'_>, settled: bool, monitor: Nanos, stage: Option<Stage>) {
     let now = desk.now;
     let Some(mut rollout) = desk.rollout.clone().filter(|it| it.state.is_active()) else {
         return;

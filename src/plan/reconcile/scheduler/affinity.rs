@@ -16,14 +16,14 @@ use swarmr_state::objects::task::NodeRejection;
 use swarmr_state::{Node, Service, Task};
 
 use super::place::is_on_its_way_out;
-use crate::nodes::capacity::Board;
+use crate::nodes::capacity::CapacityTracker;
 use crate::nodes::spread::value_of;
-use crate::reconcile::reconciler::Desk;
+use crate::reconcile::reconciler::ServiceReconciler;
 
 /// All rules that apply to one service's tasks: its own, and the anti-affinity rules of other
 /// services.
 #[derive(Debug, Default)]
-pub(crate) struct Neighbours<'a> {
+pub(crate) struct Affinity<'a> {
     rules: Vec<Rule<'a>>,
 }
 
@@ -46,10 +46,14 @@ pub(crate) enum Kind {
     Apart(Strength),
 }
 
-impl<'a> Neighbours<'a> {
+impl<'a> Affinity<'a> {
     /// Collects the rules for tasks of `spec`, which is a current or earlier spec of the service
     /// being reconciled.
-    pub(crate) fn of(desk: &Desk<'a>, board: &Board<'_>, spec: &'a ServiceSpec) -> Self {
+    pub(crate) fn of(
+        desk: &ServiceReconciler<'a>,
+        board: &CapacityTracker<'_>,
+        spec: &'a ServiceSpec,
+    ) -> Self {
         let mut rules = Vec::new();
         if let Some(extension) = spec.swarmr.as_ref() {
             let kinds = [
@@ -131,8 +135,8 @@ impl<'a> Neighbours<'a> {
 
 impl<'a> Rule<'a> {
     fn own(
-        desk: &Desk<'a>,
-        board: &Board<'_>,
+        desk: &ServiceReconciler<'a>,
+        board: &CapacityTracker<'_>,
         spec: &'a ServiceSpec,
         rule: &'a AffinityRule,
         kind: Kind,
@@ -159,7 +163,12 @@ impl<'a> Rule<'a> {
         Some(own)
     }
 
-    fn count_service(&mut self, desk: &Desk<'a>, board: &Board<'_>, other: &Service) {
+    fn count_service(
+        &mut self,
+        desk: &ServiceReconciler<'a>,
+        board: &CapacityTracker<'_>,
+        other: &Service,
+    ) {
         let apart = matches!(self.kind, Kind::Apart(_));
         let tasks = desk.state.tasks_of(other.id);
         let there = tasks.filter(|task| task.occupies_node() && (apart || task.is_wanted()));
@@ -171,7 +180,7 @@ impl<'a> Rule<'a> {
         }
     }
 
-    fn count(&mut self, desk: &Desk<'a>, nodes: impl Iterator<Item = NodeId>) {
+    fn count(&mut self, desk: &ServiceReconciler<'a>, nodes: impl Iterator<Item = NodeId>) {
         for node in nodes {
             let value = desk
                 .state
@@ -207,8 +216,8 @@ impl<'a> Rule<'a> {
 
 /// Returns the required anti-affinity rules of another service that match `spec`.
 fn theirs<'a>(
-    desk: &Desk<'a>,
-    board: &Board<'_>,
+    desk: &ServiceReconciler<'a>,
+    board: &CapacityTracker<'_>,
     other: &'a Service,
     spec: &ServiceSpec,
 ) -> Vec<Rule<'a>> {

@@ -14,23 +14,23 @@ use swarmr_spec::{NetworkId, NodeId, ServiceSpec};
 use swarmr_state::objects::task::{NodeRejection, Waiting};
 use swarmr_state::{Node, State};
 
-use super::affinity::Neighbours;
+use super::affinity::Affinity;
 use super::place::tallies;
-use crate::nodes::candidate_cache::{Kind, View, strategy_of};
-use crate::nodes::capacity::Board;
+use crate::nodes::candidate_cache::{Kind, Ranking, strategy_of};
+use crate::nodes::capacity::CapacityTracker;
 use crate::nodes::filters::Needs;
 use crate::nodes::spread::{Candidate, Leaf, Rank, Tally};
-use crate::reconcile::reconciler::Desk;
+use crate::reconcile::reconciler::ServiceReconciler;
 
 #[derive(Debug)]
-pub(crate) struct Field<'a> {
+pub(crate) struct CandidateSet<'a> {
     state: &'a State,
     pub(crate) needs: Needs<'a>,
-    pub(crate) neighbours: Neighbours<'a>,
+    pub(crate) neighbours: Affinity<'a>,
     strategy: Strategy,
     /// Whether the cached rank is exact for nodes that have no task of the service.
     is_plain: bool,
-    view: View,
+    view: Ranking,
     tallies: ById<NodeId, Tally>,
     /// The task counts that were added to the leaves of the cached tree.
     counted: BTreeMap<Leaf, i64>,
@@ -41,17 +41,17 @@ pub(crate) struct Field<'a> {
     exhausted: Option<NetworkId>,
 }
 
-impl<'a> Field<'a> {
+impl<'a> CandidateSet<'a> {
     pub(crate) fn new(
-        desk: &Desk<'a>,
-        board: &mut Board<'_>,
+        desk: &ServiceReconciler<'a>,
+        board: &mut CapacityTracker<'_>,
         spec: &'a ServiceSpec,
         spec_version: u64,
     ) -> Self {
         let needs = Needs::of(desk.state, spec);
         let mut view = board.views().take(&Kind::of(spec));
         view.catch_up(desk.state, board, spec, &needs);
-        let neighbours = Neighbours::of(desk, board, spec);
+        let neighbours = Affinity::of(desk, board, spec);
         let mut field = Self {
             state: desk.state,
             is_plain: needs.are_plain() && neighbours.is_empty(),
@@ -75,7 +75,12 @@ impl<'a> Field<'a> {
     }
 
     /// Counts the service's existing tasks on each node.
-    fn take_in(&mut self, desk: &Desk<'_>, board: &Board<'_>, spec_version: u64) {
+    fn take_in(
+        &mut self,
+        desk: &ServiceReconciler<'_>,
+        board: &CapacityTracker<'_>,
+        spec_version: u64,
+    ) {
         let (tallies, on) = tallies(desk, spec_version);
         self.tallies = tallies;
         for node in on {
@@ -102,7 +107,7 @@ impl<'a> Field<'a> {
     }
 
     /// Restores the cached ranking and returns it to the cache.
-    pub(crate) fn close(mut self, board: &mut Board<'_>) {
+    pub(crate) fn close(mut self, board: &mut CapacityTracker<'_>) {
         for (leaf, tasks) in &self.counted {
             self.view.count(*leaf, -tasks);
             self.view.clear_aside(*leaf);
@@ -114,7 +119,7 @@ impl<'a> Field<'a> {
     /// Removes and returns the best node, or the reason why there is none.
     pub(crate) fn choose(
         &mut self,
-        board: &Board<'_>,
+        board: &CapacityTracker<'_>,
         networks: &[NetworkId],
     ) -> Result<(Candidate, NodeId, Rank), Waiting> {
         if let Some(network) = board.exhausted(networks) {
@@ -149,7 +154,7 @@ impl<'a> Field<'a> {
 
     /// Records a placement on a candidate that was chosen with `rank`, and re-ranks it for the next
     /// task.
-    pub(crate) fn placed(&mut self, board: &Board<'_>, candidate: Candidate, rank: Rank) {
+    pub(crate) fn placed(&mut self, board: &CapacityTracker<'_>, candidate: Candidate, rank: Rank) {
         let Some(id) = self.view.node(candidate).map(|node| node.id) else {
             return;
         };
@@ -175,7 +180,7 @@ impl<'a> Field<'a> {
 
     /// Re-evaluates a candidate after a placement, together with the nodes that affinity rules link
     /// to it.
-    fn judge_around(&mut self, board: &Board<'_>, candidate: Candidate, node: NodeId) {
+    fn judge_around(&mut self, board: &CapacityTracker<'_>, candidate: Candidate, node: NodeId) {
         let Some(node) = self.state.node(node) else {
             return;
         };
@@ -200,7 +205,7 @@ impl<'a> Field<'a> {
         self.view.put_aside(candidate, rank);
     }
 
-    fn judge_anew(&mut self, board: &Board<'_>, candidate: Candidate) {
+    fn judge_anew(&mut self, board: &CapacityTracker<'_>, candidate: Candidate) {
         let node = self.view.node(candidate);
         let suits = self.view.suits(candidate);
         let rank = node
@@ -212,7 +217,12 @@ impl<'a> Field<'a> {
 
     /// Ranks a node for the next task, or returns why it is not eligible. `suits` means that the
     /// node is already known to satisfy the spec's constraints and platforms.
-    fn judge(&self, board: &Board<'_>, node: &Node, suits: bool) -> Result<Rank, NodeRejection> {
+    fn judge(
+        &self,
+        board: &CapacityTracker<'_>,
+        node: &Node,
+        suits: bool,
+    ) -> Result<Rank, NodeRejection> {
         let usage = board.usage(node.id);
         let tally = self.tallies.get(&node.id).copied().unwrap_or_default();
         let rejection = if suits {
@@ -231,7 +241,7 @@ impl<'a> Field<'a> {
     }
 
     /// Returns the reasons why nodes are not eligible, most frequent first.
-    fn rejections(&mut self, board: &Board<'_>) -> Vec<(NodeRejection, u64)> {
+    fn rejections(&mut self, board: &CapacityTracker<'_>) -> Vec<(NodeRejection, u64)> {
         if let Some(known) = &self.rejected {
             return known.clone();
         }

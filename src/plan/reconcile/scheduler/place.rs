@@ -8,20 +8,20 @@ use swarmr_spec::{Nanos, NodeId};
 use swarmr_state::Task;
 use swarmr_state::objects::task::{NodeRejection, Slot, Waiting};
 
-use super::affinity::Neighbours;
-use super::candidates::Field;
+use super::affinity::Affinity;
+use super::candidates::CandidateSet;
 use super::surge;
-use crate::nodes::capacity::Board;
+use crate::nodes::capacity::CapacityTracker;
 use crate::nodes::filters::Needs;
 use crate::nodes::spread::Tally;
-use crate::reconcile::reconciler::Desk;
+use crate::reconcile::reconciler::ServiceReconciler;
 use crate::reconcile::volumes;
 
 /// Period for which a failure counts towards `FAILURES`.
 const FAILURES_WITHIN: Nanos = Nanos::from_secs(5 * 60);
 
 /// Assigns nodes to the service's pending tasks, or records why there is none.
-pub(crate) fn place(desk: &mut Desk<'_>, board: &mut Board<'_>) {
+pub(crate) fn place(desk: &mut ServiceReconciler<'_>, board: &mut CapacityTracker<'_>) {
     let mut groups: BTreeMap<u64, Vec<Arc<Task>>> = BTreeMap::new();
     let mut fixed = Vec::new();
     for task in desk.tasks().filter(|task| task.is_unplaced()) {
@@ -44,12 +44,14 @@ pub(crate) fn place(desk: &mut Desk<'_>, board: &mut Board<'_>) {
 }
 
 /// Places a task that is tied to one node.
-fn place_on(desk: &mut Desk<'_>, board: &mut Board<'_>, task: &Task, node: NodeId) {
+fn place_on(
+    desk: &mut ServiceReconciler<'_>,
+    board: &mut CapacityTracker<'_>,
+    task: &Task,
+    node: NodeId,
+) {
     let spec = desk.placing_spec_of(task);
-    let (needs, neighbours) = (
-        Needs::of(desk.state, spec),
-        Neighbours::of(desk, board, spec),
-    );
+    let (needs, neighbours) = (Needs::of(desk.state, spec), Affinity::of(desk, board, spec));
     let own = own_beside(desk, task, node);
     let rejection = match desk.state.node(node) {
         Some(node) => needs
@@ -71,11 +73,15 @@ fn place_on(desk: &mut Desk<'_>, board: &mut Board<'_>, task: &Task, node: NodeI
 }
 
 /// Places tasks of one spec, each on the best node given the earlier placements.
-fn place_group(desk: &mut Desk<'_>, board: &mut Board<'_>, tasks: &[Arc<Task>]) {
+fn place_group(
+    desk: &mut ServiceReconciler<'_>,
+    board: &mut CapacityTracker<'_>,
+    tasks: &[Arc<Task>],
+) {
     let Some(first) = tasks.first() else { return };
     let spec = desk.placing_spec_of(first);
     let demand = desk.demand(first.spec_version);
-    let mut field = Field::new(desk, board, spec, first.spec_version);
+    let mut field = CandidateSet::new(desk, board, spec, first.spec_version);
     for task in tasks {
         match field.choose(board, &demand.networks) {
             Ok((candidate, node, rank)) => {
@@ -95,20 +101,20 @@ fn place_group(desk: &mut Desk<'_>, board: &mut Board<'_>, tasks: &[Arc<Task>]) 
 /// Returns the best node for a task of this spec that is moving off another node, or why there is
 /// none.
 pub(crate) fn node_for(
-    desk: &Desk<'_>,
-    board: &mut Board<'_>,
+    desk: &ServiceReconciler<'_>,
+    board: &mut CapacityTracker<'_>,
     spec_version: u64,
 ) -> Result<NodeId, Waiting> {
     let spec = desk.service.spec_at(spec_version);
     let spec = spec.unwrap_or(&desk.service.spec);
     let networks = desk.state.networks_of(spec);
-    let mut field = Field::new(desk, board, spec, spec_version);
+    let mut field = CandidateSet::new(desk, board, spec, spec_version);
     let found = field.choose(board, &networks).map(|(_, node, _)| node);
     field.close(board);
     found
 }
 
-/// Returns whether the `Board` counts a task as active: either it was active in the state and this
+/// Returns whether the `CapacityTracker` counts a task as active: either it was active in the state and this
 /// reconciliation has not ended it, or this reconciliation placed it.
 pub(crate) fn is_counted(task: &Task, before: Option<&Arc<Task>>) -> bool {
     match before.filter(|was| was.node.is_some()) {
@@ -118,7 +124,7 @@ pub(crate) fn is_counted(task: &Task, before: Option<&Arc<Task>>) -> bool {
 }
 
 /// Returns whether the slot already has a newer task, as in a start-first replacement.
-pub(crate) fn is_on_its_way_out(desk: &Desk<'_>, task: &Task) -> bool {
+pub(crate) fn is_on_its_way_out(desk: &ServiceReconciler<'_>, task: &Task) -> bool {
     // One that is alone in its slot has no newer one.
     desk.is_restless(task.slot)
         && desk
@@ -129,7 +135,10 @@ pub(crate) fn is_on_its_way_out(desk: &Desk<'_>, task: &Task) -> bool {
 }
 
 /// Returns the service's task counts by node, and the list of those nodes.
-pub(crate) fn tallies(desk: &Desk<'_>, spec_version: u64) -> (ById<NodeId, Tally>, Vec<NodeId>) {
+pub(crate) fn tallies(
+    desk: &ServiceReconciler<'_>,
+    spec_version: u64,
+) -> (ById<NodeId, Tally>, Vec<NodeId>) {
     let (mut tallies, mut on) = (ById::<NodeId, Tally>::default(), Vec::new());
     for (task, before) in desk.tasks_before() {
         if let Some(node) = task.node {
@@ -146,7 +155,7 @@ pub(crate) fn tallies(desk: &Desk<'_>, spec_version: u64) -> (ById<NodeId, Tally
 
 /// Counts the tasks that apply to the per-node limit on the node of a global slot. Concurrent runs
 /// of a job share that limit.
-fn own_beside(desk: &Desk<'_>, placed: &Task, node: NodeId) -> u64 {
+fn own_beside(desk: &ServiceReconciler<'_>, placed: &Task, node: NodeId) -> u64 {
     let runs = desk.job.iter().flat_map(|job| job.live_runs());
     let of_runs = runs.map(|run| Slot::RunOnNode {
         run: run.number,
@@ -162,12 +171,12 @@ fn own_beside(desk: &Desk<'_>, placed: &Task, node: NodeId) -> u64 {
 }
 
 /// Whether a task counts against the limit per node.
-pub(crate) fn holds_place(desk: &Desk<'_>, task: &Task) -> bool {
+pub(crate) fn holds_place(desk: &ServiceReconciler<'_>, task: &Task) -> bool {
     task.is_wanted() && !task.has_ended() && !is_on_its_way_out(desk, task)
 }
 
 /// The service's tasks that count against the limit per node, by node.
-pub(crate) fn own_by_node(desk: &Desk<'_>) -> BTreeMap<NodeId, u64> {
+pub(crate) fn own_by_node(desk: &ServiceReconciler<'_>) -> BTreeMap<NodeId, u64> {
     let mut own: BTreeMap<NodeId, u64> = BTreeMap::new();
     for task in desk.tasks() {
         if let Some(node) = task.node {
@@ -178,7 +187,7 @@ pub(crate) fn own_by_node(desk: &Desk<'_>) -> BTreeMap<NodeId, u64> {
 }
 
 /// The service's tasks on a node that count against the limit per node.
-pub(crate) fn own_on(desk: &Desk<'_>, node: NodeId) -> u64 {
+pub(crate) fn own_on(desk: &ServiceReconciler<'_>, node: NodeId) -> u64 {
     let there = desk.tasks().filter(|task| task.node == Some(node));
     there.filter(|task| holds_place(desk, task)).count() as u64
 }
@@ -186,7 +195,7 @@ pub(crate) fn own_on(desk: &Desk<'_>, node: NodeId) -> u64 {
 impl Tally {
     fn count(
         &mut self,
-        desk: &Desk<'_>,
+        desk: &ServiceReconciler<'_>,
         (task, before): (&Task, Option<&Arc<Task>>),
         spec_version: u64,
     ) {

@@ -11,18 +11,18 @@ use swarmr_spec::NodeId;
 use swarmr_state::Task;
 use swarmr_state::objects::task::{DesiredState, Waiting};
 
-use super::affinity::Neighbours;
+use super::affinity::Affinity;
 use super::place::own_on;
-use crate::nodes::capacity::Board;
+use crate::nodes::capacity::CapacityTracker;
 use crate::nodes::filters::Needs;
-use crate::reconcile::reconciler::Desk;
+use crate::reconcile::reconciler::ServiceReconciler;
 
 /// Returns what an unschedulable task waits for. If only stopping the slot's old task frees enough
 /// capacity, this stops that task and waits for it.
 pub(crate) fn make(
-    desk: &mut Desk<'_>,
-    board: &Board<'_>,
-    (needs, neighbours): (&Needs<'_>, &Neighbours<'_>),
+    desk: &mut ServiceReconciler<'_>,
+    board: &CapacityTracker<'_>,
+    (needs, neighbours): (&Needs<'_>, &Affinity<'_>),
     task: &Task,
     waiting: Waiting,
 ) -> Waiting {
@@ -69,9 +69,9 @@ pub(crate) fn make(
 
 /// Returns whether node `at` is eligible once the tasks in `gone` have stopped.
 fn fits_without(
-    desk: &Desk<'_>,
-    board: &Board<'_>,
-    (needs, neighbours): (&Needs<'_>, &Neighbours<'_>),
+    desk: &ServiceReconciler<'_>,
+    board: &CapacityTracker<'_>,
+    (needs, neighbours): (&Needs<'_>, &Affinity<'_>),
     gone: &[Arc<Task>],
     at: NodeId,
 ) -> bool {

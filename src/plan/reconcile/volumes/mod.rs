@@ -9,20 +9,20 @@ use swarmr_state::objects::task::{DesiredState, Slot};
 use swarmr_state::objects::volume::{Affinity, BindCause, VolumeProblem, VolumeUse, VolumeWait};
 use swarmr_state::{Change, Service, State, Task};
 
-use super::reconciler::Desk;
+use super::reconciler::ServiceReconciler;
 use super::restart;
 
 pub(crate) use place::{place, preferred_node};
 
 /// The named volumes of a task.
-pub(crate) fn of(desk: &Desk<'_>, task: &Task) -> Vec<VolumeUse> {
+pub(crate) fn of(desk: &ServiceReconciler<'_>, task: &Task) -> Vec<VolumeUse> {
     let service = desk.service;
     desk.state
         .volume_uses(service.id, &service.spec, desk.spec_of(task), task.slot)
 }
 
 /// Whether any spec of the service mounts a named volume.
-pub(crate) fn are_mounted(desk: &Desk<'_>) -> bool {
+pub(crate) fn are_mounted(desk: &ServiceReconciler<'_>) -> bool {
     desk.service
         .specs
         .values()
@@ -30,14 +30,14 @@ pub(crate) fn are_mounted(desk: &Desk<'_>) -> bool {
 }
 
 /// Whether a volume of the task is bound, to whichever node.
-pub(crate) fn is_bound(desk: &Desk<'_>, task: &Task) -> bool {
+pub(crate) fn is_bound(desk: &ServiceReconciler<'_>, task: &Task) -> bool {
     of(desk, task)
         .iter()
         .any(|used| used.bound_node().is_some())
 }
 
 /// The name of a volume that holds a placed task on its node.
-pub(crate) fn holding(desk: &Desk<'_>, task: &Task) -> Option<String> {
+pub(crate) fn holding(desk: &ServiceReconciler<'_>, task: &Task) -> Option<String> {
     let node = task.node?;
     let mut uses = of(desk, task).into_iter();
     let held = uses.find(|used| used.bound_node() == Some(node) || is_bindable(desk, used, node));
@@ -45,11 +45,11 @@ pub(crate) fn holding(desk: &Desk<'_>, task: &Task) -> Option<String> {
 }
 
 /// A released copy is bound again only by a new placement.
-fn is_bindable(desk: &Desk<'_>, used: &VolumeUse, node: NodeId) -> bool {
+fn is_bindable(desk: &ServiceReconciler<'_>, used: &VolumeUse, node: NodeId) -> bool {
     used.affinity == Affinity::Binds && !desk.state.is_outdated_copy(&used.name, node)
 }
 
-fn placed(desk: &Desk<'_>) -> Vec<(Arc<Task>, NodeId)> {
+fn placed(desk: &ServiceReconciler<'_>) -> Vec<(Arc<Task>, NodeId)> {
     if !are_mounted(desk) {
         return Vec::new();
     }
@@ -62,7 +62,7 @@ fn placed(desk: &Desk<'_>) -> Vec<(Arc<Task>, NodeId)> {
 
 /// Binds the volumes of tasks that were placed before they needed a binding, for example because the
 /// service was scaled down to one replica. Returns whether there were any.
-pub(crate) fn bind(desk: &mut Desk<'_>) -> bool {
+pub(crate) fn bind(desk: &mut ServiceReconciler<'_>) -> bool {
     let mut tasks = placed(desk);
     tasks.retain(|(task, node)| {
         of(desk, task)
@@ -79,7 +79,7 @@ pub(crate) fn bind(desk: &mut Desk<'_>) -> bool {
 
 /// Replaces the tasks that mount a volume which is about to switch nodes, or a copy that was released
 /// or is not the bound one. Tasks of global services are stopped by their own reconciler.
-pub(crate) fn evict(desk: &mut Desk<'_>) {
+pub(crate) fn evict(desk: &mut ServiceReconciler<'_>) {
     for (task, node) in placed(desk) {
         if task.slot.node().is_some() || !must_leave(desk, &task, node) {
             continue;
@@ -97,7 +97,7 @@ pub(crate) fn evict(desk: &mut Desk<'_>) {
     }
 }
 
-fn must_leave(desk: &Desk<'_>, task: &Task, node: NodeId) -> bool {
+fn must_leave(desk: &ServiceReconciler<'_>, task: &Task, node: NodeId) -> bool {
     let mut uses = of(desk, task);
     let is_released =
         |used: &VolumeUse| used.affinity == Affinity::Binds && !is_bindable(desk, used, node);

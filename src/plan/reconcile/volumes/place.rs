@@ -7,13 +7,13 @@ use swarmr_spec::extension::ReplaceAfter;
 use swarmr_spec::{NodeId, ServiceSpec, TaskId};
 use swarmr_state::objects::task::{DesiredState, NodeRejection, Replacement, TaskState, Waiting};
 use swarmr_state::objects::volume::{Affinity, VolumeProblem, VolumeUse};
-use swarmr_state::{Level, State, Task};
+use swarmr_state::{ClusterVersion, State, Task};
 
-use crate::nodes::capacity::Board;
+use crate::nodes::capacity::CapacityTracker;
 use crate::nodes::filters::Needs;
 use crate::reconcile::node_loss;
-use crate::reconcile::reconciler::Desk;
-use crate::reconcile::scheduler::affinity::Neighbours;
+use crate::reconcile::reconciler::ServiceReconciler;
+use crate::reconcile::scheduler::affinity::Affinity as Neighbours;
 use crate::reconcile::scheduler::{place as general, surge};
 
 /// The nodes that have a volume which a task must not leave behind. Never empty.
@@ -33,8 +33,8 @@ struct Filters<'a> {
 /// Places those of one spec's tasks whose volumes determine their node, or records what they wait
 /// for. Returns the others, which can go anywhere.
 pub(crate) fn place(
-    desk: &mut Desk<'_>,
-    board: &mut Board<'_>,
+    desk: &mut ServiceReconciler<'_>,
+    board: &mut CapacityTracker<'_>,
     tasks: Vec<Arc<Task>>,
 ) -> Vec<Arc<Task>> {
     let Some(first) = tasks
@@ -64,8 +64,8 @@ pub(crate) fn place(
 
 /// The node for the replacement of a task that leaves a drained node; `None` if any will do.
 pub(crate) fn preferred_node(
-    desk: &Desk<'_>,
-    board: &Board<'_>,
+    desk: &ServiceReconciler<'_>,
+    board: &CapacityTracker<'_>,
     task: &Task,
 ) -> Result<Option<NodeId>, Waiting> {
     let uses = super::of(desk, task);
@@ -88,8 +88,8 @@ pub(crate) fn preferred_node(
 }
 
 fn choose(
-    desk: &mut Desk<'_>,
-    board: &Board<'_>,
+    desk: &mut ServiceReconciler<'_>,
+    board: &CapacityTracker<'_>,
     filters: &Filters<'_>,
     task: &Task,
 ) -> Result<Option<NodeId>, Waiting> {
@@ -191,7 +191,7 @@ fn departed_writer(state: &State, uses: &[VolumeUse], node: NodeId) -> Option<Ta
 }
 
 /// The node on which the slot last had a container with one of these local volumes.
-fn previous_node(desk: &Desk<'_>, task: &Task, uses: &[VolumeUse]) -> Option<NodeId> {
+fn previous_node(desk: &ServiceReconciler<'_>, task: &Task, uses: &[VolumeUse]) -> Option<NodeId> {
     let mut earlier = desk
         .in_slot(task.slot)
         .rev()
@@ -209,7 +209,7 @@ fn previous_node(desk: &Desk<'_>, task: &Task, uses: &[VolumeUse]) -> Option<Nod
 }
 
 /// Keeps a replica from abandoning its copy while that node has only just gone down.
-fn brief_outage(desk: &mut Desk<'_>, node: NodeId) -> Option<Waiting> {
+fn brief_outage(desk: &mut ServiceReconciler<'_>, node: NodeId) -> Option<Waiting> {
     let node = desk
         .state
         .node(node)
@@ -218,7 +218,7 @@ fn brief_outage(desk: &mut Desk<'_>, node: NodeId) -> Option<Waiting> {
         Some(ReplaceAfter::Silence(silence)) => node.silent_since() + silence,
         Some(ReplaceAfter::Never) | None => node.silent_since() + ReplaceAfter::CAUTIOUS,
     };
-    if until <= desk.now || node.is_drained() || desk.state.level() < Level::THIRD {
+    if until <= desk.now || node.is_drained() || desk.state.level() < ClusterVersion::THIRD {
         return None;
     }
     desk.wake(until);
@@ -227,8 +227,8 @@ fn brief_outage(desk: &mut Desk<'_>, node: NodeId) -> Option<Waiting> {
 
 /// Waits for the slot's old task if that is what keeps the new one off a node.
 fn make_room(
-    desk: &mut Desk<'_>,
-    board: &Board<'_>,
+    desk: &mut ServiceReconciler<'_>,
+    board: &CapacityTracker<'_>,
     filters: &Filters<'_>,
     task: &Task,
     node: NodeId,
@@ -247,7 +247,11 @@ fn make_room(
 }
 
 impl<'a> Filters<'a> {
-    fn new(desk: &Desk<'a>, board: &Board<'_>, spec: &'a ServiceSpec) -> Self {
+    fn new(
+        desk: &ServiceReconciler<'a>,
+        board: &CapacityTracker<'_>,
+        spec: &'a ServiceSpec,
+    ) -> Self {
         Self {
             needs: Needs::of(desk.state, spec),
             neighbours: Neighbours::of(desk, board, spec),
@@ -266,7 +270,12 @@ impl<'a> Filters<'a> {
         }
     }
 
-    fn reject(&self, state: &State, board: &Board<'_>, id: NodeId) -> Option<NodeRejection> {
+    fn reject(
+        &self,
+        state: &State,
+        board: &CapacityTracker<'_>,
+        id: NodeId,
+    ) -> Option<NodeRejection> {
         let Some(node) = state.node(id) else {
             return Some(NodeRejection::NotAvailable);
         };
@@ -277,7 +286,7 @@ impl<'a> Filters<'a> {
     fn best(
         &self,
         state: &State,
-        board: &Board<'_>,
+        board: &CapacityTracker<'_>,
         nodes: impl Iterator<Item = NodeId>,
     ) -> Option<NodeId> {
         let eligible = nodes.filter(|node| self.reject(state, board, *node).is_none());
@@ -287,7 +296,7 @@ impl<'a> Filters<'a> {
     fn among(
         &self,
         state: &State,
-        board: &Board<'_>,
+        board: &CapacityTracker<'_>,
         required: &Required,
     ) -> Result<NodeId, Waiting> {
         self.best(state, board, required.nodes.iter().copied())
@@ -302,7 +311,12 @@ impl<'a> Filters<'a> {
     }
 
     /// A node with a copy that no other replica uses.
-    fn free_holder(&self, state: &State, board: &Board<'_>, uses: &[VolumeUse]) -> Option<NodeId> {
+    fn free_holder(
+        &self,
+        state: &State,
+        board: &CapacityTracker<'_>,
+        uses: &[VolumeUse],
+    ) -> Option<NodeId> {
         let preferred = uses
             .iter()
             .filter(|used| used.affinity == Affinity::Preferred);
@@ -315,7 +329,7 @@ impl<'a> Filters<'a> {
     fn without_other_copy(
         &self,
         state: &State,
-        board: &Board<'_>,
+        board: &CapacityTracker<'_>,
         uses: &[VolumeUse],
     ) -> Result<Option<NodeId>, Waiting> {
         let unbound = uses.iter().filter(|used| used.affinity == Affinity::Binds);

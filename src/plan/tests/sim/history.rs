@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use swarmr_spec::device::Device;
 use swarmr_spec::generic::GenericResource;
 use swarmr_spec::{Availability, Mode, Nanos, NodeId, ServiceId, extension};
-use swarmr_state::command::{ServiceChange, Steer};
+use swarmr_state::command::{ServiceAction, ServiceChange};
 use swarmr_state::objects::node::NodeState;
 use swarmr_state::objects::task::TaskState;
 use swarmr_state::{Op, Service};
@@ -230,7 +230,7 @@ impl World {
                 world.change_service(service.id, ServiceChange::RollBack);
             }),
             Event::RollBackTo(n, revision) => self.nth_service(*n, |world, service| {
-                let steer = Steer::RollBackTo {
+                let steer = ServiceAction::RollBackTo {
                     revision: *revision,
                 };
                 world.propose(Op::SteerService {
@@ -281,17 +281,17 @@ impl World {
     pub(crate) fn steer(&mut self, service: &Service, verb: Verb) {
         let from = service.rollout.as_ref().map_or(0, |rollout| rollout.step);
         let steer = match verb {
-            Verb::Promote | Verb::Finish => Steer::Promote {
+            Verb::Promote | Verb::Finish => ServiceAction::Promote {
                 from,
                 to_the_end: verb == Verb::Finish,
             },
-            Verb::Pause => Steer::Pause,
-            Verb::Resume => Steer::Resume,
-            Verb::Restart => Steer::Restart {
+            Verb::Pause => ServiceAction::Pause,
+            Verb::Resume => ServiceAction::Resume,
+            Verb::Restart => ServiceAction::Restart {
                 seen: self.state.index(),
             },
-            Verb::Stop => Steer::Stop,
-            Verb::Start => Steer::Start,
+            Verb::Stop => ServiceAction::Stop,
+            Verb::Start => ServiceAction::Start,
         };
         self.propose(Op::SteerService {
             id: service.id,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use swarmr_plan::{Figures, Measured, autoscale, wake};
+use swarmr_plan::{Measured, ScalingMetrics, autoscale, wake};
 use swarmr_spec::extension::Measure;
 use swarmr_spec::{Nanos, ServiceId};
 use swarmr_state::{Op, Reply, Service, Task};
@@ -100,7 +100,7 @@ impl World {
     }
 }
 
-fn figures(service: &Service, load: &Load, tasks: usize) -> Figures {
+fn figures(service: &Service, load: &Load, tasks: usize) -> ScalingMetrics {
     let of = |name: &str, share: f64| {
         load.get(name).map(|amount| match amount {
             Amount::Each(percent) => percent / 100.0 * share,
@@ -115,7 +115,7 @@ fn figures(service: &Service, load: &Load, tasks: usize) -> Figures {
     let memory_gib = of("memory", share(Measure::Memory, gib));
     let known = ["cpu", "memory", "requests", "callers"];
     let custom = load.keys().filter(|name| !known.contains(&name.as_str()));
-    Figures {
+    ScalingMetrics {
         cores: of("cpu", share(Measure::Cpu, 1e9)),
         memory_bytes: memory_gib.map(|all| (all * gib) as u64),
         connections_per_s: of("requests", 0.0),

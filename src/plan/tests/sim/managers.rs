@@ -8,7 +8,7 @@ use swarmr_plan::{Outlook, Voters, choose_managers};
 use swarmr_spec::{Autopilot, Availability, Nanos, NodeId, Role};
 use swarmr_state::command::RaiseLevel;
 use swarmr_state::objects::node::NodeState;
-use swarmr_state::{Level, Node, Op, Reply};
+use swarmr_state::{ClusterVersion, Node, Op, Reply};
 
 use crate::nodes::Machine;
 use crate::rounds::rounds;
@@ -280,13 +280,16 @@ fn judge(world: &World) {
 /// The managers would reject its promotion every time.
 #[test]
 fn a_node_with_an_older_swarmr_is_not_chosen() {
-    let mut world = World::at_level(1, Level::FIRST);
+    let mut world = World::at_level(1, ClusterVersion::FIRST);
     let raised = world.propose(Op::RaiseLevel(Box::new(RaiseLevel {
-        level: Level::SECOND,
+        level: ClusterVersion::SECOND,
         seen: world.state.index(),
         nodes: Vec::new(),
     })));
-    assert_eq!((raised, world.state.level()), (Reply::Done, Level::SECOND));
+    assert_eq!(
+        (raised, world.state.level()),
+        (Reply::Done, ClusterVersion::SECOND)
+    );
     for name in ["n2", "n3"] {
         world.add_node(&Machine::named(name));
     }

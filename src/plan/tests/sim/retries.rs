@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 use swarmr_spec::{Nanos, TaskId, Timestamp};
 use swarmr_state::command::TaskReport;
-use swarmr_state::objects::level::Level;
+use swarmr_state::objects::level::ClusterVersion;
 use swarmr_state::objects::task::{DesiredState, Slot, TaskState};
 use swarmr_state::{Op, Task};
 
@@ -21,7 +21,7 @@ const MINUTE: Nanos = Nanos::from_secs(60);
 const ENTRIES_PER_ATTEMPT: usize = 10;
 const IMAGE: &str = "failing:1";
 
-fn world(seed: u64, level: Level) -> World {
+fn world(seed: u64, level: ClusterVersion) -> World {
     let mut world = World::at_level(seed, level);
     for name in ["n2", "n3"] {
         world.add_node(&equipped(name));
@@ -32,7 +32,7 @@ fn world(seed: u64, level: Level) -> World {
 
 /// One replica with the default restart policy, whose image is missing.
 fn rejected_service() -> World {
-    let mut world = world(1, Level::THIRD);
+    let mut world = world(1, ClusterVersion::THIRD);
     world.agents.set_image(IMAGE, Image::Missing);
     let words = [("image", IMAGE), ("replicas", "1")];
     let words: Words = words
@@ -86,7 +86,7 @@ proptest! {
     fn attempts_and_log_entries_are_bounded_under_any_permanent_failure(
         seed: u64,
         shape in shape(),
-        level in prop::sample::select(vec![Level::SECOND, Level::THIRD]),
+        level in prop::sample::select(vec![ClusterVersion::SECOND, ClusterVersion::THIRD]),
         failure in prop::sample::select(vec![Image::Missing, Image::Fails, Image::Crashes(1)]),
         delay in prop::sample::select(vec![0_usize, 1, 5, 20]),
         backoff in prop::sample::select(vec!["1", "2"]),

@@ -42,7 +42,7 @@ use std::fmt::Write as _;
 
 use swarmr_spec::network::{Ipam, IpamConfig};
 use swarmr_spec::{Availability, Nanos, NetworkId, NetworkSpec, NodeId, Role};
-use swarmr_state::command::{ServiceChange, Steer};
+use swarmr_state::command::{ServiceAction, ServiceChange};
 use swarmr_state::objects::node::NodeState;
 use swarmr_state::objects::task::TaskState;
 use swarmr_state::objects::volume::VolumeAction;
@@ -153,23 +153,23 @@ impl Script {
             ["service", "rollback", name] => self.change(name, ServiceChange::RollBack),
             ["service", "rollback", name, revision] => {
                 let revision = number(revision);
-                self.steer(name, |_| Steer::RollBackTo { revision })
+                self.steer(name, |_| ServiceAction::RollBackTo { revision })
             }
             ["service", verb @ ("promote" | "finish"), name] => {
                 let to_the_end = *verb == "finish";
-                self.steer(name, |service| Steer::Promote {
+                self.steer(name, |service| ServiceAction::Promote {
                     from: service.rollout.as_ref().map_or(0, |rollout| rollout.step),
                     to_the_end,
                 })
             }
-            ["service", "pause", name] => self.steer(name, |_| Steer::Pause),
-            ["service", "resume", name] => self.steer(name, |_| Steer::Resume),
+            ["service", "pause", name] => self.steer(name, |_| ServiceAction::Pause),
+            ["service", "resume", name] => self.steer(name, |_| ServiceAction::Resume),
             ["service", "restart", name] => {
                 let seen = self.world.state.index();
-                self.steer(name, |_| Steer::Restart { seen })
+                self.steer(name, |_| ServiceAction::Restart { seen })
             }
-            ["service", "stop", name] => self.steer(name, |_| Steer::Stop),
-            ["service", "start", name] => self.steer(name, |_| Steer::Start),
+            ["service", "stop", name] => self.steer(name, |_| ServiceAction::Stop),
+            ["service", "start", name] => self.steer(name, |_| ServiceAction::Start),
             ["revisions", name] => return self.titled(|world| world.revisions(name)),
             ["service", "rebalance", name] => {
                 let service = self.world.state.find_service(name).expect("the service").id;
@@ -387,7 +387,7 @@ impl Script {
         self.world.change_service(id, change)
     }
 
-    fn steer(&mut self, name: &str, steer: impl FnOnce(&Service) -> Steer) -> Reply {
+    fn steer(&mut self, name: &str, steer: impl FnOnce(&Service) -> ServiceAction) -> Reply {
         let service = self.world.state.find_service(name).expect("the service");
         let (id, steer) = (service.id, steer(service));
         self.world.propose(Op::SteerService { id, steer })

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use swarmr_plan::{Wait, waits};
 use swarmr_spec::{Mode, Timestamp};
-use swarmr_state::objects::drain_blocker::Stay;
+use swarmr_state::objects::drain_blocker::DrainBlocker;
 use swarmr_state::objects::service::{Hold, Rollout, RolloutState};
 use swarmr_state::objects::task::{DesiredState, Replacement, TaskState, Waiting};
 use swarmr_state::{Service, Task};
@@ -252,7 +252,7 @@ impl World {
     fn waiting_text(&self, waiting: &Waiting) -> String {
         match waiting {
             Waiting::RestartDelay(until) => format!("restart delay until {}", clock(*until)),
-            Waiting::Leaving(Stay::Delay(until)) => {
+            Waiting::Leaving(DrainBlocker::Delay(until)) => {
                 format!("leaves its node at {} at the earliest", clock(*until))
             }
             Waiting::CrashLoop(it) => {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use swarmr_plan::{Agenda, Plan};
+use swarmr_plan::{Plan, WorkQueue};
 use swarmr_spec::network::Subnet;
 use swarmr_spec::{
     ClusterId, ClusterSpec, Nanos, NetworkId, NodeId, RequestId, Role, ServiceId, ServiceSpec,
@@ -12,7 +12,7 @@ use swarmr_spec::{
 use swarmr_state::command::{InitCluster, ServiceChange};
 use swarmr_state::objects::cluster::{Authority, JoinTokens};
 use swarmr_state::objects::fence::FENCED_AFTER;
-use swarmr_state::objects::level::Level;
+use swarmr_state::objects::level::ClusterVersion;
 use swarmr_state::objects::node::NodeState;
 use swarmr_state::store::check::{check, check_slots};
 use swarmr_state::{Change, Command, Node, Op, Reply, State, Task};
@@ -45,8 +45,8 @@ pub(crate) struct World {
     pub(crate) disks: Disks,
     pub(crate) now: Timestamp,
     /// The level that new nodes support.
-    pub(crate) node_level: Level,
-    agenda: Agenda,
+    pub(crate) node_level: ClusterVersion,
+    agenda: WorkQueue,
     /// The plans of the leader's latest passes.
     pub(crate) last: Vec<Plan>,
     /// All commands so far, for replay.
@@ -64,18 +64,18 @@ pub(crate) struct World {
 impl World {
     /// A cluster of one node, `n1`, that is a manager.
     pub(crate) fn new(seed: u64) -> Self {
-        Self::at_level(seed, Level::NEWEST)
+        Self::at_level(seed, ClusterVersion::NEWEST)
     }
 
     /// The same, with nodes that run a release of that level.
-    pub(crate) fn at_level(seed: u64, level: Level) -> Self {
+    pub(crate) fn at_level(seed: u64, level: ClusterVersion) -> Self {
         let mut world = Self {
             node_level: level,
             state: State::default(),
             agents: Agents::new(),
             disks: Disks::default(),
             now: START,
-            agenda: Agenda::new_leader(),
+            agenda: WorkQueue::new_leader(),
             last: Vec::new(),
             log: Vec::new(),
             observer: None,
@@ -169,7 +169,7 @@ impl World {
             return true;
         }
         self.looked = (self.state.index(), 0);
-        let whole = Agenda::new_leader().pass(&self.state, self.now).changes;
+        let whole = WorkQueue::new_leader().pass(&self.state, self.now).changes;
         assert_eq!(
             decisions(changes),
             decisions(&whole),
@@ -277,7 +277,7 @@ impl World {
     pub(crate) fn crash_leader(&mut self) {
         let snapshot = self.state.to_snapshot().expect("a snapshot");
         self.state = State::from_snapshot(&snapshot).expect("the same state");
-        self.agenda = Agenda::new_leader();
+        self.agenda = WorkQueue::new_leader();
         self.silent.clear();
     }
 

@@ -12,7 +12,7 @@ use swarmr_spec::{NodeId, ServiceId, TaskId, Timestamp};
 use super::{Applied, not_found};
 use crate::State;
 use crate::command::Reply;
-use crate::objects::level::Level;
+use crate::objects::level::ClusterVersion;
 use crate::objects::meta::Meta;
 use crate::objects::node::Node;
 use crate::objects::rejected::{Kind, Rejected};
@@ -263,7 +263,7 @@ impl State {
         if old != new {
             self.index_copies(id, old, new);
         }
-        if self.level() < Level::THIRD {
+        if self.level() < ClusterVersion::THIRD {
             return;
         }
         if old != new {

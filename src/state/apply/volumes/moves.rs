@@ -9,7 +9,7 @@ use super::refused;
 use crate::State;
 use crate::apply::{Applied, not_found};
 use crate::command::Reply;
-use crate::objects::level::Level;
+use crate::objects::level::ClusterVersion;
 use crate::objects::node::{Node, NodeState};
 use crate::objects::rejected::{Kind, Rejected};
 use crate::objects::usage::Reserved;
@@ -143,7 +143,7 @@ impl State {
                 "its data is on node {hostname}, which is not ready. Bring the node back, or give up the \
                  data with `swarmr volume release {name}`"
             ),
-            Some(node) if node.description.level() < Level::THIRD => {
+            Some(node) if node.description.level() < ClusterVersion::THIRD => {
                 format!("the swarmr on node {hostname} is too old to send it; upgrade that node")
             }
             Some(_) if self.is_network_volume(name) => {
@@ -169,7 +169,7 @@ impl State {
                 format!("node {hostname} takes no tasks; choose a node that is ready and active");
             return Err(refused(name, problem));
         }
-        if target.description.level() < Level::THIRD {
+        if target.description.level() < ClusterVersion::THIRD {
             let problem = format!(
                 "the swarmr on node {hostname} is too old to receive it; upgrade that node"
             );

@@ -6,7 +6,7 @@ use swarmr_spec::{NodeId, ServiceId, ServiceSpec, Timestamp};
 
 use super::refused;
 use crate::State;
-use crate::objects::level::Level;
+use crate::objects::level::ClusterVersion;
 use crate::objects::node::Node;
 use crate::objects::rejected::Rejected;
 use crate::objects::volume::{Affinity, BindCause, BindProgress, VolumeUse};
@@ -24,7 +24,7 @@ impl State {
             old.named_volumes().eq(spec.named_volumes())
                 && old.task_template.constraints() == spec.task_template.constraints()
         });
-        if is_unchanged || self.level() < Level::THIRD {
+        if is_unchanged || self.level() < ClusterVersion::THIRD {
             return Ok(());
         }
         for uses in self.slot_volumes(id, spec) {

@@ -1,14 +1,14 @@
 //! Allocation of a node's generic resources and devices to tasks. The planner and `apply` share
 //! this code, so that they agree.
 
-mod ask;
+mod request;
 mod taken;
 
 use serde::{Deserialize, Serialize};
 use swarmr_spec::generic::GenericResource;
 
-pub use ask::{Ask, Shortage};
-pub use taken::Taken;
+pub use request::{ResourceRequest, Shortage};
+pub use taken::ClaimedResources;
 
 /// The node resources that were allocated to a task when it was placed.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -35,3 +35,10 @@ impl Claims {
         self.generic.is_empty() && self.devices.is_empty()
     }
 }
+
+#[deprecated(note = "use `ClaimedResources`")]
+pub type Taken = ClaimedResources;
+
+/// Deprecated name of [`ResourceRequest`].
+#[doc(hidden)]
+pub use self::ResourceRequest as Ask;

@@ -9,7 +9,7 @@ use super::Claims;
 use crate::objects::node::NodeDescription;
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Taken {
+pub struct ClaimedResources {
     /// Units in use of each counted kind.
     counts: BTreeMap<String, i64>,
     /// Number of tasks that hold each named resource, by kind and name.
@@ -18,7 +18,7 @@ pub struct Taken {
     devices: BTreeMap<(String, String), u32>,
 }
 
-impl Taken {
+impl ClaimedResources {
     pub const NONE: Self = Self {
         counts: BTreeMap::new(),
         names: BTreeMap::new(),

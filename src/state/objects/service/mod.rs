@@ -14,7 +14,7 @@ use swarmr_spec::{NetworkId, ServiceId, ServiceSpec, TaskId, Timestamp};
 
 use super::job::Job;
 use super::meta::Meta;
-use super::registry_auth::Logins;
+use super::registry_auth::RegistryAuths;
 use super::revision::Revision;
 use super::scaling::Scaling;
 use super::task::Slot;
@@ -54,7 +54,7 @@ pub struct Service {
     pub rebalance: bool,
     /// Credentials for the registries of its images.
     #[serde(default)]
-    pub logins: Logins,
+    pub logins: RegistryAuths,
     /// The autoscaling history.
     #[serde(default)]
     pub scaling: Scaling,

@@ -11,7 +11,7 @@ use swarmr_spec::{ServiceId, ServiceSpec, Timestamp};
 use super::{Endpoint, Previous, Rollout, Service};
 use crate::objects::job::Job;
 use crate::objects::meta::Meta;
-use crate::objects::registry_auth::Logins;
+use crate::objects::registry_auth::RegistryAuths;
 use crate::objects::revision::{Revision, RevisionCause};
 use crate::objects::scaling::Scaling;
 
@@ -50,7 +50,7 @@ pub(super) struct Stored {
     #[serde(default)]
     rebalance: bool,
     #[serde(default)]
-    logins: Logins,
+    logins: RegistryAuths,
     #[serde(default, skip_serializing_if = "is_default")]
     scaling: Scaling,
     /// Snapshots of older versions have whole specs instead of indexes.
@@ -234,7 +234,7 @@ mod tests {
             started_at: None,
             renewed: 0,
             rebalance: true,
-            logins: Logins::new(),
+            logins: RegistryAuths::new(),
             scaling: Scaling::default(),
             job: Some(Job {
                 iteration: 3,
@@ -286,7 +286,7 @@ mod tests {
             revisions: Vec::new(),
             stopped: false,
             rebalance: false,
-            logins: Logins::new(),
+            logins: RegistryAuths::new(),
             scaling: Scaling::default(),
             job: None,
             ..now

@@ -9,7 +9,7 @@ use swarmr_spec::volume::NameScope;
 use swarmr_spec::{Mode, NodeId, ServiceId, ServiceSpec};
 
 use crate::State;
-use crate::objects::level::Level;
+use crate::objects::level::ClusterVersion;
 use crate::objects::service::Service;
 use crate::objects::task::{Slot, Task};
 
@@ -186,7 +186,7 @@ impl State {
             return Affinity::None;
         }
         let scope = mount.name_scope();
-        if scope == NameScope::Node || self.level() < Level::THIRD {
+        if scope == NameScope::Node || self.level() < ClusterVersion::THIRD {
             return Affinity::Preferred;
         }
         let by_default = !mount.read_only && (current.is_single() || scope == NameScope::Slot);

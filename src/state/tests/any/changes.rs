@@ -2,7 +2,7 @@
 
 use super::super::*;
 use super::{few, pick, version};
-use crate::command::{Change, Steer};
+use crate::command::{Change, ServiceAction};
 use crate::objects::service::{Hold, Rollout, RolloutState};
 use crate::objects::task::{TaskState, Waiting};
 
@@ -109,22 +109,22 @@ pub(super) fn some_change(state: &State, kind: u8, dice: [u8; 6]) -> Change {
     }
 }
 
-pub(super) fn some_steer(state: &State, dice: [u8; 6]) -> Steer {
+pub(super) fn some_steer(state: &State, dice: [u8; 6]) -> ServiceAction {
     let [a, b, ..] = dice;
     match a % 7 {
-        0 => Steer::Promote {
+        0 => ServiceAction::Promote {
             from: u64::from(b % 3),
             to_the_end: b.is_multiple_of(5),
         },
-        1 => Steer::Pause,
-        2 => Steer::Resume,
-        3 => Steer::RollBackTo {
+        1 => ServiceAction::Pause,
+        2 => ServiceAction::Resume,
+        3 => ServiceAction::RollBackTo {
             revision: u64::from(b % 5),
         },
-        4 => Steer::Restart {
+        4 => ServiceAction::Restart {
             seen: state.index().saturating_sub(u64::from(b)),
         },
-        5 => Steer::Stop,
-        _ => Steer::Start,
+        5 => ServiceAction::Stop,
+        _ => ServiceAction::Start,
     }
 }

@@ -8,12 +8,12 @@ use std::net::IpAddr;
 use swarmr_spec::{ClusterId, NetworkId, Role, ServiceId, TaskId};
 use swarmr_state::assignment::{AssignedTask, Peer, Stamp};
 use swarmr_state::objects::certificate::AssignedTrust;
-use swarmr_state::objects::level::Level;
+use swarmr_state::objects::level::ClusterVersion;
 use swarmr_state::objects::members::ClusterMembers;
 use swarmr_state::objects::task::{Attachment, Slot};
 use swarmr_state::objects::tunnel::{AssignedTunnel, TunnelEnd, TunnelKey, TunnelPeer};
 
-use super::super::gossip_health::{Hearsay, to_be_told};
+use super::super::gossip_health::{GossipHealth, to_be_told};
 use super::*;
 
 const HERE: NodeId = NodeId::from_bits(0xA000_0000_0000_0000_0007);
@@ -103,7 +103,7 @@ pub(crate) fn assignment() -> Assignment {
         service: ServiceId::from_bits(1),
         slot: Slot::Replica(number),
         spec_version: 1,
-        want: Want::Running,
+        want: DesiredPhase::Running,
         attachments: networks
             .iter()
             .map(|(network, third)| Attachment {
@@ -151,7 +151,7 @@ pub(crate) fn assignment() -> Assignment {
         hostname: "h1".to_owned(),
         members: ClusterMembers::default(),
         trust: AssignedTrust::default(),
-        level: Level::default(),
+        level: ClusterVersion::default(),
         host_access: false,
         volume_transfers: Vec::new(),
         node_addresses: Vec::new(),
@@ -185,12 +185,12 @@ fn an_overlay_knows_its_peers_and_who_is_behind_them() {
     assert_eq!(app.local_vtep, Ipv4Addr::new(192, 0, 2, 1));
     assert_eq!((app.gateway, &app.vips[..]), (ip(1, 3), &[ip(1, 100)][..]));
     let vtep = Ipv4Addr::new(192, 0, 2, 2);
-    let peer = PeerWant {
+    let peer = DesiredPeer {
         vtep,
         gateway: ip(1, 4),
     };
     assert_eq!(app.peers, [peer]);
-    assert_eq!(app.remotes, [RemoteWant::new(ip(1, 22), vtep)]);
+    assert_eq!(app.remotes, [DesiredRemote::new(ip(1, 22), vtep)]);
 }
 
 #[test]
@@ -253,7 +253,7 @@ fn who_may_be_there_is_tried_when_nobody_is_and_who_was_given_up_is_not() {
 #[test]
 fn a_node_speaks_of_its_own_tasks_only_and_of_this_one_nobody_else_does() {
     let task = |bits| TaskId::from_bits(bits);
-    let hearsay = Hearsay {
+    let hearsay = GossipHealth {
         nodes: BTreeMap::from([(HERE, Silence::Gone)]),
         dead: BTreeSet::from([(THERE, task(2)), (THERE, task(1)), (HERE, task(4))]),
     };

@@ -66,7 +66,7 @@ fn a_caller_is_known_by_any_of_its_addresses_and_an_old_holder_by_none() {
     // Another task has stopped, and task 1 has reused its address.
     let mut stopped = assignment.tasks[0].clone();
     stopped.id = TaskId::from_bits(u128::MAX);
-    stopped.want = Want::Stopped;
+    stopped.want = DesiredPhase::Stopped;
     stopped.attachments.truncate(1);
     assignment.tasks.push(stopped);
     let wants = wants(&assignment, &Out::default(), &Underlay::default());
@@ -166,6 +166,6 @@ fn a_standalone_container_is_routed_and_resolved_but_cannot_take_a_services_name
     let made = wants_of(&assignment);
     assert_eq!(names(&made, 0, "debug"), Some(addresses(1, &[50])));
     assert_eq!(names(&made, 0, "web"), Some(addresses(1, &[100])));
-    let remote = RemoteWant::new(ip(1, 50), Ipv4Addr::new(192, 0, 2, 2));
+    let remote = DesiredRemote::new(ip(1, 50), Ipv4Addr::new(192, 0, 2, 2));
     assert!(made.overlay.networks[0].remotes.contains(&remote));
 }

@@ -14,19 +14,19 @@ use swarmr_api_types::uri::encode;
 use swarmr_protocol::attachment::{AttachError, ReservedAttachment};
 use swarmr_spec::RequestId;
 use swarmr_spec::network::is_nodes_own;
-use swarmr_state::Level;
+use swarmr_state::ClusterVersion;
 use swarmr_state::objects::standalone::AttachRequest;
 
 use self::body::{CreateBody, fill_endpoint, requested_addresses};
 use super::Catalog;
 use super::engine::{ENGINE_DEADLINE, inspect, is_engine_network, pass_to_engine};
-use crate::Answer;
+use crate::HandlerResult;
 use crate::context::Api;
 use crate::engine::versions::Gap;
 use crate::http::error::ApiError;
 use crate::http::json_path::{field, text};
 use crate::http::query::{ApiVersion, Query};
-use crate::http::request::Asked;
+use crate::http::request::BufferedRequest;
 use crate::http::{lenient, reply};
 
 /// From this version on, a container can be created on several networks, each with its own MAC
@@ -37,7 +37,7 @@ const CHANGE_DEADLINE: Duration = Duration::from_secs(60);
 const LABEL_TASK: &str = "com.docker.swarm.task.id";
 
 /// `POST /containers/create`.
-pub(crate) async fn create_container(api: &Api, mut asked: Asked) -> Answer {
+pub(crate) async fn create_container(api: &Api, mut asked: BufferedRequest) -> HandlerResult {
     // The engine explains what is wrong with a body that cannot be read.
     let Ok(mut body) = lenient::as_sent(&asked.body).map(CreateBody::new) else {
         return Ok(api.engine.pass(&asked).await?);
@@ -85,7 +85,7 @@ pub(crate) async fn create_container(api: &Api, mut asked: Asked) -> Answer {
 }
 
 /// `POST /networks/{name}/connect` and `POST /networks/{name}/disconnect`.
-pub(crate) async fn connect(api: &Api, asked: &Asked, name: &str) -> Answer {
+pub(crate) async fn connect(api: &Api, asked: &BufferedRequest, name: &str) -> HandlerResult {
     let path = asked.target.split('?').next().unwrap_or_default();
     let is_disconnect = path.trim_end_matches('/').ends_with("/disconnect");
     let Ok(body) = lenient::as_sent(&asked.body) else {
@@ -159,7 +159,10 @@ async fn reserve(
     }
     let catalog = Catalog::cached(api);
     // A node that has just started does not know the level yet; the managers check it too.
-    if catalog.level().is_some_and(|level| level < Level::THIRD) {
+    if catalog
+        .level()
+        .is_some_and(|level| level < ClusterVersion::THIRD)
+    {
         return match catalog.find(name)? {
             None => Ok(None),
             Some(_) => Err(ApiError::new(
@@ -239,8 +242,8 @@ async fn connect_deferred(
     Ok(())
 }
 
-fn post(version: ApiVersion, network: &str, action: &str, body: &Value) -> Asked {
-    let mut request = Asked {
+fn post(version: ApiVersion, network: &str, action: &str, body: &Value) -> BufferedRequest {
+    let mut request = BufferedRequest {
         version,
         method: Method::POST,
         target: format!("/networks/{}/{action}", encode(network)),
@@ -254,7 +257,7 @@ fn post(version: ApiVersion, network: &str, action: &str, body: &Value) -> Asked
     request
 }
 
-fn set_body(request: &mut Asked, body: &Value) {
+fn set_body(request: &mut BufferedRequest, body: &Value) {
     request.body = body.to_string().into();
     request.headers.remove(header::CONTENT_LENGTH);
 }

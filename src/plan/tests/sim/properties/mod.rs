@@ -13,7 +13,7 @@ use proptest::prelude::*;
 use proptest::test_runner::TestRunner;
 use swarmr_plan::{Wait, waits};
 use swarmr_spec::{Nanos, ServiceId};
-use swarmr_state::objects::level::Level;
+use swarmr_state::objects::level::ClusterVersion;
 use swarmr_state::{Service, State, Task};
 
 use crate::apart::keeps_apart;
@@ -35,9 +35,9 @@ pub(crate) fn live(state: &State, service: ServiceId) -> impl Iterator<Item = &T
 fn any_history(seed: u64, nodes: usize, first: Shape, events: Vec<Event>) {
     // The planner must also be correct in a cluster that is held at the previous level.
     let level = if seed.is_multiple_of(4) {
-        Level::SECOND
+        ClusterVersion::SECOND
     } else {
-        Level::NEWEST
+        ClusterVersion::NEWEST
     };
     let mut world = World::at_level(seed, level);
     world.agents.jitter(seed);

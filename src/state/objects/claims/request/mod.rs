@@ -7,12 +7,12 @@ use swarmr_spec::ServiceSpec;
 use swarmr_spec::device::{Device, DeviceMapping, DeviceRequest};
 use swarmr_spec::generic::GenericResource;
 
-use super::{ClaimedDevice, Claims, Taken};
+use super::{ClaimedDevice, ClaimedResources, Claims};
 use crate::objects::node::NodeDescription;
 
 /// The generic resources and devices that each task of a spec requires. Empty for most specs.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Ask<'a> {
+pub struct ResourceRequest<'a> {
     generic: &'a [GenericResource],
     mappings: &'a [DeviceMapping],
     requests: &'a [DeviceRequest],
@@ -62,7 +62,7 @@ impl fmt::Display for Shortage {
     }
 }
 
-impl<'a> Ask<'a> {
+impl<'a> ResourceRequest<'a> {
     pub fn of(spec: &'a ServiceSpec) -> Self {
         let reservations = spec
             .task_template
@@ -82,13 +82,17 @@ impl<'a> Ask<'a> {
     }
 
     /// Returns whether a node has enough free resources.
-    pub fn fits(&self, node: &NodeDescription, taken: &Taken) -> bool {
+    pub fn fits(&self, node: &NodeDescription, taken: &ClaimedResources) -> bool {
         self.is_empty() || self.claim(node, taken).is_ok()
     }
 
     /// Computes a task's allocation on a node, always taking the first free resources in the node's
     /// order. The error lists everything that is missing.
-    pub fn claim(&self, node: &NodeDescription, taken: &Taken) -> Result<Claims, Vec<Shortage>> {
+    pub fn claim(
+        &self,
+        node: &NodeDescription,
+        taken: &ClaimedResources,
+    ) -> Result<Claims, Vec<Shortage>> {
         if self.is_empty() {
             return Ok(Claims::default());
         }
@@ -132,7 +136,7 @@ impl<'a> Ask<'a> {
 
 struct Giving<'a> {
     node: &'a NodeDescription,
-    taken: &'a Taken,
+    taken: &'a ClaimedResources,
     claims: Claims,
     /// Devices of `claims`, by kind and id.
     given: BTreeSet<(&'a str, &'a str)>,

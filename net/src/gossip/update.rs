@@ -7,7 +7,7 @@ use super::message::{Kernel, Message, News, Reason};
 use super::node::Life;
 use super::output::Event;
 use super::record::Taken;
-use super::roster::Seat;
+use super::rings::Seat;
 use super::state::Gossip;
 use super::suspicion::Suspicion;
 use super::time::Time;

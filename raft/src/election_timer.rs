@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use crate::clock;
 use crate::codec::{Answer, Ask};
 use crate::config::Timing;
-use crate::heard::Heard;
+use crate::leader_contact::Heard;
 use crate::member::{Member, MemberId};
 use crate::network::Network;
 use crate::status::{Role, Status};

@@ -52,9 +52,9 @@ fn extended(extension: Extension) -> ServiceSpec {
 
 /// Allocates tasks of a spec until none fits. Returns each allocation, and why the next one failed.
 fn fill(spec: &ServiceSpec) -> (Vec<Claims>, Vec<String>) {
-    let (node, mut taken, mut given) = (node(), Taken::default(), Vec::new());
+    let (node, mut taken, mut given) = (node(), ClaimedResources::default(), Vec::new());
     for _ in 0..10 {
-        match Ask::of(spec).claim(&node, &taken) {
+        match ResourceRequest::of(spec).claim(&node, &taken) {
             Ok(claims) => {
                 taken.add(&claims);
                 given.push(claims);
@@ -65,7 +65,11 @@ fn fill(spec: &ServiceSpec) -> (Vec<Claims>, Vec<String>) {
                     assert!(!taken.exceeds(claims, &node));
                     taken.remove(claims);
                 }
-                assert_eq!(taken, Taken::default(), "everything is given back");
+                assert_eq!(
+                    taken,
+                    ClaimedResources::default(),
+                    "everything is given back"
+                );
                 return (given, texts);
             }
         }
@@ -177,8 +181,8 @@ fn a_device_asked_for_by_id_or_path_is_that_one() {
 #[test]
 fn what_a_node_loses_is_missed() {
     let spec = reserving(vec![GenericResource::discrete("ssd", 3)]);
-    let (mut node, mut taken) = (node(), Taken::default());
-    let claims = Ask::of(&spec).claim(&node, &taken).unwrap();
+    let (mut node, mut taken) = (node(), ClaimedResources::default());
+    let claims = ResourceRequest::of(&spec).claim(&node, &taken).unwrap();
     taken.add(&claims);
     assert!(!taken.exceeds(&claims, &node));
     node.generic_resources[0] = GenericResource::discrete("ssd", 2);

@@ -8,7 +8,7 @@ use super::{PrivateKey, PublicKey};
 
 /// This host's end of the encrypted tunnels.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TunnelWant {
+pub struct DesiredTunnel {
     /// This host's address inside the tunnel. `prefix` is the length of the prefix that all hosts'
     /// addresses share.
     pub address: Ipv4Addr,
@@ -36,7 +36,7 @@ pub struct TunnelPeer {
     pub keys: Vec<PublicKey>,
 }
 
-impl TunnelWant {
+impl DesiredTunnel {
     /// Returns the key that identifies this host: its oldest, which every peer knows. When that key
     /// is retired, the host starts a handshake with every peer using the next one.
     pub(super) fn key(&self) -> Option<&PrivateKey> {

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
-use quinn::{Endpoint, TransportConfig};
+use quinn::TransportConfig;
 use thiserror::Error;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
@@ -20,7 +20,7 @@ use super::address::Address;
 use super::connection::Connection;
 use super::credentials::Credentials;
 use super::dial::{Call, DialError, dial};
-use super::gate::SharedGate;
+use super::handshake_limit::SharedGate;
 use super::limits::Limits;
 use super::refusal::{Refusal, RefusalCode};
 use super::registry::Registry;
@@ -34,7 +34,7 @@ use crate::identity::{IdentityError, NodeIdentity, PeerIdentity};
 /// The node's QUIC endpoint. Cheap to clone. Dropping the last clone closes everything immediately,
 /// and `close` does so with a grace period.
 #[derive(Clone)]
-pub struct Door {
+pub struct Endpoint {
     owner: Arc<Owner>,
 }
 
@@ -44,7 +44,7 @@ struct Owner {
 
 /// State shared with the endpoint's own tasks. They hold no `Owner`, so they do not keep it open.
 pub(crate) struct Shared {
-    pub(crate) endpoint: Endpoint,
+    pub(crate) endpoint: quinn::Endpoint,
     pub(crate) limits: Limits,
     pub(crate) credentials: Credentials,
     pub(crate) client_transport: Arc<TransportConfig>,
@@ -71,7 +71,7 @@ pub(crate) struct Counters {
 
 /// Statistics of the endpoint.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct DoorStats {
+pub struct EndpointStats {
     /// Open connections, in both directions.
     pub connections: usize,
     /// Open incoming connections without a certificate.
@@ -99,7 +99,7 @@ pub struct ServeError {
     pub reason: String,
 }
 
-impl Door {
+impl Endpoint {
     /// Binds `listen`, which may be a wildcard address. No connection is accepted before `serve`.
     /// Must be called in a tokio runtime.
     pub fn bind(listen: SocketAddr, credentials: Credentials) -> Result<Self, BindError> {
@@ -122,7 +122,7 @@ impl Door {
             source,
         };
         let udp = socket::bind(listen, limits.socket_buffer).map_err(bind_error)?;
-        let endpoint = Endpoint::new(
+        let endpoint = quinn::Endpoint::new(
             reset::endpoint_config(credentials.clone()),
             None,
             udp,
@@ -276,13 +276,13 @@ impl Door {
         self.shared().endpoint.local_addr()
     }
 
-    pub fn stats(&self) -> DoorStats {
+    pub fn stats(&self) -> EndpointStats {
         let shared = self.shared();
         let (anonymous, pending) = {
             let gate = shared.gate.lock();
             (gate.anonymous(), gate.pending())
         };
-        DoorStats {
+        EndpointStats {
             connections: shared.registry.total(),
             anonymous,
             pending,
@@ -378,7 +378,7 @@ impl Drop for Owner {
     }
 }
 
-impl fmt::Debug for Door {
+impl fmt::Debug for Endpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Door")
             .field("address", &self.local_addr().ok())

@@ -7,14 +7,14 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 use serde::{Deserialize, Serialize};
 
 use super::subnets::Subnets;
-use super::{Addresses, PortBinding, ProxyProtocol, RelayWant, SleepWant};
-use crate::overlay::OverlayWant;
+use super::{Addresses, DesiredActivation, DesiredRelay, PortBinding, ProxyProtocol};
+use crate::overlay::DesiredOverlay;
 
 /// Everything that this host load-balances. Anything not listed is removed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BalanceWant {
-    pub vips: Vec<VipWant>,
-    pub published: Vec<PublishedWant>,
+pub struct DesiredBalancing {
+    pub vips: Vec<DesiredVip>,
+    pub published: Vec<DesiredPort>,
     /// Containers that keep their existing connections even while they take no new ones, because
     /// they are starting or about to stop. Connections that were balanced to any other overlay
     /// address are deleted, unless that address is a backend.
@@ -39,7 +39,7 @@ pub struct BalanceWant {
 
 /// A service's virtual IP on an overlay.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct VipWant<A = Ipv4Addr> {
+pub struct DesiredVip<A = Ipv4Addr> {
     /// Shown as a comment in the nftables table.
     pub name: String,
     pub address: A,
@@ -52,7 +52,7 @@ pub struct VipWant<A = Ipv4Addr> {
 
 /// A published port, served by every host or by those that have a given address.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PublishedWant<A = Ipv4Addr> {
+pub struct DesiredPort<A = Ipv4Addr> {
     /// Shown as a comment in the nftables table.
     pub name: String,
     pub protocol: Protocol,
@@ -105,7 +105,7 @@ impl Protocol {
     }
 }
 
-impl<A> PublishedWant<A> {
+impl<A> DesiredPort<A> {
     /// Returns the host address and port on which connections are accepted.
     pub(crate) const fn binding(&self) -> PortBinding {
         PortBinding {
@@ -116,7 +116,7 @@ impl<A> PublishedWant<A> {
     }
 }
 
-impl BalanceWant {
+impl DesiredBalancing {
     /// Returns all published ports.
     pub(crate) fn ports(&self) -> BTreeSet<(Protocol, u16)> {
         let published = self.published.iter();
@@ -125,7 +125,7 @@ impl BalanceWant {
 
     /// Returns the ports that this host must hold, with their relay settings. Nothing is relayed
     /// into a network that is not installed.
-    pub(crate) fn holds(&self, overlay: &OverlayWant) -> BTreeMap<PortBinding, RelayWant> {
+    pub(crate) fn holds(&self, overlay: &DesiredOverlay) -> BTreeMap<PortBinding, DesiredRelay> {
         let networks = overlay.networks.iter();
         let subnets: Subnets<Ipv4Addr> = networks
             .map(|it| (it.subnet.network(), it.subnet.last()))
@@ -136,14 +136,14 @@ impl BalanceWant {
             let to = subnets.have(port.service).then_some(to);
             let proxy = port.proxy;
             let wakes = self.waking.contains(&port.service);
-            (port.binding(), RelayWant { to, proxy, wakes })
+            (port.binding(), DesiredRelay { to, proxy, wakes })
         });
         holds.collect()
     }
 
     /// Returns the scale-to-zero state for the installed networks.
-    pub(crate) fn sleep(&self, overlay: &OverlayWant) -> SleepWant {
-        let mut want = SleepWant::default();
+    pub(crate) fn sleep(&self, overlay: &DesiredOverlay) -> DesiredActivation {
+        let mut want = DesiredActivation::default();
         let vips = self.vips.iter();
         for vip in vips.filter(|vip| self.waking.contains(&vip.address)) {
             let mut networks = overlay.networks.iter();
@@ -160,7 +160,7 @@ impl BalanceWant {
     }
 
     /// Returns whether connections to `port` must wait for a task.
-    pub(super) fn is_asleep(&self, port: &PublishedWant) -> bool {
+    pub(super) fn is_asleep(&self, port: &DesiredPort) -> bool {
         let is_empty = port.backends.is_empty() && port.protocol == Protocol::Tcp;
         is_empty && self.waking.contains(&port.service)
     }

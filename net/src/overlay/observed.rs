@@ -7,16 +7,16 @@ use super::{Mac, Step};
 
 /// The relevant devices, by name.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Have {
+pub struct ObservedOverlay {
     /// Those of the requested bridges that exist.
-    pub bridges: BTreeMap<String, BridgeHave>,
+    pub bridges: BTreeMap<String, ObservedBridge>,
     /// All of swarmr's VXLAN devices, desired or not.
-    pub tunnels: BTreeMap<String, TunnelHave>,
+    pub tunnels: BTreeMap<String, ObservedTunnel>,
 }
 
 /// A bridge of the container engine.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct BridgeHave {
+pub struct ObservedBridge {
     pub mac: Mac,
     pub mtu: u32,
     pub up: bool,
@@ -29,7 +29,7 @@ pub struct BridgeHave {
 
 /// One of swarmr's VXLAN devices.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct TunnelHave {
+pub struct ObservedTunnel {
     pub vni: u32,
     pub port: u16,
     pub local_vtep: Option<Ipv4Addr>,
@@ -48,7 +48,7 @@ pub struct TunnelHave {
     pub entries: BTreeSet<Mac>,
 }
 
-impl Have {
+impl ObservedOverlay {
     /// Applies the effect of a successful `step`. A step on an unknown device changes nothing.
     pub fn take(&mut self, step: &Step) {
         match step {
@@ -107,13 +107,13 @@ impl Have {
         }
     }
 
-    fn bridge(&mut self, name: &str, change: impl FnOnce(&mut BridgeHave)) {
+    fn bridge(&mut self, name: &str, change: impl FnOnce(&mut ObservedBridge)) {
         if let Some(have) = self.bridges.get_mut(name) {
             change(have);
         }
     }
 
-    fn tunnel(&mut self, name: &str, change: impl FnOnce(&mut TunnelHave)) {
+    fn tunnel(&mut self, name: &str, change: impl FnOnce(&mut ObservedTunnel)) {
         if let Some(have) = self.tunnels.get_mut(name) {
             change(have);
         }

@@ -9,12 +9,12 @@
 
 use std::collections::BTreeSet;
 
-use super::dice;
 use super::node::NodeId;
+use super::rng;
 
 /// The members of the cluster according to Raft. The same list gives the same roster on every node.
 #[derive(Debug)]
-pub struct Roster {
+pub struct MemberRings {
     /// Sorted.
     ids: Vec<NodeId>,
     rings: [Ring; 2],
@@ -42,7 +42,7 @@ pub(super) struct Neighbour {
 /// Maximum distance between neighbours on a ring.
 const REACH: usize = 2;
 
-impl Roster {
+impl MemberRings {
     pub fn new(members: impl IntoIterator<Item = NodeId>) -> Self {
         let ids: BTreeSet<NodeId> = members.into_iter().collect();
         let ids: Vec<NodeId> = ids.into_iter().collect();
@@ -95,7 +95,7 @@ impl Ring {
         let key = |seat: &Seat| {
             let id = ids[*seat as usize];
             let words = [ring, (id.0 >> 64) as u64, id.0 as u64];
-            (dice::hash(&words), id)
+            (rng::hash(&words), id)
         };
         let mut order: Vec<Seat> = (0..ids.len() as Seat).collect();
         order.sort_by_cached_key(key);
@@ -121,11 +121,11 @@ impl Ring {
 mod tests {
     use super::*;
 
-    fn roster(count: u128) -> Roster {
-        Roster::new((0..count).map(|id| NodeId(id * 7 + 1)))
+    fn roster(count: u128) -> MemberRings {
+        MemberRings::new((0..count).map(|id| NodeId(id * 7 + 1)))
     }
 
-    fn ids_around(roster: &Roster, seat: Seat) -> BTreeSet<NodeId> {
+    fn ids_around(roster: &MemberRings, seat: Seat) -> BTreeSet<NodeId> {
         let around = roster.neighbours(seat, |_| true);
         around.iter().map(|it| roster.id(it.seat)).collect()
     }

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use super::{Part, Want};
+use super::{DesiredState, Part};
 use crate::dns::Answered;
 use crate::tunnel::Traffic;
 
 /// Data path metrics. Counters start with this process unless noted otherwise.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Figures {
+pub struct Stats {
     /// Current number of backend slots. A container that serves several ports counts once for each.
     pub backends: u64,
     /// Number of times that a desired state was applied.
@@ -21,7 +21,7 @@ pub struct Figures {
     pub tunnel: Option<Traffic>,
 }
 
-pub(super) fn backends(want: &Want) -> u64 {
+pub(super) fn backends(want: &DesiredState) -> u64 {
     let balance = &want.balance;
     let vips = balance.vips.iter().map(|vip| vip.backends.len());
     let published = balance.published.iter().map(|port| port.backends.len());

@@ -9,13 +9,13 @@ use super::{Mac, Range, Subnet, Subnet6, mac_of};
 
 /// Every overlay that this host is on. Anything not listed is removed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct OverlayWant {
-    pub networks: Vec<NetworkWant>,
+pub struct DesiredOverlay {
+    pub networks: Vec<DesiredNetwork>,
 }
 
 /// One overlay network, seen from this host.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NetworkWant {
+pub struct DesiredNetwork {
     /// For messages only.
     pub id: String,
     /// The bridge that the container engine creates. Until it exists, the network is skipped and
@@ -40,13 +40,13 @@ pub struct NetworkWant {
     /// This host's own address on the bridge.
     pub gateway: Ipv4Addr,
     /// The other hosts on this network.
-    pub peers: Vec<PeerWant>,
+    pub peers: Vec<DesiredPeer>,
     /// Source addresses, besides the peers' VTEPs, from which this network's
     /// VXLAN packets are accepted: the private addresses of peers behind NAT.
     #[serde(default)]
     pub peer_sources: Vec<Ipv4Addr>,
     /// The containers on other hosts.
-    pub remotes: Vec<RemoteWant>,
+    pub remotes: Vec<DesiredRemote>,
     /// The VIPs that the bridge answers for.
     pub vips: Vec<Ipv4Addr>,
     /// No connection leaves the network, and none enters it except through a
@@ -56,7 +56,7 @@ pub struct NetworkWant {
 
 /// Another host on the network.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct PeerWant {
+pub struct DesiredPeer {
     /// The peer's VTEP address.
     pub vtep: Ipv4Addr,
     /// The peer's address on its own bridge.
@@ -65,14 +65,14 @@ pub struct PeerWant {
 
 /// A container on another host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct RemoteWant {
+pub struct DesiredRemote {
     pub ip: Ipv4Addr,
     pub mac: Mac,
     /// The VTEP address of the container's host.
     pub vtep: Ipv4Addr,
 }
 
-impl RemoteWant {
+impl DesiredRemote {
     /// Creates an entry with the MAC address derived from `ip`.
     pub fn new(ip: Ipv4Addr, vtep: Ipv4Addr) -> Self {
         Self {
@@ -83,7 +83,7 @@ impl RemoteWant {
     }
 }
 
-impl NetworkWant {
+impl DesiredNetwork {
     /// Returns the network's subnets.
     pub(crate) fn range(&self) -> Range {
         Range {
@@ -106,11 +106,11 @@ impl NetworkWant {
     }
 
     /// Returns all remote endpoints: the peers' gateways and their containers.
-    pub(super) fn stations(&self) -> impl Iterator<Item = RemoteWant> + '_ {
+    pub(super) fn stations(&self) -> impl Iterator<Item = DesiredRemote> + '_ {
         let gateways = self
             .peers
             .iter()
-            .map(|peer| RemoteWant::new(peer.gateway, peer.vtep));
+            .map(|peer| DesiredRemote::new(peer.gateway, peer.vtep));
         gateways.chain(self.remotes.iter().copied())
     }
 }
