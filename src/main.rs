@@ -27,7 +27,7 @@ fn run_daemon(args: DaemonArgs) -> ExitCode {
     if args.detached
         && let Err(error) = nix::unistd::setsid()
     {
-        eprintln!("swarmr: this session cannot be left: {error}");
+        eprintln!("swarmr: cannot start a new session (setsid): {error}");
     }
     finish(daemon::run(options(args)))
 }

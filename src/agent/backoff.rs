@@ -1,4 +1,4 @@
-//! Exponential backoff between retries. Pure.
+//! Exponential backoff between retries.
 
 use std::time::Duration;
 

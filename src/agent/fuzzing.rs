@@ -2,13 +2,13 @@
 
 use swarmr_state::encoding::round_trip::again;
 
-use crate::store::KeptFacts;
+use crate::store::PersistedTasks;
 use crate::store::tunnel_keys::TunnelKeys;
 
 pub use crate::images::fuzzing::{image_archive, image_description};
 
 pub fn kept_tasks(bytes: &[u8]) -> Option<()> {
-    again::<KeptFacts>(bytes)
+    again::<PersistedTasks>(bytes)
 }
 
 pub fn tunnel_keys(bytes: &[u8]) -> Option<()> {

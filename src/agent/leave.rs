@@ -41,10 +41,10 @@ pub async fn remove_everything(
         .collect()
         .await;
     if let Err(error) = driver.fence(DesiredFence::default()).await {
-        tracing::warn!(%error, "the data plane guards containers that are gone");
+        tracing::warn!(%error, "cannot clear the data plane's list of fenced containers");
     }
     if let Err(error) = driver.apply(NetworkWants::default()).await {
-        tracing::warn!(%error, "the data path is not clean");
+        tracing::warn!(%error, "cannot clear the data path");
     }
     let mut result: Result<(), RuntimeError> = removed.into_iter().collect();
     for network in runtime.list_networks(cluster).await? {

@@ -1,21 +1,15 @@
-//! The worker half of a node: runs the tasks that the managers assigned to it. Layer: shell.
+//! The worker side of a node, which runs the tasks that the managers assign to it.
+//! The agent makes no scheduling decisions. It receives complete, versioned [`Assignment`]s through
+//! its `session` with the leader, and responds with [`TaskReport`]s. Without a manager it continues
+//! with its last assignment, even after a restart.
+//! Each task has a `worker`, which gets its next action from `task::step` and performs it through
+//! the container runtime. `network` reconciles overlays, load balancing and DNS through the
+//! [`NetworkDriver`]. `node` monitors the engine and the host, `images` transfers images between
+//! nodes, `volumes` reports and transfers volumes, `usage` samples resource usage, and `store`
+//! persists the agent's state.
 //!
-//! An agent cannot decide. It gets whole, stamped [`Assignment`]s and says what became of them in
-//! [`TaskReport`]s. Without any manager it goes on with the last assignment it was given, also
-//! after a restart. The daemon starts it; manager sessions feed it.
-//!
-//! Who does what: `core` gives each task a `worker`, which asks `step` (pure) what to do next and
-//! does it through the [`Runtime`]; `keeper` makes networks and tables follow `wants` (pure)
-//! through the [`NetworkDriver`], less what
-//! `hearsay` takes out of the tables; `memory` holds the secrets and configs of containers; `engine`
-//! watches the container engine; `board` collects what is to be reported; `fence` says whether tasks
-//! may run that must not run twice; `images` gets images from other nodes; `measure` knows what all of it uses;
-//! `store` keeps it on disk. `standalone` tracks containers that are not tasks on attachable networks,
-//! `health` probes the data path, `volumes` reports and transfers volumes, and `sockets` gives tasks the API
-//! in place of the engine's socket.
-//!
-//! [`Assignment`]: crate::state::assignment::Assignment
-//! [`TaskReport`]: crate::state::command::TaskReport
+//! [`Assignment`]: swarmr_state::assignment::Assignment
+//! [`TaskReport`]: swarmr_state::command::TaskReport
 
 mod backoff;
 pub mod fuzzing;

@@ -1,8 +1,7 @@
 //! The [`NetworkDriver`] trait, the agent's interface to the node's data path.
-//!
-//! It is implemented by `net_driver` (the kernel, through the `net` crate) and by
-//! [`FakeNetworkDriver`], which records its input. The network reconciler in `keeper` drives it,
-//! and `measure` and the session with the leader read from it.
+//! It is implemented by `network::kernel_driver` (the kernel, through the `net` crate) and by
+//! [`FakeNetworkDriver`], which records its input. `network::reconciler` drives it, and `usage` and
+//! the session with the leader read from it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -141,7 +140,7 @@ impl NetworkDriver for FakeNetworkDriver {
         let _ = self.is_busy.subscribe().wait_for(|is_busy| !is_busy).await;
         let mut state = self.state();
         if state.fails {
-            return Err(NetworkError("told to fail".to_owned()));
+            return Err(NetworkError("simulated failure".to_owned()));
         }
         state.applies += 1;
         state.applied = Some(wants);
@@ -150,7 +149,7 @@ impl NetworkDriver for FakeNetworkDriver {
 
     async fn reconcile(&self) -> Result<Vec<NetworkProblem>, NetworkError> {
         match self.state().fails {
-            true => Err(NetworkError("told to fail".to_owned())),
+            true => Err(NetworkError("simulated failure".to_owned())),
             false => Ok(Vec::new()),
         }
     }
@@ -158,14 +157,14 @@ impl NetworkDriver for FakeNetworkDriver {
     /// Kills nothing, because there are no processes. The task workers stop the containers.
     async fn fence(&self, _: DesiredFence) -> Result<(), NetworkError> {
         match self.state().fails {
-            true => Err(NetworkError("told to fail".to_owned())),
+            true => Err(NetworkError("simulated failure".to_owned())),
             false => Ok(()),
         }
     }
 
     async fn compare(&self) -> Result<Comparison, NetworkError> {
         match self.state().fails {
-            true => Err(NetworkError("told to fail".to_owned())),
+            true => Err(NetworkError("simulated failure".to_owned())),
             false => Ok(Comparison::default()),
         }
     }

@@ -31,22 +31,22 @@ const HEARTBEAT: Duration = Duration::from_millis(250);
 /// Heartbeat interval while this node is the leader, and both sides are in one process.
 const HEARTBEAT_OWN: Duration = Duration::from_millis(700);
 /// Interval between lease requests from a node that runs tasks of strict services.
-const ASK_EVERY: Duration = Duration::from_secs(1);
+const LEASE_INTERVAL: Duration = Duration::from_secs(1);
 /// Time without a message after which another manager is tried. A leader sends one every 400 ms.
-const SILENCE_MAX: Duration = Duration::from_millis(1_000);
+const IDLE_TIMEOUT: Duration = Duration::from_millis(1_000);
 const DIAL_DEADLINE: Duration = Duration::from_millis(700);
 const RETRY_MIN: Duration = Duration::from_millis(30);
 const RETRY_MAX: Duration = Duration::from_secs(1);
 /// How long an unresponsive manager is skipped, if there are others. By then they know the new
 /// leader.
-const SHUNNED_FOR: Duration = Duration::from_secs(1);
+const SKIP_DURATION: Duration = Duration::from_secs(1);
 /// Retry interval of a node that was removed from the cluster.
 const REMOVED_RETRY: Duration = Duration::from_secs(10);
 /// Interval between requests for the leader's time, until there are enough samples to estimate
 /// clock skew.
-const ASK_TIME_AT_FIRST: Duration = Duration::from_secs(1);
+const INITIAL_CLOCK_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between later requests for the leader's time.
-const ASK_TIME_EVERY: Duration = Duration::from_secs(10);
+const CLOCK_INTERVAL: Duration = Duration::from_secs(10);
 /// Interval between reports of services that have clients waiting.
 const REMIND_EVERY: Duration = Duration::from_secs(1);
 /// Minimum interval between warnings about untrusted managers.
@@ -92,18 +92,18 @@ pub async fn run(config: SessionConfig, stop: CancellationToken) {
     let mut silent: Option<(NodeId, Instant)> = None;
     let mut warned: Option<Instant> = None;
     while !stop.is_cancelled() {
-        let shunned = silent
-            .filter(|(_, since)| since.elapsed() < SHUNNED_FOR)
+        let skipped = silent
+            .filter(|(_, since)| since.elapsed() < SKIP_DURATION)
             .map(|(node, _)| node);
         let manager = next
             .take()
-            .or_else(|| choose(&config.managers.borrow(), turn, shunned).cloned());
+            .or_else(|| choose(&config.managers.borrow(), turn, skipped).cloned());
         let began = Instant::now();
         let end = match &manager {
             None => End::Lost,
             Some(manager) => tokio::select! {
                 () = stop.cancelled() => return,
-                end = hold(&config, manager) => end,
+                end = run_session(&config, manager) => end,
             },
         };
         if began.elapsed() > RETRY_MAX {
@@ -115,8 +115,9 @@ pub async fn run(config: SessionConfig, stop: CancellationToken) {
             warned = Some(Instant::now());
             tracing::warn!(
                 why,
-                "this node does not trust a manager. If the cluster's root was replaced in an emergency, run the command \
-                 here that swarmr join-token worker shows on a manager"
+                "this node does not trust a manager's certificate. If the cluster's root CA was replaced in an \
+                 emergency rotation, run swarmr join-token worker on a manager, then run the command that it \
+                 prints on this node"
             );
         }
         let wait = match end {
@@ -126,14 +127,14 @@ pub async fn run(config: SessionConfig, stop: CancellationToken) {
                 return;
             }
             End::Redirected(Some(leader))
-                if manager.as_ref() != Some(&leader) && shunned != Some(leader.node) =>
+                if manager.as_ref() != Some(&leader) && skipped != Some(leader.node) =>
             {
                 next = Some(leader);
                 Duration::ZERO
             }
             End::Removed => {
                 tracing::error!(
-                    "this node is not part of the cluster any more: run swarmr leave --force on it"
+                    "this node was removed from the cluster: run swarmr leave --force on it"
                 );
                 REMOVED_RETRY
             }
@@ -156,14 +157,14 @@ pub async fn run(config: SessionConfig, stop: CancellationToken) {
 }
 
 /// Selects a manager round-robin, skipping the one that was just unresponsive.
-fn choose(managers: &[ManagerAddr], turn: usize, shunned: Option<NodeId>) -> Option<&ManagerAddr> {
+fn choose(managers: &[ManagerAddr], turn: usize, skipped: Option<NodeId>) -> Option<&ManagerAddr> {
     let count = managers.len();
     let in_turn = (0..count).map(|step| &managers[(turn + step) % count]);
-    let mut others = in_turn.clone().filter(|it| Some(it.node) != shunned);
+    let mut others = in_turn.clone().filter(|it| Some(it.node) != skipped);
     others.next().or(managers.first())
 }
 
-async fn hold(config: &SessionConfig, manager: &ManagerAddr) -> End {
+async fn run_session(config: &SessionConfig, manager: &ManagerAddr) -> End {
     let connection = match dial(&config.pool, manager.node, &manager.addr).await {
         Ok(connection) => connection,
         Err(end) => return end,
@@ -182,11 +183,11 @@ async fn hold(config: &SessionConfig, manager: &ManagerAddr) -> End {
     };
     // Send every task's status, because an earlier leader may not have committed what it received.
     let known = config.agent.full_report();
-    if say(&mut sender, &hello).await.is_none() {
+    if send_message(&mut sender, &hello).await.is_none() {
         return End::Lost;
     }
     for reports in known.chunks(BATCH) {
-        if say(&mut sender, &ToManager::Reports(reports.to_vec()))
+        if send_message(&mut sender, &ToManager::Reports(reports.to_vec()))
             .await
             .is_none()
         {
@@ -195,8 +196,8 @@ async fn hold(config: &SessionConfig, manager: &ManagerAddr) -> End {
     }
     tracing::debug!(manager = %manager.node, "session opened");
     tokio::select! {
-        end = hear(config, receiver) => end,
-        () = tell(config, manager.node, &mut sender) => End::Lost,
+        end = receive_loop(config, receiver) => end,
+        () = send_loop(config, manager.node, &mut sender) => End::Lost,
         // Only a session's first message carries the address.
         Ok(()) = advertised.changed() => {
             connection.close("the node's address has changed");
@@ -217,21 +218,21 @@ async fn dial(pool: &Pool, node: NodeId, addr: &str) -> Result<Connection, End> 
         }) => Err(End::Removed),
         Err(error @ DialError::NotTrusted { .. }) => Err(End::Distrusted(in_words(&error))),
         Err(error) => {
-            tracing::debug!(manager = %node, %error, "a manager cannot be reached");
+            tracing::debug!(manager = %node, %error, "cannot connect to a manager");
             Err(End::Lost)
         }
     }
 }
 
-async fn say(sender: &mut FramedSender, message: &ToManager) -> Option<()> {
+async fn send_message(sender: &mut FramedSender, message: &ToManager) -> Option<()> {
     let frame = codec::encode(message).ok()?;
     sender.send(Bytes::from(frame)).await.ok()
 }
 
-async fn hear(config: &SessionConfig, mut receiver: FramedReceiver) -> End {
+async fn receive_loop(config: &SessionConfig, mut receiver: FramedReceiver) -> End {
     let mut clocks = ClockCheck::default();
     loop {
-        let Ok(Ok(Some(frame))) = timeout(SILENCE_MAX, receiver.recv()).await else {
+        let Ok(Ok(Some(frame))) = timeout(IDLE_TIMEOUT, receiver.recv()).await else {
             return End::Lost;
         };
         match codec::decode::<ToAgent>(&frame) {
@@ -246,8 +247,8 @@ async fn hear(config: &SessionConfig, mut receiver: FramedReceiver) -> End {
                     condition.clock_ahead = clocks.verdict(condition.clock_ahead);
                 });
             }
-            Ok(ToAgent::Assign(assignment)) if is_over(&config.agent, &assignment) => {
-                tracing::warn!("a manager of a group that is over still speaks");
+            Ok(ToAgent::Assign(assignment)) if has_stale_term(&config.agent, &assignment) => {
+                tracing::warn!("ignoring an assignment from a manager with a stale term");
                 return End::Lost;
             }
             Ok(ToAgent::Assign(assignment)) => {
@@ -264,7 +265,7 @@ async fn hear(config: &SessionConfig, mut receiver: FramedReceiver) -> End {
                 config.agent.assign(*assignment);
             }
             Err(error) => {
-                tracing::warn!(%error, "a message of the leader cannot be read: upgrade this node");
+                tracing::warn!(%error, "cannot decode a message from the leader: upgrade this node");
                 return End::Lost;
             }
         }
@@ -272,19 +273,19 @@ async fn hear(config: &SessionConfig, mut receiver: FramedReceiver) -> End {
 }
 
 /// Returns whether the cluster's level supports time requests.
-fn tells_time(agent: &Agent) -> bool {
+fn supports_clock_check(agent: &Agent) -> bool {
     let known = agent.assignment();
     known.is_some_and(|known| known.level >= ClusterVersion::SECOND)
 }
 
 /// Returns whether the assignment comes from an earlier term than the current one.
-fn is_over(agent: &Agent, assignment: &Assignment) -> bool {
+fn has_stale_term(agent: &Agent, assignment: &Assignment) -> bool {
     let known = agent.assignment();
     known.is_some_and(|known| assignment.stamp.term < known.stamp.term)
 }
 
 /// Sends task reports, confirmations of applied assignments and heartbeats to the leader.
-async fn tell(config: &SessionConfig, leader: NodeId, sender: &mut FramedSender) {
+async fn send_loop(config: &SessionConfig, leader: NodeId, sender: &mut FramedSender) {
     let mut applied = config.agent.applied();
     let mut descriptions = config.agent.descriptions();
     let mut beat = tokio::time::interval(match leader == config.agent.node() {
@@ -292,9 +293,9 @@ async fn tell(config: &SessionConfig, leader: NodeId, sender: &mut FramedSender)
         false => HEARTBEAT,
     });
     beat.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let mut ask = tokio::time::interval(ASK_EVERY);
+    let mut ask = tokio::time::interval(LEASE_INTERVAL);
     ask.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let (mut ask_time, mut times_asked) = (tokio::time::interval(ASK_TIME_AT_FIRST), 0);
+    let (mut ask_time, mut times_asked) = (tokio::time::interval(INITIAL_CLOCK_INTERVAL), 0);
     ask_time.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut calls = config.agent.calls();
     let mut transfers = config.agent.volume_service().reports();
@@ -321,13 +322,13 @@ async fn tell(config: &SessionConfig, leader: NodeId, sender: &mut FramedSender)
                 }
                 ToManager::Described(descriptions.borrow_and_update().clone())
             }
-            _ = ask.tick(), if config.agent.needs_answers() => {
+            _ = ask.tick(), if config.agent.needs_lease() => {
                 ToManager::MayRun(Moment::now().0)
             }
-            _ = ask_time.tick(), if tells_time(&config.agent) => {
+            _ = ask_time.tick(), if supports_clock_check(&config.agent) => {
                 times_asked += 1;
                 if times_asked >= SAMPLES_MIN {
-                    ask_time.reset_after(ASK_TIME_EVERY);
+                    ask_time.reset_after(CLOCK_INTERVAL);
                 }
                 ToManager::AskTime(config.clock.now())
             }
@@ -343,7 +344,7 @@ async fn tell(config: &SessionConfig, leader: NodeId, sender: &mut FramedSender)
             report = transfers.next() => ToManager::Transfer(report),
             _ = beat.tick() => ToManager::Heartbeat,
         };
-        if say(sender, &message).await.is_none() {
+        if send_message(sender, &message).await.is_none() {
             return;
         }
     }
@@ -367,9 +368,9 @@ mod tests {
             addr: String::new(),
         };
         let managers = [1, 2, 3].map(manager);
-        let chosen = |managers, turn, shunned| {
-            let shunned = Some(NodeId::from_bits(shunned));
-            choose(managers, turn, shunned).map(|it| it.node.bits())
+        let chosen = |managers, turn, skipped| {
+            let skipped = Some(NodeId::from_bits(skipped));
+            choose(managers, turn, skipped).map(|it| it.node.bits())
         };
         let turns = [0, 1, 2, 3].map(|turn| chosen(&managers, turn, 2));
         assert_eq!(turns, [Some(1), Some(3), Some(3), Some(1)]);

@@ -1,8 +1,7 @@
-//! The daemon: builds everything top to bottom, owns it, decides nothing. Layer: shell.
-//!
-//! `run` opens the state directory, connects to the engine, starts the node if this machine is part
-//! of a cluster, and serves the API until it is told to stop. `lifecycle` is how a machine becomes
-//! part of a cluster and how it stops being one; `node` is what runs while it is.
+//! The daemon: creates, connects and owns all components of a node.
+//! `run` opens the state directory, connects to the engine, starts the node if this host is in a
+//! cluster, and serves the API until it receives a signal. `lifecycle` implements joining and
+//! leaving a cluster, and `node` holds the components that run in between.
 
 mod control;
 pub mod fuzzing;
@@ -44,7 +43,7 @@ pub use self::process::options::{DaemonOptions, LogFormat};
 
 /// Nice value of the daemon's threads: above ordinary work, below real time.
 const NICE: i32 = -5;
-/// How long connections may take to end when the daemon stops.
+/// How long connections may take to close when the daemon stops.
 const STOP_DEADLINE: Duration = Duration::from_secs(5);
 
 /// The daemon, in a cluster or not.
@@ -55,31 +54,31 @@ pub(crate) struct Daemon {
     clock: Arc<dyn Clock>,
     certificate_life: Option<Nanos>,
     is_alongside_swarm: bool,
-    /// Where `/metrics` is answered to anybody.
+    /// The address that serves `/metrics` without authentication.
     metrics: Option<SocketAddr>,
-    /// Who is told how long changes take.
+    /// The destination for traces of changes.
     traces: Option<Target>,
-    /// The node, while this machine is part of a cluster.
+    /// The running node, while this host is in a cluster.
     node: watch::Sender<Option<Arc<Node>>>,
-    /// What the manager here publishes; an empty state while there is none.
+    /// The local manager's latest state, or an empty state if there is no manager.
     states: watch::Sender<Arc<State>>,
-    /// Held to write by the one way into or out of a cluster that is being gone.
+    /// Write-locked during a lifecycle operation such as init, join or leave.
     lifecycle: RwLock<()>,
-    /// Whether this machine's place in a cluster waits for the unlock key.
+    /// Whether this node needs the unlock key to rejoin its cluster.
     locked: AtomicBool,
-    /// The address of the node that this machine is not, although it has a copy of its disk.
+    /// The original node's address, if this host is a clone.
     original: watch::Sender<Option<String>>,
 }
 
-/// The certificate in a state directory, with its key, also while its daemon runs: for whoever has to know
-/// what a node can do that is no longer ours.
+/// Loads the certificate and key from a state directory, even while its daemon runs. Used to test
+/// what a compromised node can do.
 pub fn saved_identity(state_dir: &Path) -> anyhow::Result<Option<NodeIdentity>> {
     let keyring = Keyring::load(state_dir, ClusterVersion::NEWEST)?;
     let identity = NodeIdentity::load(&state_dir.join("tls"), |key| keyring.open_private_key(key));
     identity.context("cannot read the certificate")
 }
 
-/// Runs until a signal or an error ends it.
+/// Runs the daemon until it receives a signal or fails.
 pub fn run(options: DaemonOptions) -> anyhow::Result<()> {
     logging::start(&options.log_level, options.log_format)?;
     tokio::runtime::Builder::new_multi_thread()
@@ -87,23 +86,23 @@ pub fn run(options: DaemonOptions) -> anyhow::Result<()> {
         .enable_all()
         .on_thread_start(raise_priority)
         .build()
-        .context("cannot start the runtime")?
+        .context("cannot start the async runtime")?
         .block_on(serve(options))
 }
 
-/// Half of the cores are the containers'. Threads that wake each other for every heartbeat are also
-/// most of what an idle manager costs.
+/// Leaves half of the cores to containers. Threads that wake each other for every heartbeat also
+/// account for most of an idle manager's CPU time.
 fn worker_threads() -> usize {
     let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
     (cores / 2).clamp(1, 8)
 }
 
-/// Heartbeats of the cluster pass through every thread of the runtime: containers that take all of
-/// the CPU must not delay them until a leader seems lost.
+/// Raises the calling thread's priority. Every runtime thread handles heartbeats, and busy
+/// containers must not delay them enough to trigger an election.
 fn raise_priority() {
     // On Linux a priority belongs to a thread: `None` is the calling one.
     if let Err(error) = rustix::process::setpriority_process(None, NICE) {
-        tracing::debug!(%error, "runs at ordinary priority");
+        tracing::debug!(%error, "cannot raise the thread priority");
     }
 }
 
@@ -141,7 +140,7 @@ async fn serve(options: DaemonOptions) -> anyhow::Result<()> {
     daemon
         .resume()
         .await
-        .context("cannot take up this node's place in its cluster")?;
+        .context("cannot rejoin the cluster")?;
     let stop = CancellationToken::new();
     let aside = tokio::spawn(clone_detection::follow(daemon.clone(), stop.clone()));
     let address = daemon.engine.address();
@@ -154,12 +153,12 @@ async fn serve(options: DaemonOptions) -> anyhow::Result<()> {
     api.close();
     tracing::info!(socket = %options.socket.display(), state_dir = %options.state_dir.display(), "ready");
     socket::wait_for_signal().await?;
-    daemon.see_tasks_off().await?;
+    daemon.drain_on_shutdown().await?;
     tracing::info!("stopping");
     stop.cancel();
-    // It may just be ending the node by itself.
+    // Clone detection may be stopping the node right now.
     if tokio::time::timeout(STOP_DEADLINE, aside).await.is_err() {
-        tracing::warn!("this machine was just being set aside when the daemon stopped");
+        tracing::warn!("timed out waiting for the cloned node to stop");
     }
     let node = daemon.node.send_replace(None);
     if let Some(node) = node {
@@ -169,7 +168,7 @@ async fn serve(options: DaemonOptions) -> anyhow::Result<()> {
         .await
         .is_err()
     {
-        tracing::warn!("requests were still open when the daemon stopped");
+        tracing::warn!("API requests were still in progress when the daemon stopped");
     }
     Ok(())
 }

@@ -40,7 +40,7 @@ use crate::{Client, Docker, exit, observe, standalone, volumes};
 /// Deadline for connecting to a container's metrics port.
 const CONNECT_DEADLINE: Duration = Duration::from_secs(1);
 /// Maximum size of a metrics response, enough for thousands of metrics.
-const TOLD_BYTES_MAX: usize = 4 << 20;
+const SCRAPE_BYTES_MAX: usize = 4 << 20;
 
 #[async_trait]
 impl Runtime for Docker {
@@ -194,11 +194,11 @@ impl Runtime for Docker {
         let network = Inside::of_process(container.pid).map_err(broken)?;
         // Check after opening the namespace, because the PID may have been reused.
         if !Kernel::default().runs(container) {
-            return Err("the container does not run".to_owned());
+            return Err("the container is not running".to_owned());
         }
         let stream = network.connect(from.port, CONNECT_DEADLINE).await;
         let stream = Box::new(stream.map_err(broken)?);
-        let told = fetch(stream, from.path(), TOLD_BYTES_MAX).await?;
+        let told = fetch(stream, from.path(), SCRAPE_BYTES_MAX).await?;
         Ok(String::from_utf8_lossy(&told).into_owned())
     }
 
@@ -234,7 +234,7 @@ impl Runtime for Docker {
             .events(Some(options))
             .take_while(|message| {
                 if let Err(error) = message {
-                    tracing::debug!(%error, "the engine's events end");
+                    tracing::debug!(%error, "the engine's event stream failed");
                 }
                 std::future::ready(message.is_ok())
             })
@@ -326,8 +326,7 @@ pub(crate) fn credentials(login: &SecretPayload) -> Result<DockerCredentials, Ru
     // Discard the parse error, which could reveal the credentials.
     serde_json::from_slice(login.expose()).map_err(|_| {
         RuntimeError::Refused(
-            "the login for the image's registry cannot be read: update the service with \
-             --with-registry-auth"
+            "invalid credentials for the image's registry: update the service with --with-registry-auth"
                 .to_owned(),
         )
     })
@@ -354,6 +353,6 @@ async fn discard(client: &Client, container: &str) {
         .remove_container(container, Some(options))
         .await
     {
-        tracing::warn!(%error, %container, "a container that was not connected stays");
+        tracing::warn!(%error, %container, "cannot remove a container that failed to connect to its networks");
     }
 }

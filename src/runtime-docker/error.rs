@@ -1,10 +1,10 @@
-//! What the engine's refusals mean. Pure.
+//! Classifies the engine's errors.
 
 use bollard::errors::Error;
 use swarmr_net::in_words;
 use swarmr_runtime::RuntimeError;
 
-/// Which call failed: the same status means different things.
+/// The call that failed, which determines the meaning of a status code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Call {
     CreateContainer,
@@ -16,7 +16,7 @@ pub(crate) enum Call {
     Other,
 }
 
-/// How engines say that what a bind mount leads to is missing.
+/// The engine's error text for a bind mount whose source is missing.
 const NO_SOURCE: &str = "bind source path does not exist";
 
 pub(crate) fn runtime_error(call: Call, error: Error) -> RuntimeError {
@@ -57,8 +57,8 @@ fn refusal(call: Call, status: u16, message: String) -> RuntimeError {
         (Call::CreateContainer, _) if lower.contains(NO_SOURCE) => {
             let path = message.rsplit(": ").next().unwrap_or_default();
             RuntimeError::Refused(format!(
-                "{path} is to be mounted and is not on this node: make it there, keep the service to nodes that have \
-                 it (--constraint), or have it made (bind-create-src)"
+                "bind mount source {path} does not exist on this node: create it, restrict the service to nodes \
+                 that have it (--constraint), or set the mount option bind-create-src"
             ))
         }
         (Call::Image, 404) => RuntimeError::NoSuchImage(message),

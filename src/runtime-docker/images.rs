@@ -188,12 +188,12 @@ fn incomplete_view(mut inspected: Map<String, Value>) -> Result<ImageView, Runti
 }
 
 fn view(image: ImageInspect) -> Result<ImageView, RuntimeError> {
-    let unclear = |what: &str| RuntimeError::Refused(format!("the engine names no {what}"));
+    let unclear = |what: &str| RuntimeError::Refused(format!("the engine did not report the {what}"));
     let id = image.id.and_then(|id| id.parse().ok());
     let layers = image.root_fs.and_then(|files| files.layers);
     let layers = layers.unwrap_or_default();
     let layers: Option<Vec<Digest>> = layers.iter().map(|layer| layer.parse().ok()).collect();
-    let id: Digest = id.ok_or_else(|| unclear("image's id"))?;
+    let id: Digest = id.ok_or_else(|| unclear("image's ID"))?;
     let mut tags = image.repo_tags.unwrap_or_default();
     tags.retain(|tag| !tag.contains('@'));
     let mut references = image.repo_digests.unwrap_or_default();

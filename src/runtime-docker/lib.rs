@@ -82,8 +82,7 @@ impl Docker {
         let version = bollard.client_version();
         if version.major_version == 1 && version.minor_version < OLDEST_MINOR {
             return Err(RuntimeError::Refused(format!(
-                "the engine at {} speaks API {}.{}, at least 1.{OLDEST_MINOR} (Docker 20.10) is \
-                 needed",
+                "the engine at {} supports API {}.{}, but at least 1.{OLDEST_MINOR} (Docker 20.10) is required",
                 self.socket, version.major_version, version.minor_version
             )));
         }

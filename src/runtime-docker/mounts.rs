@@ -44,7 +44,7 @@ pub(crate) fn mounts(
 fn render(mount: &Mount, minor: usize) -> Result<ApiMount, RuntimeError> {
     let too_old = |what: &str, engine: &str| {
         RuntimeError::Refused(format!(
-            "the mount at {} cannot be made: {what} needs Docker {engine} on this node, which speaks API 1.{minor}",
+            "cannot mount {}: {what} needs Docker {engine}, but this node's engine supports only API 1.{minor}",
             mount.target
         ))
     };
@@ -67,7 +67,7 @@ fn render(mount: &Mount, minor: usize) -> Result<ApiMount, RuntimeError> {
         serde_json::from_value(value)
     });
     rendered.map_err(|error| {
-        RuntimeError::Refused(format!("a mount is not as the engine knows them: {error}"))
+        RuntimeError::Refused(format!("invalid mount: {error}"))
     })
 }
 

@@ -11,7 +11,7 @@ use swarmr_spec::network::Subnet;
 use swarmr_state::LocalNetwork;
 
 use crate::error::{Call, runtime_error};
-use crate::network_body::{Likeness, likeness, local_network_request, network_request};
+use crate::network_body::{NetworkMatch, compare_network, local_network_request, network_request};
 use crate::{Client, Docker};
 
 impl Docker {
@@ -29,22 +29,22 @@ impl Docker {
         match found {
             Err(RuntimeError::NoSuchNetwork(_)) => {}
             Err(error) => return Err(error),
-            Ok(found) => match likeness(&found, want, client.is_fenced) {
-                Likeness::Same => return Ok(()),
-                Likeness::Foreign => {
+            Ok(found) => match compare_network(&found, want, client.is_fenced) {
+                NetworkMatch::Same => return Ok(()),
+                NetworkMatch::Foreign => {
                     return Err(RuntimeError::NetworkConflict(format!(
-                        "the engine has a network {} that is not of this cluster: remove it",
+                        "the engine has a network {} that does not belong to this cluster: remove it",
                         want.name
                     )));
                 }
-                Likeness::Outdated => self.drop_network(&want.name).await?,
+                NetworkMatch::Outdated => self.drop_network(&want.name).await?,
             },
         }
         if want.ipv6.is_some() {
             // Some engines enable IPv6 forwarding without preserving the routes that the host
             // learns from router advertisements.
             for problem in prepare_ipv6() {
-                tracing::warn!(%problem, "the host is not made ready for IPv6");
+                tracing::warn!(%problem, "cannot prepare the host for IPv6");
             }
         }
         let created = client
@@ -107,12 +107,12 @@ impl Docker {
         });
         RuntimeError::NetworkConflict(match taken {
             Some((name, subnet)) => format!(
-                "network {} cannot be made on this node: its subnet {} overlaps {subnet} of the \
-                 local network {name}: remove that one or choose another --subnet",
+                "cannot create network {} on this node: its subnet {} overlaps {subnet} of the local network \
+                 {name}: remove that network or choose another --subnet",
                 want.name, want.subnet
             ),
             None => format!(
-                "network {} cannot be made on this node: {message}",
+                "cannot create network {} on this node: {message}",
                 want.name
             ),
         })

@@ -1,4 +1,4 @@
-//! Builds the request for the engine network that carries an overlay. Pure.
+//! Builds the request for the engine network that carries an overlay.
 //!
 //! The network is a plain bridge. The engine attaches containers to it, and the data path connects
 //! the bridges of all nodes.
@@ -128,7 +128,7 @@ fn options(want: &DesiredEngineNetwork, is_fenced: bool) -> HashMap<String, Stri
 
 /// The result of comparing an existing engine network with the desired one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Likeness {
+pub(crate) enum NetworkMatch {
     Same,
     /// The network belongs to this cluster, but has different settings.
     Outdated,
@@ -136,14 +136,14 @@ pub(crate) enum Likeness {
     Foreign,
 }
 
-pub(crate) fn likeness(
+pub(crate) fn compare_network(
     found: &NetworkInspect,
     want: &DesiredEngineNetwork,
     is_fenced: bool,
-) -> Likeness {
+) -> NetworkMatch {
     let label = |name: &str| found.labels.as_ref().and_then(|labels| labels.get(name));
     if label(LABEL_CLUSTER) != Some(&want.cluster.to_string()) {
-        return Likeness::Foreign;
+        return NetworkMatch::Foreign;
     }
     let request = network_request(want, is_fenced);
     let addresses = |ipam: &Option<Ipam>| {
@@ -160,9 +160,9 @@ pub(crate) fn likeness(
         name == MTU || options.and_then(|options| options.get(name)) == Some(value)
     });
     if same_options && addresses(&found.ipam) == addresses(&request.ipam) {
-        Likeness::Same
+        NetworkMatch::Same
     } else {
-        Likeness::Outdated
+        NetworkMatch::Outdated
     }
 }
 
@@ -254,16 +254,16 @@ mod tests {
         assert_eq!(configs[1], six);
         configs.reverse();
         let found: NetworkInspect = serde_json::from_value(body).unwrap();
-        assert_eq!(likeness(&found, &want, false), Likeness::Same);
+        assert_eq!(compare_network(&found, &want, false), NetworkMatch::Same);
         let plain = DesiredEngineNetwork { ipv6: None, ..want };
-        assert_eq!(likeness(&found, &plain, false), Likeness::Outdated);
+        assert_eq!(compare_network(&found, &plain, false), NetworkMatch::Outdated);
     }
 
     #[test]
     fn a_network_made_for_other_settings_is_told_from_a_foreign_one() {
-        assert_eq!(likeness(&found(&want()), &want(), false), Likeness::Same);
+        assert_eq!(compare_network(&found(&want()), &want(), false), NetworkMatch::Same);
         // The engine has switched to nftables.
-        assert_eq!(likeness(&found(&want()), &want(), true), Likeness::Outdated);
+        assert_eq!(compare_network(&found(&want()), &want(), true), NetworkMatch::Outdated);
         for other in [
             DesiredEngineNetwork {
                 gateway: Ipv4Addr::new(10, 0, 1, 4),
@@ -274,17 +274,17 @@ mod tests {
                 ..want()
             },
         ] {
-            assert_eq!(likeness(&found(&want()), &other, false), Likeness::Outdated);
+            assert_eq!(compare_network(&found(&want()), &other, false), NetworkMatch::Outdated);
         }
         let narrow = DesiredEngineNetwork {
             mtu: 1400,
             ..want()
         };
-        assert_eq!(likeness(&found(&want()), &narrow, false), Likeness::Same);
+        assert_eq!(compare_network(&found(&want()), &narrow, false), NetworkMatch::Same);
         let other = DesiredEngineNetwork {
             cluster: ClusterId::from_bits(9),
             ..want()
         };
-        assert_eq!(likeness(&found(&want()), &other, false), Likeness::Foreign);
+        assert_eq!(compare_network(&found(&want()), &other, false), NetworkMatch::Foreign);
     }
 }

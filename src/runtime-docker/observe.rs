@@ -1,4 +1,4 @@
-//! Converts the engine's responses to the agent's types. Pure.
+//! Converts the engine's responses to the agent's types.
 
 use std::collections::BTreeMap;
 

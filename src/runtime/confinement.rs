@@ -1,4 +1,4 @@
-//! What the engine's user namespaces and SELinux require of the files that are mounted into containers.
+//! The requirements of user namespaces and SELinux for files that are mounted into containers.
 
 /// The type that container policies let every container read. A container still reaches only what is mounted into it.
 pub const SELINUX_LABEL: &str = "system_u:object_r:container_file_t:s0";

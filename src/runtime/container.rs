@@ -7,52 +7,52 @@ use swarmr_spec::device::{DeviceMapping, DeviceRequest};
 use swarmr_spec::extension::HostConfig;
 use swarmr_spec::service::{Labels, LogDriver, PortConfig, Resources};
 
-/// A container as it is to be created.
+/// The desired configuration of a container.
 #[derive(Debug, Clone, PartialEq)]
 pub struct DesiredContainer {
     pub name: String,
-    /// The spec's own and ours.
+    /// The spec's labels and those that swarmr adds.
     pub labels: Labels,
-    /// With placeholders replaced. Its labels are not used.
+    /// The spec with templates expanded. Its labels are not used.
     pub spec: ContainerSpec,
     pub limits: Resources,
     pub reservations: Resources,
     pub swap: Swap,
-    /// What Docker's services cannot say.
+    /// Container options that Docker's service API does not support.
     pub host_config: HostConfig,
     pub log_driver: Option<LogDriver>,
     pub networking: Networking,
     /// Node-local networks that it is connected to as well. Without an overlay, the first one
     /// replaces the engine's default bridge.
     pub local_networks: Vec<LocalEndpoint>,
-    /// Who answers names, first choice first.
+    /// DNS servers, in order of preference.
     pub name_servers: Vec<String>,
-    /// Ports of this node that lead to the container.
+    /// Ports published in host mode.
     pub host_ports: Vec<HostPort>,
-    /// Device nodes of this machine for it.
+    /// Host devices to map into the container.
     pub devices: Vec<DeviceMapping>,
-    /// Devices that a driver of the engine puts into it.
+    /// Devices requested from the engine's device drivers.
     pub device_requests: Vec<DeviceRequest>,
 }
 
-/// What of a container's memory may be swapped out.
+/// A container's swap settings.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Swap {
-    /// Beyond the limit of memory; -1 is any amount.
+    /// Swap in addition to the memory limit; -1 is unlimited.
     pub bytes: Option<i64>,
-    /// How readily, 0 to 100.
+    /// Swappiness, from 0 to 100.
     pub readiness: Option<i64>,
 }
 
-/// A port of a container that its node publishes.
+/// A container port that is published in host mode.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HostPort {
     pub port: PortConfig,
-    /// The only addresses of the node that it answers at; none: at all.
+    /// The host addresses to bind to, or empty for all.
     pub host_ips: Vec<IpAddr>,
 }
 
-/// What a container is connected to.
+/// A container's network mode.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Networking {
     /// One engine network per overlay, in the service's order.
@@ -65,13 +65,13 @@ pub enum Networking {
     None,
 }
 
-/// A container's place on one engine network.
+/// A container's attachment to one engine network.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ContainerNetwork {
     pub engine_name: String,
     pub address: Ipv4Addr,
     pub address6: Option<Ipv6Addr>,
-    /// There is no way out through it.
+    /// Whether the network has no external access.
     pub internal: bool,
 }
 

@@ -26,7 +26,7 @@ use crate::{
 };
 
 /// Deadline for scraping a container's metrics. It is short because other scrapes are waiting.
-const TOLD_WITHIN: Duration = Duration::from_secs(3);
+const SCRAPE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The deadline for each kind of engine call.
 #[derive(Debug, Clone, Copy)]
@@ -178,8 +178,8 @@ impl Runtime for Bounded {
         from: &MetricsEndpoint,
     ) -> Result<String, String> {
         let telling = self.inner.told(container, from);
-        let told = timeout(TOLD_WITHIN, telling).await;
-        told.unwrap_or_else(|_| Err(format!("no answer within {TOLD_WITHIN:?}")))
+        let told = timeout(SCRAPE_TIMEOUT, telling).await;
+        told.unwrap_or_else(|_| Err(format!("no response within {SCRAPE_TIMEOUT:?}")))
     }
 
     async fn folder(&self) -> Option<PathBuf> {

@@ -1,5 +1,5 @@
 //! The [`ImageEngine`] trait, which abstracts the engine operations that image transfers need, and
-//! its data types. Implemented by `docker` and by a test engine.
+//! its data types. Implemented by `swarmr_runtime_docker` and by a test engine.
 
 use std::fmt;
 use std::sync::Arc;
@@ -85,7 +85,7 @@ pub struct ImageView {
 }
 
 /// Deadline for inspecting, listing, tagging or removing images.
-const LOOK: Duration = Duration::from_secs(30);
+const INSPECT: Duration = Duration::from_secs(30);
 /// Deadline for a registry lookup, which delays a task that already has an image.
 const REGISTRY: Duration = Duration::from_secs(15);
 /// Deadline for loading an image. Unpacking a large one is slow.
@@ -98,11 +98,11 @@ pub struct Bounded(pub Arc<dyn ImageEngine>);
 #[async_trait]
 impl ImageEngine for Bounded {
     async fn find(&self, reference: &str) -> Result<Option<ImageView>, RuntimeError> {
-        within("look at image", LOOK, self.0.find(reference)).await
+        within("inspect image", INSPECT, self.0.find(reference)).await
     }
 
     async fn images(&self) -> Result<Vec<HeldImage>, RuntimeError> {
-        within("list images", LOOK, self.0.images()).await
+        within("list images", INSPECT, self.0.images()).await
     }
 
     fn save(&self, image: Digest) -> Archive {
@@ -115,19 +115,19 @@ impl ImageEngine for Bounded {
     }
 
     async fn tag(&self, image: Digest, name: &str) -> Result<(), RuntimeError> {
-        within("tag image", LOOK, self.0.tag(image, name)).await
+        within("tag image", INSPECT, self.0.tag(image, name)).await
     }
 
     async fn remove(&self, reference: &str) -> Result<(), RuntimeError> {
-        within("remove image", LOOK, self.0.remove(reference)).await
+        within("remove image", INSPECT, self.0.remove(reference)).await
     }
 
     async fn platform(&self) -> Result<ImagePlatform, RuntimeError> {
-        within("query the engine's platform", LOOK, self.0.platform()).await
+        within("query the engine's platform", INSPECT, self.0.platform()).await
     }
 
     async fn platforms_of(&self, image: &ImageView) -> Result<Vec<ImagePlatform>, RuntimeError> {
-        within("list platforms", LOOK, self.0.platforms_of(image)).await
+        within("list platforms", INSPECT, self.0.platforms_of(image)).await
     }
 
     async fn find_in_registry(

@@ -1,7 +1,6 @@
 //! The [`Runtime`] trait, the agent's interface to a container engine, and its data types.
-//!
-//! It is implemented by `docker` (a real engine), `fake` (in memory) and `bounded` (which adds
-//! deadlines to either). Task workers call it, and it knows nothing of assignments.
+//! It is implemented by `swarmr_runtime_docker` (a real engine), `fake` (in memory) and `deadlines`
+//! (which adds deadlines to either). Task workers call it, and it knows nothing of assignments.
 //!
 //! Every call is safe to retry. A call whose effect is already in place succeeds, except that
 //! creating an existing container fails with `NameInUse`, and acting on a removed one fails with
@@ -383,10 +382,10 @@ pub struct EngineNetwork {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RuntimeError {
     /// The engine does not respond. Running containers are unaffected.
-    #[error("the container engine does not answer: {0}")]
+    #[error("the container engine is not responding: {0}")]
     Unavailable(String),
     /// The call timed out, but may still take effect.
-    #[error("{call} took longer than {after:?}")]
+    #[error("{call} timed out after {after:?}")]
     Deadline { call: &'static str, after: Duration },
     #[error("{0}")]
     NoSuchImage(String),
@@ -403,7 +402,7 @@ pub enum RuntimeError {
     NetworkConflict(String),
     /// The container could not be registered for fencing, so nothing would stop it if this node
     /// were partitioned.
-    #[error("it must not run twice, and cannot be guarded: {0}")]
+    #[error("cannot set up fencing for a task that must not run twice: {0}")]
     Unguarded(String),
     /// The engine rejected the request, and a retry will not help.
     #[error("{0}")]

@@ -7,7 +7,7 @@ use crate::ListenedPorts;
 /// Socket states in the kernel's table: `TCP_LISTEN`, and `TCP_SYN_RECV` for an incoming
 /// connection.
 const LISTEN: &str = "0A";
-const ASKED: &str = "03";
+const SYN_RECV: &str = "03";
 /// The state of a UDP socket that is bound but not connected.
 const UNCONNECTED: &str = "07";
 
@@ -57,7 +57,7 @@ fn unaccepted(table: &str) -> usize {
     let waiting = table.lines().skip(1).filter_map(|line| {
         let mut words = line.split_whitespace().skip(3);
         match words.next()? {
-            ASKED => Some(1),
+            SYN_RECV => Some(1),
             LISTEN => usize::from_str_radix(words.next()?.split_once(':')?.1, 16).ok(),
             _ => None,
         }

@@ -1,4 +1,4 @@
-//! The agent itself: what the daemon starts, feeds with assignments and listens to.
+//! The [`Agent`] handle, through which the daemon delivers assignments and reads status.
 
 mod start;
 
@@ -25,8 +25,8 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
 use crate::images::Images;
-use crate::network::desired::{Paths, spoken};
-use crate::network::drift::Examiner;
+use crate::network::desired::{Paths, restrict_to_host};
+use crate::network::drift::DriftChecker;
 use crate::network::gossip_health::GossipHealth;
 use crate::network::standalone::Tracker;
 use crate::network_driver::Stats;
@@ -40,42 +40,42 @@ use crate::worker::sockets::TaskSockets;
 
 pub use start::AgentConfig;
 
-/// What became of an assignment.
+/// The outcome of delivering an assignment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Taken {
-    /// It is the newest now.
+    /// The assignment was accepted.
     Newest,
-    /// One as new or newer is known.
+    /// The agent already has this assignment or a newer one.
     Stale,
-    /// It is another node's or another cluster's.
+    /// The assignment is for another node or cluster.
     NotOurs,
 }
 
-/// The worker half of a node. Dropping it stops its tasks and leaves containers and tables as
-/// they are.
+/// The worker side of a node. Dropping it stops its background tasks, and leaves containers and
+/// network tables unchanged.
 #[derive(Debug)]
 pub struct Agent {
     node: NodeId,
     cluster: ClusterId,
     ipv6: bool,
     assignment: watch::Sender<Option<Arc<Assignment>>>,
-    board: Arc<TaskStatusTable>,
-    hearsay: watch::Sender<Arc<GossipHealth>>,
+    statuses: Arc<TaskStatusTable>,
+    gossip: watch::Sender<Arc<GossipHealth>>,
     fence: Arc<Fence>,
     paths: watch::Sender<Arc<Paths>>,
     outputs: Outputs,
-    examiner: Examiner,
+    drift_checker: DriftChecker,
     standalone: Arc<Tracker>,
     images: Option<Arc<Images>>,
     volumes: Arc<Volumes>,
     meter: Arc<Meter>,
     sockets: Option<Arc<TaskSockets>>,
     work: Group,
-    /// Stops last: it writes what the others have left.
+    /// Stopped last, so that it persists the final state.
     store: Group,
 }
 
-/// Tasks that are stopped together.
+/// Background tasks that are stopped together.
 #[derive(Debug)]
 struct Group {
     tasks: TaskTracker,
@@ -101,12 +101,12 @@ impl Group {
 }
 
 impl Agent {
-    /// The node that this is the agent of.
+    /// Returns this node's ID.
     pub const fn node(&self) -> NodeId {
         self.node
     }
 
-    /// Takes an assignment unless one as new is known. Returns at once; the work follows.
+    /// Accepts an assignment if it is newer than the current one. It is applied in the background.
     pub fn assign(&self, assignment: Assignment) -> Taken {
         if assignment.node != self.node || assignment.cluster != self.cluster {
             return Taken::NotOurs;
@@ -124,7 +124,7 @@ impl Agent {
                 .as_ref()
                 .is_none_or(|known| known.stamp < assignment.stamp);
             if newer {
-                *known = Some(Arc::new(spoken(assignment, self.ipv6)));
+                *known = Some(Arc::new(restrict_to_host(assignment, self.ipv6)));
                 taken = Taken::Newest;
             }
             newer
@@ -132,29 +132,29 @@ impl Agent {
         taken
     }
 
-    /// The assignment that the agent works on.
+    /// Returns the current assignment.
     pub fn assignment(&self) -> Option<Arc<Assignment>> {
         self.assignment.borrow().clone()
     }
 
-    /// The same, for whoever follows it.
+    /// Subscribes to the current assignment.
     pub fn assignments(&self) -> watch::Receiver<Option<Arc<Assignment>>> {
         self.assignment.subscribe()
     }
 
-    /// What others are said to be and to have, from now on. It is in force as soon as the tables are
-    /// written.
-    pub fn hear(&self, hearsay: GossipHealth) {
-        self.hearsay.send_if_modified(|known| {
-            let news = **known != hearsay;
+    /// Updates the health of other nodes and their tasks from gossip. It takes effect when the
+    /// network tables are next written.
+    pub fn hear(&self, gossip: GossipHealth) {
+        self.gossip.send_if_modified(|known| {
+            let news = **known != gossip;
             if news {
-                *known = Arc::new(hearsay);
+                *known = Arc::new(gossip);
             }
             news
         });
     }
 
-    /// How large packets to other nodes may be, from now on: networks follow.
+    /// Updates the path MTUs to other nodes, to which the networks are then adjusted.
     pub fn set_paths(&self, paths: Paths) {
         self.paths.send_if_modified(|known| {
             let news = **known != paths;
@@ -165,14 +165,14 @@ impl Agent {
         });
     }
 
-    /// Whether tasks are here that may only run while a leader answers.
-    pub(crate) fn needs_answers(&self) -> bool {
+    /// Returns whether this node has tasks that need a lease from the leader.
+    pub(crate) fn needs_lease(&self) -> bool {
         let assignment = self.assignment.borrow();
         let strict = |it: &Arc<Assignment>| it.strict_tasks().next().is_some();
         assignment.as_ref().is_some_and(strict)
     }
 
-    /// A leader has answered what this node sent then.
+    /// Extends the lease, because a leader granted the request that was sent at `sent`.
     pub(crate) fn answered(&self, sent: Moment) {
         self.fence.answered(sent);
     }
@@ -180,58 +180,58 @@ impl Agent {
     /// Records that the host is shutting down. The engine will stop the containers after this agent
     /// has gone, and its next run must not take their exit for a completion.
     pub fn note_host_shutdown(&self, now: Timestamp) {
-        for (task, _) in self.board.running() {
-            self.board.note_signal(task, now);
+        for (task, _) in self.statuses.running() {
+            self.statuses.note_signal(task, now);
         }
     }
 
-    /// The tasks here whose containers do not run, though they did.
+    /// Returns the tasks whose containers were running and have stopped.
     pub fn dead(&self) -> BTreeSet<TaskId> {
-        self.board.dead()
+        self.statuses.dead()
     }
 
-    /// Counts up whenever something of a task here changes.
+    /// Subscribes to a counter that increments whenever a task's status changes.
     pub fn changes(&self) -> watch::Receiver<u64> {
-        self.board.changes()
+        self.statuses.changes()
     }
 
-    /// Waits for news of tasks and returns the newest state of each task that has any. One caller
-    /// at a time; what a cancelled call would have returned is returned by the next.
+    /// Waits for status changes and returns the latest status of each changed task. Cancel safe,
+    /// but supports only one caller at a time.
     pub async fn next_reports(&self) -> Vec<TaskReport> {
-        self.board.next_reports().await
+        self.statuses.next_reports().await
     }
 
-    /// The newest state of every task of this node: for after a reconnection.
+    /// Returns the latest status of every task, for sending after a reconnect.
     pub fn full_report(&self) -> Vec<TaskReport> {
-        self.board.full_report()
+        self.statuses.full_report()
     }
 
-    /// The stamp up to which this node's balancing and names are in force.
+    /// Subscribes to the stamp of the newest assignment whose load balancing and DNS are in effect.
     pub fn applied(&self) -> watch::Receiver<Stamp> {
         self.outputs.applied.clone()
     }
 
-    /// Whether the container engine answers.
+    /// Subscribes to the availability of the container engine.
     pub fn engine(&self) -> watch::Receiver<EngineState> {
         self.outputs.engine.clone()
     }
 
-    /// Everything about this node's networks that is not as wanted, in words.
+    /// Subscribes to the descriptions of this node's current network problems.
     pub fn troubles(&self) -> watch::Receiver<Vec<String>> {
         self.outputs.troubles.clone()
     }
 
-    /// Compares this node's networks with what is wanted of it, and mends them if it is to: takes
-    /// 10 s at most then, beside what the engine takes to answer.
+    /// Checks this node's networks for drift, and repairs it if `mend` is set. A repair takes at
+    /// most 10 s, plus the engine's response time.
     pub async fn examine(&self, mend: bool) -> DriftReport {
-        self.examiner.examine(mend).await
+        self.drift_checker.examine(mend).await
     }
 
-    /// Answers another node that lacks an image, for as long as it asks.
+    /// Serves another node's image requests until the connection closes.
     pub async fn serve_images(&self, connection: Connection) {
         match self.images.clone() {
             Some(images) => images.serve(connection).await,
-            None => connection.close("this node hands on no images"),
+            None => connection.close("image sharing is not available on this node"),
         }
     }
 
@@ -251,7 +251,7 @@ impl Agent {
         }
     }
 
-    /// Takes a name from an image of this node's engine, and the image away if it was its last.
+    /// Removes a tag from this node's engine, and the image if that was its last tag.
     pub async fn remove_image(&self, reference: &str) -> Result<(), RuntimeError> {
         match &self.images {
             Some(images) => images.remove(reference).await,
@@ -276,34 +276,34 @@ impl Agent {
         &self.volumes
     }
 
-    /// What this node's data path holds and has done.
+    /// Returns the data path's metrics.
     pub async fn network_figures(&self) -> Option<Stats> {
-        self.examiner.driver.figures().await
+        self.drift_checker.driver.figures().await
     }
 
-    /// What this node and each of its tasks use, as of a few seconds ago.
+    /// Returns the resource usage of this node and its tasks, as of a few seconds ago.
     pub fn load(&self) -> NodeLoad {
         self.meter.load()
     }
 
-    /// What the node, a task or a service's tasks here have used.
+    /// Returns the past resource usage of the node, a task, or a service's local tasks.
     pub fn load_history(&self, want: HistoryQuery) -> LoadHistory {
         self.meter.history(want)
     }
 
-    /// Changes when somebody here begins or ceases to wait for services that have no task.
+    /// Subscribes to the addresses of services that have no tasks and have local clients waiting.
     pub(crate) fn calls(&self) -> watch::Receiver<BTreeSet<Ipv4Addr>> {
-        self.examiner.driver.called()
+        self.drift_checker.driver.called()
     }
 
-    /// Those services.
+    /// Returns the services that have no tasks and have local clients waiting.
     pub(crate) fn called(&self) -> BTreeSet<ServiceId> {
         let (assignment, calls) = (self.assignment(), self.calls());
         let services = assignment.map(|it| it.services_at(&calls.borrow()));
         services.unwrap_or_default()
     }
 
-    /// Those of the paths that are not on this machine.
+    /// Returns the paths that do not exist on this host.
     pub async fn missing_paths(&self, mut paths: Vec<String>) -> Vec<String> {
         if let Some(sockets) = &self.sockets {
             paths.retain(|path| !sockets.provides(path));
@@ -311,12 +311,12 @@ impl Agent {
         paths::missing(paths).await
     }
 
-    /// What this node says of itself. Only the host name until the engine has answered once.
+    /// Returns this node's description. The engine's fields are empty until it first responds.
     pub fn describe(&self) -> NodeDescription {
         self.outputs.machine.borrow().clone()
     }
 
-    /// The same, for whoever wants to hear of changes.
+    /// Subscribes to this node's description.
     pub fn descriptions(&self) -> watch::Receiver<NodeDescription> {
         self.outputs.machine.subscribe()
     }
@@ -335,7 +335,7 @@ impl Agent {
         &self.standalone
     }
 
-    /// What this node says of its certificate from now on.
+    /// Updates the certificate in this node's description.
     pub fn certified(&self, certificate: NodeCertificate) {
         self.outputs.machine.send_if_modified(|machine| {
             let news = machine.certificate.as_ref() != Some(&certificate);
@@ -344,7 +344,7 @@ impl Agent {
         });
     }
 
-    /// What this node finds wrong with its machine from now on.
+    /// Updates the host's condition in this node's description.
     pub fn found(&self, change: impl FnOnce(&mut Condition)) {
         self.outputs.machine.send_if_modified(|machine| {
             let before = machine.condition.clone();
@@ -353,15 +353,15 @@ impl Agent {
         });
     }
 
-    /// Stops the agent's tasks and waits until what is known is on disk. Containers and tables
-    /// stay as they are.
+    /// Stops the background tasks and waits until the state is persisted. Containers and network
+    /// tables are left unchanged.
     pub async fn close(&self) {
         self.work.close().await;
         self.store.close().await;
     }
 }
 
-/// What the agent's tasks publish.
+/// The values that the background tasks publish.
 #[derive(Debug)]
 struct Outputs {
     applied: watch::Receiver<Stamp>,

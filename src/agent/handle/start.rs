@@ -1,4 +1,4 @@
-//! How the agent is started: what it needs to know, and how its tasks are put together.
+//! The agent's configuration and startup.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -16,18 +16,18 @@ use tokio::sync::{mpsc, watch};
 
 use super::{Agent, Group, Outputs};
 use crate::images::{ImageSharing, Images};
-use crate::network::desired::{Paths, Underlay, spoken};
-use crate::network::drift::Examiner;
+use crate::network::desired::{Paths, Underlay, restrict_to_host};
+use crate::network::drift::DriftChecker;
 use crate::network::gossip_health::GossipHealth;
 use crate::network::health::HealthCheck;
 use crate::network::health::probes::Prober;
 use crate::network::progress::{Progress, Signals};
-use crate::network::reconciler::Keeper;
+use crate::network::reconciler::NetworkReconciler;
 use crate::network::standalone::Tracker;
 use crate::network_driver::NetworkDriver;
-use crate::node::engine::{EngineNews, EngineState, Watcher};
+use crate::node::engine::{EngineUpdate, EngineState, Watcher};
 use crate::node::inventory::Inventory;
-use crate::store::tunnel_keys::{KeyKeeper, TunnelKeys};
+use crate::store::tunnel_keys::{KeyRotator, TunnelKeys};
 use crate::store::{self, Store, StoreError, Vault};
 use crate::task::fence::Fence;
 use crate::task::status_table::TaskStatusTable;
@@ -37,12 +37,12 @@ use crate::worker::Shared;
 use crate::worker::limit::Limit;
 use crate::worker::memory::Memory;
 use crate::worker::sockets::TaskSockets;
-use crate::worker::supervisor::Core;
+use crate::worker::supervisor::Supervisor;
 
-/// Events of the engine that wait to be looked at; the watcher waits when they are more.
-const NEWS: usize = 256;
+/// Capacity of the engine event queue. The watcher blocks while it is full.
+const ENGINE_QUEUE: usize = 256;
 
-/// What an agent needs to know.
+/// The configuration of an agent.
 #[derive(Debug, Clone)]
 pub struct AgentConfig {
     pub node: NodeId,
@@ -54,30 +54,30 @@ pub struct AgentConfig {
     pub state_dir: PathBuf,
     pub clock: Arc<dyn Clock>,
     pub underlay: Underlay,
-    /// The machine speaks IPv6. If not, its containers have IPv4 only.
+    /// Whether the host supports IPv6. If not, its containers have only IPv4.
     pub ipv6: bool,
     pub deadlines: Deadlines,
-    /// What the machine has beyond what its engine tells.
+    /// Host resources that the engine does not report.
     pub inventory: Inventory,
-    /// Containers created or started at a time, at most.
+    /// Maximum number of containers that are created or started concurrently.
     pub concurrent_starts: usize,
-    /// Where secrets and configs lie as long as tasks have them; a `ramfs` is mounted there unless
-    /// it lies in memory already. `None` beside an engine that only pretends.
+    /// The directory for the tasks' secrets and configs. A `ramfs` is mounted on it unless it is
+    /// already on a memory file system. `None` with the fake engine.
     pub memory_dir: Option<PathBuf>,
     /// `None` leaves mounts of the engine's socket as they are.
     pub sockets: Option<Arc<TaskSockets>>,
-    /// What seals the agent's files; `None` leaves them readable.
+    /// Encrypts the agent's files. `None` leaves them unencrypted.
     pub vault: Option<Arc<dyn Vault>>,
-    /// How images come from other nodes. `None`: only from registries.
+    /// Enables image transfers between nodes. With `None`, images come only from registries.
     pub images: Option<ImageSharing>,
     /// Connections to the nodes that volumes come from. `None`: this node receives no volumes.
     pub pool: Option<Pool>,
-    /// Drawn when the daemon started: [`NodeDescription::start`].
+    /// The random ID of this daemon run: [`NodeDescription::start`].
     pub start: u64,
 }
 
 impl AgentConfig {
-    /// With the defaults for everything that a node need not choose.
+    /// Creates a configuration with defaults for all optional settings.
     pub fn new(node: NodeId, cluster: ClusterId, hostname: String, state_dir: PathBuf) -> Self {
         Self {
             node,
@@ -102,8 +102,8 @@ impl AgentConfig {
 }
 
 impl Agent {
-    /// Goes on with the last assignment that this node was given, if there is one; no manager is
-    /// needed. Must be called in a tokio runtime.
+    /// Starts the agent, resuming the last persisted assignment without contacting a manager. Must
+    /// be called in a tokio runtime.
     pub fn start(
         config: AgentConfig,
         runtime: Arc<dyn Runtime>,
@@ -113,51 +113,51 @@ impl Agent {
         let known = kept.assignment.filter(|assignment| {
             assignment.node == config.node && assignment.cluster == config.cluster
         });
-        // Facts without their assignment are another life's.
-        let facts = match known {
-            Some(_) => kept.facts,
+        // Task records without an assignment belong to an earlier cluster membership.
+        let records = match known {
+            Some(_) => kept.records,
             None => BTreeMap::new(),
         };
-        let fence = Fence::new(driver.clone(), known.as_ref(), &facts);
-        let keys = Arc::new(KeyKeeper::first(&store, config.clock.now()));
-        let known = known.map(|it| Arc::new(spoken(it, config.ipv6)));
+        let fence = Fence::new(driver.clone(), known.as_ref(), &records);
+        let keys = Arc::new(KeyRotator::first(&store, config.clock.now()));
+        let known = known.map(|it| Arc::new(restrict_to_host(it, config.ipv6)));
         let assignment = watch::Sender::new(known.clone());
-        let board = TaskStatusTable::new(config.node, facts);
+        let statuses = TaskStatusTable::new(config.node, records);
         let (work, storing) = (Group::new(), Group::new());
         storing.tasks.spawn(store::keep(
             store.clone(),
             known,
             assignment.subscribe(),
-            board.clone(),
+            statuses.clone(),
             storing.stop.clone(),
         ));
-        let hearsay = watch::Sender::new(Arc::default());
+        let gossip = watch::Sender::new(Arc::default());
         let paths = watch::Sender::new(Arc::default());
-        let heard = (hearsay.subscribe(), paths.subscribe());
+        let heard = (gossip.subscribe(), paths.subscribe());
         let parts = Parts::new(
             &config,
             runtime,
             driver,
             &assignment,
-            &board,
+            &statuses,
             heard,
             (store, keys, fence.clone()),
         );
-        let (outputs, examiner) = (parts.outputs(), parts.examiner(&assignment));
-        let images = parts.core.shared.images.clone();
+        let (outputs, drift_checker) = (parts.outputs(), parts.drift_checker(&assignment));
+        let images = parts.supervisor.shared.images.clone();
         let standalone = parts.standalone.clone();
         let meter = Arc::new(Meter::new(
             config.clock.clone(),
-            parts.core.shared.runtime.clone(),
-            parts.keeper.driver.clone(),
-            board.clone(),
+            parts.supervisor.shared.runtime.clone(),
+            parts.reconciler.driver.clone(),
+            statuses.clone(),
             assignment.subscribe(),
             config.state_dir.clone(),
         ));
         work.tasks.spawn(meter.clone().run(work.stop.clone()));
         let volumes = Arc::new(Volumes::new(
             config.node,
-            (parts.core.shared.runtime.clone(), board.clone()),
+            (parts.supervisor.shared.runtime.clone(), statuses.clone()),
             config.pool.clone(),
             config.state_dir.join("agent"),
             work.stop.clone(),
@@ -173,12 +173,12 @@ impl Agent {
             cluster: config.cluster,
             ipv6: config.ipv6,
             assignment,
-            board,
-            hearsay,
+            statuses,
+            gossip,
             fence,
             paths,
             outputs,
-            examiner,
+            drift_checker,
             standalone,
             images,
             volumes,
@@ -190,11 +190,11 @@ impl Agent {
     }
 }
 
-/// The agent's tasks before they run.
+/// The agent's components, before they are spawned.
 struct Parts {
-    core: Core,
-    keeper: Keeper,
-    key_keeper: KeyKeeper,
+    supervisor: Supervisor,
+    reconciler: NetworkReconciler,
+    key_rotator: KeyRotator,
     watcher: Watcher,
     prober: Arc<Prober>,
     standalone: Arc<Tracker>,
@@ -206,15 +206,15 @@ impl Parts {
         runtime: Arc<dyn Runtime>,
         driver: Arc<dyn NetworkDriver>,
         assignment: &watch::Sender<Option<Arc<Assignment>>>,
-        board: &Arc<TaskStatusTable>,
-        (hearsay, paths): (
+        statuses: &Arc<TaskStatusTable>,
+        (gossip, paths): (
             watch::Receiver<Arc<GossipHealth>>,
             watch::Receiver<Arc<Paths>>,
         ),
         (store, keys, fence): (Store, Arc<TunnelKeys>, Arc<Fence>),
     ) -> Self {
         let runtime: Arc<dyn Runtime> = Arc::new(Bounded::new(runtime, config.deadlines));
-        let (sender, news) = mpsc::channel::<EngineNews>(NEWS);
+        let (sender, updates) = mpsc::channel::<EngineUpdate>(ENGINE_QUEUE);
         let progress = watch::Sender::new(Progress::default());
         let signals = Arc::new(Signals::default());
         let watcher = Watcher {
@@ -222,7 +222,7 @@ impl Parts {
             inventory: config.inventory.clone(),
             runtime: runtime.clone(),
             clock: config.clock.clone(),
-            news: sender,
+            updates: sender,
             state: watch::Sender::new(EngineState {
                 up: false,
                 epoch: 0,
@@ -237,7 +237,7 @@ impl Parts {
                 ..NodeDescription::default()
             }),
         };
-        let key_keeper = KeyKeeper {
+        let key_rotator = KeyRotator {
             store,
             clock: config.clock.clone(),
             port: config.underlay.tunnel_port,
@@ -254,13 +254,13 @@ impl Parts {
                 assignment.subscribe(),
             ))
         });
-        let core = Core {
+        let supervisor = Supervisor {
             shared: Shared {
                 images,
                 keyring: Arc::default(),
                 cluster: config.cluster,
                 runtime: runtime.clone(),
-                board: board.clone(),
+                statuses: statuses.clone(),
                 clock: config.clock.clone(),
                 limit: Arc::new(Limit::new(config.concurrent_starts.max(1))),
                 assignment: assignment.subscribe(),
@@ -276,14 +276,14 @@ impl Parts {
             assignment: assignment.subscribe(),
             kept: assignment.borrow().as_ref().map(|kept| kept.stamp),
             engine: watcher.state.subscribe(),
-            news,
+            updates,
         };
         let prober = Arc::new(Prober {
             driver: driver.clone(),
             tunnel_port: config.underlay.tunnel_port,
             assignment: assignment.subscribe(),
             progress: progress.subscribe(),
-            hearsay: hearsay.clone(),
+            gossip: gossip.clone(),
             machine: watcher.machine.subscribe(),
         });
         let (scan, scans) = watch::channel(Arc::default());
@@ -294,28 +294,28 @@ impl Parts {
             watcher.machine.subscribe(),
             scan,
         ));
-        let keeper = Keeper {
+        let reconciler = NetworkReconciler {
             machine: watcher.machine.subscribe(),
             standalone: scans,
             cluster: config.cluster,
             underlay: config.underlay.clone(),
-            keys: key_keeper.keys.subscribe(),
+            keys: key_rotator.keys.subscribe(),
             paths,
             runtime,
             driver,
-            board: board.clone(),
+            statuses: statuses.clone(),
             assignment: assignment.subscribe(),
             engine: watcher.state.subscribe(),
-            hearsay,
+            gossip,
             signals,
             progress,
             applied: watch::Sender::new(Stamp::default()),
             troubles: watch::Sender::new(Vec::new()),
         };
         Self {
-            core,
-            keeper,
-            key_keeper,
+            supervisor,
+            reconciler,
+            key_rotator,
             watcher,
             prober,
             standalone,
@@ -324,20 +324,20 @@ impl Parts {
 
     fn outputs(&self) -> Outputs {
         Outputs {
-            applied: self.keeper.applied.subscribe(),
+            applied: self.reconciler.applied.subscribe(),
             engine: self.watcher.state.subscribe(),
             machine: self.watcher.machine.clone(),
-            troubles: self.keeper.troubles.subscribe(),
+            troubles: self.reconciler.troubles.subscribe(),
         }
     }
 
-    fn examiner(&self, assignment: &watch::Sender<Option<Arc<Assignment>>>) -> Examiner {
-        Examiner {
-            cluster: self.keeper.cluster,
-            runtime: self.keeper.runtime.clone(),
-            driver: self.keeper.driver.clone(),
+    fn drift_checker(&self, assignment: &watch::Sender<Option<Arc<Assignment>>>) -> DriftChecker {
+        DriftChecker {
+            cluster: self.reconciler.cluster,
+            runtime: self.reconciler.runtime.clone(),
+            driver: self.reconciler.driver.clone(),
             assignment: assignment.subscribe(),
-            signals: self.keeper.signals.clone(),
+            signals: self.reconciler.signals.clone(),
             prober: self.prober.clone(),
         }
     }
@@ -348,12 +348,12 @@ impl Parts {
             machine: self.watcher.machine.clone(),
         };
         group.tasks.spawn(health.run(group.stop.clone()));
-        group.tasks.spawn(self.keeper.run(group.stop.clone()));
-        group.tasks.spawn(self.key_keeper.run(group.stop.clone()));
-        if let Some(images) = self.core.shared.images.clone() {
+        group.tasks.spawn(self.reconciler.run(group.stop.clone()));
+        group.tasks.spawn(self.key_rotator.run(group.stop.clone()));
+        if let Some(images) = self.supervisor.shared.images.clone() {
             group.tasks.spawn(images.tidy(group.stop.clone()));
         }
-        group.tasks.spawn(self.core.run(group.stop.clone()));
+        group.tasks.spawn(self.supervisor.run(group.stop.clone()));
         group.tasks.spawn(self.watcher.run(group.stop.clone()));
     }
 }

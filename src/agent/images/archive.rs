@@ -1,4 +1,4 @@
-//! The image archive format of `docker save` and `docker load`. Pure.
+//! The image archive format of `docker save` and `docker load`.
 //!
 //! File names vary between engines. Version 20.10 has one directory per layer, with links between
 //! identical layers, while 25 and later use `blobs/sha256/…`. All have a `manifest.json` that
@@ -20,23 +20,23 @@ const LINKS_MAX: usize = 8;
 
 /// An archive entry: a file with its digest and size, or a link.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Filed {
+pub(super) enum ArchiveEntry {
     File(ImageLayer),
     Link(String),
 }
 
 /// The files of an archive, by path.
-pub(super) type Files = BTreeMap<String, Filed>;
+pub(super) type Files = BTreeMap<String, ArchiveEntry>;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum ArchiveError {
     #[error("the engine's archive has no {0}")]
     Missing(String),
-    #[error("the engine's archive has {got} images, not one")]
+    #[error("the engine's archive has {got} images, expected one")]
     Images { got: usize },
-    #[error("{what} cannot be read: {why}")]
+    #[error("cannot read {what}: {why}")]
     Unreadable { what: &'static str, why: String },
-    #[error("the image has {got} layers, its config says {want}")]
+    #[error("the image has {got} layers, but its config lists {want}")]
     Layers { got: usize, want: usize },
     #[error("layer {0} of the engine's archive does not match its digest")]
     Damaged(Digest),
@@ -90,8 +90,8 @@ pub(super) fn file(files: &Files, path: &str) -> Result<ImageLayer, ArchiveError
     let mut at = normal(path);
     for _ in 0..LINKS_MAX {
         match at.as_ref().and_then(|at| files.get(at)) {
-            Some(Filed::File(file)) => return Ok(*file),
-            Some(Filed::Link(target)) => {
+            Some(ArchiveEntry::File(file)) => return Ok(*file),
+            Some(ArchiveEntry::Link(target)) => {
                 let folder = at.as_deref().and_then(|at| at.rsplit_once('/'));
                 at = match folder {
                     Some((folder, _)) => normal(&format!("{folder}/{target}")),
@@ -187,7 +187,7 @@ mod tests {
         config.to_string().into()
     }
 
-    fn files(files: &[(&str, Filed)]) -> Files {
+    fn files(files: &[(&str, ArchiveEntry)]) -> Files {
         let files = files.iter();
         files
             .map(|(path, filed)| ((*path).to_owned(), filed.clone()))
@@ -197,13 +197,13 @@ mod tests {
     #[test]
     fn the_archives_of_old_and_new_engines_come_to_the_same() {
         let old = files(&[
-            ("a/layer.tar", Filed::File(layer(1))),
-            ("b/layer.tar", Filed::Link("../a/layer.tar".to_owned())),
+            ("a/layer.tar", ArchiveEntry::File(layer(1))),
+            ("b/layer.tar", ArchiveEntry::Link("../a/layer.tar".to_owned())),
         ]);
         let old_list = listed(
             br#"[{"Config":"c.json","RepoTags":["web:1"],"Layers":["a/layer.tar","b/layer.tar"]}]"#,
         );
-        let new = files(&[("blobs/sha256/01", Filed::File(layer(1)))]);
+        let new = files(&[("blobs/sha256/01", ArchiveEntry::File(layer(1)))]);
         let new_list = listed(
             br#"[{"Config":"blobs/sha256/c","RepoTags":null,"Layers":["blobs/sha256/01","blobs/sha256/01"],"LayerSources":{}}]"#,
         );
@@ -228,9 +228,9 @@ mod tests {
             layers: layers.iter().map(|path| (*path).to_owned()).collect(),
         };
         let there = files(&[
-            ("a", Filed::File(layer(1))),
-            ("circle", Filed::Link("circle".to_owned())),
-            ("out", Filed::Link("../../etc/passwd".to_owned())),
+            ("a", ArchiveEntry::File(layer(1))),
+            ("circle", ArchiveEntry::Link("circle".to_owned())),
+            ("out", ArchiveEntry::Link("../../etc/passwd".to_owned())),
         ]);
         let refused =
             |layers: &[&str], config: Bytes| contents(&there, &list(layers), config).unwrap_err();

@@ -1,4 +1,4 @@
-//! Selects the node to download a layer from. Pure.
+//! Selects the node to download a layer from.
 
 use std::collections::BTreeSet;
 

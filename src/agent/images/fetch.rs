@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep};
 
 use super::archive::{self, MANIFEST};
 use super::choose::choose_source;
-use super::draft::{Draft, digest_of, read_at};
+use super::hashing_writer::{HashingWriter, digest_of, read_at};
 use super::layer_cache::Layer;
 use super::tar::{END, file_header, padding};
 use super::{Images, manifest};
@@ -34,13 +34,13 @@ const PIECES_AHEAD: usize = 4;
 const LAYERS_AT_ONCE: usize = 3;
 /// Maximum number of holders of the image that are queried for a layer. As many other nodes are
 /// sampled in addition.
-const ASKED_MAX: usize = 32;
+const QUERIED_MAX: usize = 32;
 /// Average delay before retrying while all sources of a layer are busy.
 const PAUSE: Duration = Duration::from_millis(100);
 /// The download fails if a layer makes no progress for this long.
 const STALL_MAX: Duration = Duration::from_secs(60);
 /// Number of concurrent image inspections on the engine.
-const LOOKS_AT_ONCE: usize = 8;
+const INSPECTIONS_AT_ONCE: usize = 8;
 const OCI_LAYOUT: &str = r#"{"imageLayoutVersion":"1.0.0"}"#;
 
 /// Why an image could not be fetched.
@@ -48,15 +48,15 @@ const OCI_LAYOUT: &str = r#"{"imageLayoutVersion":"1.0.0"}"#;
 pub(super) enum FetchError {
     #[error("{}", .0.join("; "))]
     NotDescribed(Vec<String>),
-    #[error("no other node sends its layer {0} any more")]
+    #[error("cannot download layer {0}: no other node is sending it")]
     Stalled(Digest),
-    #[error("layer {layer} came damaged from {from:?}")]
+    #[error("layer {layer} from nodes {from:?} does not match its digest")]
     Damaged { layer: Digest, from: Vec<NodeId> },
-    #[error("it cannot be kept on this node: {0}")]
+    #[error("cannot store the image on this node: {0}")]
     Disk(#[from] io::Error),
     #[error(transparent)]
     Engine(#[from] RuntimeError),
-    #[error("the engine loaded it but does not list it")]
+    #[error("the engine loaded the image but does not list it")]
     NotTaken,
 }
 
@@ -152,7 +152,7 @@ impl Images {
                     }
                 }
                 Ok(ImageResponse::Refused(why)) | Err(why) => why,
-                Ok(_) => "what it says of the image is not true".to_owned(),
+                Ok(_) => "its image metadata does not match the image ID".to_owned(),
             };
             refusals.push(format!("node {}: {why}", holder.hostname));
         }
@@ -169,7 +169,7 @@ impl Images {
         let images = self.engine.images().await.unwrap_or_default();
         let common = stream::iter(images)
             .map(|image| async move { self.engine.find(&image.id).await })
-            .buffer_unordered(LOOKS_AT_ONCE)
+            .buffer_unordered(INSPECTIONS_AT_ONCE)
             .filter_map(|found| std::future::ready(found.ok().flatten()))
             .take_while(|found| std::future::ready(!found.is_manifest))
             .map(|found| {
@@ -189,12 +189,12 @@ impl Images {
         holders: &[ImageHolder],
     ) -> Result<Arc<Layer>, FetchError> {
         let _others_wait = self.works.enter(is.digest).await;
-        if let Some(layer) = self.shelf.get_whole(is.digest) {
+        if let Some(layer) = self.cache.get_whole(is.digest) {
             return Ok(layer);
         }
         let mut distrusted = BTreeSet::new();
         loop {
-            let layer = self.shelf.begin(is)?;
+            let layer = self.cache.begin(is)?;
             let download = Download {
                 images: self,
                 image,
@@ -206,13 +206,13 @@ impl Images {
             let from = match download.run().await {
                 Ok(from) => from,
                 Err(error) => {
-                    self.shelf.discard(&layer);
+                    self.cache.discard(&layer);
                     return Err(error);
                 }
             };
             let Err(from) = from else { return Ok(layer) };
-            self.shelf.discard(&layer);
-            tracing::warn!(layer = %is.digest, ?from, "a layer came damaged");
+            self.cache.discard(&layer);
+            tracing::warn!(layer = %is.digest, ?from, "a downloaded layer does not match its digest");
             if !distrusted.is_empty() {
                 let layer = is.digest;
                 return Err(FetchError::Damaged { layer, from });
@@ -239,7 +239,7 @@ impl Download<'_> {
     /// it.
     async fn run(mut self) -> Result<Result<(), Vec<NodeId>>, FetchError> {
         let is = self.layer.is;
-        let mut draft = Draft::new(self.layer.file.clone());
+        let mut draft = HashingWriter::new(self.layer.file.clone());
         let (mut progress_at, mut spent) = (Instant::now(), BTreeSet::new());
         while draft.taken() < is.bytes {
             let before = draft.taken();
@@ -278,8 +278,8 @@ impl Download<'_> {
         let is_holder = |node: &&NodeId| holders.contains(node);
         let mut asked: Vec<NodeId> = others.iter().filter(is_holder).copied().collect();
         let rest: Vec<NodeId> = others.iter().filter(|it| !is_holder(it)).copied().collect();
-        asked.truncate(ASKED_MAX);
-        asked.extend(rest.sample(&mut rand::rng(), ASKED_MAX));
+        asked.truncate(QUERIED_MAX);
+        asked.extend(rest.sample(&mut rand::rng(), QUERIED_MAX));
         asked.retain(|node| !self.distrusted.contains(node));
         let answers = self.images.peers.ask_all(asked, &ask).await;
         let offers: Vec<_> = answers
@@ -314,7 +314,7 @@ impl Download<'_> {
     }
 
     /// Reads chunks from one node until it stops sending.
-    async fn read(&self, source: NodeId, draft: &mut Draft) -> io::Result<()> {
+    async fn read(&self, source: NodeId, draft: &mut HashingWriter) -> io::Result<()> {
         let (is, peers) = (self.layer.is, &self.images.peers);
         let step = usize::try_from(PIECE_BYTES).map_err(io::Error::other)?;
         let offsets = (draft.taken()..is.bytes).step_by(step);

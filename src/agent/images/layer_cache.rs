@@ -28,7 +28,7 @@ const FREE_PARTS_MIN: u64 = 20;
 
 /// The layer cache, keyed by digest.
 #[derive(Debug)]
-pub(super) struct Shelf {
+pub(super) struct LayerCache {
     folder: PathBuf,
     layers: Mutex<BTreeMap<Digest, Arc<Layer>>>,
 }
@@ -44,7 +44,7 @@ pub(super) struct Layer {
     used_at: Mutex<Instant>,
 }
 
-impl Shelf {
+impl LayerCache {
     pub(super) const fn new(folder: PathBuf) -> Self {
         Self {
             folder,
@@ -176,8 +176,8 @@ fn has_room(folder: &Path, bytes: u64) -> io::Result<()> {
         return Ok(());
     }
     Err(io::Error::other(format!(
-        "{} has {} MB free, an image needs {} MB there beside a spare {} MB: make room, for example with \
-         \"docker image prune\"",
+        "{} has {} MB free, but the image needs {} MB in addition to a reserve of {} MB: free up disk space, for \
+         example with \"docker image prune\"",
         folder.display(),
         free / 1_000_000,
         bytes / 1_000_000,
@@ -204,20 +204,20 @@ mod tests {
     #[test]
     fn what_nobody_wants_is_taken_away() {
         let folder = tempfile::tempdir().unwrap();
-        let shelf = Shelf::new(folder.path().join("images"));
+        let cache = LayerCache::new(folder.path().join("images"));
         let (one, coming, huge) = (layer(1, 3), layer(2, 3), layer(3, BYTES_MAX));
-        shelf.add(one, Arc::new(shelf.blank(3).unwrap()));
-        let begun = shelf.begin(coming).unwrap();
-        shelf.tidy(Instant::now() + IDLE_MAX / 2);
-        assert!(shelf.get_whole(one.digest).is_some());
-        assert!(shelf.get_whole(coming.digest).is_none() && shelf.get(coming.digest).is_some());
+        cache.add(one, Arc::new(cache.blank(3).unwrap()));
+        let begun = cache.begin(coming).unwrap();
+        cache.tidy(Instant::now() + IDLE_MAX / 2);
+        assert!(cache.get_whole(one.digest).is_some());
+        assert!(cache.get_whole(coming.digest).is_none() && cache.get(coming.digest).is_some());
         begun.show(3);
-        assert!(shelf.get_whole(coming.digest).is_some());
-        shelf.add(huge, Arc::new(shelf.blank(0).unwrap()));
-        assert!(shelf.get(one.digest).is_none(), "too much is on the shelf");
-        assert!(shelf.get(huge.digest).is_some());
-        shelf.tidy(Instant::now() + IDLE_MAX);
-        assert!(shelf.get(huge.digest).is_none());
+        assert!(cache.get_whole(coming.digest).is_some());
+        cache.add(huge, Arc::new(cache.blank(0).unwrap()));
+        assert!(cache.get(one.digest).is_none(), "too much is on the shelf");
+        assert!(cache.get(huge.digest).is_some());
+        cache.tidy(Instant::now() + IDLE_MAX);
+        assert!(cache.get(huge.digest).is_none());
         let named = fs::read_dir(folder.path().join("images")).unwrap();
         assert_eq!(named.count(), 0);
     }
@@ -226,6 +226,6 @@ mod tests {
     fn a_disk_is_never_filled() {
         let folder = tempfile::tempdir().unwrap();
         let refused = has_room(folder.path(), u64::MAX).unwrap_err().to_string();
-        assert!(refused.contains("make room"), "{refused}");
+        assert!(refused.contains("free up disk space"), "{refused}");
     }
 }

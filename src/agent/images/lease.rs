@@ -1,4 +1,4 @@
-//! Limits a node to sending each layer to one peer at a time. Pure.
+//! Limits a node to sending each layer to one peer at a time.
 //!
 //! Other peers fetch the layer from nodes that already have all or part of it, so it travels along
 //! a chain.
@@ -9,7 +9,7 @@ use swarmr_spec::NodeId;
 use tokio::time::Instant;
 
 /// The lease expires if its holder requests nothing for this long.
-const PATIENCE: Duration = Duration::from_secs(5);
+const LEASE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(super) struct Lease {
@@ -31,7 +31,7 @@ impl Lease {
 
     pub(super) fn is_held_against(&self, to: NodeId, now: Instant) -> bool {
         self.holder
-            .is_some_and(|(node, at)| node != to && now.saturating_duration_since(at) < PATIENCE)
+            .is_some_and(|(node, at)| node != to && now.saturating_duration_since(at) < LEASE_TIMEOUT)
     }
 
     /// Returns the number of nodes that have received the last chunk.
@@ -53,6 +53,6 @@ mod tests {
         assert!(lease.take(one, now, true));
         assert!(lease.take(two, now, false) && lease.served() == 1);
         assert!(!lease.take(one, now, false));
-        assert!(lease.take(one, now + PATIENCE, false));
+        assert!(lease.take(one, now + LEASE_TIMEOUT, false));
     }
 }

@@ -1,4 +1,4 @@
-//! OCI manifests and indexes, which identify images in the containerd image store. Pure.
+//! OCI manifests and indexes, which identify images in the containerd image store.
 //!
 //! An index lists a manifest for each platform, and a manifest lists a config and layers, all by
 //! digest. The digest of the first document therefore verifies the whole image.
@@ -10,7 +10,7 @@ use swarmr_protocol::image::{ImageContents, ImageLayer, ImagePlatform};
 use swarmr_spec::Digest;
 
 use super::archive::{ArchiveError, layers_of, unreadable};
-use super::draft::digest_of;
+use super::hashing_writer::digest_of;
 
 const INDEX: &str = "application/vnd.oci.image.index.v1+json";
 const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";

@@ -4,7 +4,7 @@
 //! `obtain` decides where a task's image comes from, using `lookup` to find it on this node and on
 //! others, and `records` for the origin of each image. `fetch` downloads the layers from the nodes
 //! that `choose` (pure) picks, and loads them into the engine. `serve` answers other nodes:
-//! `export` splits the engine's archive with `archive`, `manifest` and `tar` (pure), and `shelf`
+//! `export` splits the engine's archive with `archive`, `manifest` and `tar` (pure), and `layer_cache`
 //! caches the layers, so that a node that has received one can pass it on.
 //!
 //! Any node of the cluster may request any image, because a worker does not know other nodes'
@@ -13,7 +13,7 @@
 mod archive;
 mod arrival;
 mod choose;
-mod draft;
+mod hashing_writer;
 mod export;
 mod fetch;
 pub(crate) mod fuzzing;
@@ -22,7 +22,7 @@ mod lease;
 mod lookup;
 mod manifest;
 mod obtain;
-mod one_by_one;
+mod keyed_lock;
 mod peers;
 mod records;
 pub(crate) mod registry;
@@ -46,12 +46,12 @@ use tokio::sync::{OnceCell, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use self::layer_cache::Shelf;
-use self::one_by_one::OneByOne;
+use self::layer_cache::LayerCache;
+use self::keyed_lock::KeyedLock;
 use self::peers::Peers;
 use self::records::Records;
 
-pub(crate) use obtain::{ImageWant, ObtainedImage};
+pub(crate) use obtain::{DesiredImage, ObtainedImage};
 
 /// Interval between evictions from the layer cache.
 const TIDY_EVERY: Duration = Duration::from_secs(60);
@@ -71,14 +71,14 @@ pub(crate) struct Images {
     hostname: String,
     engine: Arc<dyn ImageEngine>,
     peers: Peers,
-    shelf: Shelf,
+    cache: LayerCache,
     polls: arrival::Polls,
     records: Records,
     platform: OnceCell<ImagePlatform>,
     known: Mutex<ContentsCache>,
-    works: OneByOne<Digest>,
+    works: KeyedLock<Digest>,
     /// Tasks of a service that start together share one attempt to get their image.
-    attempts: OneByOne<(ServiceId, String), Option<Result<ObtainedImage, RuntimeError>>>,
+    attempts: KeyedLock<(ServiceId, String), Option<Result<ObtainedImage, RuntimeError>>>,
 }
 
 /// Image metadata by image ID and by the platform that it was selected for.
@@ -98,12 +98,12 @@ impl Images {
             hostname,
             engine: Arc::new(Bounded(sharing.engine)),
             peers: Peers::new(sharing.pool, assignment),
-            shelf: Shelf::new(state_dir.join("agent/images")),
+            cache: LayerCache::new(state_dir.join("agent/images")),
             records: Records::open(state_dir, has_history.then_some(now)),
             platform: OnceCell::new(),
-            attempts: OneByOne::default(),
+            attempts: KeyedLock::default(),
             known: Mutex::default(),
-            works: OneByOne::default(),
+            works: KeyedLock::default(),
             polls: arrival::Polls::default(),
         }
     }
@@ -113,7 +113,7 @@ impl Images {
         loop {
             tokio::select! {
                 () = stop.cancelled() => return,
-                () = tokio::time::sleep(TIDY_EVERY) => self.shelf.tidy(Instant::now()),
+                () = tokio::time::sleep(TIDY_EVERY) => self.cache.tidy(Instant::now()),
             }
             tokio::select! {
                 () = stop.cancelled() => return,

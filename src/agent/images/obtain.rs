@@ -21,7 +21,7 @@ const CANDIDATES_MAX: usize = 3;
 
 /// The image that a task needs.
 #[derive(Debug, Clone)]
-pub(crate) struct ImageWant {
+pub(crate) struct DesiredImage {
     pub(crate) service: ServiceId,
     /// The image reference in the service's spec.
     pub(crate) reference: String,
@@ -64,7 +64,7 @@ impl Images {
     pub(crate) async fn obtain(
         &self,
         runtime: &dyn Runtime,
-        wanted: &ImageWant,
+        wanted: &DesiredImage,
         progress: &watch::Sender<String>,
     ) -> Result<ObtainedImage, RuntimeError> {
         let reference = wanted.reference.as_str();
@@ -269,7 +269,7 @@ impl Attempt<'_> {
     }
 
     async fn holders(&self, others: Vec<NodeId>) -> Vec<ImageHolder> {
-        self.report(format!("asking other nodes for image {}", self.reference));
+        self.report(format!("looking for image {} on other nodes", self.reference));
         self.images.holders_among(self.reference, others).await
     }
 
@@ -304,7 +304,7 @@ impl Attempt<'_> {
             ImageOrigin::Unverified(manifest) => manifest,
         };
         self.report(format!(
-            "asking the registry about image {}",
+            "looking up image {} in its registry",
             self.reference
         ));
         let reference = format!("{}@{manifest}", self.repository);
@@ -438,9 +438,9 @@ impl Attempt<'_> {
         if is_nowhere {
             let load = "load it on any node with \"swarmr image load FILE\"";
             self.problems.push(match self.images.peers.silent() {
-                0 => format!("no other node has it either: {load}"),
+                0 => format!("no other node has the image: {load}"),
                 silent => {
-                    format!("no node that answers has it, and {silent} do not answer: {load}")
+                    format!("no reachable node has the image ({silent} unreachable): {load}")
                 }
             });
         }

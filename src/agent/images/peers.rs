@@ -20,9 +20,9 @@ const ANSWER_BYTES_MAX: usize = 8 << 20;
 /// Maximum number of concurrent requests.
 const AT_ONCE: usize = 64;
 /// Deadline for a request that is served from memory or by one engine inspection.
-const LOOK_DEADLINE: Duration = Duration::from_secs(2);
+const QUERY_DEADLINE: Duration = Duration::from_secs(2);
 /// How long a node that did not respond is skipped.
-const SHUNNED_FOR: Duration = Duration::from_secs(10);
+const SKIP_DURATION: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub(super) struct Peers {
@@ -49,7 +49,7 @@ impl Peers {
             return Vec::new();
         };
         let mut silent = self.silent.lock().unwrap_or_else(PoisonError::into_inner);
-        silent.retain(|_, since| since.elapsed() < SHUNNED_FOR);
+        silent.retain(|_, since| since.elapsed() < SKIP_DURATION);
         let members = assignment.members.0.iter().map(|member| member.node);
         let others = members.filter(|node| *node != assignment.node && !silent.contains_key(node));
         others.collect()
@@ -58,7 +58,7 @@ impl Peers {
     /// Waits briefly for the first assignment, which may lag behind `init` or `join`.
     pub(super) async fn await_membership(&self) {
         let mut assignment = self.assignment.clone();
-        drop(timeout(LOOK_DEADLINE, assignment.wait_for(Option::is_some)).await);
+        drop(timeout(QUERY_DEADLINE, assignment.wait_for(Option::is_some)).await);
     }
 
     /// Returns this node's ID and the managers, once it has an assignment.
@@ -72,7 +72,7 @@ impl Peers {
     /// unknown.
     pub(super) fn silent(&self) -> usize {
         let silent = self.silent.lock().unwrap_or_else(PoisonError::into_inner);
-        let lately = silent.values().filter(|at| at.elapsed() < SHUNNED_FOR);
+        let lately = silent.values().filter(|at| at.elapsed() < SKIP_DURATION);
         lately.count()
     }
 
@@ -83,7 +83,7 @@ impl Peers {
         ask: &ImageRequest,
     ) -> Vec<(NodeId, ImageResponse)> {
         let answers = stream::iter(nodes).map(|node| async move {
-            let answer = self.ask(node, ask, LOOK_DEADLINE).await;
+            let answer = self.ask(node, ask, QUERY_DEADLINE).await;
             answer.ok().map(|answer| (node, answer))
         });
         let answers = answers.buffer_unordered(AT_ONCE);

@@ -11,7 +11,7 @@ use swarmr_state::encoding::codec;
 use tokio::sync::watch;
 
 use super::Images;
-use super::draft::read_at;
+use super::hashing_writer::read_at;
 
 /// Maximum number of concurrent requests from one node.
 const CALLS_CONCURRENT: usize = 16;
@@ -38,7 +38,7 @@ impl Images {
                     let answer = match (node, codec::decode(&request)) {
                         (Some(node), Ok(ask)) => images.answer(node, ask).await,
                         (_, Err(error)) => ImageResponse::Refused(error.to_string()),
-                        (None, _) => ImageResponse::Refused("who asks?".to_owned()),
+                        (None, _) => ImageResponse::Refused("the peer is not a node".to_owned()),
                     };
                     under_way.send_modify(|count| *count -= 1);
                     Bytes::from(codec::encode(&answer).unwrap_or_default())
@@ -47,7 +47,7 @@ impl Images {
         );
         tokio::select! {
             _ = serving => {}
-            () = idle(under_way.subscribe()) => connection.close("no questions"),
+            () = idle(under_way.subscribe()) => connection.close("idle"),
         }
     }
 
@@ -66,7 +66,7 @@ impl Images {
                 self.describe(image, with_layers, platform.unwrap_or_default())
                     .await
             }
-            ImageRequest::Offer { layer } => match self.shelf.get(layer) {
+            ImageRequest::Offer { layer } => match self.cache.get(layer) {
                 Some(layer) => ImageResponse::Offered(layer.offer(from)),
                 None => ImageResponse::Nothing,
             },
@@ -84,7 +84,7 @@ impl Images {
         let known = self.known().get(&(image, platform.clone())).cloned();
         if let Some(known) = known {
             let mut layers = known.layers.iter();
-            if !with_layers || layers.all(|layer| self.shelf.get_whole(layer.digest).is_some()) {
+            if !with_layers || layers.all(|layer| self.cache.get_whole(layer.digest).is_some()) {
                 return ImageResponse::Described(Box::new((*known).clone()));
             }
         }
@@ -94,7 +94,7 @@ impl Images {
                 ImageResponse::Described(Box::new(contents))
             }
             Err(error) => {
-                tracing::warn!(%image, %error, "an image cannot be handed to another node");
+                tracing::warn!(%image, %error, "cannot export an image for another node");
                 ImageResponse::Refused(error.to_string())
             }
         }
@@ -102,7 +102,7 @@ impl Images {
 
     async fn piece(&self, to: NodeId, layer: Digest, offset: u64) -> ImageResponse {
         let Some(layer) = self
-            .shelf
+            .cache
             .get(layer)
             .filter(|layer| offset < layer.is.bytes)
         else {

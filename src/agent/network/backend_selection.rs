@@ -1,5 +1,5 @@
 //! Selects this node's load-balancing backends from a service's serving addresses, applying local
-//! preference and weights. Pure.
+//! preference and weights.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -21,7 +21,7 @@ pub(crate) fn services(assignment: &Assignment) -> Services<'_> {
 
 /// Returns the backends for connections that originate on node `here`. Each of the serving
 /// `addresses` is repeated in proportion to its weight.
-pub(crate) fn steered(
+pub(crate) fn select_backends(
     addresses: Vec<Ipv4Addr>,
     service: &NetworkService,
     here: NodeId,

@@ -1,5 +1,4 @@
 //! Overlays that this node must not install, because the host would lose part of its own network.
-//! Pure.
 //!
 //! The scheduler keeps tasks away from such nodes. The agent checks too, because its host may have
 //! changed since the assignment was made, and because older managers do not check.

@@ -23,14 +23,14 @@ use super::progress::Signals;
 use crate::network_driver::NetworkDriver;
 
 /// How long repairs may take before the remaining drift is reported.
-const MEND_WITHIN: Duration = Duration::from_secs(10);
+const REPAIR_TIMEOUT: Duration = Duration::from_secs(10);
 /// The limit for all probes together.
 const PROBE_WITHIN: Duration = Duration::from_secs(30);
 /// Interval between checks during a repair.
-const LOOK_AGAIN: Duration = Duration::from_millis(250);
+const RECHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The dependencies of a drift check.
-pub(crate) struct Examiner {
+pub(crate) struct DriftChecker {
     pub(crate) cluster: ClusterId,
     pub(crate) runtime: Arc<dyn Runtime>,
     pub(crate) driver: Arc<dyn NetworkDriver>,
@@ -39,26 +39,26 @@ pub(crate) struct Examiner {
     pub(crate) prober: Arc<Prober>,
 }
 
-impl fmt::Debug for Examiner {
+impl fmt::Debug for DriftChecker {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Examiner").finish_non_exhaustive()
+        f.debug_struct("DriftChecker").finish_non_exhaustive()
     }
 }
 
 /// The result of one comparison with the desired state.
 #[derive(Default)]
-struct Look {
+struct CheckResult {
     drift: Vec<Drift>,
     mended: Vec<Repair>,
     problems: Vec<String>,
     encryption: String,
 }
 
-impl Examiner {
+impl DriftChecker {
     /// Checks for drift, and repairs it if `mend` is set.
     pub(crate) async fn examine(&self, mend: bool) -> DriftReport {
-        let first = self.look().await;
-        let last = match mend && can_be_mended(&first.drift) {
+        let first = self.check().await;
+        let last = match mend && is_repairable(&first.drift) {
             true => Some(self.mend().await),
             false => None,
         };
@@ -83,7 +83,7 @@ impl Examiner {
         let peers = self.prober.probe_peers(self.prober.peer_targets());
         let probes = async { tokio::join!(peers, self.prober.probe_ports()) };
         let (peers, ports) = timeout(PROBE_WITHIN, probes).await.unwrap_or_else(|_| {
-            let fault = "the probes did not finish in time: many peers or ports do not reply";
+            let fault = "the probes timed out: many peers or ports are not responding";
             (Vec::new(), vec![fault.to_owned()])
         });
         let failed = peers.into_iter().map(|(_, fault)| fault).chain(ports);
@@ -100,43 +100,43 @@ impl Examiner {
     }
 
     /// Triggers a repair and waits for it. Returns the last comparison.
-    async fn mend(&self) -> Look {
-        let end = Instant::now() + MEND_WITHIN;
+    async fn mend(&self) -> CheckResult {
+        let end = Instant::now() + REPAIR_TIMEOUT;
         self.signals.doubted.notify_one();
         loop {
-            tokio::time::sleep(LOOK_AGAIN).await;
-            let look = self.look().await;
-            let is_sure = look.problems.is_empty();
-            if is_sure && !can_be_mended(&look.drift) || Instant::now() >= end {
-                return look;
+            tokio::time::sleep(RECHECK_INTERVAL).await;
+            let check = self.check().await;
+            let is_sure = check.problems.is_empty();
+            if is_sure && !is_repairable(&check.drift) || Instant::now() >= end {
+                return check;
             }
         }
     }
 
-    async fn look(&self) -> Look {
-        let mut look = Look::default();
+    async fn check(&self) -> CheckResult {
+        let mut check = CheckResult::default();
         match self.driver.compare().await {
             Ok(comparison) => {
-                look.drift = comparison.found.into_iter().map(drift).collect();
-                look.mended = comparison.mended.into_iter().map(mended).collect();
-                look.problems = comparison.problems;
-                look.encryption = comparison
+                check.drift = comparison.found.into_iter().map(drift).collect();
+                check.mended = comparison.mended.into_iter().map(mended).collect();
+                check.problems = comparison.problems;
+                check.encryption = comparison
                     .carried
                     .map_or_else(String::new, |it| it.to_string());
             }
-            Err(error) => look.problems.push(error.to_string()),
+            Err(error) => check.problems.push(error.to_string()),
         }
         let assignment = self.assignment.borrow().clone();
         let refused = self.prober.progress.borrow().refused.clone();
         if let Some(assignment) = assignment.as_deref().map(|it| without(it, &refused))
-            && let Err(error) = self.look_at_engine(&assignment, &mut look.drift).await
+            && let Err(error) = self.check_engine(&assignment, &mut check.drift).await
         {
-            look.problems.push(error.to_string());
+            check.problems.push(error.to_string());
         }
-        look
+        check
     }
 
-    async fn look_at_engine(
+    async fn check_engine(
         &self,
         assignment: &Assignment,
         found: &mut Vec<Drift>,
@@ -161,7 +161,7 @@ impl Examiner {
 ///
 /// Containers are attached when they are created, and reattaching one would disrupt its clients.
 /// Only the operator can change the host's firewall.
-fn can_be_mended(found: &[Drift]) -> bool {
+fn is_repairable(found: &[Drift]) -> bool {
     let left_alone = [Part::Container, Part::HostFirewall].map(|part| part.to_string());
     found.iter().any(|drift| !left_alone.contains(&drift.part))
 }
@@ -196,7 +196,7 @@ fn of_networks(assignment: &Assignment, found: &[EngineNetwork]) -> Vec<Drift> {
     let missing = overlays
         .chain(local)
         .filter(|(id, _)| !there.contains(id))
-        .map(|(_, name)| format!("make the engine's network for {name}"));
+        .map(|(_, name)| format!("create the engine's network for {name}"));
     let left_over = found
         .iter()
         .filter(|it| it.network.is_some_and(|id| !wanted.contains(&id)))
@@ -268,9 +268,9 @@ mod tests {
         let found = of_networks(&assignment, &there);
         let what: Vec<&str> = found.iter().map(|it| it.what.as_str()).collect();
         let name = &assignment.networks[0].name;
-        let make = format!("make the engine's network for {name}");
+        let make = format!("create the engine's network for {name}");
         assert_eq!(what, [&make, "remove the engine's network old"]);
-        assert!(can_be_mended(&found));
+        assert!(is_repairable(&found));
     }
 
     #[test]
@@ -302,7 +302,7 @@ mod tests {
         let told = found(view(strange, running));
         assert_eq!(told.len(), others + 1);
         assert!(told[0].what.contains("has 192.0.2.1 on"), "{told:?}");
-        assert!(!can_be_mended(&told));
+        assert!(!is_repairable(&told));
         // A container that is only created has no address yet.
         assert_eq!(found(view(strange, Phase::Created)), []);
     }

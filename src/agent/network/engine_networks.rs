@@ -2,7 +2,7 @@
 //!
 //! They are created when assigned, verified again when their state is in doubt, and removed once
 //! they are unassigned and no container uses them. Engine calls run in the background, and the
-//! `Keeper` that owns this state is woken when one completes.
+//! reconciler that owns this state is woken when one completes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,11 +22,11 @@ use crate::backoff::Backoff;
 /// Initial and maximum backoff after a failure.
 const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
 
-pub(crate) struct Carriers {
+pub(crate) struct EngineNetworks {
     cluster: ClusterId,
     underlay: Underlay,
     runtime: Arc<dyn Runtime>,
-    known: BTreeMap<NetworkId, Carrier>,
+    known: BTreeMap<NetworkId, TrackedNetwork>,
     removing: BTreeSet<NetworkId>,
     jobs: JoinSet<Done>,
     /// The earliest time to check for networks that are no longer needed.
@@ -50,15 +50,15 @@ impl DesiredNetwork {
     }
 }
 
-struct Carrier {
+struct TrackedNetwork {
     want: DesiredNetwork,
-    state: CarrierState,
+    state: NetworkState,
     backoff: Backoff,
 }
 
-enum CarrierState {
+enum NetworkState {
     /// An engine call is in progress. `was_present` is set if it only verifies an existing network.
-    Asked {
+    InProgress {
         was_present: bool,
     },
     Present,
@@ -75,7 +75,7 @@ enum Done {
     Removed(NetworkId, Result<(), RuntimeError>),
 }
 
-impl Carriers {
+impl EngineNetworks {
     pub(crate) fn new(cluster: ClusterId, underlay: Underlay, runtime: Arc<dyn Runtime>) -> Self {
         Self {
             cluster,
@@ -108,11 +108,11 @@ impl Carriers {
                     .known
                     .remove(&id)
                     .map_or_else(|| Backoff::new(RETRY.0, RETRY.1), |known| known.backoff);
-                self.ask(&want);
-                let state = CarrierState::Asked { was_present: false };
+                self.ensure(&want);
+                let state = NetworkState::InProgress { was_present: false };
                 self.known.insert(
                     id,
-                    Carrier {
+                    TrackedNetwork {
                         want,
                         state,
                         backoff,
@@ -151,14 +151,14 @@ impl Carriers {
     fn is_due(&self, want: &DesiredNetwork, now: Instant) -> bool {
         match self.known.get(&want.id()) {
             None => true,
-            Some(carrier) if carrier.want != *want => true,
-            Some(carrier) => {
-                matches!(&carrier.state, CarrierState::Failed { until, .. } if *until <= now)
+            Some(tracked) if tracked.want != *want => true,
+            Some(tracked) => {
+                matches!(&tracked.state, NetworkState::Failed { until, .. } if *until <= now)
             }
         }
     }
 
-    fn ask(&mut self, want: &DesiredNetwork) {
+    fn ensure(&mut self, want: &DesiredNetwork) {
         let (runtime, want) = (self.runtime.clone(), want.clone());
         self.jobs.spawn(async move {
             let result = match &want {
@@ -171,17 +171,17 @@ impl Carriers {
 
     /// Verifies every network with the engine again. A network that was present is assumed to stay
     /// present until the engine reports otherwise.
-    pub(crate) fn ask_again(&mut self) {
+    pub(crate) fn verify_again(&mut self) {
         let mut asked = Vec::new();
-        for carrier in self.known.values_mut() {
-            let was_present = matches!(carrier.state, CarrierState::Present);
-            if !matches!(carrier.state, CarrierState::Asked { .. }) {
-                carrier.state = CarrierState::Asked { was_present };
-                asked.push(carrier.want.clone());
+        for tracked in self.known.values_mut() {
+            let was_present = matches!(tracked.state, NetworkState::Present);
+            if !matches!(tracked.state, NetworkState::InProgress { .. }) {
+                tracked.state = NetworkState::InProgress { was_present };
+                asked.push(tracked.want.clone());
             }
         }
         for want in &asked {
-            self.ask(want);
+            self.ensure(want);
         }
     }
 
@@ -197,18 +197,18 @@ impl Carriers {
 
     /// Returns the networks that exist in the engine.
     pub(crate) fn present(&self) -> BTreeSet<NetworkId> {
-        let present = self.known.iter().filter(|(_, carrier)| {
+        let present = self.known.iter().filter(|(_, tracked)| {
             matches!(
-                carrier.state,
-                CarrierState::Present | CarrierState::Asked { was_present: true }
+                tracked.state,
+                NetworkState::Present | NetworkState::InProgress { was_present: true }
             )
         });
         present.map(|(network, _)| *network).collect()
     }
 
-    pub(crate) fn is_asking(&self) -> bool {
-        let mut states = self.known.values().map(|carrier| &carrier.state);
-        states.any(|state| matches!(state, CarrierState::Asked { .. }))
+    pub(crate) fn is_verifying(&self) -> bool {
+        let mut states = self.known.values().map(|tracked| &tracked.state);
+        states.any(|state| matches!(state, NetworkState::InProgress { .. }))
     }
 
     /// Returns the error of each network that could not be created.
@@ -216,8 +216,8 @@ impl Carriers {
         let failed = self
             .known
             .iter()
-            .filter_map(|(network, carrier)| match &carrier.state {
-                CarrierState::Failed { reason, .. } => Some((*network, reason.clone())),
+            .filter_map(|(network, tracked)| match &tracked.state {
+                NetworkState::Failed { reason, .. } => Some((*network, reason.clone())),
                 _ => None,
             });
         failed.collect()
@@ -225,23 +225,23 @@ impl Carriers {
 
     /// Returns the time of the next retry.
     pub(crate) fn next_try(&self) -> Option<Instant> {
-        let carriers = self
+        let engine_networks = self
             .known
             .iter()
             .filter(|(network, _)| !self.removing.contains(network))
-            .filter_map(|(_, carrier)| match &carrier.state {
-                CarrierState::Failed { until, .. } => Some(*until),
+            .filter_map(|(_, tracked)| match &tracked.state {
+                NetworkState::Failed { until, .. } => Some(*until),
                 _ => None,
             });
         let tidy = self.tidy_at.filter(|_| !self.listing);
-        carriers.chain(tidy).min()
+        engine_networks.chain(tidy).min()
     }
 
     /// Waits for an engine call to complete and records its result. Cancel safe.
     pub(crate) async fn progress(&mut self, assignment: Option<&Assignment>) {
         match self.jobs.join_next().await {
             Some(Ok(done)) => self.note(assignment, done),
-            Some(Err(error)) => tracing::error!(%error, "a call to the engine died"),
+            Some(Err(error)) => tracing::error!(%error, "an engine call panicked or was cancelled"),
             None => std::future::pending().await,
         }
     }
@@ -265,7 +265,7 @@ impl Carriers {
                     // Usually a container still uses it. Its worker signals when the container is
                     // gone.
                     self.tidy_at = Some(Instant::now() + RETRY.1);
-                    tracing::debug!(%error, %network, "an engine network stays for now");
+                    tracing::debug!(%error, %network, "cannot remove an engine network yet");
                 }
             }
         }
@@ -273,20 +273,20 @@ impl Carriers {
 
     fn note_ensured(&mut self, asked: &DesiredNetwork, result: Result<(), RuntimeError>) {
         let known = self.known.get_mut(&asked.id());
-        let Some(carrier) = known.filter(|carrier| carrier.want == *asked) else {
+        let Some(tracked) = known.filter(|tracked| tracked.want == *asked) else {
             // The network was unassigned or changed during the call.
             return;
         };
-        let was_present = matches!(carrier.state, CarrierState::Asked { was_present: true });
-        carrier.state = match result {
+        let was_present = matches!(tracked.state, NetworkState::InProgress { was_present: true });
+        tracked.state = match result {
             Ok(()) => {
-                carrier.backoff.reset();
-                CarrierState::Present
+                tracked.backoff.reset();
+                NetworkState::Present
             }
             // The engine is unavailable, but an existing network keeps working without it.
-            Err(error) if was_present && error.is_passing() => CarrierState::Present,
-            Err(error) => CarrierState::Failed {
-                until: Instant::now() + carrier.backoff.pause(),
+            Err(error) if was_present && error.is_passing() => NetworkState::Present,
+            Err(error) => NetworkState::Failed {
+                until: Instant::now() + tracked.backoff.pause(),
                 reason: error.to_string(),
             },
         };

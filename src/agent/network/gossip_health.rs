@@ -28,25 +28,25 @@ pub struct GossipHealth {
 
 /// The reasons to remove a serving endpoint from this node's tables.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Out {
+pub struct Exclusions {
     /// Tasks whose containers are not running. Their connections are cut.
     pub dead: BTreeSet<TaskId>,
     /// Unresponsive nodes. Existing connections to their tasks are kept, but no new ones are sent.
     pub silent: BTreeMap<NodeId, Silence>,
 }
 
-impl Out {
+impl Exclusions {
     /// Combines gossip with `here`, the dead tasks of this node.
-    pub fn new(here: BTreeSet<TaskId>, hearsay: &GossipHealth, assignment: &Assignment) -> Self {
-        let mut silent = hearsay.nodes.clone();
+    pub fn new(here: BTreeSet<TaskId>, gossip: &GossipHealth, assignment: &Assignment) -> Self {
+        let mut silent = gossip.nodes.clone();
         // This node is alive, whatever others report.
         silent.remove(&assignment.node);
         let said = |endpoint: &&NetworkEndpoint| {
             let said = (endpoint.node, endpoint.task);
-            endpoint.node != assignment.node && hearsay.dead.contains(&said)
+            endpoint.node != assignment.node && gossip.dead.contains(&said)
         };
         let mut dead = here;
-        if !hearsay.dead.is_empty() {
+        if !gossip.dead.is_empty() {
             // Accept a node's reports only about its own tasks.
             dead.extend(endpoints(assignment).filter(said).map(|it| it.task));
         }

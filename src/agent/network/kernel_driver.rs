@@ -72,7 +72,7 @@ impl NetworkDriver for NetDriver {
     async fn callers(&self, containers: BTreeSet<IpAddr>) -> Option<BTreeMap<IpAddr, u64>> {
         let counted = swarmr_net::balance::callers(containers).await;
         counted
-            .inspect_err(|error| tracing::debug!(%error, "callers are not counted"))
+            .inspect_err(|error| tracing::debug!(%error, "cannot count inbound connections"))
             .ok()
     }
 

@@ -1,4 +1,4 @@
-//! The DNS names of services, tasks and standalone containers on each overlay. Pure.
+//! The DNS names of services, tasks and standalone containers on each overlay.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
@@ -8,10 +8,10 @@ use swarmr_spec::service::Protocol;
 use swarmr_state::assignment::{AssignedNetwork, NetworkEndpoint, NetworkService, ServicePort};
 
 use super::desired::{net_subnet, serving_addresses, silence};
-use super::gossip_health::{Out, Silence};
+use super::gossip_health::{Exclusions, Silence};
 
 /// Builds the DNS records of each network. Tasks that `out` excludes are omitted from the answers.
-pub(crate) fn of(networks: &[AssignedNetwork], out: &Out) -> Vec<DnsNetwork> {
+pub(crate) fn of(networks: &[AssignedNetwork], out: &Exclusions) -> Vec<DnsNetwork> {
     let mut tables: Vec<DnsNetwork> = networks.iter().map(|it| table(it, out)).collect();
     let contested = contested_names(networks);
     if !contested.is_empty() {
@@ -22,7 +22,7 @@ pub(crate) fn of(networks: &[AssignedNetwork], out: &Out) -> Vec<DnsNetwork> {
     tables
 }
 
-fn table(network: &AssignedNetwork, out: &Out) -> DnsNetwork {
+fn table(network: &AssignedNetwork, out: &Exclusions) -> DnsNetwork {
     let mut records = Records::of(network.services.iter(), out);
     records.add_standalone(network, out);
     records.add_ipv6(network);
@@ -75,7 +75,7 @@ fn contested_names(networks: &[AssignedNetwork]) -> BTreeSet<String> {
 fn stack_names(
     network: &AssignedNetwork,
     contested: &BTreeSet<String>,
-    out: &Out,
+    out: &Exclusions,
 ) -> BTreeMap<String, StackNames> {
     let mut stacks: BTreeMap<&String, Vec<&NetworkService>> = BTreeMap::new();
     for service in &network.services {
@@ -111,7 +111,7 @@ struct Candidates {
 }
 
 impl Records {
-    fn of<'a>(services: impl Iterator<Item = &'a NetworkService>, out: &Out) -> Self {
+    fn of<'a>(services: impl Iterator<Item = &'a NetworkService>, out: &Exclusions) -> Self {
         let mut records = Self::default();
         let mut tasks: BTreeMap<String, Candidates> = BTreeMap::new();
         for service in services {
@@ -197,7 +197,7 @@ impl Records {
     }
 
     /// A standalone container cannot take over the name of a service or a task.
-    fn add_standalone(&mut self, network: &AssignedNetwork, out: &Out) {
+    fn add_standalone(&mut self, network: &AssignedNetwork, out: &Exclusions) {
         let mut standalone = Self::default();
         for (node, container) in &network.containers {
             let is_gone = out.silent.get(node) == Some(&Silence::Gone);

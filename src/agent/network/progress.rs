@@ -7,7 +7,7 @@ use swarmr_spec::NetworkId;
 use swarmr_state::assignment::Stamp;
 use tokio::sync::Notify;
 
-use crate::task::config::Order;
+use crate::task::config::TaskConfig;
 use crate::task::step::NetworksReady;
 
 /// Signals to the network reconciler.
@@ -42,9 +42,9 @@ pub(crate) struct Progress {
 
 impl Progress {
     /// Returns the readiness of the networks that one task needs.
-    pub(crate) fn ready_for(&self, order: &Order) -> NetworksReady {
-        let lacking = |set: &BTreeSet<NetworkId>| order.network_ids().find(|id| !set.contains(id));
-        let mut overlays = order.networks.iter();
+    pub(crate) fn ready_for(&self, config: &TaskConfig) -> NetworksReady {
+        let lacking = |set: &BTreeSet<NetworkId>| config.network_ids().find(|id| !set.contains(id));
+        let mut overlays = config.networks.iter();
         if let Some(network) = overlays.find(|network| network.engine_name.is_empty()) {
             return NetworksReady::Missing(self.problems.get(&network.id).cloned());
         }
@@ -55,7 +55,7 @@ impl Progress {
             let reason = self.problems.get(&network).or(self.apply_error.as_ref());
             return NetworksReady::Behind(reason.cloned());
         }
-        if order.networks.is_empty() || self.applied >= order.since {
+        if config.networks.is_empty() || self.applied >= config.since {
             NetworksReady::Ready
         } else {
             NetworksReady::Behind(self.apply_error.clone())

@@ -20,8 +20,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::conflicts::{refused_networks, without};
 use super::desired::{Paths, Underlay, wants};
-use super::engine_networks::Carriers;
-use super::gossip_health::{GossipHealth, Out};
+use super::engine_networks::EngineNetworks;
+use super::gossip_health::{GossipHealth, Exclusions};
 use super::progress::{Progress, Signals};
 use super::resolver::{self, LocalContainers};
 use super::standalone::Scan;
@@ -35,17 +35,17 @@ use crate::task::status_table::TaskStatusTable;
 const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
 
 /// The network reconciler's inputs and outputs.
-pub(crate) struct Keeper {
+pub(crate) struct NetworkReconciler {
     pub(crate) cluster: ClusterId,
     pub(crate) underlay: Underlay,
     pub(crate) keys: watch::Receiver<Arc<TunnelKeys>>,
     pub(crate) paths: watch::Receiver<Arc<Paths>>,
     pub(crate) runtime: Arc<dyn Runtime>,
     pub(crate) driver: Arc<dyn NetworkDriver>,
-    pub(crate) board: Arc<TaskStatusTable>,
+    pub(crate) statuses: Arc<TaskStatusTable>,
     pub(crate) assignment: watch::Receiver<Option<Arc<Assignment>>>,
     pub(crate) engine: watch::Receiver<EngineState>,
-    pub(crate) hearsay: watch::Receiver<Arc<GossipHealth>>,
+    pub(crate) gossip: watch::Receiver<Arc<GossipHealth>>,
     pub(crate) machine: watch::Receiver<NodeDescription>,
     pub(crate) standalone: watch::Receiver<Arc<Scan>>,
     pub(crate) signals: Arc<Signals>,
@@ -78,9 +78,9 @@ struct Tables {
     reconcile: bool,
 }
 
-impl Keeper {
+impl NetworkReconciler {
     pub(crate) async fn run(mut self, stop: CancellationToken) {
-        let mut carriers = Carriers::new(self.cluster, self.underlay.clone(), self.runtime.clone());
+        let mut engine_networks = EngineNetworks::new(self.cluster, self.underlay.clone(), self.runtime.clone());
         let mut tables = Tables {
             wants: None,
             in_force: BTreeSet::new(),
@@ -94,67 +94,67 @@ impl Keeper {
             reconcile: false,
         };
         let mut epoch = 0;
-        let mut dead = self.board.changes();
+        let mut dead = self.statuses.changes();
         loop {
             let assignment = self.assignment.borrow_and_update().clone();
             dead.mark_unchanged();
-            let hearsay = self.hearsay.borrow_and_update().clone();
+            let gossip = self.gossip.borrow_and_update().clone();
             self.underlay.paths = self.paths.borrow_and_update().clone();
-            carriers.set_paths(self.underlay.paths.clone());
+            engine_networks.set_paths(self.underlay.paths.clone());
             let machine = self.machine.borrow_and_update().clone();
             let scan = self.standalone.borrow_and_update().clone();
             let assignment = assignment.as_deref().map(|assignment| {
                 tables.refused = refused_networks(assignment, &machine, |task| {
-                    let facts = self.board.facts_of(task);
-                    facts.is_some_and(|it| it.was_started() && !it.has_ended())
+                    let record = self.statuses.record_of(task);
+                    record.is_some_and(|it| it.was_started() && !it.has_ended())
                 });
                 without(assignment, &tables.refused.keys().copied().collect())
             });
             if let Some(assignment) = &assignment {
-                self.follow_engine(&mut epoch, &mut carriers, &mut tables);
-                carriers.follow(assignment);
+                self.follow_engine(&mut epoch, &mut engine_networks, &mut tables);
+                engine_networks.follow(assignment);
                 // Containers can be created while the tables are being written.
-                self.publish(&carriers, &tables, None);
-                let out = Out::new(self.board.dead(), &hearsay, assignment);
+                self.publish(&engine_networks, &tables, None);
+                let out = Exclusions::new(self.statuses.dead(), &gossip, assignment);
                 let wanted = self.desired(assignment, &out, &machine, &scan);
-                let stamp = self.apply(&carriers, &mut tables, assignment, wanted).await;
+                let stamp = self.apply(&engine_networks, &mut tables, assignment, wanted).await;
                 if stamp.is_some() {
                     tables.scan = scan.number;
                 }
-                self.publish(&carriers, &tables, stamp);
+                self.publish(&engine_networks, &tables, stamp);
             }
-            let next_try = carriers.next_try().into_iter().chain(tables.again_at).min();
+            let next_try = engine_networks.next_try().into_iter().chain(tables.again_at).min();
             let next_try = next_try.filter(|_| assignment.is_some());
             tokio::select! {
                 () = stop.cancelled() => return,
                 Ok(()) = self.assignment.changed() => {}
                 Ok(()) = dead.changed() => {}
-                Ok(()) = self.hearsay.changed() => {}
+                Ok(()) = self.gossip.changed() => {}
                 Ok(()) = self.keys.changed() => {}
                 Ok(()) = self.paths.changed() => {}
                 Ok(()) = self.machine.changed() => {}
                 Ok(()) = self.standalone.changed() => {}
                 Ok(()) = self.engine.changed() => {}
-                () = self.signals.missing.notified() => carriers.ask_again(),
-                () = self.signals.released.notified() => carriers.released(),
+                () = self.signals.missing.notified() => engine_networks.verify_again(),
+                () = self.signals.released.notified() => engine_networks.released(),
                 () = self.signals.doubted.notified() => {
-                    carriers.ask_again();
-                    carriers.tidy();
+                    engine_networks.verify_again();
+                    engine_networks.tidy();
                     tables.reconcile = tables.wants.is_some();
                 }
-                () = carriers.progress(assignment.as_deref()) => {}
+                () = engine_networks.progress(assignment.as_deref()) => {}
                 () = at(next_try) => {}
             }
         }
     }
 
     /// Verifies all networks again after the engine has been unavailable.
-    fn follow_engine(&mut self, epoch: &mut u64, carriers: &mut Carriers, tables: &mut Tables) {
+    fn follow_engine(&mut self, epoch: &mut u64, engine_networks: &mut EngineNetworks, tables: &mut Tables) {
         let engine = self.engine.borrow_and_update().clone();
         if engine.up && engine.epoch != *epoch {
             *epoch = engine.epoch;
-            carriers.tidy();
-            carriers.ask_again();
+            engine_networks.tidy();
+            engine_networks.verify_again();
             tables.reconcile = tables.wants.is_some();
         }
     }
@@ -163,14 +163,14 @@ impl Keeper {
     fn desired(
         &mut self,
         assignment: &Assignment,
-        out: &Out,
+        out: &Exclusions,
         machine: &NodeDescription,
         scan: &Scan,
     ) -> NetworkWants {
         self.underlay.tunnel_keys = self.keys.borrow_and_update().secrets();
         self.underlay.is_behind_nat = machine.host_network.lacks(assignment.data_path_addr);
         let mut desired = wants(assignment, out, &self.underlay);
-        let running = self.board.running().into_iter();
+        let running = self.statuses.running().into_iter();
         let containers = LocalContainers {
             task_pids: running.map(|(task, it)| (task, it.pid)).collect(),
             standalone: &scan.containers,
@@ -183,18 +183,18 @@ impl Keeper {
     /// `None` on failure.
     async fn apply(
         &mut self,
-        carriers: &Carriers,
+        engine_networks: &EngineNetworks,
         tables: &mut Tables,
         assignment: &Assignment,
         wanted: NetworkWants,
     ) -> Option<Stamp> {
-        let present = carriers.present();
+        let present = engine_networks.present();
         tables.in_force.retain(|network| present.contains(network));
         let unchanged = tables.wants.as_ref() == Some(&wanted);
         let is_retrying = tables.error.is_some() || !tables.problems.is_empty();
         let due = tables.again_at.is_some_and(|at| at <= Instant::now())
             || !is_retrying && !present.is_subset(&tables.in_force);
-        let reconcile = tables.reconcile && !carriers.is_asking();
+        let reconcile = tables.reconcile && !engine_networks.is_verifying();
         if unchanged && !due && !reconcile {
             return tables.error.is_none().then_some(assignment.stamp);
         }
@@ -271,12 +271,12 @@ impl Keeper {
         }
     }
 
-    fn publish(&self, carriers: &Carriers, tables: &Tables, stamp: Option<Stamp>) {
+    fn publish(&self, engine_networks: &EngineNetworks, tables: &Tables, stamp: Option<Stamp>) {
         let mut problems = tables.problems.clone();
-        problems.extend(carriers.problems());
+        problems.extend(engine_networks.problems());
         problems.extend(tables.refused.clone());
         self.publish_troubles(tables, &problems);
-        let present = carriers.present();
+        let present = engine_networks.present();
         let in_force = tables.in_force.intersection(&present).copied().collect();
         self.progress.send_if_modified(|progress| {
             let next = Progress {
@@ -304,7 +304,7 @@ impl Keeper {
         let next: Vec<String> = all.cloned().collect();
         self.troubles.send_if_modified(|troubles| {
             for trouble in next.iter().filter(|trouble| !troubles.contains(trouble)) {
-                tracing::warn!(%trouble, "the network is not as wanted");
+                tracing::warn!(%trouble, "cannot apply part of the network configuration");
             }
             replace(troubles, next)
         });

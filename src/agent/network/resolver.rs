@@ -1,5 +1,5 @@
 //! How the node's resolver treats each local container: its stack, its upstream servers, and
-//! whether its queries must bypass the engine's embedded resolver. Pure.
+//! whether its queries must bypass the engine's embedded resolver.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

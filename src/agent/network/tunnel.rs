@@ -1,4 +1,4 @@
-//! Computes this node's desired WireGuard configuration from its assignment. Pure.
+//! Computes this node's desired WireGuard configuration from its assignment.
 
 use std::net::SocketAddrV4;
 

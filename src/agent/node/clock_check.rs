@@ -9,9 +9,9 @@ const SAMPLES: usize = 9;
 /// Minimum number of samples for a verdict. A single one may be skewed by a one-way delay.
 pub(crate) const SAMPLES_MIN: usize = 4;
 /// Skew above which it is reported, because it affects schedules and certificates.
-const MOST_APART: Nanos = Nanos::from_secs(2);
+const REPORT_THRESHOLD: Nanos = Nanos::from_secs(2);
 /// Skew below which an earlier report is withdrawn.
-const WELL: Nanos = Nanos::from_secs(1);
+const CLEAR_THRESHOLD: Nanos = Nanos::from_secs(1);
 
 /// The most recent samples.
 #[derive(Debug, Default)]
@@ -56,8 +56,8 @@ impl ClockCheck {
             return before;
         };
         let certain = best.ahead.0.saturating_abs() - best.round_trip.0 / 2;
-        let allowed = if before.is_some() { WELL } else { MOST_APART };
-        let differs = |told: &Nanos| told.0.saturating_sub(best.ahead.0).saturating_abs() >= WELL.0;
+        let allowed = if before.is_some() { CLEAR_THRESHOLD } else { REPORT_THRESHOLD };
+        let differs = |told: &Nanos| told.0.saturating_sub(best.ahead.0).saturating_abs() >= CLEAR_THRESHOLD.0;
         let told = before.filter(|told| !differs(told));
         (certain > allowed.0).then(|| told.unwrap_or(best.ahead))
     }

@@ -33,7 +33,7 @@ pub struct EngineState {
 
 /// A notification from the watcher to the agent.
 #[derive(Debug)]
-pub(crate) enum EngineNews {
+pub(crate) enum EngineUpdate {
     /// The watcher has connected or reconnected. Lists the cluster's containers.
     Back(Vec<ListedContainer>),
     /// A periodic resync while the engine stayed up. Lists the cluster's containers.
@@ -46,7 +46,7 @@ pub(crate) struct Watcher {
     pub(crate) inventory: Inventory,
     pub(crate) runtime: Arc<dyn Runtime>,
     pub(crate) clock: Arc<dyn Clock>,
-    pub(crate) news: mpsc::Sender<EngineNews>,
+    pub(crate) updates: mpsc::Sender<EngineUpdate>,
     pub(crate) state: watch::Sender<EngineState>,
     pub(crate) machine: watch::Sender<NodeDescription>,
 }
@@ -61,7 +61,7 @@ impl Watcher {
                     Ok(()) => backoff.reset(),
                     Err(error) => self.down(error.to_string()),
                 }
-                if self.news.is_closed() {
+                if self.updates.is_closed() {
                     return;
                 }
                 tokio::time::sleep(backoff.pause()).await;
@@ -81,14 +81,14 @@ impl Watcher {
             tokio::try_join!(self.runtime.describe(), self.runtime.list(self.cluster))?;
         self.describe(machine);
         self.up();
-        self.tell(EngineNews::Back(containers)).await;
+        self.notify(EngineUpdate::Back(containers)).await;
         let mut compare = tokio::time::interval(COMPARE_EVERY);
         compare.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         compare.reset();
         loop {
             tokio::select! {
                 event = events.next() => match event {
-                    Some(event) => self.tell(EngineNews::Event(event)).await,
+                    Some(event) => self.notify(EngineUpdate::Event(event)).await,
                     None => {
                         self.down("the engine closed the connection".to_owned());
                         return Ok(());
@@ -98,7 +98,7 @@ impl Watcher {
                     let (machine, containers) =
                         tokio::try_join!(self.runtime.describe(), self.runtime.list(self.cluster))?;
                     self.describe(machine);
-                    self.tell(EngineNews::Compare(containers)).await;
+                    self.notify(EngineUpdate::Compare(containers)).await;
                 }
             }
         }
@@ -123,14 +123,14 @@ impl Watcher {
         });
     }
 
-    async fn tell(&self, news: EngineNews) {
+    async fn notify(&self, updates: EngineUpdate) {
         // The receiver is only dropped when the agent stops, which also ends this task.
-        let _ = self.news.send(news).await;
+        let _ = self.updates.send(updates).await;
     }
 
     fn up(&self) {
         self.state.send_modify(|state| {
-            tracing::info!("the container engine answers");
+            tracing::info!("connected to the container engine");
             state.up = true;
             state.epoch += 1;
             state.since = self.clock.now();
@@ -143,7 +143,7 @@ impl Watcher {
             if !state.up && state.reason == reason {
                 return false;
             }
-            tracing::warn!(%reason, "the container engine does not answer");
+            tracing::warn!(%reason, "the container engine is not responding");
             state.up = false;
             state.since = self.clock.now();
             state.reason = reason;

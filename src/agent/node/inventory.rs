@@ -10,7 +10,7 @@ use swarmr_spec::generic::GenericResource;
 use swarmr_state::objects::node::NodeDescription;
 
 /// Devices searched for on every host: (kind, pattern, driver, whether tasks can share them).
-const USUAL: [(&str, &str, &str, bool); 11] = [
+const BUILT_IN_KINDS: [(&str, &str, &str, bool); 11] = [
     ("gpu", "/dev/nvidia*", "nvidia", false),
     ("dri", "/dev/dri/*", "", true),
     ("kfd", "/dev/kfd", "", true),
@@ -54,7 +54,7 @@ impl Inventory {
     }
 
     fn devices(&self) -> Vec<Device> {
-        let usual = USUAL.map(|(kind, pattern, driver, shared)| DeviceKind {
+        let usual = BUILT_IN_KINDS.map(|(kind, pattern, driver, shared)| DeviceKind {
             kind: kind.to_owned(),
             pattern: pattern.to_owned(),
             driver: driver.to_owned(),

@@ -6,16 +6,16 @@ use std::io::ErrorKind;
 use tokio::sync::Semaphore;
 
 /// Limits concurrent checks, because a network file system can hang and block a thread.
-static PLACES: Semaphore = Semaphore::const_new(4);
+static PERMITS: Semaphore = Semaphore::const_new(4);
 /// Maximum number of paths per check, which is more than a service mounts.
-const MOST: usize = 256;
+const PATHS_MAX: usize = 256;
 
 /// Returns the paths that do not exist. Paths that cannot be checked are not reported.
 pub(crate) async fn missing(mut paths: Vec<String>) -> Vec<String> {
-    let Ok(place) = PLACES.try_acquire() else {
+    let Ok(place) = PERMITS.try_acquire() else {
         return Vec::new();
     };
-    paths.truncate(MOST);
+    paths.truncate(PATHS_MAX);
     let looking = tokio::task::spawn_blocking(move || {
         paths.retain(|path| fs::metadata(path).is_err_and(|it| it.kind() == ErrorKind::NotFound));
         drop(place);

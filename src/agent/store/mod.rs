@@ -24,7 +24,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::tunnel_keys::TunnelKeys;
 use crate::task::status_table::TaskStatusTable;
-use crate::task::step::Facts;
+use crate::task::step::TaskRecord;
 
 /// The version of the directory layout. Any other version is rejected.
 const VERSION: &str = "1\n";
@@ -58,8 +58,7 @@ pub enum StoreError {
         source: io::Error,
     },
     #[error(
-        "{} says version {found:?}, this build reads {VERSION:?}: it belongs to another version \
-         of swarmr",
+        "{} has format version {found:?}, expected {VERSION:?}: it was written by another version of swarmr",
         path.display()
     )]
     Version { path: PathBuf, found: String },
@@ -67,14 +66,14 @@ pub enum StoreError {
 
 /// The state loaded from disk.
 #[derive(Debug, Default)]
-pub(crate) struct Kept {
+pub(crate) struct PersistedState {
     pub(crate) assignment: Option<Assignment>,
-    pub(crate) facts: BTreeMap<TaskId, Facts>,
+    pub(crate) records: BTreeMap<TaskId, TaskRecord>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct KeptFacts {
-    tasks: Vec<(TaskId, Facts)>,
+pub(crate) struct PersistedTasks {
+    tasks: Vec<(TaskId, TaskRecord)>,
 }
 
 /// The agent's directory.
@@ -90,14 +89,14 @@ impl Store {
     pub(crate) fn open(
         dir: PathBuf,
         vault: Option<Arc<dyn Vault>>,
-    ) -> Result<(Self, Kept), StoreError> {
+    ) -> Result<(Self, PersistedState), StoreError> {
         fs::create_dir_all(&dir).map_err(|source| error("create", &dir, source))?;
         let store = Self { dir, vault };
         store.check_version()?;
-        let kept = Kept {
+        let kept = PersistedState {
             assignment: store.read(ASSIGNMENT),
-            facts: store
-                .read::<KeptFacts>(TASKS)
+            records: store
+                .read::<PersistedTasks>(TASKS)
                 .unwrap_or_default()
                 .tasks
                 .into_iter()
@@ -137,13 +136,13 @@ impl Store {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return None,
             Err(error) => {
-                tracing::warn!(path = %path.display(), %error, "cannot be read, starting without");
+                tracing::warn!(path = %path.display(), %error, "cannot read an agent state file; starting without it");
                 return None;
             }
         };
         codec::decode(&bytes)
             .inspect_err(|error| {
-                tracing::warn!(path = %path.display(), %error, "cannot be read, starting without");
+                tracing::warn!(path = %path.display(), %error, "cannot read an agent state file; starting without it");
             })
             .ok()
     }
@@ -158,7 +157,7 @@ impl Store {
             })
             .and_then(|bytes| write_whole(&path, &bytes));
         if let Err(error) = written {
-            tracing::error!(path = %path.display(), %error, "cannot be written");
+            tracing::error!(path = %path.display(), %error, "cannot write an agent state file");
         }
     }
 }
@@ -209,10 +208,10 @@ pub(crate) async fn keep(
     store: Store,
     mut written: Option<Arc<Assignment>>,
     mut assignment: watch::Receiver<Option<Arc<Assignment>>>,
-    board: Arc<TaskStatusTable>,
+    statuses: Arc<TaskStatusTable>,
     stop: CancellationToken,
 ) {
-    let mut changes = board.changes();
+    let mut changes = statuses.changes();
     loop {
         let stopping = tokio::select! {
             () = stop.cancelled() => true,
@@ -232,8 +231,8 @@ pub(crate) async fn keep(
             (Some(newest), Some(written)) => !Arc::ptr_eq(newest, written),
             (newest, _) => newest.is_some(),
         };
-        let facts = KeptFacts {
-            tasks: board.facts().into_iter().collect(),
+        let records = PersistedTasks {
+            tasks: statuses.records().into_iter().collect(),
         };
         let to_write = newest.clone().filter(|_| news);
         let store = store.clone();
@@ -241,7 +240,7 @@ pub(crate) async fn keep(
             if let Some(assignment) = to_write {
                 store.write(ASSIGNMENT, &without_payloads(&assignment));
             }
-            store.write(TASKS, &facts);
+            store.write(TASKS, &records);
         })
         .await;
         if done.is_ok() {
@@ -263,14 +262,14 @@ mod tests {
     fn what_was_written_is_read_again() {
         let dir = tempfile::tempdir().unwrap();
         let (store, kept) = Store::open(dir.path().join("agent"), None).unwrap();
-        assert!(kept.assignment.is_none() && kept.facts.is_empty());
+        assert!(kept.assignment.is_none() && kept.records.is_empty());
         let task = TaskId::from_bits(7);
-        let facts = KeptFacts {
-            tasks: vec![(task, Facts::new(Timestamp(3)))],
+        let records = PersistedTasks {
+            tasks: vec![(task, TaskRecord::new(Timestamp(3)))],
         };
-        store.write(TASKS, &facts);
+        store.write(TASKS, &records);
         let (_, kept) = Store::open(dir.path().join("agent"), None).unwrap();
-        assert_eq!(kept.facts.get(&task), Some(&Facts::new(Timestamp(3))));
+        assert_eq!(kept.records.get(&task), Some(&TaskRecord::new(Timestamp(3))));
     }
 
     #[test]
@@ -298,14 +297,14 @@ mod tests {
             let value: T = codec::decode(bytes)?;
             Ok(codec::encode(&value).unwrap())
         }
-        let facts = KeptFacts {
-            tasks: vec![(TaskId::from_bits(7), Facts::new(Timestamp(3)))],
+        let records = PersistedTasks {
+            tasks: vec![(TaskId::from_bits(7), TaskRecord::new(Timestamp(3)))],
         };
         let key = serde_json::json!([{"key": "ab".repeat(32), "since": Timestamp(3)}]);
         let keys: TunnelKeys = serde_json::from_value(key).unwrap();
         let mut group = golden::Group::open("agent", golden::Form::Named);
-        let written = codec::encode(&facts).unwrap();
-        group.hold("tasks", written, again::<KeptFacts>);
+        let written = codec::encode(&records).unwrap();
+        group.hold("tasks", written, again::<PersistedTasks>);
         let written = codec::encode(&keys).unwrap();
         group.hold("tunnel", written, again::<TunnelKeys>);
         group.finish();

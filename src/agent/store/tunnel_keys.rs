@@ -20,14 +20,14 @@ const LIFETIME: Nanos = Nanos::from_secs(24 * 3600);
 /// How long the previous key stays valid, so that other nodes can learn the new one.
 const OVERLAP: Nanos = Nanos::from_secs(3600);
 /// Interval between checks for a due rotation.
-const LOOK_EVERY: Duration = Duration::from_secs(60);
+const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The keys of one node, newest first.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub(crate) struct TunnelKeys(Vec<KeptKey>);
+pub(crate) struct TunnelKeys(Vec<StoredKey>);
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct KeptKey {
+struct StoredKey {
     key: PrivateKey,
     since: Timestamp,
 }
@@ -38,10 +38,10 @@ impl TunnelKeys {
     /// learn it only from them.
     fn at(&self, now: Timestamp, known: &[TunnelKey], fresh: impl FnOnce() -> PrivateKey) -> Self {
         let mut keys = self.0.clone();
-        let made = |keys: &mut Vec<KeptKey>| {
+        let made = |keys: &mut Vec<StoredKey>| {
             keys.insert(
                 0,
-                KeptKey {
+                StoredKey {
                     key: fresh(),
                     since: now,
                 },
@@ -79,11 +79,11 @@ impl TunnelKeys {
 
 fn public(key: &PrivateKey) -> TunnelKey {
     let text = key.public().to_string();
-    TunnelKey::try_from(text).expect("both are 64 hexadecimal digits")
+    TunnelKey::try_from(text).expect("both key types are 64 hexadecimal digits")
 }
 
 /// Rotates the keys when they are due.
-pub(crate) struct KeyKeeper {
+pub(crate) struct KeyRotator {
     pub(crate) store: Store,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) port: u16,
@@ -93,7 +93,7 @@ pub(crate) struct KeyKeeper {
     pub(crate) machine: watch::Sender<NodeDescription>,
 }
 
-impl KeyKeeper {
+impl KeyRotator {
     /// Loads the stored keys, or generates a key if there are none.
     pub(crate) fn first(store: &Store, now: Timestamp) -> TunnelKeys {
         let kept: TunnelKeys = store.read_keys().unwrap_or_default();
@@ -105,7 +105,7 @@ impl KeyKeeper {
     }
 
     pub(crate) async fn run(mut self, stop: CancellationToken) {
-        let mut look = tokio::time::interval(LOOK_EVERY);
+        let mut look = tokio::time::interval(CHECK_INTERVAL);
         look.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             tokio::select! {
@@ -134,9 +134,9 @@ impl KeyKeeper {
         // use.
         let written = tokio::task::spawn_blocking(move || store.write_keys(&kept)).await;
         if let Err(error) = written {
-            tracing::error!(%error, "the tunnel's keys were not written");
+            tracing::error!(%error, "cannot save the WireGuard keys");
         }
-        tracing::info!("the tunnel's keys have changed");
+        tracing::info!("rotated the WireGuard keys");
         let end = keys.end(self.port);
         self.keys.send_replace(keys);
         self.machine

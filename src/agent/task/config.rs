@@ -1,4 +1,4 @@
-//! The self-contained part of an assignment that one task's worker receives. Pure.
+//! The self-contained part of an assignment that one task's worker receives.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -30,27 +30,27 @@ pub(crate) fn stage_of(name: &str) -> u32 {
 
 /// The desired state of a task's container.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) enum Wanted {
-    Assigned(Arc<Order>),
+pub(crate) enum DesiredTask {
+    Assigned(Arc<TaskConfig>),
     /// The task is no longer in the assignment, so everything that belongs to it must be removed.
     Gone,
 }
 
-impl Wanted {
+impl DesiredTask {
     pub(crate) fn is_strict(&self) -> bool {
         match self {
-            Self::Assigned(order) => order.is_strict(),
+            Self::Assigned(config) => config.is_strict(),
             Self::Gone => false,
         }
     }
 
     pub(crate) fn is_delayed(&self) -> bool {
-        matches!(self, Self::Assigned(order) if order.delay.is_some())
+        matches!(self, Self::Assigned(config) if config.delay.is_some())
     }
 
     pub(crate) fn want(&self) -> Option<DesiredPhase> {
         match self {
-            Self::Assigned(order) => Some(order.want),
+            Self::Assigned(config) => Some(config.want),
             Self::Gone => None,
         }
     }
@@ -58,7 +58,7 @@ impl Wanted {
 
 /// The configuration of one task on this node.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Order {
+pub(crate) struct TaskConfig {
     pub(crate) cluster: ClusterId,
     pub(crate) node: NodeId,
     pub(crate) hostname: String,
@@ -70,7 +70,7 @@ pub(crate) struct Order {
     pub(crate) delay: Option<PreparationDelay>,
     pub(crate) spec: Arc<ServiceSpec>,
     pub(crate) host_ports: Vec<PortConfig>,
-    pub(crate) networks: Vec<OrderNetwork>,
+    pub(crate) networks: Vec<TaskNetwork>,
     /// Its node-local networks, in the order of the spec.
     pub(crate) local_networks: Vec<Arc<LocalNetwork>>,
     /// The cluster's format level.
@@ -88,7 +88,7 @@ pub(crate) struct Order {
 
 /// A task's attachment to one overlay on this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct OrderNetwork {
+pub(crate) struct TaskNetwork {
     pub(crate) id: NetworkId,
     pub(crate) engine_name: String,
     pub(crate) address: Ipv4Addr,
@@ -97,7 +97,7 @@ pub(crate) struct OrderNetwork {
     pub(crate) internal: bool,
 }
 
-impl Order {
+impl TaskConfig {
     /// Returns Docker's name for the task, which is also its container's name.
     pub(crate) fn task_name(&self) -> String {
         format!("{}.{}.{}", self.spec.name, self.slot, self.task)
@@ -158,11 +158,11 @@ impl Order {
     }
 }
 
-/// Splits an assignment into one `Order` per task. Tasks whose spec is missing are skipped.
-pub(crate) fn orders(
+/// Splits an assignment into one `TaskConfig` per task. Tasks whose spec is missing are skipped.
+pub(crate) fn task_configs(
     assignment: &Assignment,
     since: impl Fn(TaskId) -> Stamp,
-) -> BTreeMap<TaskId, Order> {
+) -> BTreeMap<TaskId, TaskConfig> {
     let specs: BTreeMap<_, &AssignedSpec> = assignment
         .specs
         .iter()
@@ -183,7 +183,7 @@ pub(crate) fn orders(
                 .iter()
                 .map(|attachment| {
                     let network = networks.get(&attachment.network);
-                    OrderNetwork {
+                    TaskNetwork {
                         id: attachment.network,
                         engine_name: network.map_or_else(String::new, |network| {
                             engine_name(&network.name, network.id, network.internal)
@@ -195,7 +195,7 @@ pub(crate) fn orders(
                     }
                 })
                 .collect();
-            let order = Order {
+            let config = TaskConfig {
                 cluster: assignment.cluster,
                 node: assignment.node,
                 hostname: assignment.hostname.clone(),
@@ -220,7 +220,7 @@ pub(crate) fn orders(
                     .collect(),
                 since: since(task.id),
             };
-            Some((task.id, order))
+            Some((task.id, config))
         })
         .collect()
 }

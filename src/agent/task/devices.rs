@@ -1,14 +1,14 @@
-//! The devices that a task was given, as its container gets them. Pure.
+//! Converts a task's assigned devices to its container's device configuration.
 
 use swarmr_spec::device::{Device, DeviceMapping, DeviceRequest};
 
-use super::config::Order;
+use super::config::TaskConfig;
 
 const ALL_PERMISSIONS: &str = "rwm";
 
-/// Device nodes, and what is asked of the engine's drivers.
-pub(crate) fn given(order: &Order) -> (Vec<DeviceMapping>, Vec<DeviceRequest>) {
-    let extension = order.spec.extension();
+/// Returns the device mappings, and the requests to the engine's device drivers.
+pub(crate) fn given(config: &TaskConfig) -> (Vec<DeviceMapping>, Vec<DeviceRequest>) {
+    let extension = config.spec.extension();
     let mut mappings: Vec<DeviceMapping> = extension.devices.iter().map(complete).collect();
     let unscheduled = extension
         .host_config
@@ -19,7 +19,7 @@ pub(crate) fn given(order: &Order) -> (Vec<DeviceMapping>, Vec<DeviceRequest>) {
         let given = || {
             let of_request =
                 |it: &&swarmr_state::assignment::AssignedDevice| it.request == Some(place);
-            order.devices.iter().filter(of_request).map(|it| &it.device)
+            config.devices.iter().filter(of_request).map(|it| &it.device)
         };
         let driver = |device: &&Device| !device.driver.is_empty();
         mappings.extend(given().filter(|device| !driver(device)).map(node_of));

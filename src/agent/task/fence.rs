@@ -15,12 +15,12 @@ use swarmr_state::objects::fence::{ENDED_AFTER, PATIENCE};
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
-use super::step::Facts;
+use super::step::TaskRecord;
 use crate::network_driver::{NetworkDriver, NetworkError};
 
-/// Interval between expiry checks, which bounds how late expiry is noticed. See `state/fence.rs`
+/// Interval between expiry checks, which bounds how late expiry is noticed. See `swarmr_state::fence`
 /// for the time budget.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Whether tasks of strict services may run on this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,21 +45,21 @@ pub(crate) struct Fence {
     /// Signalled when a container no longer needs to be guarded.
     released: Notify,
     /// Serializes updates to the data path, so that the newest arrives last.
-    telling: tokio::sync::Mutex<()>,
+    syncing: tokio::sync::Mutex<()>,
 }
 
 impl Fence {
-    /// Creates the fence. `facts` holds the records of tasks that ran here before this process
+    /// Creates the fence. `records` describes the tasks that ran here before this process
     /// started.
     pub(crate) fn new(
         driver: Arc<dyn NetworkDriver>,
         assignment: Option<&Assignment>,
-        facts: &BTreeMap<TaskId, Facts>,
+        records: &BTreeMap<TaskId, TaskRecord>,
     ) -> Arc<Self> {
         let strict = assignment.into_iter().flat_map(Assignment::strict_tasks);
         let guarded = strict.filter_map(|task| {
-            let facts = facts.get(&task).filter(|facts| !facts.has_ended())?;
-            Some((task, facts.container.as_ref()?.id.to_string()))
+            let record = records.get(&task).filter(|record| !record.has_ended())?;
+            Some((task, record.container.as_ref()?.id.to_string()))
         });
         Arc::new(Self {
             driver,
@@ -68,7 +68,7 @@ impl Fence {
             permit: watch::Sender::new(Permit::Awaited),
             guarded: Mutex::new(guarded.collect()),
             released: Notify::new(),
-            telling: tokio::sync::Mutex::new(()),
+            syncing: tokio::sync::Mutex::new(()),
         })
     }
 
@@ -81,7 +81,7 @@ impl Fence {
             }
             later
         });
-        self.look();
+        self.check_expiry();
     }
 
     pub(crate) fn permit(&self) -> watch::Receiver<Permit> {
@@ -94,7 +94,7 @@ impl Fence {
         let known = self.guarded().insert(task, container.to_owned());
         match known.is_some_and(|known| known == container) {
             true => Ok(()),
-            false => self.tell().await.inspect_err(|_| {
+            false => self.sync().await.inspect_err(|_| {
                 self.guarded().remove(&task);
             }),
         }
@@ -111,20 +111,20 @@ impl Fence {
     pub(crate) async fn run(self: Arc<Self>, stop: CancellationToken) {
         let mut answers = self.answered.subscribe();
         loop {
-            let permitted = self.look() != Permit::Lost;
-            let told = tokio::select! {
+            let permitted = self.check_expiry() != Permit::Lost;
+            let synced = tokio::select! {
                 () = stop.cancelled() => return,
-                Ok(()) = answers.changed() => self.tell().await,
-                () = self.released.notified() => self.tell().await,
-                () = tokio::time::sleep(LOOK_EVERY), if permitted => Ok(()),
+                Ok(()) = answers.changed() => self.sync().await,
+                () = self.released.notified() => self.sync().await,
+                () = tokio::time::sleep(CHECK_INTERVAL), if permitted => Ok(()),
             };
-            if let Err(error) = told {
-                tracing::warn!(%error, "tasks that must not run twice are guarded by this process alone");
+            if let Err(error) = synced {
+                tracing::warn!(%error, "cannot update fencing in the data plane: only the daemon enforces it");
             }
         }
     }
 
-    fn look(&self) -> Permit {
+    fn check_expiry(&self) -> Permit {
         let answered = *self.answered.borrow();
         let since = answered.unwrap_or(self.began);
         let over = since.after(PATIENCE.to_std()) <= Moment::now();
@@ -143,8 +143,8 @@ impl Fence {
 
     /// Sends the guarded containers and their deadline to the data plane. Until a leader grants a
     /// lease, the deadline that a previous process set stays in effect.
-    async fn tell(&self) -> Result<(), NetworkError> {
-        let _one_at_a_time = self.telling.lock().await;
+    async fn sync(&self) -> Result<(), NetworkError> {
+        let _one_at_a_time = self.syncing.lock().await;
         let Some(answered) = *self.answered.borrow() else {
             return Ok(());
         };

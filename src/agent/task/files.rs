@@ -1,4 +1,4 @@
-//! Computes the contents of a container's secret and config files. Pure.
+//! Computes the contents of a container's secret and config files.
 
 use std::io;
 
@@ -8,7 +8,7 @@ use swarmr_spec::secret::SecretPayload;
 use swarmr_spec::template::{Ask, FileTemplateError, TemplateFields, expand_file};
 use swarmr_state::assignment::AssignedFile;
 
-use super::config::Order;
+use super::config::TaskConfig;
 
 /// A file as it appears in a container.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,9 +24,9 @@ pub(crate) struct ContainerFile {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum FileError {
     /// The content will arrive with the next assignment from a manager.
-    #[error("waiting for {kind} {name}: a manager has to send it, for nodes keep none on disk")]
+    #[error("waiting for a manager to send {kind} {name}, which workers do not store on disk")]
     Awaited { kind: &'static str, name: String },
-    #[error("{kind} {name} is not there any more: it was removed")]
+    #[error("{kind} {name} was removed")]
     Gone { kind: &'static str, name: String },
     #[error("{kind} {name}: {problem}")]
     Template {
@@ -34,9 +34,9 @@ pub(crate) enum FileError {
         name: String,
         problem: FileTemplateError,
     },
-    #[error("{kind} {name}: a template is text in UTF-8")]
+    #[error("{kind} {name}: a template must be valid UTF-8")]
     NoText { kind: &'static str, name: String },
-    #[error("secrets and configs cannot be kept in memory: {0}")]
+    #[error("cannot store secrets and configs in memory: {0}")]
     Memory(String),
 }
 
@@ -48,25 +48,25 @@ impl FileError {
 
 /// Maximum total size of a container's expanded templates. Each reference expands its template
 /// again.
-const FILLED_IN_BYTES_MAX: usize = 64 << 20;
+const EXPANDED_BYTES_MAX: usize = 64 << 20;
 
 /// Returns the files that `spec` references, with templates expanded. The spec's environment must
 /// already be complete.
 pub(crate) fn container_files(
-    order: &Order,
+    config: &TaskConfig,
     spec: &ContainerSpec,
     fields: &TemplateFields,
 ) -> Result<Vec<ContainerFile>, FileError> {
     let mut filled_in_bytes = 0;
     let files = spec.files().map(|reference| {
-        let file = find(order, &reference)?;
+        let file = find(config, &reference)?;
         let mut data = given(file, &reference)?.clone();
         if file.is_template {
-            data = filled_in(order, spec, fields, &reference, &data)?;
+            data = filled_in(config, spec, fields, &reference, &data)?;
             filled_in_bytes += data.expose().len();
         }
-        if filled_in_bytes > FILLED_IN_BYTES_MAX {
-            let why = format!("templates come to more than {FILLED_IN_BYTES_MAX} bytes");
+        if filled_in_bytes > EXPANDED_BYTES_MAX {
+            let why = format!("the expanded templates exceed {EXPANDED_BYTES_MAX} bytes");
             return Err(FileError::Memory(why));
         }
         Ok(ContainerFile {
@@ -80,8 +80,8 @@ pub(crate) fn container_files(
     files.collect()
 }
 
-fn find<'a>(order: &'a Order, reference: &FileReference) -> Result<&'a AssignedFile, FileError> {
-    let found = order.files.iter().find(|file| file.id == reference.id);
+fn find<'a>(config: &'a TaskConfig, reference: &FileReference) -> Result<&'a AssignedFile, FileError> {
+    let found = config.files.iter().find(|file| file.id == reference.id);
     found.ok_or_else(|| FileError::Gone {
         kind: reference.kind.word(),
         name: reference.name.clone(),
@@ -99,7 +99,7 @@ fn given<'a>(
 }
 
 fn filled_in(
-    order: &Order,
+    config: &TaskConfig,
     spec: &ContainerSpec,
     fields: &TemplateFields,
     template: &FileReference,
@@ -112,7 +112,7 @@ fn filled_in(
     // Included files are not expanded, even if they are templates, which rules out recursion.
     let file = |kind: FileKind, target: &str| {
         let named = |file: &FileReference| file.kind == kind && file.target == target;
-        let data = find(order, &spec.files().find(named)?)
+        let data = find(config, &spec.files().find(named)?)
             .ok()?
             .data
             .as_ref()?;

@@ -14,7 +14,7 @@ use swarmr_state::command::TaskReport;
 use swarmr_state::objects::task::ContainerStatus;
 use tokio::sync::{Notify, watch};
 
-use super::step::Facts;
+use super::step::TaskRecord;
 
 #[derive(Debug)]
 pub(crate) struct TaskStatusTable {
@@ -28,20 +28,20 @@ pub(crate) struct TaskStatusTable {
 
 #[derive(Debug)]
 struct Inner {
-    facts: BTreeMap<TaskId, Facts>,
+    records: BTreeMap<TaskId, TaskRecord>,
     unsent: BTreeSet<TaskId>,
     /// Tasks whose container ran and was later observed not to be running.
     dead: BTreeSet<TaskId>,
 }
 
 impl TaskStatusTable {
-    pub(crate) fn new(node: NodeId, facts: BTreeMap<TaskId, Facts>) -> Arc<Self> {
-        let ended = facts.iter().filter(|(_, facts)| facts.has_ended());
+    pub(crate) fn new(node: NodeId, records: BTreeMap<TaskId, TaskRecord>) -> Arc<Self> {
+        let ended = records.iter().filter(|(_, record)| record.has_ended());
         Arc::new(Self {
             node,
             inner: Mutex::new(Inner {
                 dead: ended.map(|(task, _)| *task).collect(),
-                facts,
+                records,
                 unsent: BTreeSet::new(),
             }),
             unsent: Notify::new(),
@@ -49,34 +49,34 @@ impl TaskStatusTable {
         })
     }
 
-    pub(crate) fn facts_of(&self, task: TaskId) -> Option<Facts> {
-        self.inner().facts.get(&task).cloned()
+    pub(crate) fn record_of(&self, task: TaskId) -> Option<TaskRecord> {
+        self.inner().records.get(&task).cloned()
     }
 
-    pub(crate) fn facts(&self) -> BTreeMap<TaskId, Facts> {
-        self.inner().facts.clone()
+    pub(crate) fn records(&self) -> BTreeMap<TaskId, TaskRecord> {
+        self.inner().records.clone()
     }
 
     /// Records a task's status, and queues a report if a reported field changed.
-    pub(crate) fn put(&self, task: TaskId, facts: &Facts) {
+    pub(crate) fn put(&self, task: TaskId, record: &TaskRecord) {
         let mut inner = self.inner();
-        let facts = &Facts {
-            signalled_at: inner.facts.get(&task).and_then(|known| known.signalled_at),
-            ..facts.clone()
+        let record = &TaskRecord {
+            signalled_at: inner.records.get(&task).and_then(|known| known.signalled_at),
+            ..record.clone()
         };
-        let before = inner.facts.insert(task, facts.clone());
-        if before.as_ref() == Some(facts) {
+        let before = inner.records.insert(task, record.clone());
+        if before.as_ref() == Some(record) {
             return;
         }
-        if facts.has_ended() {
+        if record.has_ended() {
             inner.dead.insert(task);
         }
-        let told = before.is_some_and(|before| same_news(&before, facts));
-        if !told {
+        let is_reported = before.is_some_and(|before| same_status(&before, record));
+        if !is_reported {
             inner.unsent.insert(task);
         }
         drop(inner);
-        if !told {
+        if !is_reported {
             self.unsent.notify_one();
         }
         self.count();
@@ -84,14 +84,14 @@ impl TaskStatusTable {
 
     /// Records that the engine has sent a task's container a signal, or is about to.
     pub(crate) fn note_signal(&self, task: TaskId, at: Timestamp) {
-        if let Some(facts) = self.inner().facts.get_mut(&task) {
-            facts.signalled_at = Some(at);
+        if let Some(record) = self.inner().records.get_mut(&task) {
+            record.signalled_at = Some(at);
         }
         self.count();
     }
 
     pub(crate) fn signalled_at(&self, task: TaskId) -> Option<Timestamp> {
-        self.inner().facts.get(&task)?.signalled_at
+        self.inner().records.get(&task)?.signalled_at
     }
 
     /// Marks a task's container as dead, or as running again.
@@ -116,7 +116,7 @@ impl TaskStatusTable {
         let mut inner = self.inner();
         inner.unsent.remove(&task);
         inner.dead.remove(&task);
-        let known = inner.facts.remove(&task).is_some();
+        let known = inner.records.remove(&task).is_some();
         drop(inner);
         if known {
             self.count();
@@ -126,9 +126,9 @@ impl TaskStatusTable {
     /// Returns the containers that are believed to be running.
     pub(crate) fn running(&self) -> Vec<(TaskId, ContainerStatus)> {
         let inner = self.inner();
-        let running = inner.facts.iter().filter_map(|(task, facts)| {
-            let container = facts.container.as_ref().filter(|it| it.pid > 0)?;
-            let runs = !facts.has_ended() && !inner.dead.contains(task);
+        let running = inner.records.iter().filter_map(|(task, record)| {
+            let container = record.container.as_ref().filter(|it| it.pid > 0)?;
+            let runs = !record.has_ended() && !inner.dead.contains(task);
             runs.then(|| (*task, container.clone()))
         });
         running.collect()
@@ -143,9 +143,9 @@ impl TaskStatusTable {
     pub(crate) fn full_report(&self) -> Vec<TaskReport> {
         let inner = self.inner();
         inner
-            .facts
+            .records
             .iter()
-            .map(|(task, facts)| self.report(*task, facts))
+            .map(|(task, record)| self.report(*task, record))
             .collect()
     }
 
@@ -166,19 +166,19 @@ impl TaskStatusTable {
         let unsent = std::mem::take(&mut inner.unsent);
         unsent
             .into_iter()
-            .filter_map(|task| Some(self.report(task, inner.facts.get(&task)?)))
+            .filter_map(|task| Some(self.report(task, inner.records.get(&task)?)))
             .collect()
     }
 
-    fn report(&self, task: TaskId, facts: &Facts) -> TaskReport {
+    fn report(&self, task: TaskId, record: &TaskRecord) -> TaskReport {
         TaskReport {
             node: self.node,
             task,
-            state: facts.state,
-            at: facts.at,
-            message: facts.message.clone(),
-            err: facts.err.clone(),
-            container: facts.container.clone(),
+            state: record.state,
+            at: record.at,
+            message: record.message.clone(),
+            err: record.err.clone(),
+            container: record.container.clone(),
         }
     }
 
@@ -193,7 +193,7 @@ impl TaskStatusTable {
 }
 
 /// Returns whether the two records agree in state, message, error and container.
-fn same_news(before: &Facts, now: &Facts) -> bool {
+fn same_status(before: &TaskRecord, now: &TaskRecord) -> bool {
     before.state == now.state
         && before.message == now.message
         && before.err == now.err
@@ -206,26 +206,26 @@ mod tests {
 
     use super::*;
 
-    fn facts(state: TaskState) -> Facts {
-        Facts {
+    fn record(state: TaskState) -> TaskRecord {
+        TaskRecord {
             state,
-            ..Facts::new(Timestamp(1))
+            ..TaskRecord::new(Timestamp(1))
         }
     }
 
     #[tokio::test]
     async fn a_slow_reader_gets_the_newest_state_of_each_task_once() {
-        let board = TaskStatusTable::new(NodeId::from_bits(1), BTreeMap::new());
+        let statuses = TaskStatusTable::new(NodeId::from_bits(1), BTreeMap::new());
         let (one, two) = (TaskId::from_bits(1), TaskId::from_bits(2));
         for state in [
             TaskState::Accepted,
             TaskState::Preparing,
             TaskState::Running,
         ] {
-            board.put(one, &facts(state));
+            statuses.put(one, &record(state));
         }
-        board.put(two, &facts(TaskState::Accepted));
-        let states: Vec<_> = board
+        statuses.put(two, &record(TaskState::Accepted));
+        let states: Vec<_> = statuses
             .next_reports()
             .await
             .iter()
@@ -235,11 +235,11 @@ mod tests {
             states,
             [(one, TaskState::Running), (two, TaskState::Accepted)]
         );
-        board.put(one, &facts(TaskState::Running));
-        board.put(two, &facts(TaskState::Failed));
-        let again = board.next_reports().await;
+        statuses.put(one, &record(TaskState::Running));
+        statuses.put(two, &record(TaskState::Failed));
+        let again = statuses.next_reports().await;
         assert_eq!(again.len(), 1);
-        assert_eq!(board.full_report().len(), 2);
-        assert_eq!(board.dead(), BTreeSet::from([two]));
+        assert_eq!(statuses.full_report().len(), 2);
+        assert_eq!(statuses.dead(), BTreeSet::from([two]));
     }
 }

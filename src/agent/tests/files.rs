@@ -70,7 +70,7 @@ async fn a_node_that_lost_its_files_waits_for_a_manager_to_send_them() {
     engine.come_back();
     let agent = fixture.start(dir.path(), engine, &driver);
     let waiting = eventually("it says what it waits for", async || {
-        report_of(&agent, task).filter(|report| report.err.contains("waiting for secret it"))
+        report_of(&agent, task).filter(|report| report.err.contains("waiting for a manager to send secret it"))
     })
     .await;
     assert_eq!(waiting.state, TaskState::Preparing);
@@ -84,7 +84,7 @@ async fn a_node_that_lost_its_files_waits_for_a_manager_to_send_them() {
     let rejected = reaches(&agent, task, TaskState::Rejected).await;
     assert_eq!(
         rejected.err,
-        "secret it is not there any more: it was removed"
+        "secret it was removed"
     );
     agent.close().await;
 }

@@ -1,4 +1,4 @@
-//! Tracks the resource usage of one task or host across samples. Pure.
+//! Tracks the resource usage of one task or host across samples.
 
 use std::time::Duration;
 

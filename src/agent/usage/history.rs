@@ -1,4 +1,4 @@
-//! A compact history of resource usage: one hour in 5 s windows, and one day in minutes. Pure: time
+//! A compact history of resource usage: one hour in 5 s windows, and one day in minutes. Time
 //! is a window number.
 //!
 //! A sample takes 10 bytes. A history grows on demand, to 21,600 bytes after a day.
@@ -18,12 +18,12 @@ const MINUTES: usize = (REMEMBERED_S / 60) as usize;
 const FIRST: usize = 12;
 
 /// Metrics per sample: CPU, memory, bytes received, bytes sent and new connections.
-const FIGURES: usize = 5;
+const METRICS: usize = 5;
 
 /// Metrics stored as the upper half of an `f32` (bfloat16): sign, exponent and seven mantissa bits,
 /// accurate to 0.4 %. An unknown value is NaN.
-type Sample = [u16; FIGURES];
-const UNKNOWN: Sample = [0x7fc0; FIGURES];
+type Sample = [u16; METRICS];
+const UNKNOWN: Sample = [0x7fc0; METRICS];
 
 #[derive(Debug)]
 pub(super) struct History {
@@ -170,19 +170,19 @@ impl Ring {
 
 fn sample(usage: &Usage) -> Sample {
     let whole = |figure: Option<u64>| figure.map(|figure| figure as f64);
-    let figures = [
+    let metrics = [
         usage.cores,
         whole(usage.memory_bytes),
         whole(usage.received_bytes_per_s),
         whole(usage.sent_bytes_per_s),
         usage.connections_per_s,
     ];
-    figures.map(halved)
+    metrics.map(halved)
 }
 
 /// Returns the mean of each metric, over the samples in which it is known.
-fn mean<'a>(samples: impl Iterator<Item = &'a Sample>) -> [Option<f64>; FIGURES] {
-    let mut sums = [(0.0, 0_u32); FIGURES];
+fn mean<'a>(samples: impl Iterator<Item = &'a Sample>) -> [Option<f64>; METRICS] {
+    let mut sums = [(0.0, 0_u32); METRICS];
     for sample in samples {
         for ((sum, count), half) in sums.iter_mut().zip(sample) {
             let figure = f32::from_bits(u32::from(*half) << 16);
@@ -273,7 +273,7 @@ mod tests {
             let mut model = std::collections::BTreeMap::new();
             let mut number = first;
             for (place, gap) in (1_u16..).zip(&gaps) {
-                ring.push(number, [place; FIGURES]);
+                ring.push(number, [place; METRICS]);
                 model.insert(number, place);
                 number += gap;
             }
@@ -292,7 +292,7 @@ mod tests {
 
         #[test]
         fn a_figure_is_right_to_two_fifths_of_a_percent(figure in 1e-6_f64..1e18) {
-            let sample = [halved(Some(figure)); FIGURES];
+            let sample = [halved(Some(figure)); METRICS];
             let [read, ..] = mean([sample].iter());
             let off = (read.unwrap() - figure).abs() / figure;
             prop_assert!(off < 0.004, "{} reads {:?}", figure, read);

@@ -1,9 +1,8 @@
 //! Samples the resource usage of this node and its tasks from kernel counters every 5 s.
-//!
 //! One async task samples all containers in small batches spread over the window, so that even a
-//! thousand containers cause no load spike. `ask` scrapes custom metrics, `callers` counts
-//! connections, and `kernel` reads the files. `groups`, `parse`, `counters`, `gauge`, `history` and
-//! `told` are pure.
+//! thousand containers cause no load spike. `scrape` fetches custom metrics, `callers` counts
+//! connections, and `swarmr_runtime::counters` reads the kernel's files. `gauge`, `history` and
+//! `scraped` do no I/O.
 
 mod callers;
 mod gauge;
@@ -34,7 +33,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::gauge::Gauge;
 use self::history::{History, steps};
-use self::scraped::Told;
+use self::scraped::ScrapedMetrics;
 use crate::network_driver::NetworkDriver;
 use crate::task::status_table::TaskStatusTable;
 
@@ -53,7 +52,7 @@ pub(crate) struct Meter {
     clock: Arc<dyn Clock>,
     runtime: Arc<dyn Runtime>,
     driver: Arc<dyn NetworkDriver>,
-    board: Arc<TaskStatusTable>,
+    statuses: Arc<TaskStatusTable>,
     assignment: watch::Receiver<Option<Arc<Assignment>>>,
     state_dir: PathBuf,
     /// The start of the first window. It is randomized, so that nodes on one host do not sample at
@@ -68,7 +67,7 @@ struct Readings {
     at: Timestamp,
     tasks: BTreeMap<TaskId, Gauge>,
     /// The custom metrics of each task from the last scrape.
-    told: BTreeMap<TaskId, Told>,
+    told: BTreeMap<TaskId, ScrapedMetrics>,
     /// The number of connections to each task at the last count.
     callers: BTreeMap<TaskId, u64>,
     machine: Gauge,
@@ -83,7 +82,7 @@ impl Meter {
         clock: Arc<dyn Clock>,
         runtime: Arc<dyn Runtime>,
         driver: Arc<dyn NetworkDriver>,
-        board: Arc<TaskStatusTable>,
+        statuses: Arc<TaskStatusTable>,
         assignment: watch::Receiver<Option<Arc<Assignment>>>,
         state_dir: PathBuf,
     ) -> Self {
@@ -91,7 +90,7 @@ impl Meter {
             clock,
             runtime,
             driver,
-            board,
+            statuses,
             assignment,
             state_dir,
             start: Instant::now() + WINDOW.mul_f64(rand::random::<f64>()),
@@ -102,11 +101,11 @@ impl Meter {
     pub(crate) async fn run(self: Arc<Self>, stop: CancellationToken) {
         let looking = async {
             tokio::join!(
-                self.look_at_tasks(),
-                self.ask_tasks(),
+                self.sample_tasks(),
+                self.scrape_tasks(),
                 self.count_callers(),
-                self.look_at_machine(),
-                self.look_at_disks()
+                self.sample_host(),
+                self.sample_disks()
             )
         };
         tokio::select! {
@@ -167,24 +166,24 @@ impl Meter {
         }
     }
 
-    async fn look_at_tasks(&self) {
+    async fn sample_tasks(&self) {
         let mut windows = self.every(WINDOW);
         loop {
             let begin = windows.tick().await;
             let window = self.window();
-            let running = self.board.running();
+            let running = self.statuses.running();
             let parts = running.chunks(AT_ONCE);
             let pause = WINDOW / u32::try_from(parts.len()).unwrap_or(u32::MAX).max(1);
             for (place, part) in (0..).zip(parts) {
                 sleep_until(begin + pause * place).await;
-                self.look_at(window, part).await;
+                self.sample_batch(window, part).await;
             }
             let is_kept = |gauge: &Gauge| window <= gauge.window() + KEPT_WINDOWS;
             self.readings().tasks.retain(|_, gauge| is_kept(gauge));
         }
     }
 
-    async fn look_at(&self, window: u64, running: &[(TaskId, ContainerStatus)]) {
+    async fn sample_batch(&self, window: u64, running: &[(TaskId, ContainerStatus)]) {
         let containers = running.iter().map(|(_, container)| container.clone());
         let containers: Vec<ContainerStatus> = containers.collect();
         let counted = self.runtime.counters(&containers).await;
@@ -209,10 +208,10 @@ impl Meter {
         } = &mut *readings;
         for (task, counters) in counted {
             let Some(counters) = counters else { continue };
-            let figures = told.get(&task).map(|told| told.figures.clone());
+            let metrics = told.get(&task).map(|told| told.metrics.clone());
             let beside = Usage {
                 callers: callers.get(&task).copied(),
-                custom: figures.unwrap_or_default(),
+                custom: metrics.unwrap_or_default(),
                 ..Usage::default()
             };
             let gauge = tasks.entry(task).or_default();
@@ -220,7 +219,7 @@ impl Meter {
         }
     }
 
-    async fn look_at_machine(&self) {
+    async fn sample_host(&self) {
         let mut windows = self.every(WINDOW);
         let mut ways_out = Vec::new();
         loop {
@@ -261,7 +260,7 @@ impl Meter {
         }
     }
 
-    async fn look_at_disks(&self) {
+    async fn sample_disks(&self) {
         let mut engine = None;
         loop {
             if engine.is_none() {
@@ -321,12 +320,12 @@ mod tests {
     #[test]
     fn tasks_are_told_of_one_by_one_and_remembered_by_service() {
         let clock = Arc::new(SystemClock);
-        let board = TaskStatusTable::new(NodeId::from_bits(1), BTreeMap::new());
+        let statuses = TaskStatusTable::new(NodeId::from_bits(1), BTreeMap::new());
         let runtime = Arc::new(FakeRuntime::default());
         let driver = Arc::new(FakeNetworkDriver::default());
         let (_assign, assignment) = watch::channel(None);
         let folder = PathBuf::from("/");
-        let meter = Meter::new(clock.clone(), runtime, driver, board, assignment, folder);
+        let meter = Meter::new(clock.clone(), runtime, driver, statuses, assignment, folder);
         let tasks = [(WEB, 1, 5), (WEB, 2, 6), (DB, 1, 100)];
         let counted = tasks.map(|(service, bits, memory_bytes)| {
             let counters = Counters {

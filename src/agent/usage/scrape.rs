@@ -11,34 +11,34 @@ use swarmr_state::objects::task::ContainerStatus;
 use tokio::time::Instant;
 
 use super::Meter;
-use super::scraped::Told;
+use super::scraped::ScrapedMetrics;
 
 /// Scrape interval, as is customary for Prometheus endpoints.
-const ASK_EVERY: Duration = Duration::from_secs(15);
+const SCRAPE_INTERVAL: Duration = Duration::from_secs(15);
 /// Number of concurrent scrapes.
 const AT_ONCE: usize = 16;
 
 /// A task that exposes custom metrics.
-struct Teller {
+struct ScrapeTarget {
     task: TaskId,
     container: ContainerStatus,
     spec: Arc<ServiceSpec>,
 }
 
 impl Meter {
-    pub(super) async fn ask_tasks(&self) {
-        let mut rounds = self.every(ASK_EVERY);
+    pub(super) async fn scrape_tasks(&self) {
+        let mut rounds = self.every(SCRAPE_INTERVAL);
         loop {
             rounds.tick().await;
-            let tellers = self.tellers();
-            let asked = futures::stream::iter(tellers).map(|teller| self.ask(teller));
+            let targets = self.targets();
+            let asked = futures::stream::iter(targets).map(|target| self.scrape_task(target));
             let told: Vec<_> = asked.buffer_unordered(AT_ONCE).collect().await;
             // A failed scrape discards the task's earlier metrics.
             self.readings().told = told.into_iter().flatten().collect();
         }
     }
 
-    fn tellers(&self) -> Vec<Teller> {
+    fn targets(&self) -> Vec<ScrapeTarget> {
         let Some(assignment) = self.assignment.borrow().clone() else {
             return Vec::new();
         };
@@ -50,31 +50,31 @@ impl Meter {
         if specs.is_empty() {
             return Vec::new();
         }
-        let running: BTreeMap<_, _> = self.board.running().into_iter().collect();
-        let tellers = assignment.tasks.iter().filter_map(|task| {
+        let running: BTreeMap<_, _> = self.statuses.running().into_iter().collect();
+        let targets = assignment.tasks.iter().filter_map(|task| {
             let spec = specs.get(&(task.service, task.spec_version))?;
-            Some(Teller {
+            Some(ScrapeTarget {
                 task: task.id,
                 container: running.get(&task.id)?.clone(),
                 spec: Arc::clone(spec),
             })
         });
-        tellers.collect()
+        targets.collect()
     }
 
-    async fn ask(&self, teller: Teller) -> Option<(TaskId, Told)> {
-        let task = teller.task;
-        let (from, metrics) = wanted(&teller.spec)?;
-        match self.runtime.told(&teller.container, from).await {
+    async fn scrape_task(&self, target: ScrapeTarget) -> Option<(TaskId, ScrapedMetrics)> {
+        let task = target.task;
+        let (from, metrics) = wanted(&target.spec)?;
+        match self.runtime.told(&target.container, from).await {
             Ok(text) => {
                 // Copy the previous values, so that the lock is not held while a long response is
                 // parsed.
                 let before = self.readings().told.get(&task).cloned();
-                let told = Told::read(&text, metrics, Instant::now(), before.as_ref());
+                let told = ScrapedMetrics::read(&text, metrics, Instant::now(), before.as_ref());
                 Some((task, told))
             }
             Err(why) => {
-                tracing::debug!(%task, why, "it tells no figures");
+                tracing::debug!(%task, why, "cannot scrape the task's metrics");
                 None
             }
         }

@@ -1,4 +1,4 @@
-//! Parses the custom metrics that tasks expose in Prometheus' text format. Pure.
+//! Parses the custom metrics that tasks expose in Prometheus' text format.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,11 +9,11 @@ use tokio::time::Instant;
 
 /// The result of a task's last scrape.
 #[derive(Debug, Clone)]
-pub(super) struct Told {
+pub(super) struct ScrapedMetrics {
     at: Instant,
     samples: BTreeMap<String, Sample>,
     /// Metric values by name. Counters are converted to rates per second.
-    pub(super) figures: BTreeMap<String, f64>,
+    pub(super) metrics: BTreeMap<String, f64>,
 }
 
 /// The sum of a metric over all its label sets.
@@ -23,7 +23,7 @@ struct Sample {
     is_counter: bool,
 }
 
-impl Told {
+impl ScrapedMetrics {
     /// Extracts the `wanted` metrics. `before` is the same task's previous scrape.
     pub(super) fn read(
         text: &str,
@@ -44,7 +44,7 @@ impl Told {
         };
         Self {
             at,
-            figures: samples.iter().filter_map(figure).collect(),
+            metrics: samples.iter().filter_map(figure).collect(),
             samples,
         }
     }
@@ -125,9 +125,9 @@ endless +Inf
         names.map(metric).to_vec()
     }
 
-    fn figures(told: &Told) -> Vec<(&str, f64)> {
-        let figures = told.figures.iter();
-        figures
+    fn metrics(told: &ScrapedMetrics) -> Vec<(&str, f64)> {
+        let metrics = told.metrics.iter();
+        metrics
             .map(|(name, value)| (name.as_str(), *value))
             .collect()
     }
@@ -135,34 +135,34 @@ endless +Inf
     #[test]
     fn gauges_are_added_and_counters_told_by_their_growth() {
         let start = Instant::now();
-        let first = Told::read(TEXT, &wanted(), start, None);
-        assert_eq!(figures(&first), [("queue", 7.5)]);
+        let first = ScrapedMetrics::read(TEXT, &wanted(), start, None);
+        assert_eq!(metrics(&first), [("queue", 7.5)]);
         let later = start + Duration::from_secs(10);
         let grown = TEXT.replace("total 100", "total 125");
-        let second = Told::read(&grown, &wanted(), later, Some(&first));
-        assert_eq!(figures(&second), [("calls_total", 2.5), ("queue", 7.5)]);
+        let second = ScrapedMetrics::read(&grown, &wanted(), later, Some(&first));
+        assert_eq!(metrics(&second), [("calls_total", 2.5), ("queue", 7.5)]);
         // The counter was reset.
         let later = later + Duration::from_secs(10);
-        let third = Told::read(TEXT, &wanted(), later, Some(&second));
-        assert_eq!(figures(&third), [("queue", 7.5)]);
+        let third = ScrapedMetrics::read(TEXT, &wanted(), later, Some(&second));
+        assert_eq!(metrics(&third), [("queue", 7.5)]);
     }
 
     #[test]
     fn what_is_told_can_always_be_passed_on() {
         let start = Instant::now();
         let huge = "# TYPE calls_total counter\nqueue 1.7e308\nqueue 1.7e308\ncalls_total ";
-        let first = Told::read(&format!("{huge}0\n"), &wanted(), start, None);
-        assert_eq!(figures(&first), [("queue", f64::MAX)]);
+        let first = ScrapedMetrics::read(&format!("{huge}0\n"), &wanted(), start, None);
+        assert_eq!(metrics(&first), [("queue", f64::MAX)]);
         let later = start + Duration::from_secs(1);
-        let second = Told::read(&format!("{huge}1.7e308\n"), &wanted(), later, Some(&first));
-        assert_eq!(figures(&second), figures(&first));
+        let second = ScrapedMetrics::read(&format!("{huge}1.7e308\n"), &wanted(), later, Some(&first));
+        assert_eq!(metrics(&second), metrics(&first));
     }
 
     proptest! {
         #[test]
         fn no_text_breaks_the_reader(text in "[a-z#{}=\"\\\\ .0-9\n-]{0,80}") {
-            let told = Told::read(&text, &wanted(), Instant::now(), None);
-            prop_assert!(told.figures.values().all(|it| it.is_finite()));
+            let told = ScrapedMetrics::read(&text, &wanted(), Instant::now(), None);
+            prop_assert!(told.metrics.values().all(|it| it.is_finite()));
         }
     }
 }

@@ -84,7 +84,7 @@ impl Volumes {
             manager.send(&last).await
         };
         if let Some(Err(error)) = self.stop.run_until_cancelled(serving).await {
-            tracing::debug!(%error, "a backup or restore lost its manager");
+            tracing::debug!(%error, "lost the connection to the manager during a backup or restore");
         }
     }
 
@@ -158,7 +158,7 @@ impl Volumes {
             .map_err(ArchiveError::Failed)?;
         match running.iter().find(|user| !allowed.contains(user)) {
             Some(user) => Err(ArchiveError::Conflict(format!(
-                "container {} started to use volume {name} meanwhile",
+                "container {} started using volume {name} during the backup",
                 user.name
             ))),
             None => Ok(()),

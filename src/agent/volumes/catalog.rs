@@ -128,8 +128,8 @@ impl Volumes {
         let _claim = self.claim(name).map_err(RuntimeError::Refused)?;
         let users = self.users(name).await?;
         let has_ended = |user: &VolumeUser| {
-            let facts = user.task.and_then(|task| self.board.facts_of(task));
-            !user.running && facts.is_some_and(|facts| facts.has_ended())
+            let record = user.task.and_then(|task| self.statuses.record_of(task));
+            !user.running && record.is_some_and(|record| record.has_ended())
         };
         if let Some(user) = users.iter().find(|user| !has_ended(user)) {
             return Err(RuntimeError::Refused(format!(

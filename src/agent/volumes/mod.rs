@@ -42,7 +42,7 @@ type TransferKey = (String, u64);
 pub struct Volumes {
     node: NodeId,
     runtime: Arc<dyn Runtime>,
-    board: Arc<TaskStatusTable>,
+    statuses: Arc<TaskStatusTable>,
     /// `None` for an agent that cannot reach other nodes.
     pool: Option<Pool>,
     /// From the newest assignment that a leader sent to this process. An assignment on disk may name a
@@ -77,7 +77,7 @@ impl Volumes {
     /// `directory` is the agent's own. All work ends with `stop`.
     pub(crate) fn new(
         node: NodeId,
-        (runtime, board): (Arc<dyn Runtime>, Arc<TaskStatusTable>),
+        (runtime, statuses): (Arc<dyn Runtime>, Arc<TaskStatusTable>),
         pool: Option<Pool>,
         directory: PathBuf,
         stop: CancellationToken,
@@ -86,7 +86,7 @@ impl Volumes {
             node,
             pauser: Pauser::new(runtime.clone(), directory.join("paused")),
             runtime,
-            board,
+            statuses,
             pool,
             transfers: watch::Sender::default(),
             reports: watch::Sender::default(),

@@ -1,5 +1,5 @@
-//! From an order to the container it wants, with placeholders replaced and labels set. Pure, and
-//! in no engine's terms: `docker/create_body.rs` renders it for an engine.
+//! Builds a task's container configuration, with templates expanded and labels set. It is
+//! independent of the engine: `swarmr_runtime_docker` converts it to Docker's API.
 
 use swarmr_runtime::container::{
     ContainerNetwork, DesiredContainer, HostPort, LocalEndpoint, Networking, Swap,
@@ -14,10 +14,10 @@ use swarmr_spec::template::{TemplateError, TemplateFields, expand};
 use swarmr_state::objects::node::NodeDescription;
 
 use crate::network::resolver::split_name_servers;
-use crate::task::config::Order;
+use crate::task::config::TaskConfig;
 use crate::task::devices;
 
-/// Why no container can be made of an order.
+/// Why a task's container configuration cannot be built.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ContainerError {
     #[error(transparent)]
@@ -26,24 +26,24 @@ pub enum ContainerError {
     Unsupported { what: &'static str },
 }
 
-/// The container of an order on a machine of that description, after so many init containers.
-pub(crate) fn container_want(
-    order: &Order,
+/// Returns the configuration of the container that runs after `stage` init containers.
+pub(crate) fn desired_container(
+    config: &TaskConfig,
     machine: &NodeDescription,
     stage: u32,
 ) -> Result<DesiredContainer, ContainerError> {
-    let template = &order.spec.task_template;
-    let name = order.container_name(stage);
-    let mut spec = expanded(&order.container_at(stage), &fields(order, machine))?;
-    spec.env.extend(environment(&order.resources));
-    let (devices, device_requests) = devices::given(order);
+    let template = &config.spec.task_template;
+    let name = config.container_name(stage);
+    let mut spec = expanded(&config.container_at(stage), &fields(config, machine))?;
+    spec.env.extend(environment(&config.resources));
+    let (devices, device_requests) = devices::given(config);
     refuse_unsupported(template.runtime.as_deref())?;
     let resources = template.resources.clone().unwrap_or_default();
     let limits = resources.limits.unwrap_or_default();
     spec.mounts.iter_mut().for_each(drop_misplaced_options);
-    let host_config = order.spec.extension().host_config;
+    let host_config = config.spec.extension().host_config;
     Ok(DesiredContainer {
-        labels: labels(order, &spec, &name),
+        labels: labels(config, &spec, &name),
         name,
         swap: Swap {
             bytes: resources.swap_bytes,
@@ -53,13 +53,13 @@ pub(crate) fn container_want(
         limits,
         host_config: host_config.unwrap_or_default(),
         log_driver: template.log_driver.clone(),
-        networking: networking(order),
-        local_networks: local_endpoints(order),
-        name_servers: name_servers(order, &spec),
-        // Nobody is to be sent to what only prepares.
-        host_ports: match order.init_at(stage) {
+        networking: networking(config),
+        local_networks: local_endpoints(config),
+        name_servers: name_servers(config, &spec),
+        // Init containers receive no traffic.
+        host_ports: match config.init_at(stage) {
             Some(_) => Vec::new(),
-            None => host_ports(order),
+            None => host_ports(config),
         },
         devices,
         device_requests,
@@ -95,10 +95,10 @@ fn soft_limits(mut reservations: Resources, limits: &Resources) -> Resources {
     reservations
 }
 
-fn host_ports(order: &Order) -> Vec<HostPort> {
-    let ports = order.host_ports.iter().map(|port| HostPort {
+fn host_ports(config: &TaskConfig) -> Vec<HostPort> {
+    let ports = config.host_ports.iter().map(|port| HostPort {
         port: port.clone(),
-        host_ips: order.spec.host_ips(port).to_vec(),
+        host_ips: config.spec.host_ips(port).to_vec(),
     });
     ports.collect()
 }
@@ -112,23 +112,23 @@ fn refuse_unsupported(runtime: Option<&str>) -> Result<(), ContainerError> {
     }
 }
 
-/// What placeholders of a task stand for.
-pub(crate) fn fields(order: &Order, machine: &NodeDescription) -> TemplateFields {
+/// Returns the values of a task's template placeholders.
+pub(crate) fn fields(config: &TaskConfig, machine: &NodeDescription) -> TemplateFields {
     TemplateFields {
-        service_id: order.service.to_string(),
-        service_name: order.spec.name.clone(),
-        service_labels: order.spec.labels.clone(),
-        node_id: order.node.to_string(),
-        node_hostname: order.hostname.clone(),
+        service_id: config.service.to_string(),
+        service_name: config.spec.name.clone(),
+        service_labels: config.spec.labels.clone(),
+        node_id: config.node.to_string(),
+        node_hostname: config.hostname.clone(),
         node_os: machine.os.clone(),
         node_architecture: machine.architecture.clone(),
-        task_id: order.task.to_string(),
-        task_name: order.task_name(),
-        task_slot: order.slot.to_string(),
+        task_id: config.task.to_string(),
+        task_name: config.task_name(),
+        task_slot: config.slot.to_string(),
     }
 }
 
-/// What a kernel gives a process at most as arguments and environment.
+/// The kernel's limit on the total size of a process's arguments and environment.
 const EXPANDED_BYTES_MAX: usize = 6 << 20;
 
 fn expanded(spec: &ContainerSpec, fields: &TemplateFields) -> Result<ContainerSpec, TemplateError> {
@@ -161,31 +161,31 @@ fn expanded(spec: &ContainerSpec, fields: &TemplateFields) -> Result<ContainerSp
     Ok(spec)
 }
 
-fn labels(order: &Order, spec: &ContainerSpec, name: &str) -> Labels {
+fn labels(config: &TaskConfig, spec: &ContainerSpec, name: &str) -> Labels {
     let mut labels = spec.labels.clone();
-    // A user cannot forge ours: a container is found again, stopped and removed by them.
+    // Users must not forge swarmr's labels, which identify the containers that the agent manages.
     labels.retain(|name, _| {
         !name.starts_with("com.docker.swarm.") && !name.starts_with("io.swarmr.")
     });
     labels.extend(
         [
-            ("com.docker.swarm.node.id", order.node.to_string()),
-            ("com.docker.swarm.service.id", order.service.to_string()),
-            ("com.docker.swarm.service.name", order.spec.name.clone()),
+            ("com.docker.swarm.node.id", config.node.to_string()),
+            ("com.docker.swarm.service.id", config.service.to_string()),
+            ("com.docker.swarm.service.name", config.spec.name.clone()),
             ("com.docker.swarm.task", String::new()),
-            (LABEL_TASK, order.task.to_string()),
+            (LABEL_TASK, config.task.to_string()),
             ("com.docker.swarm.task.name", name.to_owned()),
-            (LABEL_CLUSTER, order.cluster.to_string()),
+            (LABEL_CLUSTER, config.cluster.to_string()),
         ]
         .map(|(name, value)| (name.to_owned(), value)),
     );
     labels
 }
 
-fn networking(order: &Order) -> Networking {
-    if !order.networks.is_empty() {
+fn networking(config: &TaskConfig) -> Networking {
+    if !config.networks.is_empty() {
         return Networking::Overlays(
-            order
+            config
                 .networks
                 .iter()
                 .map(|network| ContainerNetwork {
@@ -197,17 +197,17 @@ fn networking(order: &Order) -> Networking {
                 .collect(),
         );
     }
-    match order.spec.networks().first().map(|n| n.target.as_str()) {
+    match config.spec.networks().first().map(|n| n.target.as_str()) {
         Some("host") => Networking::Host,
         Some("none") => Networking::None,
         _ => Networking::EngineDefault,
     }
 }
 
-fn local_endpoints(order: &Order) -> Vec<LocalEndpoint> {
-    let has_other = order.network_ids().next().is_some();
-    let endpoints = order.spec.networks().iter().filter_map(|named| {
-        let mut networks = order.local_networks.iter();
+fn local_endpoints(config: &TaskConfig) -> Vec<LocalEndpoint> {
+    let has_other = config.network_ids().next().is_some();
+    let endpoints = config.spec.networks().iter().filter_map(|named| {
+        let mut networks = config.local_networks.iter();
         let (engine_name, aliases) = match networks.find(|it| it.id.to_string() == named.target) {
             Some(network) => (network.engine_name(), named.aliases.clone()),
             // The engine refuses aliases on its default bridge.
@@ -226,10 +226,10 @@ fn local_endpoints(order: &Order) -> Vec<LocalEndpoint> {
 }
 
 /// The node's resolver, if the task is on an overlay, followed by the user's servers.
-fn name_servers(order: &Order, spec: &ContainerSpec) -> Vec<String> {
+fn name_servers(config: &TaskConfig, spec: &ContainerSpec) -> Vec<String> {
     let requested = spec.dns_config.as_ref();
     let requested = requested.map_or(&[][..], |dns| &dns.nameservers);
-    match order.networks.first() {
+    match config.networks.first() {
         Some(network) => {
             let rest = split_name_servers(requested).1.iter().cloned();
             std::iter::once(network.gateway.to_string())
@@ -251,15 +251,15 @@ mod tests {
     use swarmr_state::objects::task::Slot;
 
     use super::*;
-    use crate::task::config::OrderNetwork;
+    use crate::task::config::TaskNetwork;
 
-    fn order(spec: ContainerSpec) -> Order {
+    fn config(spec: ContainerSpec) -> TaskConfig {
         let mut service = ServiceSpec {
             name: "web".to_owned(),
             ..ServiceSpec::default()
         };
         service.task_template.container_spec = spec;
-        Order {
+        TaskConfig {
             delay: None,
             cluster: ClusterId::from_bits(1),
             node: NodeId::from_bits(2),
@@ -303,8 +303,8 @@ mod tests {
         assert_eq!(writable, mount(r#""BindOptions": {}"#));
     }
 
-    fn network(third: u8) -> OrderNetwork {
-        OrderNetwork {
+    fn network(third: u8) -> TaskNetwork {
+        TaskNetwork {
             id: NetworkId::from_bits(u128::from(third)),
             engine_name: format!("swarmr-{third}"),
             address: Ipv4Addr::new(10, 0, third, 9),
@@ -314,8 +314,8 @@ mod tests {
         }
     }
 
-    fn made(order: &Order) -> DesiredContainer {
-        container_want(order, &NodeDescription::default(), u32::MAX).unwrap()
+    fn made(config: &TaskConfig) -> DesiredContainer {
+        desired_container(config, &NodeDescription::default(), u32::MAX).unwrap()
     }
 
     #[test]
@@ -323,13 +323,13 @@ mod tests {
         let much = "x".repeat(500 << 10);
         let variable = "A={{.Service.Labels.much}}".to_owned();
         for (count, is_made) in [(2, true), (20, false)] {
-            let mut order = order(ContainerSpec {
+            let mut config = config(ContainerSpec {
                 env: vec![variable.clone(); count],
                 ..ContainerSpec::default()
             });
-            let service = Arc::make_mut(&mut order.spec);
+            let service = Arc::make_mut(&mut config.spec);
             service.labels.insert("much".to_owned(), much.clone());
-            let want = container_want(&order, &NodeDescription::default(), u32::MAX);
+            let want = desired_container(&config, &NodeDescription::default(), u32::MAX);
             assert_eq!(want.is_ok(), is_made, "{count}");
         }
     }
@@ -342,7 +342,7 @@ mod tests {
             "Mounts": [{"Source": "data-{{.Task.Slot}}", "Target": "/{{.Service.Name}}"}],
         }))
         .unwrap();
-        let want = made(&order(spec));
+        let want = made(&config(spec));
         assert_eq!(want.spec.hostname, "web-5");
         assert_eq!(want.spec.env, ["NODE=h1"]);
         assert_eq!(want.spec.mounts[0].source, "data-5");
@@ -354,11 +354,11 @@ mod tests {
         let requests =
             serde_json::json!([{"Driver": "cdi", "DeviceIDs": ["vendor.example/gpu=0"]}]);
         let spec = serde_json::json!({"Swarmr": {"HostConfig": {"DeviceRequests": requests}}});
-        let order = Order {
+        let config = TaskConfig {
             spec: Arc::new(serde_json::from_value(spec).unwrap()),
-            ..order(ContainerSpec::default())
+            ..config(ContainerSpec::default())
         };
-        assert_eq!(serde_json::json!(made(&order).device_requests), requests);
+        assert_eq!(serde_json::json!(made(&config).device_requests), requests);
     }
 
     #[test]
@@ -372,52 +372,52 @@ mod tests {
         ] {
             spec.labels.insert(name.to_owned(), value.to_owned());
         }
-        let order = order(spec);
-        let labels = made(&order).labels;
+        let config = config(spec);
+        let labels = made(&config).labels;
         assert_eq!(labels["tier"], "front");
-        assert_eq!(labels[LABEL_CLUSTER], order.cluster.to_string());
-        assert_eq!(labels[LABEL_TASK], order.task.to_string());
+        assert_eq!(labels[LABEL_CLUSTER], config.cluster.to_string());
+        assert_eq!(labels[LABEL_TASK], config.task.to_string());
         assert_eq!(
             labels["com.docker.swarm.task.name"],
-            format!("web.5.{}", order.task)
+            format!("web.5.{}", config.task)
         );
         assert!(!labels.contains_key("io.swarmr.extra"));
     }
 
     #[test]
     fn the_nodes_resolver_comes_before_the_users_name_servers() {
-        let mut order = order(
+        let mut config = config(
             serde_json::from_value(serde_json::json!({
                 "DNSConfig": {"Nameservers": ["192.0.2.53", "192.0.2.54"]},
             }))
             .unwrap(),
         );
-        assert_eq!(made(&order).name_servers, ["192.0.2.53", "192.0.2.54"]);
-        order.networks = vec![network(1), network(2)];
+        assert_eq!(made(&config).name_servers, ["192.0.2.53", "192.0.2.54"]);
+        config.networks = vec![network(1), network(2)];
         assert_eq!(
-            made(&order).name_servers,
+            made(&config).name_servers,
             ["10.0.1.3", "192.0.2.53", "192.0.2.54"]
         );
     }
 
     #[test]
     fn a_task_without_an_overlay_is_on_the_engines_bridge_or_where_it_asks_to_be() {
-        let mut order = order(ContainerSpec::default());
-        assert_eq!(made(&order).networking, Networking::EngineDefault);
+        let mut config = config(ContainerSpec::default());
+        assert_eq!(made(&config).networking, Networking::EngineDefault);
         for (target, networking) in [("host", Networking::Host), ("none", Networking::None)] {
-            Arc::make_mut(&mut order.spec).task_template.networks = vec![NetworkAttachmentConfig {
+            Arc::make_mut(&mut config.spec).task_template.networks = vec![NetworkAttachmentConfig {
                 target: target.to_owned(),
                 ..NetworkAttachmentConfig::default()
             }];
-            assert_eq!(made(&order).networking, networking);
+            assert_eq!(made(&config).networking, networking);
         }
     }
 
     #[test]
     fn what_cannot_be_given_is_refused_and_named() {
-        let mut order = order(ContainerSpec::default());
-        Arc::make_mut(&mut order.spec).task_template.runtime = Some("plugin".to_owned());
-        let refused = container_want(&order, &NodeDescription::default(), u32::MAX).unwrap_err();
+        let mut config = config(ContainerSpec::default());
+        Arc::make_mut(&mut config.spec).task_template.runtime = Some("plugin".to_owned());
+        let refused = desired_container(&config, &NodeDescription::default(), u32::MAX).unwrap_err();
         assert!(refused.to_string().contains("runtime"), "{refused}");
     }
 }

@@ -1,4 +1,4 @@
-//! How a task gets its container, with its secrets, configs and API socket in it.
+//! Creates a task's container, with its secrets, configs and API socket.
 
 use std::sync::Arc;
 
@@ -9,17 +9,17 @@ use swarmr_state::objects::node::NodeDescription;
 use swarmr_state::objects::task::ContainerStatus;
 
 use super::Worker;
-use super::container::{container_want, fields};
+use super::container::{desired_container, fields};
 use super::image::Image;
 use super::sockets::SocketError;
-use crate::task::config::Order;
+use crate::task::config::TaskConfig;
 use crate::task::files::{FileError, container_files};
-use crate::task::step::Sight;
+use crate::task::step::ObservedState;
 
 impl Worker {
-    pub(super) async fn create(&mut self, order: &Arc<Order>) {
+    pub(super) async fn create(&mut self, config: &Arc<TaskConfig>) {
         let machine = self.shared.machine.borrow().clone();
-        let mut want = match container_want(order, &machine, self.facts.stage) {
+        let mut want = match desired_container(config, &machine, self.record.stage) {
             Ok(want) => want,
             Err(error) => return self.fail(error.to_string()),
         };
@@ -31,7 +31,7 @@ impl Worker {
             Ok(confinement) => confinement.in_mode(&want.host_config.userns_mode),
             Err(error) => return self.create_failed(error).await,
         };
-        match self.put_files(order, &machine, confinement, &mut want) {
+        match self.put_files(config, &machine, confinement, &mut want) {
             Ok(()) => {}
             Err(error @ FileError::Awaited { .. }) => {
                 self.explain(error.to_string());
@@ -40,7 +40,7 @@ impl Worker {
             Err(error) => return self.fail(error.to_string()),
         }
         if let Some(sockets) = self.shared.sockets.clone() {
-            match sockets.redirect(self.task, &order.task_name(), &mut want.spec.mounts) {
+            match sockets.redirect(self.task, &config.task_name(), &mut want.spec.mounts) {
                 Ok(()) => {}
                 Err(error @ SocketError::NoEngine { .. }) => {
                     let error = RuntimeError::Unavailable(error.to_string());
@@ -56,13 +56,13 @@ impl Worker {
         let result = self.shared.limit.run(runtime.create(&want)).await;
         match result {
             Ok(id) => {
-                self.facts.container = Some(ContainerStatus {
+                self.record.container = Some(ContainerStatus {
                     id: id.as_str().into(),
                     ..ContainerStatus::default()
                 });
                 self.container = Some(id);
-                self.sight = Sight::Present(Phase::Created);
-                self.sweep_what_is_over().await;
+                self.observed = ObservedState::Present(Phase::Created);
+                self.sweep_completed_inits().await;
             }
             Err(RuntimeError::NoSuchImage(_)) if self.image == Image::Unknown => {
                 self.image = Image::Missing;
@@ -75,23 +75,24 @@ impl Worker {
     /// Puts the container's secrets and configs into memory and mounts them.
     fn put_files(
         &self,
-        order: &Order,
+        config: &TaskConfig,
         machine: &NodeDescription,
         confinement: Confinement,
         want: &mut DesiredContainer,
     ) -> Result<(), FileError> {
-        let files = container_files(order, &want.spec, &fields(order, machine))?;
+        let files = container_files(config, &want.spec, &fields(config, machine))?;
         let mounts = self.shared.memory.put(self.task, &files, confinement);
         want.spec.mounts.extend(mounts.map_err(FileError::memory)?);
         Ok(())
     }
 
-    /// There is a container of that name: it is this task's own, or the name is taken.
+    /// Handles a name conflict: adopts the existing container if it is this task's, and fails
+    /// otherwise.
     async fn adopt(&mut self, name: &str, message: String) {
         match self.shared.runtime.inspect(name).await {
             Ok(Some(view)) if self.is_ours(&view) => self.see(Some(view)),
             Ok(Some(_)) => self.fail(message),
-            // Somebody is just removing it.
+            // The container is being removed.
             Ok(None) => self.retry_later(&RuntimeError::NameInUse(message)).await,
             Err(error) => self.retry_later(&error).await,
         }
@@ -101,7 +102,7 @@ impl Worker {
         match error {
             RuntimeError::Unavailable(_) => self.retry_later(&error).await,
             RuntimeError::NoSuchNetwork(_) | RuntimeError::Deadline { .. } if self.may_retry() => {
-                // Somebody removed the network, or the engine was too slow: look, then try again.
+                // The network was removed externally, or the engine timed out. Inspect, then retry.
                 self.shared.signals.missing.notify_one();
                 self.retry_later(&error).await;
             }

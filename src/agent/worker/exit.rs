@@ -5,8 +5,8 @@ use swarmr_spec::{Nanos, Timestamp};
 use swarmr_state::assignment::DesiredPhase;
 
 use super::Worker;
-use crate::task::config::Order;
-use crate::task::step::{INTERRUPTED, Sight};
+use crate::task::config::TaskConfig;
+use crate::task::step::{INTERRUPTED, ObservedState};
 
 /// Added to the grace period: an earlier signal, such as one to reload, did not cause the exit.
 const SIGNAL_SLACK: Nanos = Nanos::from_secs(30);
@@ -29,15 +29,15 @@ impl Worker {
     }
 
     /// Marks a container that has exited with 0 as failed if the engine's shutdown stopped it.
-    pub(super) async fn check_exit(&mut self, order: &Order) {
-        let is_undecided = matches!(self.sight, Sight::Present(Phase::Exited { code: 0, .. }))
-            && !matches!(order.want, DesiredPhase::Stopped | DesiredPhase::Removed)
-            && !self.facts.has_ended()
-            && self.facts.fate.is_none();
+    pub(super) async fn check_exit(&mut self, config: &TaskConfig) {
+        let is_undecided = matches!(self.observed, ObservedState::Present(Phase::Exited { code: 0, .. }))
+            && !matches!(config.want, DesiredPhase::Stopped | DesiredPhase::Removed)
+            && !self.record.has_ended()
+            && self.record.fate.is_none();
         let Some(container) = self.container.clone().filter(|_| is_undecided) else {
             return;
         };
-        let record = match self.shared.runtime.exit_record(&container).await {
+        let exit = match self.shared.runtime.exit_record(&container).await {
             Ok(record) => record,
             Err(error) if error.is_passing() => return self.retry_later(&error).await,
             Err(error) => {
@@ -47,11 +47,11 @@ impl Worker {
         };
         let context = Context {
             is_same_connection: self.running_in.is_some() && self.running_in == self.engine_epoch(),
-            signalled_at: self.shared.board.signalled_at(self.task),
-            grace_period: order.spec.task_template.container_spec.stop_grace_period(),
-            is_job: order.spec.mode.is_job(),
+            signalled_at: self.shared.statuses.signalled_at(self.task),
+            grace_period: config.spec.task_template.container_spec.stop_grace_period(),
+            is_job: config.spec.mode.is_job(),
         };
-        if was_interrupted(record, context) {
+        if was_interrupted(exit, context) {
             self.give_up(INTERRUPTED);
         }
     }
@@ -65,7 +65,8 @@ fn was_interrupted(record: ExitRecord, context: Context) -> bool {
     let signalled_at = record.signalled_at.max(context.signalled_at);
     let was_signalled = signalled_at
         .is_some_and(|at| record.finished_at <= at + context.grace_period + SIGNAL_SLACK);
-    // Without a witness the cause is unknown. A job must not run twice; a service must not stay down.
+    // Without a recorded signal the cause is unknown. A job must not run twice, and a service must
+    // not stay down.
     was_signalled || (record.precedes_engine && !context.is_job)
 }
 

@@ -3,14 +3,15 @@
 use std::sync::Arc;
 
 use swarmr_runtime::{PullPolicy, RuntimeError};
+use swarmr_spec::image::familiar;
 use swarmr_state::assignment::{AssignedLogin, DesiredPhase};
 use swarmr_state::objects::task::TaskState;
 use tokio::sync::watch;
 
 use super::Worker;
 use crate::images::registry::{self, Login};
-use crate::images::{ImageWant, ObtainedImage};
-use crate::task::config::{Order, Wanted};
+use crate::images::{DesiredImage, ObtainedImage};
+use crate::task::config::{TaskConfig, DesiredTask};
 
 /// The state of the current container's image.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -37,22 +38,22 @@ impl Worker {
     /// its image.
     pub(super) fn or_image_warning(&self, err: String) -> String {
         match &self.image_warning {
-            Some(warning) if err.is_empty() && self.facts.state == TaskState::Running => {
+            Some(warning) if err.is_empty() && self.record.state == TaskState::Running => {
                 format!("warning: {warning}")
             }
             _ => err,
         }
     }
 
-    pub(super) async fn pull(&mut self, order: &Arc<Order>) {
-        let reference = order.container_at(self.facts.stage).image;
+    pub(super) async fn pull(&mut self, config: &Arc<TaskConfig>) {
+        let reference = config.container_at(self.record.stage).image;
         // This needs no credentials, so it does not wait for a manager.
         if let Some(images) = self.shared.images.clone()
             && let Some(result) = images.final_local_image(&reference).await.transpose()
         {
-            return self.finish_pull(result).await;
+            return self.finish_pull(&reference, result).await;
         }
-        let login = match order.login_for(&reference) {
+        let login = match config.login_for(&reference) {
             None => None,
             Some(AssignedLogin {
                 helper: Some(name), ..
@@ -65,22 +66,22 @@ impl Worker {
             }) => Some(Login::Known(auth.clone())),
             Some(AssignedLogin { registry, .. }) => {
                 self.explain(format!(
-                    "waiting for the login at registry {registry}: a manager has to send it, for nodes \
-                     keep none on disk"
+                    "waiting for a manager to send the credentials for registry {registry}, which workers do not \
+                     store on disk"
                 ));
                 return self.changed(None).await;
             }
         };
-        let wanted = ImageWant {
-            service: order.service,
+        let wanted = DesiredImage {
+            service: config.service,
             reference,
             login,
         };
         let (runtime, images) = (self.shared.runtime.clone(), self.shared.images.clone());
-        let (say, mut said) = watch::channel(String::new());
+        let (progress, mut updates) = watch::channel(String::new());
         let obtaining = async {
             match images {
-                Some(images) => images.obtain(&*runtime, &wanted, &say).await,
+                Some(images) => images.obtain(&*runtime, &wanted, &progress).await,
                 None => {
                     let (reference, login) = (&wanted.reference, wanted.login.as_ref());
                     let pulling = registry::pull(&*runtime, reference, PullPolicy::Missing, login);
@@ -92,18 +93,18 @@ impl Worker {
         let result = loop {
             tokio::select! {
                 result = &mut obtaining => break result,
-                Ok(()) = said.changed() => {
-                    let reason = said.borrow_and_update().clone();
+                Ok(()) = updates.changed() => {
+                    let reason = updates.borrow_and_update().clone();
                     self.explain(reason);
                 }
                 // A pull can be slow, so abandon it if the task should no longer run.
                 () = unwanted(&mut self.wanted) => return,
             }
         };
-        self.finish_pull(result).await;
+        self.finish_pull(&wanted.reference, result).await;
     }
 
-    async fn finish_pull(&mut self, result: Result<ObtainedImage, RuntimeError>) {
+    async fn finish_pull(&mut self, reference: &str, result: Result<ObtainedImage, RuntimeError>) {
         match result {
             Ok(ObtainedImage { name, warning }) => {
                 if let Some(warning) = warning {
@@ -116,13 +117,23 @@ impl Worker {
             Err(error @ RuntimeError::Deadline { .. }) if self.may_retry() => {
                 self.retry_later(&error).await;
             }
-            Err(error) => self.fail(error.to_string()),
+            Err(error) => self.fail(pull_error(reference, &error)),
         }
     }
 }
 
+/// Returns the error of a task whose image could not be obtained. It names the image unless the
+/// cause already does.
+fn pull_error(reference: &str, cause: &RuntimeError) -> String {
+    let (name, cause) = (familiar(reference), cause.to_string());
+    match cause.contains(&name) {
+        true => format!("cannot pull image: {cause}"),
+        false => format!("cannot pull image {name}: {cause}"),
+    }
+}
+
 /// Returns once the task should no longer run.
-async fn unwanted(wanted: &mut watch::Receiver<Wanted>) {
+async fn unwanted(wanted: &mut watch::Receiver<DesiredTask>) {
     let runs = |want: Option<DesiredPhase>| {
         matches!(want, Some(DesiredPhase::Ready | DesiredPhase::Running))
     };

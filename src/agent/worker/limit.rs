@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 
 /// A call releases its permit after this long.
-const PATIENCE: Duration = Duration::from_secs(10);
+const PERMIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub(crate) struct Limit {
@@ -21,7 +21,7 @@ impl Limit {
     pub(crate) fn new(places: usize) -> Self {
         Self {
             places: Semaphore::new(places),
-            patience: PATIENCE,
+            patience: PERMIT_TIMEOUT,
         }
     }
 

@@ -82,7 +82,7 @@ impl Memory {
             Some(_) => Ok(()),
         });
         if let Err(error) = released {
-            tracing::error!(%task, %error, "its secrets and configs stay in memory");
+            tracing::error!(%task, %error, "cannot remove the task's secrets and configs from memory");
         }
     }
 

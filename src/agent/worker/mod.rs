@@ -1,7 +1,7 @@
-//! One task of this node: asks [`step`] what to do, does it, looks, and asks again.
-//!
-//! Every task has a worker of its own, so a call that hangs holds up nobody else. All engine calls
-//! have deadlines; one whose outcome is unknown is followed by a look.
+//! The worker of one task: a loop that gets the next action from [`step`], performs it and inspects
+//! the result.
+//! Each task has its own worker, so a hung call blocks no other task. All engine calls have
+//! deadlines, and the container is inspected after any call whose outcome is unknown.
 
 mod accept_drain;
 pub mod container;
@@ -33,30 +33,30 @@ use tokio::time::Instant;
 use self::image::Image;
 use self::limit::Limit;
 use self::memory::Memory;
-use self::readiness::{Look, Opening};
+use self::readiness::{Readiness, ReadinessCheck};
 use self::sockets::TaskSockets;
 use crate::backoff::Backoff;
 use crate::images::Images;
-use crate::images::registry::Keyring;
+use crate::images::registry::CredentialCache;
 use crate::network::progress::{Progress, Signals};
 use crate::node::engine::EngineState;
-use crate::task::config::{Order, Wanted, stage_of};
+use crate::task::config::{TaskConfig, DesiredTask, stage_of};
 use crate::task::fence::{Fence, Permit};
 use crate::task::status_table::TaskStatusTable;
-use crate::task::step::{Facts, Init, NetworksReady, News, Sight, Situation, Step, step};
+use crate::task::step::{TaskRecord, Init, NetworksReady, StatusUpdate, ObservedState, StepInput, Step, step};
 
-/// How soon a call that failed for a passing reason is tried again.
+/// Initial and maximum backoff after a transient failure.
 const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
-/// How many times a create or start may time out before the task is given up.
+/// How many times a create or start may time out before the task fails.
 const TIMEOUTS: u32 = 3;
-/// What all workers of a node share.
+/// The state that all workers of a node share.
 #[derive(Debug, Clone)]
 pub(crate) struct Shared {
     pub(crate) cluster: ClusterId,
     pub(crate) runtime: Arc<dyn Runtime>,
-    pub(crate) board: Arc<TaskStatusTable>,
+    pub(crate) statuses: Arc<TaskStatusTable>,
     pub(crate) clock: Arc<dyn Clock>,
-    /// Creates and starts at a time.
+    /// Limits concurrent create and start calls.
     pub(crate) limit: Arc<Limit>,
     pub(crate) assignment: watch::Receiver<Option<Arc<Assignment>>>,
     pub(crate) progress: watch::Receiver<Progress>,
@@ -70,58 +70,58 @@ pub(crate) struct Shared {
     pub(crate) fence: Arc<Fence>,
     /// `None`: images come from registries only.
     pub(crate) images: Option<Arc<Images>>,
-    pub(crate) keyring: Arc<Keyring>,
+    pub(crate) keyring: Arc<CredentialCache>,
 }
 
 pub(crate) struct Worker {
     shared: Shared,
     task: TaskId,
-    wanted: watch::Receiver<Wanted>,
-    /// Counts events of the container.
+    wanted: watch::Receiver<DesiredTask>,
+    /// Incremented on each engine event for the container.
     nudges: watch::Receiver<u64>,
     permit: watch::Receiver<Permit>,
     /// The container's id, or its name until that is known.
     container: Option<String>,
-    /// Init containers that have completed and are not removed yet. They stay until the container
-    /// after them is made: so an agent that starts anew knows that they have run.
+    /// Completed init containers that are not removed yet. Each is kept until the next container is
+    /// created, so that a restarted agent knows that it has run.
     leftovers: Vec<String>,
-    sight: Sight,
-    facts: Facts,
+    observed: ObservedState,
+    record: TaskRecord,
     image: Image,
-    /// Why an image of this task may not be the one that was asked for.
+    /// Why an image of this task may differ from the requested one.
     image_warning: Option<String>,
     timeouts: u32,
     /// The connection to the engine during which the container was last known to run.
     running_in: Option<u64>,
     backoff: Backoff,
-    opening: Opening,
+    readiness: ReadinessCheck,
 }
 
 impl Worker {
-    /// `listed` are the containers that the engine has for it: the one that matters, and perhaps
-    /// the init container before it.
+    /// `listed` holds the task's existing containers: the current one, and possibly the init
+    /// container before it.
     pub(crate) fn new(
         shared: Shared,
         task: TaskId,
-        wanted: watch::Receiver<Wanted>,
+        wanted: watch::Receiver<DesiredTask>,
         nudges: watch::Receiver<u64>,
         mut listed: Vec<ListedContainer>,
     ) -> Self {
-        let mut facts = shared
-            .board
-            .facts_of(task)
-            .unwrap_or_else(|| Facts::new(shared.clock.now()));
+        let mut record = shared
+            .statuses
+            .record_of(task)
+            .unwrap_or_else(|| TaskRecord::new(shared.clock.now()));
         listed.sort_by_key(|container| stage_of(&container.name));
         let newest = listed.pop();
         if let Some(newest) = &newest {
-            facts.stage = stage_of(&newest.name);
+            record.stage = stage_of(&newest.name);
         }
         let container = newest.map(|newest| newest.id);
         Self {
             leftovers: listed.into_iter().map(|former| former.id).collect(),
-            sight: match container {
-                Some(_) => Sight::Unknown,
-                None => Sight::Absent,
+            observed: match container {
+                Some(_) => ObservedState::Unknown,
+                None => ObservedState::Absent,
             },
             permit: shared.fence.permit(),
             shared,
@@ -129,48 +129,48 @@ impl Worker {
             wanted,
             nudges,
             container,
-            facts,
+            record,
             image: Image::Unknown,
             image_warning: None,
             timeouts: 0,
             running_in: None,
             backoff: Backoff::new(RETRY.0, RETRY.1),
-            opening: Opening::new(),
+            readiness: ReadinessCheck::new(),
         }
     }
 
-    /// Works until the task is forgotten and nothing of it is left.
+    /// Runs until the task is no longer assigned and its containers are removed.
     pub(crate) async fn run(mut self) -> TaskId {
         loop {
             if self.nudges.has_changed().unwrap_or(false) {
                 self.nudges.mark_unchanged();
-                self.sight = Sight::Unknown;
+                self.observed = ObservedState::Unknown;
             }
             let wanted = self.wanted.borrow_and_update().clone();
             let networks = match &wanted {
-                Wanted::Assigned(order) => {
-                    self.shared.progress.borrow_and_update().ready_for(order)
+                DesiredTask::Assigned(config) => {
+                    self.shared.progress.borrow_and_update().ready_for(config)
                 }
-                Wanted::Gone => NetworksReady::Ready,
+                DesiredTask::Gone => NetworksReady::Ready,
             };
             let init = match &wanted {
-                Wanted::Assigned(order) => init(order, self.facts.stage),
-                Wanted::Gone => None,
+                DesiredTask::Assigned(config) => init(config, self.record.stage),
+                DesiredTask::Gone => None,
             };
             let permit = match wanted.is_strict() {
                 true => *self.permit.borrow_and_update(),
                 false => Permit::Granted,
             };
-            let next = step(&Situation {
+            let next = step(&StepInput {
                 init,
                 permit,
                 want: wanted.want(),
                 delayed: wanted.is_delayed(),
-                sight: &self.sight,
-                facts: &self.facts,
+                observed: &self.observed,
+                record: &self.record,
                 networks: &networks,
                 image_missing: self.needs_image(),
-                open: self.opening.is_done(),
+                open: self.readiness.is_done(),
             });
             tracing::trace!(task = %self.task, ?next, "step");
             if next == Step::Forget {
@@ -179,36 +179,36 @@ impl Worker {
                     continue;
                 }
                 self.release_mount_sources();
-                self.shared.board.remove(self.task);
+                self.shared.statuses.remove(self.task);
                 return self.task;
             }
             self.take(next, &wanted).await;
         }
     }
 
-    async fn take(&mut self, next: Step, wanted: &Wanted) {
-        let order = match wanted {
-            Wanted::Assigned(order) => Some(order),
-            Wanted::Gone => None,
+    async fn take(&mut self, next: Step, wanted: &DesiredTask) {
+        let config = match wanted {
+            DesiredTask::Assigned(config) => Some(config),
+            DesiredTask::Gone => None,
         };
-        match (next, order) {
+        match (next, config) {
             (Step::Observe, _) => self.observe(wanted).await,
-            (Step::Tell(news), _) => self.tell(news),
-            (Step::Delay, Some(order)) => self.delay(order).await,
-            (Step::Pull, Some(order)) => self.pull(order).await,
-            (Step::Create, Some(order)) => self.create(order).await,
+            (Step::Report(update), _) => self.report(update),
+            (Step::Delay, Some(config)) => self.delay(config).await,
+            (Step::Pull, Some(config)) => self.pull(config).await,
+            (Step::Create, Some(config)) => self.create(config).await,
             (Step::Start, _) => self.start(wanted.is_strict()).await,
-            (Step::Advance, Some(order)) => self.advance(order),
-            (Step::Listen, Some(order)) => self.listen(order).await,
+            (Step::Advance, Some(config)) => self.advance(config),
+            (Step::Listen, Some(config)) => self.listen(config).await,
             (Step::GiveUp(fate), _) => self.give_up(fate),
-            (Step::Stop, _) => self.stop(order.map(Arc::as_ref)).await,
+            (Step::Stop, _) => self.stop(config.map(Arc::as_ref)).await,
             (Step::Remove, _) => self.remove().await,
             (Step::Wait(reason), _) => {
                 self.backoff.reset();
                 self.explain(reason.unwrap_or_default());
                 self.changed(None).await;
             }
-            // `step` neither begins nor forgets what nobody ordered.
+            // `Forget` is handled by `run`, and the other steps occur only for assigned tasks.
             (
                 Step::Forget
                 | Step::Delay
@@ -221,32 +221,32 @@ impl Worker {
         }
     }
 
-    /// The next container's turn.
-    fn advance(&mut self, order: &Order) {
+    /// Moves on to the next container after an init container has completed.
+    fn advance(&mut self, config: &TaskConfig) {
         self.leftovers.extend(self.container.take());
-        self.facts.stage += 1;
-        self.facts.container = None;
-        self.facts.err.clear();
-        if order.init_at(self.facts.stage).is_none() {
-            self.facts.message = "preparing".to_owned();
+        self.record.stage += 1;
+        self.record.container = None;
+        self.record.err.clear();
+        if config.init_at(self.record.stage).is_none() {
+            self.record.message = "preparing".to_owned();
         }
         self.image = Image::Unknown;
         self.timeouts = 0;
-        self.sight = Sight::Absent;
-        self.shared.board.put(self.task, &self.facts);
+        self.observed = ObservedState::Absent;
+        self.shared.statuses.put(self.task, &self.record);
     }
 
-    fn tell(&mut self, news: News) {
-        tracing::debug!(task = %self.task, state = ?news.state, err = %news.err, "task");
+    fn report(&mut self, update: StatusUpdate) {
+        tracing::debug!(task = %self.task, state = ?update.state, err = %update.err, "task");
         self.backoff.reset();
-        self.facts.state = news.state;
-        self.facts.at = self.shared.clock.now();
-        self.facts.message = news.message.into_owned();
-        self.facts.err = self.or_image_warning(news.err);
-        if self.facts.has_ended() {
+        self.record.state = update.state;
+        self.record.at = self.shared.clock.now();
+        self.record.message = update.message.into_owned();
+        self.record.err = self.or_image_warning(update.err);
+        if self.record.has_ended() {
             self.release_mount_sources();
         }
-        self.shared.board.put(self.task, &self.facts);
+        self.shared.statuses.put(self.task, &self.record);
     }
 
     fn release_mount_sources(&self) {
@@ -256,23 +256,23 @@ impl Worker {
         }
     }
 
-    /// Says why the task is not further. Nothing waits without a reason.
+    /// Reports why the task is waiting.
     fn explain(&mut self, reason: String) {
         let reason = self.or_image_warning(reason);
-        if !self.facts.has_ended() && self.facts.err != reason {
-            self.facts.err = reason;
-            self.shared.board.put(self.task, &self.facts);
+        if !self.record.has_ended() && self.record.err != reason {
+            self.record.err = reason;
+            self.shared.statuses.put(self.task, &self.record);
         }
     }
 
-    /// It cannot run: rejected if nothing was started yet, failed if it was.
+    /// Marks the task as rejected if no container was started yet, and as failed otherwise.
     fn fail(&mut self, err: String) {
-        let (state, message) = match self.facts.state {
+        let (state, message) = match self.record.state {
             state if state < TaskState::Starting => (TaskState::Rejected, "preparing"),
             TaskState::Starting => (TaskState::Failed, "starting"),
             _ => (TaskState::Failed, "started"),
         };
-        self.tell(News {
+        self.report(StatusUpdate {
             state,
             message: message.into(),
             err,
@@ -281,7 +281,7 @@ impl Worker {
 
     async fn start(&mut self, strict: bool) {
         let Some(container) = self.container.clone() else {
-            self.sight = Sight::Unknown;
+            self.observed = ObservedState::Unknown;
             return;
         };
         if strict && let Err(error) = self.shared.fence.guard(self.task, &container).await {
@@ -294,9 +294,9 @@ impl Worker {
             Ok(()) => {
                 self.backoff.reset();
                 self.running_in = self.engine_epoch();
-                self.sight = Sight::Unknown;
+                self.observed = ObservedState::Unknown;
             }
-            Err(RuntimeError::NoSuchContainer(_)) => self.sight = Sight::Unknown,
+            Err(RuntimeError::NoSuchContainer(_)) => self.observed = ObservedState::Unknown,
             Err(error @ RuntimeError::Unavailable(_)) => self.retry_later(&error).await,
             Err(error @ (RuntimeError::NoSuchNetwork(_) | RuntimeError::Deadline { .. }))
                 if self.may_retry() =>
@@ -308,27 +308,27 @@ impl Worker {
         }
     }
 
-    async fn listen(&mut self, order: &Order) {
-        let pid = self.facts.container.as_ref().map_or(0, |it| it.pid);
+    async fn listen(&mut self, config: &TaskConfig) {
+        let pid = self.record.container.as_ref().map_or(0, |it| it.pid);
         let runtime = self.shared.runtime.clone();
-        // A health check knows better than we do.
-        let within = match &self.sight {
-            Sight::Present(Phase::Running(Health::Healthy)) => Duration::ZERO,
+        // A passing health check overrides the port check.
+        let within = match &self.observed {
+            ObservedState::Present(Phase::Running(Health::Healthy)) => Duration::ZERO,
             _ => self.shared.listen_within,
         };
-        match self.opening.look(&*runtime, order, pid, within).await {
-            Look::Open => {
-                if let Some(container) = &mut self.facts.container {
-                    container.takes_ipv6 = self.opening.takes_ipv6();
+        match self.readiness.check(&*runtime, config, pid, within).await {
+            Readiness::Open => {
+                if let Some(container) = &mut self.record.container {
+                    container.takes_ipv6 = self.readiness.takes_ipv6();
                     container.open_ports.clear();
                 }
             }
-            Look::Unseen { until } => {
+            Readiness::Unseen { until } => {
                 self.changed(Some(until)).await;
-                self.sight = Sight::Unknown;
+                self.observed = ObservedState::Unknown;
             }
-            Look::Closed { reason, until } => {
-                self.report_open_ports(order);
+            Readiness::Closed { reason, until } => {
+                self.report_open_ports(config);
                 self.explain(reason);
                 self.changed(Some(until)).await;
             }
@@ -337,15 +337,15 @@ impl Worker {
 
     /// Lets each published port be served as soon as it is open. The task itself stays `starting`
     /// until all of them are, so that a rolling update does not stop its predecessor too early.
-    fn report_open_ports(&mut self, order: &Order) {
+    fn report_open_ports(&mut self, config: &TaskConfig) {
         // Older managers would drop the list, and so disagree with newer ones about the task.
-        let container = self.facts.container.as_mut();
-        if let Some(container) = container.filter(|_| order.level >= ClusterVersion::THIRD)
-            && container.open_ports != self.opening.open_ports()
+        let container = self.record.container.as_mut();
+        if let Some(container) = container.filter(|_| config.level >= ClusterVersion::THIRD)
+            && container.open_ports != self.readiness.open_ports()
         {
-            container.open_ports = self.opening.open_ports().to_vec();
-            container.takes_ipv6 = self.opening.takes_ipv6();
-            self.shared.board.put(self.task, &self.facts);
+            container.open_ports = self.readiness.open_ports().to_vec();
+            container.takes_ipv6 = self.readiness.takes_ipv6();
+            self.shared.statuses.put(self.task, &self.record);
         }
     }
 
@@ -354,33 +354,34 @@ impl Worker {
         self.timeouts < TIMEOUTS
     }
 
-    /// Remembers why it is stopped, before it is stopped: whoever goes on after a crash must know.
+    /// Records why the container is about to be stopped, so that the reason survives an agent
+    /// crash.
     fn give_up(&mut self, fate: &str) {
-        self.facts.fate = Some(fate.to_owned());
-        self.shared.board.put(self.task, &self.facts);
-        self.shared.board.set_dead(self.task, true);
+        self.record.fate = Some(fate.to_owned());
+        self.shared.statuses.put(self.task, &self.record);
+        self.shared.statuses.set_dead(self.task, true);
     }
 
-    /// A call failed for a reason that may pass: after a pause, or when something changes, the
-    /// container is looked at again.
+    /// Handles a transient failure: inspects the container again after a backoff, or as soon as
+    /// something changes.
     async fn retry_later(&mut self, error: &RuntimeError) {
-        tracing::warn!(task = %self.task, %error, "trying again");
-        // An engine that is away is the node's trouble, not that of every task that runs on.
-        if self.facts.state < TaskState::Running || !matches!(error, RuntimeError::Unavailable(_)) {
+        tracing::warn!(task = %self.task, %error, "transient task error; retrying");
+        // An unavailable engine is reported for the node, not for each running task.
+        if self.record.state < TaskState::Running || !matches!(error, RuntimeError::Unavailable(_)) {
             self.explain(error.to_string());
         }
-        self.sight = Sight::Unknown;
+        self.observed = ObservedState::Unknown;
         let until = Instant::now() + self.backoff.pause();
         self.changed(Some(until)).await;
     }
 
     /// Waits until something that a step depends on changes.
     async fn changed(&mut self, until: Option<Instant>) {
-        let watches_networks = self.facts.state < TaskState::Running && until.is_none();
+        let watches_networks = self.record.state < TaskState::Running && until.is_none();
         let is_strict = self.wanted.borrow().is_strict();
         tokio::select! {
             Ok(()) = self.wanted.changed() => {}
-            Ok(()) = self.nudges.changed() => self.sight = Sight::Unknown,
+            Ok(()) = self.nudges.changed() => self.observed = ObservedState::Unknown,
             Ok(()) = self.shared.progress.changed(), if watches_networks => {}
             Ok(()) = self.permit.changed(), if is_strict => {}
             () = sleep_until(until) => {}
@@ -388,13 +389,13 @@ impl Worker {
     }
 }
 
-/// The init container whose turn it is, if it is one's.
-fn init(order: &Order, stage: u32) -> Option<Init<'_>> {
-    let init = order.init_at(stage)?;
+/// Returns the init container that runs at `stage`, if any.
+fn init(config: &TaskConfig, stage: u32) -> Option<Init<'_>> {
+    let init = config.init_at(stage)?;
     Some(Init {
         name: &init.name,
         place: stage + 1,
-        total: order.inits().len(),
+        total: config.inits().len(),
     })
 }
 

@@ -5,16 +5,16 @@ use swarmr_state::objects::container::ContainerId;
 use swarmr_state::objects::task::{ContainerStatus, TaskState};
 
 use super::Worker;
-use crate::task::config::Wanted;
-use crate::task::step::Sight;
+use crate::task::config::DesiredTask;
+use crate::task::step::ObservedState;
 
 impl Worker {
-    pub(super) async fn observe(&mut self, wanted: &Wanted) {
+    pub(super) async fn observe(&mut self, wanted: &DesiredTask) {
         let known = match (&self.container, wanted) {
             (Some(container), _) => container.clone(),
-            (None, Wanted::Assigned(order)) => order.container_name(self.facts.stage),
-            (None, Wanted::Gone) => {
-                self.sight = Sight::Absent;
+            (None, DesiredTask::Assigned(config)) => config.container_name(self.record.stage),
+            (None, DesiredTask::Gone) => {
+                self.observed = ObservedState::Absent;
                 return;
             }
         };
@@ -24,9 +24,9 @@ impl Worker {
                 if wanted.is_strict() {
                     self.fence().await;
                 }
-                self.sweep_what_is_over().await;
-                if let Wanted::Assigned(order) = wanted {
-                    self.check_exit(order).await;
+                self.sweep_completed_inits().await;
+                if let DesiredTask::Assigned(config) = wanted {
+                    self.check_exit(config).await;
                 }
             }
             Err(error) => self.retry_later(&error).await,
@@ -35,11 +35,11 @@ impl Worker {
 
     /// Registers a running container for fencing, even if a previous agent process started it.
     async fn fence(&mut self) {
-        let runs = matches!(self.sight, Sight::Present(Phase::Running(_)));
+        let runs = matches!(self.observed, ObservedState::Present(Phase::Running(_)));
         match &self.container {
             Some(container) if runs => {
                 if let Err(error) = self.shared.fence.guard(self.task, container).await {
-                    tracing::warn!(task = %self.task, %error, "guarded by this process alone");
+                    tracing::warn!(task = %self.task, %error, "cannot register the container for fencing in the data plane: only the daemon enforces it");
                 }
             }
             _ => self.shared.fence.release(self.task),
@@ -54,12 +54,12 @@ impl Worker {
     }
 
     pub(super) fn see(&mut self, view: Option<ContainerView>) {
-        self.sight = match view {
-            None => Sight::Absent,
+        self.observed = match view {
+            None => ObservedState::Absent,
             Some(view) => {
                 let id = ContainerId::from(view.id.as_str());
-                let known = self.facts.container.as_ref().filter(|it| it.id == id);
-                self.facts.container = Some(ContainerStatus {
+                let known = self.record.container.as_ref().filter(|it| it.id == id);
+                self.record.container = Some(ContainerStatus {
                     takes_ipv6: known.is_some_and(|it| it.takes_ipv6),
                     open_ports: known.map(|it| it.open_ports.clone()).unwrap_or_default(),
                     id,
@@ -70,20 +70,20 @@ impl Worker {
                     },
                 });
                 self.container = Some(view.id);
-                Sight::Present(view.phase)
+                ObservedState::Present(view.phase)
             }
         };
-        let runs = matches!(self.sight, Sight::Present(Phase::Running(_)));
+        let runs = matches!(self.observed, ObservedState::Present(Phase::Running(_)));
         if runs {
             self.running_in = self.engine_epoch();
         }
-        if runs && self.facts.state == TaskState::Running {
+        if runs && self.record.state == TaskState::Running {
             // The container may have been restarted externally, which changes its PID.
-            self.shared.board.put(self.task, &self.facts);
+            self.shared.statuses.put(self.task, &self.record);
         }
-        let doomed = self.facts.has_ended() || self.facts.fate.is_some();
-        if runs || self.facts.was_started() {
-            self.shared.board.set_dead(self.task, !runs || doomed);
+        let doomed = self.record.has_ended() || self.record.fate.is_some();
+        if runs || self.record.was_started() {
+            self.shared.statuses.set_dead(self.task, !runs || doomed);
         }
     }
 }

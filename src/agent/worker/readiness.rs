@@ -8,7 +8,7 @@ use swarmr_spec::service::Protocol;
 use tokio::time::Instant;
 
 use crate::backoff::Backoff;
-use crate::task::config::Order;
+use crate::task::config::TaskConfig;
 
 /// Initial and maximum poll interval.
 const POLL: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(200));
@@ -19,7 +19,7 @@ const UNSEEN: Duration = Duration::from_millis(500);
 
 /// The readiness of one task's application.
 #[derive(Debug)]
-pub(crate) struct Opening {
+pub(crate) struct ReadinessCheck {
     since: Option<Instant>,
     poll: Backoff,
     done: bool,
@@ -28,7 +28,7 @@ pub(crate) struct Opening {
 }
 
 /// The result of one readiness check.
-pub(crate) enum Look {
+pub(crate) enum Readiness {
     Open,
     /// The process is not visible, usually because it has just exited. Inspect the container again
     /// at `until`.
@@ -42,7 +42,7 @@ pub(crate) enum Look {
     },
 }
 
-impl Opening {
+impl ReadinessCheck {
     pub(crate) const fn new() -> Self {
         Self {
             since: None,
@@ -71,17 +71,17 @@ impl Opening {
     }
 
     /// Checks the listening ports of process `pid`.
-    pub(crate) async fn look(
+    pub(crate) async fn check(
         &mut self,
         runtime: &dyn Runtime,
-        order: &Order,
+        config: &TaskConfig,
         pid: i64,
         within: Duration,
-    ) -> Look {
+    ) -> Readiness {
         let since = *self.since.get_or_insert_with(Instant::now);
         let is_tcp = |(protocol, port)| (protocol == Protocol::Tcp).then_some(port);
-        let published: Vec<u16> = order.published_ports().filter_map(is_tcp).collect();
-        let all: Vec<u16> = order.published_ports().map(|(_, port)| port).collect();
+        let published: Vec<u16> = config.published_ports().filter_map(is_tcp).collect();
+        let all: Vec<u16> = config.published_ports().map(|(_, port)| port).collect();
         let listened = if published.is_empty() {
             Some(ListenedPorts::default())
         } else {
@@ -90,29 +90,29 @@ impl Opening {
         let Some(listened) = listened else {
             if since.elapsed() < UNSEEN {
                 let until = Instant::now() + self.poll.pause();
-                return Look::Unseen { until };
+                return Readiness::Unseen { until };
             }
             self.done = true;
-            return Look::Open;
+            return Readiness::Open;
         };
         let is_open = |(protocol, port): &(Protocol, u16)| match protocol {
             Protocol::Tcp => listened.all.contains(port),
             Protocol::Udp => listened.udp.contains(port),
             Protocol::Sctp => false,
         };
-        self.open_ports = order.published_ports().filter(is_open).collect();
+        self.open_ports = config.published_ports().filter(is_open).collect();
         let open_tcp: Vec<u16> = self.open_ports.iter().copied().filter_map(is_tcp).collect();
         self.takes_ipv6 = open_tcp.is_empty() == published.is_empty()
             && open_tcp.iter().all(|port| listened.ipv6.contains(port));
         let closed = published.iter().find(|port| !listened.all.contains(port));
         match closed.filter(|_| since.elapsed() < within) {
-            Some(port) => Look::Closed {
-                reason: format!("the application does not listen on its published port {port} yet"),
+            Some(port) => Readiness::Closed {
+                reason: format!("waiting for the application to listen on its published port {port}"),
                 until: Instant::now() + self.poll.pause(),
             },
             None => {
                 self.done = true;
-                Look::Open
+                Readiness::Open
             }
         }
     }

@@ -6,8 +6,8 @@ use swarmr_runtime::RuntimeError;
 
 use super::Worker;
 use super::accept_drain::let_accept;
-use crate::task::config::Order;
-use crate::task::step::Sight;
+use crate::task::config::TaskConfig;
+use crate::task::step::ObservedState;
 
 /// The stop grace period of a container whose task is no longer assigned.
 const ORPHAN_GRACE: Duration = Duration::from_secs(10);
@@ -16,25 +16,25 @@ const ORPHAN_GRACE: Duration = Duration::from_secs(10);
 const TABLES_WITHIN: Duration = Duration::from_secs(10);
 
 impl Worker {
-    pub(super) async fn stop(&mut self, order: Option<&Order>) {
-        let grace = order.map_or(ORPHAN_GRACE, |order| {
-            let spec = &order.spec.task_template.container_spec;
+    pub(super) async fn stop(&mut self, config: Option<&TaskConfig>) {
+        let grace = config.map_or(ORPHAN_GRACE, |config| {
+            let spec = &config.spec.task_template.container_spec;
             spec.stop_grace_period().to_std()
         });
         let Some(container) = self.container.clone() else {
-            self.sight = Sight::Unknown;
+            self.observed = ObservedState::Unknown;
             return;
         };
         // Skip draining if the agent has given up on the container.
-        let orderly = self.facts.fate.is_none();
+        let orderly = self.record.fate.is_none();
         if orderly {
             self.leave_tables().await;
         }
-        if let Some(running) = self.facts.container.as_ref().filter(|_| orderly) {
+        if let Some(running) = self.record.container.as_ref().filter(|_| orderly) {
             let_accept(&*self.shared.runtime, running.pid).await;
         }
         match self.shared.runtime.stop(&container, grace).await {
-            Ok(()) | Err(RuntimeError::NoSuchContainer(_)) => self.sight = Sight::Unknown,
+            Ok(()) | Err(RuntimeError::NoSuchContainer(_)) => self.observed = ObservedState::Unknown,
             Err(error) => self.retry_later(&error).await,
         }
     }
@@ -55,13 +55,13 @@ impl Worker {
 
     pub(super) async fn remove(&mut self) {
         let Some(container) = self.container.clone() else {
-            self.sight = Sight::Unknown;
+            self.observed = ObservedState::Unknown;
             return;
         };
         match self.shared.runtime.remove(&container).await {
             Ok(()) | Err(RuntimeError::NoSuchContainer(_)) => {
                 self.container = None;
-                self.sight = Sight::Absent;
+                self.observed = ObservedState::Absent;
                 self.shared.fence.release(self.task);
                 self.shared.signals.released.notify_one();
             }
@@ -85,11 +85,11 @@ impl Worker {
     }
 
     /// Removes the init containers that a later container has succeeded.
-    pub(super) async fn sweep_what_is_over(&mut self) {
-        if matches!(self.sight, Sight::Present(_))
+    pub(super) async fn sweep_completed_inits(&mut self) {
+        if matches!(self.observed, ObservedState::Present(_))
             && let Err(error) = self.sweep().await
         {
-            tracing::warn!(task = %self.task, %error, "an init container stays for now");
+            tracing::warn!(task = %self.task, %error, "cannot remove an init container yet");
         }
     }
 }

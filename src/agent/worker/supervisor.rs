@@ -1,5 +1,5 @@
-//! Gives every task of the assignment, and every container of the cluster that is in none, a
-//! worker; passes on orders and the engine's news.
+//! Runs a worker for each assigned task and each orphaned container of the cluster, and forwards
+//! task configurations and engine events to them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,22 +13,22 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::{Shared, Worker};
-use crate::node::engine::{EngineNews, EngineState};
-use crate::task::config::{Order, Wanted, orders};
-use crate::task::step::Facts;
+use crate::node::engine::{EngineUpdate, EngineState};
+use crate::task::config::{TaskConfig, DesiredTask, task_configs};
+use crate::task::step::TaskRecord;
 
-pub(crate) struct Core {
+pub(crate) struct Supervisor {
     pub(crate) shared: Shared,
     pub(crate) assignment: watch::Receiver<Option<Arc<Assignment>>>,
-    /// The assignment that was on disk. It may be older than what runs here: until a manager has
-    /// spoken, a container that it does not name is left alone.
+    /// The stamp of the assignment loaded from disk. That may be older than the running containers,
+    /// so none is removed as an orphan until a manager sends a newer one.
     pub(crate) kept: Option<Stamp>,
     pub(crate) engine: watch::Receiver<EngineState>,
-    pub(crate) news: mpsc::Receiver<EngineNews>,
+    pub(crate) updates: mpsc::Receiver<EngineUpdate>,
 }
 
 struct Handle {
-    wanted: watch::Sender<Wanted>,
+    wanted: watch::Sender<DesiredTask>,
     nudges: watch::Sender<u64>,
     id: tokio::task::Id,
 }
@@ -40,19 +40,19 @@ type Listed = BTreeMap<TaskId, Vec<ListedContainer>>;
 struct Workers {
     handles: BTreeMap<TaskId, Handle>,
     running: JoinSet<TaskId>,
-    /// What the engine listed last; `None` until it has answered once. Nothing is created before:
-    /// it might be there already.
+    /// The engine's latest container list, or `None` until it first responds. No container is
+    /// created before then, because it might exist already.
     listed: Option<Listed>,
 }
 
-impl Core {
+impl Supervisor {
     pub(crate) async fn run(mut self, stop: CancellationToken) {
         let mut workers = Workers::default();
         loop {
             tokio::select! {
                 () = stop.cancelled() => return,
                 Ok(()) = self.assignment.changed() => self.reconcile(&mut workers),
-                Some(news) = self.news.recv() => self.hear(&mut workers, news),
+                Some(updates) = self.updates.recv() => self.handle_update(&mut workers, updates),
                 Ok(()) = self.engine.changed(), if workers.listed.is_none() => {
                     self.reconcile(&mut workers);
                 }
@@ -60,7 +60,7 @@ impl Core {
                     let id = match &ended {
                         Ok((id, _)) => *id,
                         Err(error) => {
-                            tracing::error!(%error, "a task's worker died");
+                            tracing::error!(%error, "a task's worker panicked or was cancelled");
                             error.id()
                         }
                     };
@@ -75,23 +75,23 @@ impl Core {
         }
     }
 
-    fn hear(&mut self, workers: &mut Workers, news: EngineNews) {
-        match news {
-            EngineNews::Event(event) => match (event.task, event.kind) {
+    fn handle_update(&mut self, workers: &mut Workers, updates: EngineUpdate) {
+        match updates {
+            EngineUpdate::Event(event) => match (event.task, event.kind) {
                 (Some(task), EventKind::Signalled) => {
-                    self.shared.board.note_signal(task, self.shared.clock.now());
+                    self.shared.statuses.note_signal(task, self.shared.clock.now());
                 }
                 (Some(task), _) => workers.nudge(task),
                 (None, _) => {}
             },
-            EngineNews::Back(containers) => {
+            EngineUpdate::Back(containers) => {
                 workers.listed = Some(by_task(containers));
                 for handle in workers.handles.values() {
                     handle.nudges.send_modify(|nudges| *nudges += 1);
                 }
                 self.reconcile(workers);
             }
-            EngineNews::Compare(containers) => {
+            EngineUpdate::Compare(containers) => {
                 let listed = by_task(containers);
                 for task in self.doubtful(workers, &listed) {
                     workers.nudge(task);
@@ -102,16 +102,16 @@ impl Core {
         }
     }
 
-    /// Tasks of which the engine says something else than was told.
+    /// Returns the tasks whose reported state disagrees with the engine's list.
     fn doubtful(&self, workers: &Workers, listed: &Listed) -> Vec<TaskId> {
-        let facts = self.shared.board.facts();
+        let records = self.shared.statuses.records();
         let differs = |task: &TaskId| {
-            let told = facts.get(task).map(|facts| facts.state);
-            let told_running = matches!(told, Some(TaskState::Starting | TaskState::Running));
+            let reported = records.get(task).map(|record| record.state);
+            let reported_running = matches!(reported, Some(TaskState::Starting | TaskState::Running));
             let runs = listed
                 .get(task)
                 .is_some_and(|containers| containers.iter().any(|container| container.running));
-            told_running != runs
+            reported_running != runs
         };
         workers.handles.keys().copied().filter(differs).collect()
     }
@@ -130,12 +130,12 @@ impl Core {
             .map(|handle| handle.wanted.borrow())
         {
             Some(wanted) => match &*wanted {
-                Wanted::Assigned(order) => order.since,
-                Wanted::Gone => assignment.stamp,
+                DesiredTask::Assigned(config) => config.since,
+                DesiredTask::Gone => assignment.stamp,
             },
             None => assignment.stamp,
         };
-        let orders = orders(&assignment, first);
+        let orders = task_configs(&assignment, first);
         let assigned: BTreeSet<TaskId> = assignment.tasks.iter().map(|task| task.id).collect();
         let is_from_disk = self.kept == Some(assignment.stamp);
         // Files in memory and sockets may outlive their containers while no agent runs.
@@ -152,44 +152,45 @@ impl Core {
             .collect();
         for (task, handle) in &workers.handles {
             if !assigned.contains(task) {
-                set(&handle.wanted, Wanted::Gone);
+                set(&handle.wanted, DesiredTask::Gone);
             }
         }
-        for (task, order) in orders {
-            self.give(workers, task, order);
+        for (task, config) in orders {
+            self.give(workers, task, config);
         }
         for task in orphans {
-            tracing::warn!(%task, "removing what no task of this node accounts for");
-            self.spawn(workers, task, Wanted::Gone);
+            tracing::warn!(%task, "removing an orphaned task");
+            self.spawn(workers, task, DesiredTask::Gone);
         }
     }
 
-    /// No task has a worker before the engine has answered once. Nothing waits without a reason.
+    /// Reports the engine's error on the assigned tasks, which have no workers until the engine
+    /// first responds.
     fn explain(&mut self, assignment: &Assignment) {
         let engine = self.engine.borrow_and_update().clone();
         for task in &assignment.tasks {
-            let known = self.shared.board.facts_of(task.id);
-            let mut facts = known.unwrap_or_else(|| Facts::new(self.shared.clock.now()));
-            if facts.state < TaskState::Starting && !engine.reason.is_empty() {
-                if facts.state < TaskState::Accepted {
-                    facts.state = TaskState::Accepted;
-                    facts.message = "accepted".to_owned();
+            let known = self.shared.statuses.record_of(task.id);
+            let mut record = known.unwrap_or_else(|| TaskRecord::new(self.shared.clock.now()));
+            if record.state < TaskState::Starting && !engine.reason.is_empty() {
+                if record.state < TaskState::Accepted {
+                    record.state = TaskState::Accepted;
+                    record.message = "accepted".to_owned();
                 }
-                facts.err.clone_from(&engine.reason);
-                self.shared.board.put(task.id, &facts);
+                record.err.clone_from(&engine.reason);
+                self.shared.statuses.put(task.id, &record);
             }
         }
     }
 
-    fn give(&self, workers: &mut Workers, task: TaskId, order: Order) {
-        let wanted = Wanted::Assigned(Arc::new(order));
+    fn give(&self, workers: &mut Workers, task: TaskId, config: TaskConfig) {
+        let wanted = DesiredTask::Assigned(Arc::new(config));
         match workers.handles.get(&task) {
             Some(handle) => set(&handle.wanted, wanted),
             None => self.spawn(workers, task, wanted),
         }
     }
 
-    fn spawn(&self, workers: &mut Workers, task: TaskId, wanted: Wanted) {
+    fn spawn(&self, workers: &mut Workers, task: TaskId, wanted: DesiredTask) {
         let wanted = watch::Sender::new(wanted);
         let nudges = watch::Sender::new(0);
         let listed = workers.listed.as_ref();
@@ -214,7 +215,7 @@ impl Workers {
     }
 }
 
-fn set(wanted: &watch::Sender<Wanted>, next: Wanted) {
+fn set(wanted: &watch::Sender<DesiredTask>, next: DesiredTask) {
     wanted.send_if_modified(|wanted| {
         let modified = *wanted != next;
         *wanted = next;

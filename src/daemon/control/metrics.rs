@@ -16,7 +16,7 @@ use crate::Daemon;
 const NETWORK_WITHIN: Duration = Duration::from_secs(2);
 
 impl Daemon {
-    pub(crate) async fn gather_figures(&self) -> NodeMetrics {
+    pub(crate) async fn gather_metrics(&self) -> NodeMetrics {
         let node = self.node.borrow().clone();
         let Some(node) = node else {
             return NodeMetrics::default();

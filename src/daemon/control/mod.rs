@@ -1,4 +1,4 @@
-//! The daemon as the API sees it.
+//! The daemon's implementation of the API's `Control` trait.
 
 mod metrics;
 
@@ -36,22 +36,22 @@ use crate::peers::attachments::Attachments;
 use crate::peers::engines;
 use crate::storage::audit_log;
 
-/// A voter that the leader has not heard of for this long is shown as unreachable.
+/// A voter that has not responded to the leader for this long is shown as unreachable.
 const UNREACHABLE_AFTER: std::time::Duration = std::time::Duration::from_secs(2);
 
-/// For another node to look at all that it has, and to mend it.
+/// Deadline for another node to check its networks for drift and repair them.
 const EXAMINE_WITHIN: std::time::Duration = std::time::Duration::from_secs(60);
 
-/// For another node's engine to list its images.
+/// Deadline for another node to list its images.
 const IMAGES_WITHIN: std::time::Duration = std::time::Duration::from_secs(5);
 const MISSING_WITHIN: std::time::Duration = std::time::Duration::from_secs(2);
 const LOAD_HISTORY_WITHIN: std::time::Duration = std::time::Duration::from_secs(5);
 const REMOVE_IMAGE_WITHIN: std::time::Duration = std::time::Duration::from_secs(30);
-/// For another node to list its volumes and add up their sizes.
+/// Deadline for another node to list its volumes and compute their sizes.
 const VOLUMES_WITHIN: std::time::Duration = std::time::Duration::from_secs(6);
 /// Removing many files takes long.
 const REMOVE_VOLUME_WITHIN: std::time::Duration = std::time::Duration::from_secs(120);
-/// How long a request waits for the manager of a node that is to be one.
+/// How long a request waits for the manager to start on a node with the manager role.
 const MANAGER_WITHIN: std::time::Duration = std::time::Duration::from_millis(1_800);
 
 fn address_of(state: &State, node: NodeId) -> Result<String, String> {
@@ -59,7 +59,7 @@ fn address_of(state: &State, node: NodeId) -> Result<String, String> {
     found.ok_or_else(|| format!("node {node} is not in the cluster"))
 }
 
-/// Another node's answer, unless it refuses or there is none.
+/// Sends a control request to another node. A refusal is returned as an error.
 async fn ask(
     here: &Node,
     node: NodeId,
@@ -74,12 +74,12 @@ async fn ask(
     }
 }
 
-fn unasked(answer: &ControlResponse) -> String {
-    format!("an answer that was not asked for: {answer:?}")
+fn unexpected(answer: &ControlResponse) -> String {
+    format!("unexpected response: {answer:?}")
 }
 
 impl Daemon {
-    /// This node's part in the cluster.
+    /// Returns the running node, or an error if this host is not in a cluster.
     fn here(&self) -> Result<Arc<Node>, String> {
         let here = self.node.borrow().clone();
         here.ok_or_else(|| Unavailable::NotInCluster.to_string())
@@ -90,19 +90,20 @@ impl Daemon {
         match node {
             None if self.is_locked() => Err(Unavailable::Locked),
             None => Err(Unavailable::NotInCluster),
-            // A demoted node's manager runs on until the others do without it; for clients it is none.
+            // A demoted node's manager runs until it has left the Raft group, but serves no
+            // clients.
             Some(node) => match node.manager() {
                 Some(manager) if node.role() == Role::Manager => Ok(manager),
                 _ if node.role() == Role::Manager => Err(Unavailable::NoQuorum(
-                    "this node is about to become a manager: retry in a moment".to_owned(),
+                    "this node is being promoted to manager: retry in a moment".to_owned(),
                 )),
                 _ => Err(Unavailable::NotManager),
             },
         }
     }
 
-    /// The same for whoever can wait a moment: a manager is made anew when the cluster rises to another level, and
-    /// clients should not see that.
+    /// Like `manager`, but waits briefly. The manager restarts when the cluster version is raised,
+    /// and clients should not notice that.
     async fn manager_soon(&self) -> Result<Arc<Manager>, Unavailable> {
         let node = self.node.borrow().clone();
         if let Some(node) = node.filter(|node| node.role() == Role::Manager) {
@@ -190,14 +191,14 @@ impl Control for Daemon {
             .store()
             .propose(op, origin)
             .await?;
-        // Who has just locked the managers may take this one's power away next.
+        // Lock the keys before replying, because the client may power this host off next.
         if is_about_lock
             && let Some(node) = self.node.borrow().clone()
             && let Err(error) = node.follow_lock()
         {
             tracing::error!(
                 error = format!("{error:#}"),
-                "this manager's keys are not locked"
+                "cannot lock this manager's keys"
             );
         }
         Ok(reply)
@@ -283,7 +284,7 @@ impl Control for Daemon {
         .await?
         {
             ControlResponse::Examined(examination) => Ok(*examination),
-            other => Err(unasked(&other)),
+            other => Err(unexpected(&other)),
         }
     }
 
@@ -310,7 +311,7 @@ impl Control for Daemon {
         }
         match ask(&here, node, addr, &ControlRequest::Images, IMAGES_WITHIN).await? {
             ControlResponse::Images(images) => Ok(images),
-            other => Err(unasked(&other)),
+            other => Err(unexpected(&other)),
         }
     }
 
@@ -341,7 +342,7 @@ impl Control for Daemon {
         .await?
         {
             ControlResponse::Missing(paths) => Ok(paths),
-            other => Err(unasked(&other)),
+            other => Err(unexpected(&other)),
         }
     }
 
@@ -356,7 +357,7 @@ impl Control for Daemon {
         };
         match ask(&here, node, addr, &question, REMOVE_IMAGE_WITHIN).await? {
             ControlResponse::Done => Ok(()),
-            other => Err(unasked(&other)),
+            other => Err(unexpected(&other)),
         }
     }
 
@@ -365,13 +366,13 @@ impl Control for Daemon {
         if node == here.id {
             return match tokio::time::timeout(VOLUMES_WITHIN, here.agent.volumes()).await {
                 Ok(listed) => listed.map_err(|error| error.to_string()),
-                Err(_) => Err(format!("no answer within {VOLUMES_WITHIN:?}")),
+                Err(_) => Err(format!("no response within {VOLUMES_WITHIN:?}")),
             };
         }
         let addr = address_of(&self.local_state(), node)?;
         match ask(&here, node, &addr, &ControlRequest::Volumes, VOLUMES_WITHIN).await? {
             ControlResponse::Volumes(volumes) => Ok(volumes),
-            other => Err(unasked(&other)),
+            other => Err(unexpected(&other)),
         }
     }
 
@@ -385,7 +386,7 @@ impl Control for Daemon {
         let request = ControlRequest::RemoveVolume { name };
         match ask(&here, node, &addr, &request, REMOVE_VOLUME_WITHIN).await? {
             ControlResponse::Done => Ok(()),
-            other => Err(unasked(&other)),
+            other => Err(unexpected(&other)),
         }
     }
 
@@ -427,11 +428,11 @@ impl Control for Daemon {
             return Ok(here.agent.load_history(want));
         }
         let asked = async {
-            let door = engines::open(&here.pool, node, addr).await?;
-            load_history_of(door, want).await
+            let endpoint = engines::open(&here.pool, node, addr).await?;
+            load_history_of(endpoint, want).await
         };
         let answer = tokio::time::timeout(LOAD_HISTORY_WITHIN, asked).await;
-        answer.unwrap_or_else(|_| Err(format!("no answer within {LOAD_HISTORY_WITHIN:?}")))
+        answer.unwrap_or_else(|_| Err(format!("no response within {LOAD_HISTORY_WITHIN:?}")))
     }
 
     async fn reach_engine(&self, node: NodeId, addr: &str) -> Result<Pipe, String> {
@@ -450,7 +451,7 @@ impl Control for Daemon {
     }
 
     async fn figures(&self) -> NodeMetrics {
-        self.gather_figures().await
+        self.gather_metrics().await
     }
 
     fn metrics_address(&self) -> Option<SocketAddr> {
@@ -481,7 +482,7 @@ impl Control for Daemon {
             Some(peer) => peer
                 .last_ack
                 .is_none_or(|at| at.elapsed() > UNREACHABLE_AFTER),
-            // Only the leader hears from all of them; others go by gossip.
+            // Only the leader is in contact with all voters. Followers rely on gossip.
             None => !status.is_leader() && missed_since(member).is_some(),
         };
         Consensus {

@@ -17,16 +17,16 @@ pub(crate) struct Interface {
 /// An invalid address option. Messages name the flag, the value, what is allowed and what to do.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum AddressError {
-    #[error("{flag}: {got:?} is neither an address nor an interface of this machine; it has {has}")]
+    #[error("{flag}: {got:?} is neither an IP address nor an interface of this host (available: {has})")]
     Unknown {
         flag: &'static str,
         got: String,
         has: String,
     },
-    #[error("{flag}: {got:?} has no valid port; want 1 to 65535")]
+    #[error("{flag}: invalid port in {got:?}: expected 1 to 65535")]
     Port { flag: &'static str, got: String },
     #[error(
-        "{flag} must be given: this machine has {count} addresses that others could dial ({has}), and none was chosen"
+        "{flag} is required: this host has {count} addresses that other nodes could connect to ({has})"
     )]
     Ambiguous {
         flag: &'static str,
@@ -34,14 +34,14 @@ pub(crate) enum AddressError {
         has: String,
     },
     #[error(
-        "{flag}: {got} is no address that others could dial; give one of this machine's: {has}"
+        "{flag}: other nodes cannot connect to {got}; specify an address of this host: {has}"
     )]
     Unspecified {
         flag: &'static str,
         got: String,
         has: String,
     },
-    #[error("{flag}: {got} is not an IPv4 address; the data path is IPv4 for now")]
+    #[error("{flag}: {got} is not an IPv4 address; the data path supports only IPv4")]
     NotIpv4 { flag: &'static str, got: String },
 }
 

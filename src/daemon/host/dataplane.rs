@@ -27,14 +27,14 @@ pub struct DataplaneOptions {
 pub fn run(options: &DataplaneOptions) -> anyhow::Result<()> {
     // Start a new session, so that signals to the daemon's session do not stop this process.
     if let Err(error) = nix::unistd::setsid() {
-        eprintln!("swarmr: this session cannot be left: {error}");
+        eprintln!("swarmr: cannot start a new session (setsid): {error}");
     }
     logging::start(&options.log_level, options.log_format)?;
     tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .enable_all()
         .build()
-        .context("cannot start the runtime")?
+        .context("cannot start the async runtime")?
         .block_on(async {
             let stop = CancellationToken::new();
             let signalled = stop.clone();
@@ -45,7 +45,7 @@ pub fn run(options: &DataplaneOptions) -> anyhow::Result<()> {
             });
             let served = serve(&options.folder, stop).await;
             signals.abort();
-            served.context("names and published ports cannot be served")
+            served.context("cannot serve DNS and published ports")
         })
 }
 
@@ -76,7 +76,7 @@ pub(crate) fn launch(
 
 /// Returns the path of this executable. After an upgrade, that is the new binary.
 fn program() -> anyhow::Result<PathBuf> {
-    let path = std::env::current_exe().context("cannot find this program")?;
+    let path = std::env::current_exe().context("cannot find the path of the swarmr executable")?;
     let replaced = path
         .to_str()
         .and_then(|path| path.strip_suffix(" (deleted)"));

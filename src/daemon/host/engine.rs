@@ -1,4 +1,4 @@
-//! The container engine of this machine: Docker's, or the fake one; and the data path beside it.
+//! The host's container engine (Docker or the fake one) and its data path.
 
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
@@ -29,23 +29,23 @@ use crate::storage::disk::StateDirectory;
 
 const VOLUMES_WITHIN: Duration = Duration::from_secs(2);
 
-/// What runs containers here, and what carries their packets.
+/// The container runtime and the network driver of this host.
 #[derive(Debug, Clone)]
 pub(crate) struct Engine {
     /// Docker's socket; `None` is the fake engine.
     socket: Option<PathBuf>,
     runtime: Arc<dyn Runtime>,
     driver: Arc<dyn NetworkDriver>,
-    /// `None` beside the fake engine, which has none to hand on.
+    /// `None` with the fake engine, which has no images to share.
     images: Option<Arc<dyn ImageEngine>>,
     host: watch::Receiver<Arc<Host>>,
     inventory: Inventory,
     encrypt_in_user_space: bool,
-    /// `None` beside the fake engine, whose containers read nothing.
+    /// `None` with the fake engine, whose containers read no files.
     memory_dir: Option<PathBuf>,
     /// `None` with the fake engine.
     task_sockets: Option<Arc<TaskSockets>>,
-    /// Of this start of the daemon alone: another machine with the same disk has another.
+    /// A random ID of this daemon run, which distinguishes hosts that have copies of the same disk.
     start: u64,
 }
 
@@ -62,7 +62,7 @@ impl Engine {
                     dataplane::launch(disk.root(), &options.log_level, options.log_format)?;
                 // The agent passes the upstream name servers with each table.
                 let path = DataPath::start_beside(&[], launch)
-                    .context("cannot reach the kernel's network tables: swarmr must run as root")?;
+                    .context("cannot access the kernel's network configuration: swarmr must run as root")?;
                 let runtime = Docker::new(&socket.to_string_lossy());
                 images = Some(Arc::new(runtime.clone()));
                 (Arc::new(runtime), Arc::new(NetDriver::new(Arc::new(path))))
@@ -92,7 +92,7 @@ impl Engine {
         self.task_sockets = Some(sockets);
     }
 
-    /// This machine's name.
+    /// Returns the host name.
     pub(crate) fn hostname(&self) -> String {
         self.host.borrow().name.clone()
     }
@@ -118,7 +118,7 @@ impl Engine {
         }
     }
 
-    /// Where the API hands on what is not swarmr's.
+    /// Returns the address to which the API proxies the requests that swarmr does not handle.
     pub(crate) fn address(&self) -> EngineAddress {
         match &self.socket {
             Some(socket) => EngineAddress::Unix(socket.clone()),
@@ -149,16 +149,16 @@ impl Engine {
         config.ipv6 = swarmr_net::overlay::has_ipv6();
         config.start = self.start;
         Agent::start(config, self.runtime.clone(), self.driver.clone())
-            .context("the agent cannot be started")
+            .context("cannot start the agent")
     }
 
-    /// What this machine is, for its first appearance in a cluster.
+    /// Returns the node description for creating or joining a cluster.
     pub(crate) async fn describe(&self) -> Result<NodeDescription, String> {
         let described = self.runtime.describe().await.map_err(|error| {
             let place = self.socket.as_ref().map_or_else(|| "fake".to_owned(), |socket| socket.display().to_string());
             format!(
-                "the container engine at {place} does not answer: {error}. Install or start Docker 20.10 or newer, or \
-                 give --engine unix://PATH; swarmr check names everything that is missing"
+                "the container engine at {place} is not responding: {error}. Install or start Docker 20.10 or \
+                 newer, or set --engine unix://PATH; run swarmr check to list missing requirements"
             )
         })?;
         // A volume plugin may hang. The agent reports the volumes later in that case.
@@ -172,15 +172,15 @@ impl Engine {
         })
     }
 
-    /// Stops and removes all that runs here for a cluster that this node has left.
+    /// Stops and removes the containers and networks of a cluster that this node has left.
     pub(crate) async fn remove_everything(&self, cluster: ClusterId) {
         if let Err(error) =
             remove_everything(self.runtime.clone(), self.driver.as_ref(), cluster).await
         {
-            tracing::warn!(%error, "not everything of the cluster could be removed from the engine");
+            tracing::warn!(%error, "cannot remove all of the cluster's containers and networks from the engine");
         }
         if let Some(Err(error)) = self.memory_dir.as_deref().map(clear_memory) {
-            tracing::warn!(%error, "secrets and configs stay in memory");
+            tracing::warn!(%error, "cannot remove secrets and configs from memory");
         }
         if let Some(sockets) = &self.task_sockets {
             sockets.release_all();

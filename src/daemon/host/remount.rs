@@ -22,7 +22,7 @@ use swarmr_runtime::LABEL_TASK;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
-/// Between attempts while the engine does not answer.
+/// Between attempts while the engine is unavailable.
 const RETRY: Duration = Duration::from_secs(1);
 /// Before the second pass, which finds the containers that were starting during the first.
 const SETTLE: Duration = Duration::from_secs(10);
@@ -55,7 +55,7 @@ pub(crate) async fn run(engine: PathBuf, own: PathBuf, sockets: Arc<TaskSockets>
     for delay in [Duration::ZERO, SETTLE] {
         sleep(delay).await;
         while let Err(error) = repair_all(&engine, &own, &sockets).await {
-            tracing::debug!(%error, "mounted sockets are repaired when the engine answers");
+            tracing::debug!(%error, "cannot repair mounted sockets yet; retrying");
             sleep(RETRY).await;
         }
     }

@@ -22,9 +22,9 @@ use tokio_util::sync::CancellationToken;
 use crate::{Daemon, STOP_DEADLINE};
 
 /// Interval between reports. Managers forget a clone after about three times as long.
-const TELL_EVERY: Duration = Duration::from_secs(10);
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 /// Deadline for one manager's response.
-const TELL_WITHIN: Duration = Duration::from_secs(3);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Stops the node and reports to the managers whenever this host is found to be a clone. Runs until
 /// the daemon stops.
@@ -34,22 +34,22 @@ pub(crate) async fn follow(daemon: Arc<Daemon>, stop: CancellationToken) {
         let of = original.borrow_and_update().clone();
         let is_twin = of.is_some();
         if let Some(of) = of {
-            daemon.stand_aside(&of).await;
+            daemon.stop_as_clone(&of).await;
             let told = tokio::select! {
                 () = stop.cancelled() => return,
-                told = daemon.tell_managers() => told,
+                told = daemon.report_clone() => told,
             };
             if let Err(error) = told {
                 tracing::debug!(
                     error = format!("{error:#}"),
-                    "managers do not know that this machine is there"
+                    "cannot report this clone to the managers"
                 );
             }
         }
         tokio::select! {
             () = stop.cancelled() => return,
             changed = original.changed() => if changed.is_err() { return },
-            () = tokio::time::sleep(TELL_EVERY), if is_twin => {}
+            () = tokio::time::sleep(REPORT_INTERVAL), if is_twin => {}
         }
     }
 }
@@ -61,26 +61,26 @@ impl Daemon {
     }
 
     /// Stops the node and removes its containers, which the original node runs.
-    async fn stand_aside(&self, of: &str) {
+    async fn stop_as_clone(&self, of: &str) {
         let _one_at_a_time = self.lifecycle.write().await;
         let Some(node) = self.node.borrow().clone() else {
             return;
         };
         tracing::error!(
             of,
-            "this machine runs with a copy of that node's disk and takes part in nothing: run swarmr leave, then swarmr \
-             join, and it is a node of its own"
+            "this host is a clone of another node (it runs with a copy of that node's disk) and is excluded from \
+             the cluster: run swarmr leave, then swarmr join, to add it as a new node"
         );
-        if let Err(error) = node.remember(|settings| settings.twin_of = Some(of.to_owned())) {
+        if let Err(error) = node.update_settings(|settings| settings.twin_of = Some(of.to_owned())) {
             // The next start detects the clone again.
-            tracing::warn!(error = format!("{error:#}"), "that is not written down");
+            tracing::warn!(error = format!("{error:#}"), "cannot record that this host is a clone");
         }
         self.retire(node).await;
     }
 
     /// Deletes the cluster data without notifying the managers, because a clone must not make the
     /// original node leave.
-    pub(crate) async fn leave_as_twin(&self) -> Result<(), LifecycleError> {
+    pub(crate) async fn leave_as_clone(&self) -> Result<(), LifecycleError> {
         let node = self.node.borrow().clone();
         if let Some(node) = node {
             self.retire(node).await;
@@ -91,11 +91,11 @@ impl Daemon {
         Ok(())
     }
 
-    async fn tell_managers(&self) -> anyhow::Result<()> {
+    async fn report_clone(&self) -> anyhow::Result<()> {
         // Older managers would mistake the clone for the node.
         anyhow::ensure!(
             self.disk.level() >= ClusterVersion::SECOND,
-            "they may be too old"
+            "the managers may be too old to support clone reports"
         );
         let settings = self.disk.load_settings()?.context("no settings")?;
         let identity = self.disk.load_identity()?.context("no certificate")?;
@@ -103,7 +103,7 @@ impl Daemon {
             IpAddr::V4(_) => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
             IpAddr::V6(_) => IpAddr::V6(Ipv6Addr::UNSPECIFIED),
         };
-        let door = Endpoint::bind(SocketAddr::new(any, 0), Credentials::new(identity)?)?;
+        let endpoint = Endpoint::bind(SocketAddr::new(any, 0), Credentials::new(identity)?)?;
         let hello = ToManager::Hello {
             addr: settings.advertise.to_string(),
             description: NodeDescription {
@@ -115,26 +115,26 @@ impl Daemon {
         };
         let hello = Bytes::from(codec::encode(&hello)?);
         for manager in &settings.managers {
-            let answer = match say(&door, manager, &hello).await {
+            let answer = match send_hello(&endpoint, manager, &hello).await {
                 Some(ToAgent::Redirect {
                     leader: Some(leader),
-                }) => say(&door, &leader, &hello).await,
+                }) => send_hello(&endpoint, &leader, &hello).await,
                 answer => answer,
             };
             if matches!(answer, Some(ToAgent::Twin { .. })) {
                 break;
             }
         }
-        door.close(STOP_DEADLINE).await;
+        endpoint.close(STOP_DEADLINE).await;
         Ok(())
     }
 }
 
 /// Sends `hello` to a manager and returns its response, if any.
-async fn say(door: &Endpoint, manager: &ManagerAddr, hello: &Bytes) -> Option<ToAgent> {
+async fn send_hello(endpoint: &Endpoint, manager: &ManagerAddr, hello: &Bytes) -> Option<ToAgent> {
     let id = manager.node.to_string();
     let said = async {
-        let connection = door.connect(manager.addr.as_str(), &id, SESSION, TELL_WITHIN);
+        let connection = endpoint.connect(manager.addr.as_str(), &id, SESSION, REPORT_TIMEOUT);
         let mut stream = connection
             .await
             .ok()?
@@ -145,5 +145,5 @@ async fn say(door: &Endpoint, manager: &ManagerAddr, hello: &Bytes) -> Option<To
         let answer = stream.recv().await.ok()??;
         codec::decode(&answer).ok()
     };
-    timeout(TELL_WITHIN, said).await.ok()?
+    timeout(REPORT_TIMEOUT, said).await.ok()?
 }

@@ -16,7 +16,7 @@ use swarmr_state::objects::cluster::{Authority, JoinTokens};
 use swarmr_state::objects::node::NodeState;
 use tokio::time::timeout;
 
-use super::{Place, bind, failed};
+use super::{ResolvedAddresses, bind, failed};
 use crate::node::{Node, fresh_id};
 use crate::storage::disk::Settings;
 use crate::{Daemon, STOP_DEADLINE};
@@ -32,8 +32,8 @@ impl Daemon {
         mut request: InitRequest,
     ) -> Result<NodeId, LifecycleError> {
         let _one_at_a_time = self.lifecycle.write().await;
-        self.must_be_free()?;
-        let place = Place::find(
+        self.ensure_not_member()?;
+        let place = ResolvedAddresses::find(
             &request.listen_addr,
             &request.advertise_addr,
             &request.data_path_addr,
@@ -51,9 +51,9 @@ impl Daemon {
         let settings = place.settings(id, FIRST_RAFT_ID);
         let credentials =
             Credentials::new(identity.clone()).map_err(|error| failed(in_words(&error)))?;
-        let door = bind(|| Endpoint::bind(place.listen, credentials.clone())).await?;
+        let endpoint = bind(|| Endpoint::bind(place.listen, credentials.clone())).await?;
         let description = self.engine.describe().await.map_err(failed)?;
-        self.begin_anew(ClusterVersion::NEWEST)?;
+        self.reset_state(ClusterVersion::NEWEST)?;
         let token = || Token::generate(authority.digest()).to_string();
         let subnet_prefix = Subnet::prefix_in(&request.address_pools, request.subnet_prefix);
         let is_locked = request.spec.locks_managers();
@@ -94,12 +94,12 @@ impl Daemon {
             first_raft_id: FIRST_RAFT_ID,
         };
         let made = self
-            .make_cluster(door, Arc::new(identity), settings, Some(init))
+            .start_cluster(endpoint, Arc::new(identity), settings, Some(init))
             .await;
         match made {
             Ok(node) => {
                 self.node.send_replace(Some(node));
-                self.becomes_ready(id).await;
+                self.wait_until_ready(id).await;
                 Ok(id)
             }
             Err(error) => {
@@ -110,7 +110,7 @@ impl Daemon {
     }
 
     /// Waits until the node is ready, because clients deploy work as soon as the cluster exists.
-    pub(super) async fn becomes_ready(&self, id: NodeId) {
+    pub(super) async fn wait_until_ready(&self, id: NodeId) {
         let mut states = self.states.subscribe();
         let ready = states.wait_for(|state| {
             let node = state.node(id);
@@ -123,19 +123,19 @@ impl Daemon {
 
     /// Starts the first node of a cluster. With `init`, also creates the cluster; otherwise it must
     /// be on disk already.
-    pub(super) async fn make_cluster(
+    pub(super) async fn start_cluster(
         &self,
-        door: Endpoint,
+        endpoint: Endpoint,
         identity: Arc<NodeIdentity>,
         settings: Settings,
         init: Option<InitCluster>,
     ) -> Result<Arc<Node>, String> {
-        let tell = |error: anyhow::Error| format!("{error:#}");
+        let message = |error: anyhow::Error| format!("{error:#}");
         let advertise = settings.advertise.to_string();
         let node = self
-            .start_node(door, identity.clone(), settings.clone())
+            .start_node(endpoint, identity.clone(), settings.clone())
             .await
-            .map_err(tell)?;
+            .map_err(message)?;
         let made = match (node.manager(), init) {
             (Some(manager), Some(init)) => manager.initialize(&advertise, init).await,
             (Some(_), None) => Ok(()),
@@ -144,9 +144,9 @@ impl Daemon {
         // Save the identity and settings only once the cluster exists, because a restart resumes
         // from them.
         let kept = made.and_then(|()| {
-            self.disk.save_identity(&identity).map_err(tell)?;
-            self.disk.save_settings(&settings).map_err(tell)?;
-            node.follow_lock().map_err(tell)
+            self.disk.save_identity(&identity).map_err(message)?;
+            self.disk.save_settings(&settings).map_err(message)?;
+            node.follow_lock().map_err(message)
         });
         if let Err(error) = kept {
             node.stop(STOP_DEADLINE).await;

@@ -32,7 +32,7 @@ const ADMIT_DEADLINE: Duration = Duration::from_secs(10);
 /// background.
 const PROMOTION_DEADLINE: Duration = Duration::from_secs(15);
 /// Maximum clock skew for joining. It equals the backdating of new certificates.
-const MOST_APART: Nanos = Nanos::from_secs(3600);
+const CLOCK_SKEW_MAX: Nanos = Nanos::from_secs(3600);
 
 impl Daemon {
     pub(crate) async fn join_cluster(
@@ -42,22 +42,22 @@ impl Daemon {
         let _one_at_a_time = self.lifecycle.write().await;
         let member = self.node.borrow().clone();
         if let Some(node) = member {
-            return come_back(&node, &request).await;
+            return rejoin(&node, &request).await;
         }
-        self.must_be_free()?;
+        self.ensure_not_member()?;
         let token = Token::parse(&request.token)
             .map_err(|error| LifecycleError::Invalid(format!("--token: {error}")))?;
         let remote = remote(&request.remote_addrs)?;
         let addresses = addresses(&request.listen_addr, &request.advertise_addr)?;
         if leads_here(&remote, &addresses).await {
             return Err(LifecycleError::Invalid(format!(
-                "the address to join, {remote}, is this node's own: give a manager's address"
+                "the address to join, {remote}, is this node's own: specify the address of a manager"
             )));
         }
-        let door = bind(|| Endpoint::bind_anonymous(addresses.listen)).await?;
-        self.begin_anew(ClusterVersion::FIRST)?;
+        let endpoint = bind(|| Endpoint::bind_anonymous(addresses.listen)).await?;
+        self.reset_state(ClusterVersion::FIRST)?;
         let joined = self
-            .join_through(&door, &token, &remote, &addresses, &request)
+            .join_through(&endpoint, &token, &remote, &addresses, &request)
             .await;
         match joined {
             Ok(node) => {
@@ -67,7 +67,7 @@ impl Daemon {
                 Ok(id)
             }
             Err(error) => {
-                door.close(STOP_DEADLINE).await;
+                endpoint.close(STOP_DEADLINE).await;
                 self.forget();
                 Err(error)
             }
@@ -76,7 +76,7 @@ impl Daemon {
 
     async fn join_through(
         &self,
-        door: &Endpoint,
+        endpoint: &Endpoint,
         token: &Token,
         remote: &str,
         addresses: &Addresses,
@@ -84,7 +84,7 @@ impl Daemon {
     ) -> Result<Arc<Node>, LifecycleError> {
         let key = NodeKey::generate().map_err(|error| failed(in_words(&error)))?;
         let description = self.engine.describe().await.map_err(failed)?;
-        let grant = ask_for_certificate(door, token, remote, &key, self.clock.now()).await?;
+        let grant = request_certificate(endpoint, token, remote, &key, self.clock.now()).await?;
         // If this node is too old for the cluster, the managers report that at admission.
         let raised = self
             .disk
@@ -104,7 +104,7 @@ impl Daemon {
         let data_path_addr =
             address::data_path(&request.data_path_addr, advertise, &address::interfaces())
                 .map_err(invalid)?;
-        door.adopt(identity.clone())
+        endpoint.adopt(identity.clone())
             .map_err(|error| failed(in_words(&error)))?;
         let settings = Settings {
             listen: addresses.listen,
@@ -127,10 +127,10 @@ impl Daemon {
         // The manager dials back before it admits the node, so the endpoint must already be
         // serving.
         let node = self
-            .start_node(door.clone(), identity.clone(), settings)
+            .start_node(endpoint.clone(), identity.clone(), settings)
             .await
             .map_err(|error| failed(format!("{error:#}")))?;
-        let managers = match ask_for_admission(door, remote, &admit).await {
+        let managers = match request_admission(endpoint, remote, &admit).await {
             Ok(managers) => managers,
             Err(error) => {
                 node.stop(STOP_DEADLINE).await;
@@ -138,7 +138,7 @@ impl Daemon {
             }
         };
         let kept = self.disk.save_identity(&identity);
-        if let Err(error) = kept.and_then(|()| node.meet(managers)) {
+        if let Err(error) = kept.and_then(|()| node.set_managers(managers)) {
             node.stop(STOP_DEADLINE).await;
             return Err(failed(format!("{error:#}")));
         }
@@ -157,7 +157,7 @@ impl Daemon {
             states.wait_for(|state| state.node(id).is_some_and(|node| node.member.is_some()));
         if timeout_at(deadline, voting).await.is_err() {
             tracing::warn!(
-                "this node joined, but is not a manager yet; that goes on in the background"
+                "this node has joined, but is not a manager yet; the promotion continues in the background"
             );
         }
     }
@@ -166,7 +166,7 @@ impl Daemon {
 /// Handles `join` on an existing member. That is an error, unless the node missed an emergency root
 /// rotation and trusts no manager. The token then identifies the current root and the managers
 /// identify the node by its key, so it keeps its ID and its tasks.
-async fn come_back(node: &Node, request: &JoinRequest) -> Result<NodeId, LifecycleError> {
+async fn rejoin(node: &Node, request: &JoinRequest) -> Result<NodeId, LifecycleError> {
     let token = Token::parse(&request.token).ok();
     let (Some(token), Some(identity)) = (token, node.identity()) else {
         return Err(LifecycleError::AlreadyMember);
@@ -175,17 +175,17 @@ async fn come_back(node: &Node, request: &JoinRequest) -> Result<NodeId, Lifecyc
         return Err(LifecycleError::AlreadyMember);
     }
     let remote = remote(&request.remote_addrs)?;
-    let back = certificate::come_back_under(node, &identity, *token.digest(), &remote).await;
+    let back = certificate::renew_under_root(node, &identity, *token.digest(), &remote).await;
     back.map(|()| node.id).map_err(|why| {
         LifecycleError::Denied(format!(
-            "{} {remote} does not take it back into its own: {why}",
+            "{} Rejoining through {remote} failed: {why}",
             LifecycleError::AlreadyMember
         ))
     })
 }
 
-async fn ask_for_certificate(
-    door: &Endpoint,
+async fn request_certificate(
+    endpoint: &Endpoint,
     token: &Token,
     remote: &str,
     key: &NodeKey,
@@ -197,26 +197,26 @@ async fn ask_for_certificate(
              that UDP port {} is open on it",
             in_words(error),
             match remote.starts_with('[') {
-                true => " (one of IPv6 stands in brackets when a port follows)",
+                true => " (an IPv6 address needs brackets only if a port follows)",
                 false => "",
             },
             remote.rsplit_once(':').map_or("2377", |(_, port)| port)
         ))
     };
-    let connection = door
+    let connection = endpoint
         .connect_pinned(remote, *token.digest(), JOIN, JOIN_DEADLINE)
         .await
         .map_err(|error| {
             use swarmr_net::quic::DialError;
             match error {
                 DialError::WrongRoot { .. } => LifecycleError::Denied(format!(
-                    "the join token is of another cluster than the one at {remote}, or has a typo in its first part: \
-                     get that one's with swarmr join-token worker (or manager) there"
+                    "the join token belongs to another cluster than the one at {remote}, or has a typo in its \
+                     first part: run swarmr join-token worker (or manager) on that manager to get the right token"
                 )),
                 // With clock skew, the certificate appears expired or not yet valid.
                 DialError::NotTrusted { ref reason, .. } if reason.contains("verification time") => {
                     failed(format!(
-                        "{error}. This machine's clock says {}: if that is wrong, set it and join again",
+                        "{error}. This host's clock reads {}: if that is wrong, correct it and join again",
                         now.whole_seconds()
                     ))
                 }
@@ -241,23 +241,23 @@ async fn ask_for_certificate(
         JoinReply::Granted(grant) => Ok(*grant),
         JoinReply::Denied(why) if token.is_sound() => Err(LifecycleError::Denied(why)),
         JoinReply::Denied(why) => Err(LifecycleError::Denied(format!(
-            "{why}. Its checksum does not fit: it has a typo, unless an older swarmr made it"
+            "{why}. The token's checksum does not match: it has a typo, unless an older swarmr version created it"
         ))),
         JoinReply::Unavailable(why) => Err(LifecycleError::Unreachable(format!(
-            "{remote} cannot let a node in now: {why}"
+            "{remote} cannot accept new nodes right now: {why}"
         ))),
     }
 }
 
-async fn ask_for_admission(
-    door: &Endpoint,
+async fn request_admission(
+    endpoint: &Endpoint,
     remote: &str,
     admit: &AdmitRequest,
 ) -> Result<Vec<ManagerAddr>, LifecycleError> {
     let unreachable = |why: String| {
         LifecycleError::Unreachable(format!("{remote} could not admit this node: {why}"))
     };
-    let connection = door
+    let connection = endpoint
         .connect_any_manager(remote, ADMIT, JOIN_DEADLINE)
         .await
         .map_err(|error| unreachable(in_words(&error)))?;
@@ -284,12 +284,12 @@ fn compare_clocks(here: Timestamp, there: Timestamp) -> Result<(), String> {
         true => (here - there, "ahead of"),
         false => (there - here, "behind"),
     };
-    if length <= MOST_APART {
+    if length <= CLOCK_SKEW_MAX {
         return Ok(());
     }
     Err(format!(
-        "this machine's clock is {length} {word} the managers': it is {here} here and {there} there. \
-         Certificates and schedules go by it: set it, for example with chrony or systemd-timesyncd, and join again"
+        "this host's clock is {length} {word} the manager's (local: {here}, manager: {there}). Certificates and \
+         schedules depend on it: synchronize it, for example with chrony or systemd-timesyncd, and join again"
     ))
 }
 
@@ -317,7 +317,7 @@ fn remote(addrs: &[String]) -> Result<String, LifecycleError> {
         .find(|addr| !addr.is_empty())
     else {
         return Err(LifecycleError::Invalid(
-            "the address of a manager is missing: give HOST:PORT".to_owned(),
+            "the address of a manager is missing: specify HOST:PORT".to_owned(),
         ));
     };
     if text.parse::<Ipv6Addr>().is_ok() {
@@ -335,7 +335,7 @@ fn remote(addrs: &[String]) -> Result<String, LifecycleError> {
             .filter(|port| *port > 0)
             .ok_or_else(|| {
                 LifecycleError::Invalid(format!(
-                    "{text:?}: {port:?} is no port; want HOST:PORT with a port from 1 to 65535"
+                    "{text:?}: invalid port {port:?}: expected HOST:PORT with a port from 1 to 65535"
                 ))
             })?,
     };
@@ -354,13 +354,13 @@ mod tests {
             assert_eq!(told(seconds), Ok(()), "{seconds}");
         }
         let ahead = told(26 * 3_600).unwrap_err();
-        let both = "2026-11-24T14:00:00Z here and 2026-11-23T12:00:00Z there";
+        let both = "local: 2026-11-24T14:00:00Z, manager: 2026-11-23T12:00:00Z";
         assert!(
             ahead.contains("26h ahead of") && ahead.contains(both),
             "{ahead}"
         );
         let behind = told(-7_200).unwrap_err();
-        assert!(behind.contains("2h behind the managers'"), "{behind}");
+        assert!(behind.contains("2h behind the manager's"), "{behind}");
     }
 
     #[test]

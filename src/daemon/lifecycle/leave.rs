@@ -16,7 +16,7 @@ use crate::{Daemon, STOP_DEADLINE};
 /// Deadline for the cluster to remove a manager from the Raft group.
 const LEAVE_DEADLINE: Duration = Duration::from_secs(15);
 /// Deadline for one manager's response.
-const ASK_DEADLINE: Duration = Duration::from_secs(5);
+const REQUEST_DEADLINE: Duration = Duration::from_secs(5);
 
 impl Daemon {
     pub(crate) async fn leave_cluster(&self, force: bool) -> Result<(), LifecycleError> {
@@ -25,7 +25,7 @@ impl Daemon {
         }
         let _one_at_a_time = self.lifecycle.write().await;
         if self.original().is_some() {
-            return self.leave_as_twin().await;
+            return self.leave_as_clone().await;
         }
         let Some(node) = self.node.borrow().clone() else {
             return self.leave_locked(force).await;
@@ -37,13 +37,13 @@ impl Daemon {
             let chosen = manager.state().autopilot().is_some();
             return Err(LifecycleError::Unsafe(leaving_manager(voters, chosen)));
         }
-        if let Err(why) = say_goodbye(&node).await {
+        if let Err(why) = notify_managers(&node).await {
             if !force {
                 return Err(LifecycleError::Unreachable(format!(
-                    "no manager could be told that this node leaves: {why}. Use --force to leave all the same"
+                    "cannot notify any manager that this node is leaving: {why}. Use --force to leave anyway"
                 )));
             }
-            tracing::warn!(why, "left without telling the managers");
+            tracing::warn!(why, "left the cluster without notifying the managers");
         }
         self.retire(node).await;
         self.disk
@@ -59,7 +59,7 @@ impl Daemon {
         };
         let deadline = Instant::now() + LEAVE_DEADLINE;
         while is_stopping() && Instant::now() < deadline {
-            tokio::time::sleep(group::ASK_EVERY).await;
+            tokio::time::sleep(group::POLL_INTERVAL).await;
         }
     }
 
@@ -76,7 +76,7 @@ impl Daemon {
 }
 
 /// Notifies the managers. A manager also waits until it has left the Raft group.
-async fn say_goodbye(node: &Node) -> Result<(), String> {
+async fn notify_managers(node: &Node) -> Result<(), String> {
     let managers = node.settings().managers;
     let deadline = Instant::now() + LEAVE_DEADLINE;
     if node.manager().is_some() && managers.len() < 2 {
@@ -86,7 +86,7 @@ async fn say_goodbye(node: &Node) -> Result<(), String> {
     for manager in managers.iter().filter(|manager| manager.node != node.id) {
         let left = deadline
             .saturating_duration_since(Instant::now())
-            .min(ASK_DEADLINE);
+            .min(REQUEST_DEADLINE);
         match ask(
             &node.pool,
             manager.node,
@@ -101,11 +101,11 @@ async fn say_goodbye(node: &Node) -> Result<(), String> {
                     if Instant::now() >= deadline {
                         return Err("this manager is still in the Raft group".to_owned());
                     }
-                    tokio::time::sleep(group::ASK_EVERY).await;
+                    tokio::time::sleep(group::POLL_INTERVAL).await;
                 }
                 return Ok(());
             }
-            Ok(other) => why = format!("manager {} answered {other:?}", manager.node),
+            Ok(other) => why = format!("unexpected response from manager {}: {other:?}", manager.node),
             Err(error) => why = error.to_string(),
         }
     }
@@ -119,7 +119,7 @@ fn leaving_manager(voters: usize, chosen: bool) -> String {
         "You are attempting to leave the swarm on a node that is participating as a manager.";
     let first = match chosen {
         true => {
-            "Let another one take its place first (swarmr node update --label-add swarmr.manager=never self)"
+            "Have another node replace it first (swarmr node update --label-add swarmr.manager=never self)"
         }
         false => "Demote it first (swarmr node demote self on another manager)",
     };
@@ -131,8 +131,8 @@ fn leaving_manager(voters: usize, chosen: bool) -> String {
         _ => {
             let (left, needed) = (voters - 1, voters / 2 + 1);
             format!(
-                "{intro} The cluster has {voters} managers and needs {needed} of them to answer; \
-                 without this one {left} are left. {next}"
+                "{intro} The cluster has {voters} managers and needs {needed} for a quorum; without this one, \
+                 {left} would remain. {next}"
             )
         }
     }

@@ -59,10 +59,10 @@ impl Daemon {
             // A crash during a demotion may have left a log behind.
             self.disk.clear_raft()?;
         }
-        self.disk.seal_anew()?;
+        self.disk.reencrypt()?;
         if is_worker {
             self.disk.settle()?;
-            self.disk.keyring().follow_no_more()?;
+            self.disk.keyring().remove_lock()?;
         }
         let Some(identity) = self.disk.load_identity()? else {
             return Ok(());
@@ -75,24 +75,24 @@ impl Daemon {
         if settings != saved {
             self.disk.save_settings(&settings)?;
         }
-        let door = Endpoint::bind(
+        let endpoint = Endpoint::bind(
             settings.listen,
             Credentials::new(identity.clone()).context("unusable certificate")?,
         )
         .map_err(|error| anyhow::anyhow!(port_busy(&error)))?;
-        let node = self.start_node(door, Arc::new(identity), settings).await?;
+        let node = self.start_node(endpoint, Arc::new(identity), settings).await?;
         self.node.send_replace(Some(node));
         Ok(())
     }
 
     async fn start_node(
         &self,
-        door: Endpoint,
+        endpoint: Endpoint,
         identity: Arc<NodeIdentity>,
         settings: Settings,
     ) -> anyhow::Result<Arc<Node>> {
         Node::start(NodeParts {
-            door,
+            endpoint,
             identity,
             settings,
             disk: &self.disk,
@@ -104,7 +104,7 @@ impl Daemon {
         .await
     }
 
-    fn must_be_free(&self) -> Result<(), LifecycleError> {
+    fn ensure_not_member(&self) -> Result<(), LifecycleError> {
         if self.node.borrow().is_some() || self.is_locked() || self.original().is_some() {
             Err(LifecycleError::AlreadyMember)
         } else {
@@ -114,7 +114,7 @@ impl Daemon {
 
     /// Clears the state directory for a new cluster of `level`, so that nothing from an interrupted
     /// attempt becomes part of it.
-    fn begin_anew(&self, level: ClusterVersion) -> Result<(), LifecycleError> {
+    fn reset_state(&self, level: ClusterVersion) -> Result<(), LifecycleError> {
         let cleared = self.disk.clear_all();
         cleared
             .and_then(|()| self.disk.raise_level(level))
@@ -127,20 +127,20 @@ impl Daemon {
         if let Err(error) = self.disk.clear_all() {
             tracing::error!(
                 error = format!("{error:#}"),
-                "what a failed attempt left behind cannot be cleared"
+                "cannot clean up the state directory after a failed attempt"
             );
         }
     }
 }
 
 /// The addresses of a cluster's first node.
-struct Place {
+struct ResolvedAddresses {
     listen: SocketAddr,
     advertise: SocketAddr,
     data_path_addr: Ipv4Addr,
 }
 
-impl Place {
+impl ResolvedAddresses {
     fn find(listen: &str, advertise: &str, data_path: &str) -> Result<Self, LifecycleError> {
         let addresses = addresses(listen, advertise)?;
         let interfaces = address::interfaces();
@@ -205,7 +205,8 @@ async fn bind(open: impl Fn() -> Result<Endpoint, BindError>) -> Result<Endpoint
 
 fn port_busy(error: &BindError) -> String {
     format!(
-        "{}. Another process may hold that UDP port (ss -ulpn tells which): stop it, or give --listen-addr another",
+        "{}. Another process may be using that UDP port (see ss -ulpn): stop it, or choose another port with \
+         --listen-addr",
         in_words(error)
     )
 }

@@ -21,7 +21,7 @@ use crate::node::{Node, group};
 use crate::storage::disk::Settings;
 
 /// Deadline for the quorum check. A live majority responds sooner, even during an election.
-const QUORUM_PATIENCE: Duration = Duration::from_secs(3);
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Daemon {
     /// Makes this manager the only one, with the state on its disk. Containers on all nodes keep
@@ -36,8 +36,8 @@ impl Daemon {
         };
         let Some(manager) = node.manager() else {
             return Err(LifecycleError::Invalid(
-                "this node is a worker and knows nothing of the cluster's state: run it on a manager that is left, \
-                 or restore a backup"
+                "this node is a worker and has no copy of the cluster state: run this command on a remaining \
+                 manager, or restore a backup"
                     .to_owned(),
             ));
         };
@@ -45,15 +45,15 @@ impl Daemon {
         let others = manager.store().status().members.len() > 1;
         if others && has_quorum(&node, &manager).await {
             return Err(LifecycleError::Unsafe(
-                "the managers have a quorum: there is nothing to recover from. Managers that are gone for good are \
-                 taken out with swarmr node demote and swarmr node rm --force"
+                "the managers have a quorum, so there is nothing to recover. To remove permanently lost managers, \
+                 use swarmr node demote and swarmr node rm --force"
                     .to_owned(),
             ));
         }
         let former = manager.raft_id();
         drop(manager);
         node.halt_manager().await;
-        let went_on = self.go_on_alone(&node, former).await;
+        let went_on = self.force_single_manager(&node, former).await;
         if let Err(why) = went_on {
             // Restart the manager on its old log, without a quorum, unless the new log has already
             // replaced it.
@@ -62,17 +62,17 @@ impl Daemon {
             if let Err(error) = node.start_manager(raft_id).await {
                 tracing::error!(
                     error = format!("{error:#}"),
-                    "the manager does not start again"
+                    "cannot restart the manager"
                 );
             }
             return Err(failed(why));
         }
-        self.becomes_ready(node.id).await;
+        self.wait_until_ready(node.id).await;
         Ok(node.id)
     }
 
-    async fn go_on_alone(&self, node: &Arc<Node>, former: u64) -> Result<(), String> {
-        let tell = |error: anyhow::Error| format!("{error:#}");
+    async fn force_single_manager(&self, node: &Arc<Node>, former: u64) -> Result<(), String> {
+        let message = |error: anyhow::Error| format!("{error:#}");
         let settings = node.settings();
         let addr = settings.advertise.to_string();
         let me = AddNode {
@@ -87,9 +87,9 @@ impl Daemon {
         // The other managers no longer count, so the cluster takes this one's level.
         self.disk
             .raise_level(ClusterVersion::NEWEST)
-            .map_err(tell)?;
-        self.disk.seal_anew().map_err(tell)?;
-        let sealing = self.disk.keyring().sealing().map_err(tell)?;
+            .map_err(message)?;
+        self.disk.reencrypt().map_err(message)?;
+        let sealing = self.disk.keyring().sealing().map_err(message)?;
         let begun = tokio::task::spawn_blocking(move || {
             let left = Left::Log {
                 dir: &log,
@@ -102,14 +102,14 @@ impl Daemon {
             .map_err(|error| error.to_string())?
             .map_err(|error| error.to_string())?;
         // From here on, a restart uses the new log.
-        node.remember(|settings| settings.raft_id = Some(raft_id))
-            .map_err(tell)?;
-        node.start_manager(raft_id).await.map_err(tell)?;
+        node.update_settings(|settings| settings.raft_id = Some(raft_id))
+            .map_err(message)?;
+        node.start_manager(raft_id).await.map_err(message)?;
         let only = ManagerAddr {
             node: node.id,
             addr,
         };
-        node.meet(vec![only]).map_err(tell)
+        node.set_managers(vec![only]).map_err(message)
     }
 }
 
@@ -123,39 +123,39 @@ fn refuse_changes(
     fn keep<T: PartialEq + ToString>(
         option: &str,
         current: T,
-        asked: Option<T>,
+        requested: Option<T>,
     ) -> Result<(), LifecycleError> {
-        match asked.filter(|asked| *asked != current) {
+        match requested.filter(|requested| *requested != current) {
             None => Ok(()),
-            Some(asked) => Err(LifecycleError::Invalid(format!(
-                "--force-new-cluster cannot change {option} from {} to {}; leave the option out",
+            Some(requested) => Err(LifecycleError::Invalid(format!(
+                "--force-new-cluster cannot change {option} from {} to {}; omit the option",
                 current.to_string(),
-                asked.to_string()
+                requested.to_string()
             ))),
         }
     }
     let interfaces = address::interfaces();
     let listen = |text| address::listen(text, &interfaces).map_err(invalid);
-    let (asked, default) = (listen(&request.listen_addr)?, listen("")?);
+    let (requested, default) = (listen(&request.listen_addr)?, listen("")?);
     keep(
         "--listen-addr",
         settings.listen,
-        (asked != default).then_some(asked),
+        (requested != default).then_some(requested),
     )?;
     if !request.advertise_addr.is_empty() {
-        let asked = address::advertise(&request.advertise_addr, settings.listen, &interfaces);
+        let requested = address::advertise(&request.advertise_addr, settings.listen, &interfaces);
         keep(
             "--advertise-addr",
             settings.advertise,
-            Some(asked.map_err(invalid)?),
+            Some(requested.map_err(invalid)?),
         )?;
     }
     if !request.data_path_addr.is_empty() {
-        let asked = address::data_path(&request.data_path_addr, settings.advertise, &interfaces);
+        let requested = address::data_path(&request.data_path_addr, settings.advertise, &interfaces);
         keep(
             "--data-path-addr",
             settings.data_path_addr,
-            Some(asked.map_err(invalid)?),
+            Some(requested.map_err(invalid)?),
         )?;
     }
     let Some(cluster) = state.cluster() else {
@@ -199,8 +199,8 @@ async fn has_quorum(node: &Node, manager: &Manager) -> bool {
         }
     };
     let (here, there) = tokio::join!(
-        timeout(QUORUM_PATIENCE, answered),
-        timeout(QUORUM_PATIENCE, group::is_member(node, manager.raft_id())),
+        timeout(QUORUM_TIMEOUT, answered),
+        timeout(QUORUM_TIMEOUT, group::is_member(node, manager.raft_id())),
     );
     matches!(here, Ok(Ok(_))) || matches!(there, Ok(Some(true)))
 }

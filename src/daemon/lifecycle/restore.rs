@@ -12,7 +12,7 @@ use swarmr_spec::{Availability, NodeId, Role};
 use swarmr_state::command::AddNode;
 use swarmr_state::{Cluster, ClusterVersion, State};
 
-use super::{Place, bind, failed};
+use super::{ResolvedAddresses, bind, failed};
 use crate::Daemon;
 use crate::node::fresh_id;
 use crate::storage::disk::Settings;
@@ -23,8 +23,8 @@ impl Daemon {
         request: RestoreRequest,
     ) -> Result<NodeId, LifecycleError> {
         let _one_at_a_time = self.lifecycle.write().await;
-        self.must_be_free()?;
-        let place = Place::find(
+        self.ensure_not_member()?;
+        let place = ResolvedAddresses::find(
             &request.listen_addr,
             &request.advertise_addr,
             &request.data_path_addr,
@@ -35,11 +35,11 @@ impl Daemon {
             .or_else(|| manager_at(&request.state, &addr))
             .unwrap_or_else(|| NodeId::from_bits(fresh_id()));
         let cluster = request.state.cluster();
-        let cluster = cluster.ok_or_else(|| failed("there is no cluster in the backup"))?;
+        let cluster = cluster.ok_or_else(|| failed("the backup contains no cluster"))?;
         let (identity, certificates_since) = identity(cluster, id).map_err(failed)?;
         let credentials =
             Credentials::new(identity.clone()).map_err(|error| failed(in_words(&error)))?;
-        let door = bind(|| Endpoint::bind(place.listen, credentials.clone())).await?;
+        let endpoint = bind(|| Endpoint::bind(place.listen, credentials.clone())).await?;
         let me = AddNode {
             id,
             role: Role::Manager,
@@ -48,7 +48,7 @@ impl Daemon {
             data_path_addr: place.data_path_addr,
             description: self.engine.describe().await.map_err(failed)?,
         };
-        self.begin_anew(ClusterVersion::NEWEST)?;
+        self.reset_state(ClusterVersion::NEWEST)?;
         let (into, now, backup) = (self.disk.next_raft(), self.clock.now(), request.backup);
         let sealing = self.disk.keyring().sealing();
         let sealing = sealing.map_err(|error| failed(format!("{error:#}")))?;
@@ -66,7 +66,7 @@ impl Daemon {
                     certificates_since,
                     ..place.settings(id, raft_id)
                 };
-                self.make_cluster(door, Arc::new(identity), settings, None)
+                self.start_cluster(endpoint, Arc::new(identity), settings, None)
                     .await
             }
             Err(error) => Err(error.to_string()),
@@ -74,7 +74,7 @@ impl Daemon {
         match made {
             Ok(node) => {
                 self.node.send_replace(Some(node));
-                self.becomes_ready(id).await;
+                self.wait_until_ready(id).await;
                 Ok(id)
             }
             Err(error) => {

@@ -24,7 +24,7 @@ const SYSTEMD_WITHIN: Duration = Duration::from_secs(10);
 /// exit.
 const LIMIT: Duration = Duration::from_secs(60);
 /// Interval between checks of the remaining tasks.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Deadline for one manager's response. It may have to find a leader first.
 const ANSWER_WITHIN: Duration = Duration::from_millis(1_500);
 /// Deadline for any manager to confirm the drain. Without a quorum, the tasks cannot be
@@ -34,18 +34,18 @@ const AGREED_WITHIN: Duration = Duration::from_secs(5);
 impl Daemon {
     /// Returns when the daemon may exit, which is immediately unless the host is shutting down. A
     /// second signal aborts the drain.
-    pub(crate) async fn see_tasks_off(&self) -> anyhow::Result<()> {
+    pub(crate) async fn drain_on_shutdown(&self) -> anyhow::Result<()> {
         let node = self.node.borrow().clone();
         let Some(node) = node else { return Ok(()) };
-        if !machine_goes_down().await {
+        if !is_host_shutting_down().await {
             return Ok(());
         }
-        tracing::info!("this machine is being shut down: its tasks go elsewhere first");
+        tracing::info!("the host is shutting down: draining this node first");
         tokio::select! {
             left = timeout(LIMIT, clear(&node)) => match left {
-                Ok(Ok(())) => tracing::info!("no task is left on this machine"),
-                Ok(Err(why)) => tracing::warn!(why, "this machine goes down with its tasks"),
-                Err(_) => tracing::warn!("this machine goes down with tasks that did not end in time"),
+                Ok(Ok(())) => tracing::info!("node drained"),
+                Ok(Err(why)) => tracing::warn!(why, "cannot drain this node; shutting down with tasks still running"),
+                Err(_) => tracing::warn!("timed out draining this node; shutting down with tasks still running"),
             },
             signal = socket::wait_for_signal() => signal?,
         }
@@ -55,7 +55,7 @@ impl Daemon {
 }
 
 /// Returns whether systemd is shutting the host down. Always `false` without systemd.
-async fn machine_goes_down() -> bool {
+async fn is_host_shutting_down() -> bool {
     let asked = Command::new("systemctl")
         .args(["show", "--property=Job", "--value", "shutdown.target"])
         .stdin(Stdio::null())
@@ -64,37 +64,37 @@ async fn machine_goes_down() -> bool {
     match timeout(SYSTEMD_WITHIN, asked).await {
         Ok(Ok(output)) => has_job(&output.stdout),
         Ok(Err(error)) => {
-            tracing::debug!(%error, "there is no systemd to ask");
+            tracing::debug!(%error, "cannot query systemd");
             false
         }
         Err(_) => {
-            tracing::warn!("systemd does not say whether this machine is being shut down");
+            tracing::warn!("timed out querying systemd for whether the host is shutting down");
             false
         }
     }
 }
 
 /// Returns whether systemd's output is a job ID. It is zero or empty if the unit has no job.
-fn has_job(said: &[u8]) -> bool {
-    let said = String::from_utf8_lossy(said);
-    said.trim().parse::<u32>().is_ok_and(|job| job > 0)
+fn has_job(stdout: &[u8]) -> bool {
+    let stdout = String::from_utf8_lossy(stdout);
+    stdout.trim().parse::<u32>().is_ok_and(|job| job > 0)
 }
 
 /// Waits until no task runs on this node. Fails if no manager can perform the drain.
 async fn clear(node: &Node) -> Result<(), String> {
-    let_another_lead(node).await;
+    transfer_leadership(node).await;
     loop {
         let asked = timeout(AGREED_WITHIN, tasks_left(node)).await;
-        let left = asked.unwrap_or_else(|_| Err("the managers do not answer".to_owned()))?;
+        let left = asked.unwrap_or_else(|_| Err("the managers are not responding".to_owned()))?;
         if left == 0 {
             return Ok(());
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Transfers leadership first, so that no election pauses writes or delays the drain.
-async fn let_another_lead(node: &Node) {
+async fn transfer_leadership(node: &Node) {
     let Some(manager) = node.manager() else {
         return;
     };
@@ -102,7 +102,7 @@ async fn let_another_lead(node: &Node) {
     if raft.status().is_leader()
         && let Err(error) = raft.transfer_leader(None).await
     {
-        tracing::info!(%error, "no other manager leads yet");
+        tracing::info!(%error, "cannot transfer leadership before the shutdown");
     }
 }
 
@@ -136,7 +136,7 @@ fn count(answer: ControlResponse) -> Result<u64, String> {
     match answer {
         ControlResponse::TasksLeft(left) => Ok(left),
         ControlResponse::Refused(why) | ControlResponse::Unknown(why) => Err(why),
-        other => Err(format!("a manager answered {other:?}")),
+        other => Err(format!("unexpected response from a manager: {other:?}")),
     }
 }
 
@@ -147,8 +147,8 @@ mod tests {
     #[test]
     fn a_machine_goes_down_while_there_is_a_job_for_it() {
         let rows = [("1234\n", true), ("", false), ("\n", false), ("0\n", false)];
-        for (said, goes_down) in rows {
-            assert_eq!(has_job(said.as_bytes()), goes_down, "{said:?}");
+        for (stdout, goes_down) in rows {
+            assert_eq!(has_job(stdout.as_bytes()), goes_down, "{stdout:?}");
         }
         assert!(!has_job(b"System has not been booted with systemd\n"));
     }

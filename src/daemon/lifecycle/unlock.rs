@@ -22,7 +22,7 @@ impl Daemon {
     pub(super) fn wait_for_key(&self) {
         self.locked.store(true, Ordering::Relaxed);
         tracing::warn!(
-            "this manager is locked: it takes no part in its cluster until it gets the unlock key (swarmr unlock)"
+            "this manager is locked: run swarmr unlock with the unlock key to rejoin the cluster"
         );
     }
 
@@ -32,7 +32,7 @@ impl Daemon {
             return Err(LifecycleError::NotLocked);
         }
         if self.disk.keyring().unlock(&key).is_err() {
-            tracing::warn!("a wrong unlock key was tried");
+            tracing::warn!("unlock attempt with an invalid key");
             tokio::time::sleep(WRONG_KEY_PAUSE).await;
             return Err(LifecycleError::WrongKey);
         }
@@ -59,7 +59,7 @@ impl Daemon {
         if let Some(cluster) = subject.and_then(|it| it.cluster.parse().ok()) {
             self.engine.remove_everything(cluster).await;
         }
-        self.begin_anew(ClusterVersion::FIRST)?;
+        self.reset_state(ClusterVersion::FIRST)?;
         self.locked.store(false, Ordering::Relaxed);
         Ok(())
     }

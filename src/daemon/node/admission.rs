@@ -59,9 +59,9 @@ impl Admission {
     }
 
     /// Installs the check that the QUIC endpoint runs on every incoming and outgoing connection.
-    pub(crate) fn guard(&self, door: &Endpoint) {
+    pub(crate) fn guard(&self, endpoint: &Endpoint) {
         let this = self.clone();
-        door.set_admission(move |peer, access, protocol| {
+        endpoint.set_admission(move |peer, access, protocol| {
             let needs = match access {
                 Access::Anonymous | Access::Node => Rank::Member,
                 Access::Manager => nodes::least(protocol).max(Rank::Voter),
@@ -82,7 +82,7 @@ impl Admission {
     /// Closes the connections of nodes that are removed or demoted. Also closes those opened under
     /// a revoked root, in case this node got its new certificate before it learned of the
     /// revocation.
-    pub(crate) async fn follow(mut self, door: Endpoint, stopping: CancellationToken) {
+    pub(crate) async fn follow(mut self, endpoint: Endpoint, stopping: CancellationToken) {
         let mut assignments = self.agent.assignments();
         let mut looked_at = (None, None);
         let (mut named, mut voters) = ((BTreeSet::new(), Vec::new()), BTreeMap::new());
@@ -97,7 +97,7 @@ impl Admission {
                 let trust = sources.0.as_ref().map(|it| it.trust.clone());
                 let trust = trust.unwrap_or_default();
                 if trust.former_is_lost && !former_is_lost {
-                    ended += door.end_untrusted();
+                    ended += endpoint.end_untrusted();
                 }
                 former_is_lost = trust.former_is_lost;
                 let now = (self.revoked(), trust.managers);
@@ -108,12 +108,12 @@ impl Admission {
             differs |= now != voters;
             voters = now;
             if differs {
-                ended += door.recheck();
+                ended += endpoint.recheck();
             }
             if ended > 0 {
                 tracing::info!(
                     connections = ended,
-                    "ended the connections of nodes that were removed or demoted, or whose root was given up"
+                    "closed the connections of nodes that were removed or demoted, or whose root CA was revoked"
                 );
             }
             let is_one_leaving = voters.values().any(|stays| !stays);

@@ -59,15 +59,15 @@ pub(crate) async fn renew(
     let mut why = "no manager is known".to_owned();
     for manager in &managers {
         let renewed = match has_expired {
-            false => ask_for_another(node, manager, &csr_pem).await,
+            false => request_renewal(node, manager, &csr_pem).await,
             // This node rejects its own expired certificate, as others do.
             true if manager.node == node.id => continue,
-            true => come_back(node, identity, manager, &csr_pem).await,
+            true => renew_expired(node, identity, manager, &csr_pem).await,
         };
         match renewed {
             Ok(renewed) => return adopt(node, identity, &renewed, &managers),
             Err(Refused::Everywhere(reason)) => {
-                return Err(format!("the certificate cannot be renewed: {reason}"));
+                return Err(format!("cannot renew the certificate: {reason}"));
             }
             Err(Refused::Here(reason)) => why = reason,
         }
@@ -86,11 +86,11 @@ pub(crate) async fn renew(
             Err(reason) => why = format!("{why}; {reason}"),
         }
     }
-    Err(format!("the certificate could not be renewed: {why}"))
+    Err(format!("cannot renew the certificate: {why}"))
 }
 
 /// Reports this node's certificate to the managers, with the reason if a due renewal keeps failing.
-pub(crate) fn tell(node: &Node, trouble: &str) {
+pub(crate) fn report(node: &Node, trouble: &str) {
     let Some(identity) = node.identity() else {
         return;
     };
@@ -102,7 +102,7 @@ pub(crate) fn tell(node: &Node, trouble: &str) {
     });
 }
 
-async fn ask_for_another(
+async fn request_renewal(
     node: &Node,
     manager: &ManagerAddr,
     csr_pem: &str,
@@ -123,7 +123,7 @@ async fn ask_for_another(
         }),
         Ok(ControlResponse::Refused(why)) => Err(Refused::Here(why)),
         Ok(other) => Err(Refused::Here(format!(
-            "manager {} answered {other:?}",
+            "unexpected response from manager {}: {other:?}",
             manager.node
         ))),
         Err(error) => Err(Refused::Here(error.to_string())),
@@ -132,7 +132,7 @@ async fn ask_for_another(
 
 /// Renews an expired certificate. The manager must be under a root that this node trusts, and
 /// identifies the node by its key.
-async fn come_back(
+async fn renew_expired(
     node: &Node,
     identity: &NodeIdentity,
     manager: &ManagerAddr,
@@ -144,7 +144,7 @@ async fn come_back(
     // both.
     for digest in identity.trusted().into_iter().rev() {
         connection = node
-            .door
+            .endpoint
             .connect_pinned(manager.addr.as_str(), digest, RETURN, DEADLINE)
             .await;
         if !matches!(connection, Err(DialError::WrongRoot { .. })) {
@@ -152,31 +152,31 @@ async fn come_back(
         }
     }
     let connection = connection.map_err(|error| here(in_words(&error)))?;
-    ask_to_return(node, &connection, csr_pem).await
+    request_by_key(node, &connection, csr_pem).await
 }
 
 /// Renews the certificate of a node that missed an emergency root rotation and so trusts no
 /// manager. `digest` identifies the current root, as in a join token.
-pub(crate) async fn come_back_under(
+pub(crate) async fn renew_under_root(
     node: &Node,
     identity: &NodeIdentity,
     digest: [u8; 32],
     addr: &str,
 ) -> Result<(), String> {
     let csr_pem = identity.key().csr().map_err(|error| in_words(&error))?;
-    let connection = node.door.connect_pinned(addr, digest, RETURN, DEADLINE);
+    let connection = node.endpoint.connect_pinned(addr, digest, RETURN, DEADLINE);
     let connection = connection.await.map_err(|error| in_words(&error))?;
-    let renewed = ask_to_return(node, &connection, &csr_pem).await;
+    let renewed = request_by_key(node, &connection, &csr_pem).await;
     let renewed = renewed.map_err(|refused| match refused {
         Refused::Here(why) | Refused::Everywhere(why) => why,
     })?;
     adopt(node, identity, &renewed, &node.known_managers())?;
-    node.door.end_untrusted();
+    node.endpoint.end_untrusted();
     Ok(())
 }
 
 /// Requests a certificate from a manager that identifies this node by its key.
-async fn ask_to_return(
+async fn request_by_key(
     node: &Node,
     connection: &Connection,
     csr_pem: &str,
@@ -222,10 +222,10 @@ fn adopt(
         .save_identity(&identity)
         .map_err(|error| format!("{error:#}"))?;
     let before = node.role();
-    node.door
+    node.endpoint
         .adopt(identity)
         .map_err(|error| in_words(&error))?;
-    node.remember(|settings| settings.certificates_since = renewed.since)
+    node.update_settings(|settings| settings.certificates_since = renewed.since)
         .map_err(|error| format!("{error:#}"))?;
     if (before, node.role()) == (Role::Worker, Role::Manager) {
         // Open connections still use the worker certificate.
@@ -235,13 +235,13 @@ fn adopt(
     }
     let assignment = node.agent.assignment();
     if assignment.is_some_and(|it| it.trust.former_is_lost) {
-        let connections = node.door.end_untrusted();
+        let connections = node.endpoint.end_untrusted();
         tracing::info!(
             connections,
-            "ended what was opened under a root that was given up"
+            "closed the connections that were opened under a revoked root CA"
         );
     }
-    tell(node, "");
+    report(node, "");
     tracing::info!(role = %node.role(), "certificate renewed");
     Ok(())
 }

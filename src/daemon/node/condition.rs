@@ -29,7 +29,7 @@ const FILES_MAX: usize = 1_000;
 const KEYS_MAX: usize = 5;
 
 /// The inputs of one check.
-struct Look {
+struct HostCheck {
     log: PathBuf,
     root: PathBuf,
     /// The previous findings.
@@ -40,7 +40,7 @@ struct Look {
 /// Runs the checks until the node stops.
 pub(crate) async fn watch(node: Weak<Node>, stopping: CancellationToken) {
     let mut looks: u32 = 0;
-    while let Some(look) = node.upgrade().map(|node| Look::at(&node)) {
+    while let Some(look) = node.upgrade().map(|node| HostCheck::at(&node)) {
         let with_keys = looks.is_multiple_of(KEYS_EVERY);
         looks = looks.wrapping_add(1);
         let looked = tokio::task::spawn_blocking(move || look.carry_out(with_keys));
@@ -51,7 +51,7 @@ pub(crate) async fn watch(node: Weak<Node>, stopping: CancellationToken) {
         if let (Ok((shortage, exposed_keys)), Some(node)) = (looked, node.upgrade()) {
             node.agent.found(|condition| {
                 if let (Some(shortage), None) = (&shortage, &condition.shortage) {
-                    tracing::error!(%shortage, "the disk of this manager is nearly full");
+                    tracing::error!(%shortage, "this manager's disk is nearly full");
                 }
                 condition.shortage = shortage;
                 condition.exposed_keys = exposed_keys;
@@ -64,7 +64,7 @@ pub(crate) async fn watch(node: Weak<Node>, stopping: CancellationToken) {
     }
 }
 
-impl Look {
+impl HostCheck {
     fn at(node: &Node) -> Self {
         Self {
             log: node.disk.raft(),
@@ -77,7 +77,7 @@ impl Look {
     /// Blocks on the disk.
     fn carry_out(self, with_keys: bool) -> (Option<Shortage>, Vec<String>) {
         let shortage = match self.is_manager {
-            true => look_for_room(&self.log, self.before.shortage),
+            true => check_disk_space(&self.log, self.before.shortage),
             false => None,
         };
         let exposed_keys = match with_keys {
@@ -90,7 +90,7 @@ impl Look {
 
 /// Checks the free space for the log. Keeps the previous result if the file system cannot be
 /// queried.
-fn look_for_room(log: &Path, before: Option<Shortage>) -> Option<Shortage> {
+fn check_disk_space(log: &Path, before: Option<Shortage>) -> Option<Shortage> {
     let Ok(disk) = statvfs(log) else {
         return before;
     };
@@ -188,7 +188,7 @@ mod tests {
             wanted: 2,
         };
         let gone = Path::new("/nonexistent/raft");
-        assert_eq!(look_for_room(gone, Some(short.clone())), Some(short));
-        assert_eq!(look_for_room(gone, None), None);
+        assert_eq!(check_disk_space(gone, Some(short.clone())), Some(short));
+        assert_eq!(check_disk_space(gone, None), None);
     }
 }

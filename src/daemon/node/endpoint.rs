@@ -29,7 +29,7 @@ const OF_WORKER: (usize, usize) = (16, 64 << 10);
 
 impl Node {
     /// Starts serving all protocols, each restricted to the peers that may use it.
-    pub(super) fn open_door(self: &Arc<Self>, proxy: EngineProxy) -> anyhow::Result<()> {
+    pub(super) fn serve_endpoint(self: &Arc<Self>, proxy: EngineProxy) -> anyhow::Result<()> {
         let admission = Admission::new(
             self.agent.clone(),
             self.manager.subscribe(),
@@ -107,12 +107,12 @@ impl Node {
                 let membership = self.membership.clone();
                 move |connection| membership.serve(connection)
             });
-        admission.guard(&self.door);
+        admission.guard(&self.endpoint);
         self.tracker
-            .spawn(admission.follow(self.door.clone(), self.stopping.clone()));
-        self.door
+            .spawn(admission.follow(self.endpoint.clone(), self.stopping.clone()));
+        self.endpoint
             .serve(router)
-            .context("the QUIC port cannot be opened")
+            .context("cannot start serving on the QUIC port")
     }
 
     /// Wraps the handler of a protocol that only managers serve. Any other node closes the
@@ -154,9 +154,9 @@ impl Node {
                     let (node, admission) = (node.upgrade(), admission.clone());
                     async move {
                         let answer = match (node, &peer.identity) {
-                            (Some(node), Some(_)) if node.knows_as_another(&peer, &request) => {
+                            (Some(node), Some(_)) if node.has_wrong_key(&peer, &request) => {
                                 ControlResponse::Refused(
-                                    "this is not the key of that node".to_owned(),
+                                    "the peer's key does not match the key recorded for that node".to_owned(),
                                 )
                             }
                             (Some(node), Some(peer)) => {
@@ -175,7 +175,7 @@ impl Node {
     /// Returns whether the peer claims to be a node with a different known key, which suggests a
     /// stolen root key. Managers restored from a backup have a different key too, so the few
     /// requests that they send to the replaced group are exempt.
-    fn knows_as_another(&self, peer: &Peer, request: &[u8]) -> bool {
+    fn has_wrong_key(&self, peer: &Peer, request: &[u8]) -> bool {
         let state = self.states.borrow().clone();
         let asks_for = || codec::decode::<ControlRequest>(request).ok();
         is_impostor(&state, peer)
@@ -197,12 +197,12 @@ impl Node {
         request: &[u8],
     ) -> ControlResponse {
         let Ok(from) = peer.node_id.parse::<NodeId>() else {
-            return ControlResponse::Refused(format!("{:?} is no node id", peer.node_id));
+            return ControlResponse::Refused(format!("invalid node ID {:?}", peer.node_id));
         };
         let question = match codec::decode::<ControlRequest>(request) {
             Ok(question) => question,
             Err(error) => {
-                return ControlResponse::Refused(format!("the call cannot be read: {error}"));
+                return ControlResponse::Refused(format!("cannot decode the request: {error}"));
             }
         };
         if let Err(why) = Request::from(&question).permit(from, rank) {
@@ -217,7 +217,8 @@ impl Node {
             (_, ControlRequest::HasTwin { twin }) => {
                 tracing::error!(
                     twin,
-                    "another machine runs with a copy of this node's disk: run swarmr leave there, then swarmr join"
+                    "another host is a clone of this node (it runs with a copy of this node's disk): run swarmr \
+                     leave, then swarmr join, on that host"
                 );
                 ControlResponse::Done
             }
@@ -247,7 +248,7 @@ impl Node {
             // The running manager is about to stop and delete its log, so it must not be added
             // again.
             (Some(_), ControlRequest::PrepareMember { .. }) if self.role() == Role::Worker => {
-                ControlResponse::Refused("this node is just ceasing to be a manager".to_owned())
+                ControlResponse::Refused("this node is being demoted".to_owned())
             }
             (manager, ControlRequest::Superseded { term, managers }) => done(
                 self.supersede(manager.as_deref(), from, term, managers)

@@ -10,7 +10,7 @@ use swarmr_protocol::control::{ControlRequest, ControlResponse};
 use super::Node;
 
 /// Interval between queries.
-pub(crate) const ASK_EVERY: Duration = Duration::from_millis(100);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const ANSWER_DEADLINE: Duration = Duration::from_secs(1);
 
 /// Returns whether the leader confirms that this node has left the group, or the node is not a

@@ -60,11 +60,11 @@ impl Node {
             self.membership.clone(),
         )
         .await
-        .context("the replicated store cannot be started")?;
+        .context("cannot start the replicated store")?;
         // The whole log is encrypted with the newest key at this point.
         let settled = self.disk.settle();
         let kept =
-            settled.and_then(|()| self.remember(|settings| settings.raft_id = Some(raft_id)));
+            settled.and_then(|()| self.update_settings(|settings| settings.raft_id = Some(raft_id)));
         if let Err(error) = kept {
             // The manager is not published yet, so nothing else would stop it.
             manager.stop().await;
@@ -103,14 +103,14 @@ impl Node {
             return Err(NotUnderstood(level).to_string());
         }
         let node = self.clone();
-        let preparing = self.tracker.spawn(async move { node.take_up(level).await });
+        let preparing = self.tracker.spawn(async move { node.upgrade_disk(level).await });
         match preparing.await {
             Ok(taken_up) => taken_up.map_err(|error| format!("{error:#}")),
             Err(error) => Err(error.to_string()),
         }
     }
 
-    async fn take_up(&self, level: ClusterVersion) -> anyhow::Result<()> {
+    async fn upgrade_disk(&self, level: ClusterVersion) -> anyhow::Result<()> {
         let _one_at_a_time = self.changing.lock().await;
         self.disk.raise_level(level)?;
         let raft_id = self.settings().raft_id;
@@ -122,7 +122,7 @@ impl Node {
         if let Some(manager) = self.manager.send_replace(None) {
             manager.stop().await;
         }
-        let sealed = self.disk.seal_anew();
+        let sealed = self.disk.reencrypt();
         match raft_id {
             Some(raft_id) => drop(self.launch_manager(raft_id).await?),
             None => self.disk.settle()?,
@@ -136,9 +136,9 @@ impl Node {
         if !self.end_manager().await {
             return Ok(());
         }
-        self.remember(|settings| settings.raft_id = None)?;
+        self.update_settings(|settings| settings.raft_id = None)?;
         self.disk.clear_raft()?;
-        self.disk.keyring().follow_no_more()
+        self.disk.keyring().remove_lock()
     }
 
     /// Stops a manager whose group was replaced. Its log is moved aside, because the new group may
@@ -148,10 +148,10 @@ impl Node {
         if !self.end_manager().await {
             return Ok(());
         }
-        self.remember(|settings| settings.raft_id = None)?;
-        self.disk.shelve_raft()?;
-        self.disk.shelve_audit()?;
-        self.disk.keyring().follow_no_more()
+        self.update_settings(|settings| settings.raft_id = None)?;
+        self.disk.archive_raft()?;
+        self.disk.archive_audit()?;
+        self.disk.keyring().remove_lock()
     }
 
     /// Stops the manager and leaves its files in place.

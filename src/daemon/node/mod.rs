@@ -6,7 +6,7 @@ pub(crate) mod certificate;
 mod condition;
 mod endpoint;
 pub(crate) mod group;
-mod introduction;
+mod identity_check;
 mod manager;
 pub(crate) mod readdress;
 mod role;
@@ -42,11 +42,11 @@ use crate::storage::{audit_log, keyring};
 
 /// How long an exiting daemon waits for its last packets to be sent. A peer that misses them is
 /// reset by the next daemon.
-const FAREWELL: Duration = Duration::from_millis(200);
+const EXIT_FLUSH_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// The inputs for starting a node.
 pub(crate) struct NodeParts<'a> {
-    pub(crate) door: Endpoint,
+    pub(crate) endpoint: Endpoint,
     pub(crate) identity: Arc<NodeIdentity>,
     pub(crate) settings: Settings,
     pub(crate) disk: &'a StateDirectory,
@@ -62,7 +62,7 @@ pub(crate) struct NodeParts<'a> {
 pub(crate) struct Node {
     pub(crate) id: NodeId,
     pub(crate) cluster: ClusterId,
-    pub(crate) door: Endpoint,
+    pub(crate) endpoint: Endpoint,
     pub(crate) pool: Pool,
     pub(crate) disk: StateDirectory,
     clock: Arc<dyn Clock>,
@@ -73,7 +73,7 @@ pub(crate) struct Node {
     /// The managers' addresses, as learned from the session.
     managers: watch::Sender<Vec<ManagerAddr>>,
     states: watch::Sender<Arc<State>>,
-    /// Whether this node's manager may participate in the Raft group; see `introduction`.
+    /// Whether this node's manager may participate in the Raft group; see `identity_check`.
     pub(crate) introduced: watch::Sender<bool>,
     pub(crate) original: watch::Sender<Option<String>>,
     pub(crate) tracker: TaskTracker,
@@ -95,7 +95,7 @@ impl Node {
     /// Starts all components. The QUIC endpoint is already bound, and starts serving here.
     pub(crate) async fn start(parts: NodeParts<'_>) -> anyhow::Result<Arc<Self>> {
         let NodeParts {
-            door,
+            endpoint,
             identity,
             settings,
             disk,
@@ -107,12 +107,12 @@ impl Node {
         let id: NodeId = identity
             .node_id()
             .parse()
-            .context("the certificate names no node")?;
+            .context("the certificate has no valid node ID")?;
         let cluster: ClusterId = identity
             .cluster_id()
             .parse()
-            .context("the certificate names no cluster")?;
-        let pool = Pool::new(&door, PoolOptions::default());
+            .context("the certificate has no valid cluster ID")?;
+        let pool = Pool::new(&endpoint, PoolOptions::default());
         let agent = engine.start_agent(id, cluster, disk, &pool, settings.data_path_addr);
         let agent = Arc::new(agent?);
         let (tracker, stopping) = (TaskTracker::new(), CancellationToken::new());
@@ -120,7 +120,7 @@ impl Node {
         let node = Arc::new(Self {
             id,
             cluster,
-            door: door.clone(),
+            endpoint: endpoint.clone(),
             pool: pool.clone(),
             disk: disk.clone(),
             clock: clock.clone(),
@@ -136,7 +136,7 @@ impl Node {
             stopping,
             changing: tokio::sync::Mutex::new(()),
         });
-        certificate::tell(&node, "");
+        certificate::report(&node, "");
         if let Some(raft_id) = settings.raft_id
             && let Err(error) = node.start_manager(raft_id).await
         {
@@ -151,7 +151,7 @@ impl Node {
             node.stopping.clone(),
         );
         let proxy = proxy.with_loads(Arc::new(AgentUsage(agent.clone())));
-        node.open_door(proxy)?;
+        node.serve_endpoint(proxy)?;
         node.tracker.spawn(paths::follow(
             agent.clone(),
             pool.clone(),
@@ -190,7 +190,7 @@ impl Node {
         };
         node.tracker
             .spawn(session::run(config, node.stopping.clone()));
-        node.tracker.spawn(introduction::follow(
+        node.tracker.spawn(identity_check::follow(
             Arc::downgrade(&node),
             node.manager.subscribe(),
             node.stopping.clone(),
@@ -216,7 +216,7 @@ impl Node {
     }
 
     /// Changes the persistent settings, on disk first.
-    pub(crate) fn remember(&self, change: impl FnOnce(&mut Settings)) -> anyhow::Result<()> {
+    pub(crate) fn update_settings(&self, change: impl FnOnce(&mut Settings)) -> anyhow::Result<()> {
         let mut settings = self.settings.lock().unwrap_or_else(PoisonError::into_inner);
         let mut changed = settings.clone();
         change(&mut changed);
@@ -247,7 +247,7 @@ impl Node {
     }
 
     pub(crate) fn identity(&self) -> Option<Arc<NodeIdentity>> {
-        self.door.credentials().identity()
+        self.endpoint.credentials().identity()
     }
 
     /// Returns the role in the current certificate.
@@ -265,7 +265,7 @@ impl Node {
     }
 
     /// Sets and saves the managers' addresses, for example after admission.
-    pub(crate) fn meet(&self, managers: Vec<ManagerAddr>) -> anyhow::Result<()> {
+    pub(crate) fn set_managers(&self, managers: Vec<ManagerAddr>) -> anyhow::Result<()> {
         self.managers.send_replace(managers.clone());
         let mut settings = self.settings.lock().unwrap_or_else(PoisonError::into_inner);
         settings.managers = managers;
@@ -280,10 +280,10 @@ impl Node {
     /// Like `stop`, for a process that exits and may restart. It barely waits for connections to
     /// close, because a node that is unresponsive for five seconds loses its tasks.
     pub(crate) async fn stop_to_exit(&self, deadline: Duration) {
-        self.end(deadline, FAREWELL).await;
+        self.end(deadline, EXIT_FLUSH_TIMEOUT).await;
     }
 
-    async fn end(&self, deadline: Duration, door_deadline: Duration) {
+    async fn end(&self, deadline: Duration, close_deadline: Duration) {
         {
             // Wait for a manager that is starting, so that it is stopped too.
             let _one_at_a_time = tokio::time::timeout(deadline, self.changing.lock()).await;
@@ -298,15 +298,15 @@ impl Node {
             .await
             .is_err()
         {
-            tracing::warn!("tasks of the agent did not end in time");
+            tracing::warn!("timed out waiting for the agent to stop");
         }
-        self.door.close(door_deadline).await;
+        self.endpoint.close(close_deadline).await;
         self.tracker.close();
         if tokio::time::timeout(deadline, self.tracker.wait())
             .await
             .is_err()
         {
-            tracing::warn!("tasks of the node did not end in time");
+            tracing::warn!("timed out waiting for the node's background tasks to stop");
         }
     }
 }

@@ -75,10 +75,10 @@ fn update(node: &Arc<Node>, engine: &Engine, addresses: &[HostAddress]) {
     let listen = settings.listen;
     readdress(&mut settings, addresses);
     if settings.listen != listen {
-        tracing::error!(%listen, "the address given as --listen-addr is gone: restart the daemon");
+        tracing::error!(%listen, "the --listen-addr address no longer exists on this host: restart the daemon");
         return;
     }
-    if let Err(error) = node.remember(|settings| readdress(settings, addresses)) {
+    if let Err(error) = node.update_settings(|settings| readdress(settings, addresses)) {
         tracing::error!(
             error = format!("{error:#}"),
             "cannot save the node's address"

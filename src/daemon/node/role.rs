@@ -20,7 +20,7 @@ const RETRY: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(30);
 /// Number of consecutive failures before they are reported to the managers. An election is over by
 /// then.
-const TELL_AFTER: u32 = 4;
+const REPORT_AFTER: u32 = 4;
 /// How long a demoted manager waits to leave the Raft group before it reports an error.
 const LEAVE_GROUP: Duration = Duration::from_secs(10);
 
@@ -50,11 +50,11 @@ pub(crate) async fn follow(
                     Err(error) => {
                         tracing::warn!(
                             error,
-                            "this node is not yet what the cluster wants it to be"
+                            "cannot reconcile this node's role, certificate or cluster version; retrying"
                         );
                         failures += 1;
-                        if failures >= TELL_AFTER && certificate_is_due(&node, wanted.as_deref()) {
-                            certificate::tell(&node, &error);
+                        if failures >= REPORT_AFTER && certificate_is_due(&node, wanted.as_deref()) {
+                            certificate::report(&node, &error);
                         }
                         (RETRY * 2_u32.saturating_pow(failures - 1)).min(RETRY_MAX)
                     }
@@ -78,7 +78,7 @@ async fn settle(
     assigned: &watch::Receiver<Option<Arc<Assignment>>>,
 ) -> Result<Duration, String> {
     if !managers.is_empty() {
-        node.remember(|settings| settings.managers = managers.to_vec())
+        node.update_settings(|settings| settings.managers = managers.to_vec())
             .map_err(|error| format!("{error:#}"))?;
     }
     let level = wanted.map_or(ClusterVersion::FIRST, |wanted| wanted.level);
@@ -128,13 +128,13 @@ async fn step_down(
             return Ok(());
         }
         if Instant::now() >= give_up {
-            return Err("it is still in the Raft group".to_owned());
+            return Err("the demoted manager is still in the Raft group".to_owned());
         }
-        tokio::time::sleep(group::ASK_EVERY).await;
+        tokio::time::sleep(group::POLL_INTERVAL).await;
     }
     node.stop_manager()
         .await
         .map_err(|error| format!("{error:#}"))?;
-    tracing::info!("this node is a worker now");
+    tracing::info!("this node is now a worker");
     Ok(())
 }

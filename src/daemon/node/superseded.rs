@@ -22,12 +22,13 @@ impl Node {
             let ours = manager.store().status().term;
             if !is_later_era(term, ours) {
                 return Err(format!(
-                    "this manager is in term {ours}: term {term} is of no later group"
+                    "this manager is in term {ours}: term {term} is not from a later recovery"
                 ));
             }
             tracing::warn!(
                 %from, term,
-                "the managers had lost their quorum, and {from} went on alone: this node starts anew as one of its nodes"
+                "the managers lost their quorum, and {from} recovered the cluster: this node is rejoining the \
+                 recovered cluster"
             );
             // Run to completion even if the caller is cancelled. A partial retirement would revive
             // the old group at the next start.
@@ -38,9 +39,9 @@ impl Node {
             let retired = retiring.await.map_err(|error| error.to_string())?;
             retired.map_err(|error| format!("{error:#}"))?;
         } else if self.settings().raft_id.is_some() {
-            return Err("its manager is just being stopped or started: tell it again".to_owned());
+            return Err("this node's manager is starting or stopping: retry the request".to_owned());
         }
-        self.meet(managers).map_err(|error| format!("{error:#}"))
+        self.set_managers(managers).map_err(|error| format!("{error:#}"))
     }
 }
 

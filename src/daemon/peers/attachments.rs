@@ -103,5 +103,5 @@ fn outcome(answer: ControlResponse) -> Result<(), AttachError> {
 
 fn unavailable(why: impl ToString) -> AttachError {
     let why = why.to_string();
-    AttachError::Unavailable(format!("attaching a container needs the managers: {why}"))
+    AttachError::Unavailable(format!("cannot attach a container without a manager: {why}"))
 }

@@ -22,7 +22,7 @@ use tokio_util::task::TaskTracker;
 /// may get their next assignment later.
 const LINGER: Duration = Duration::from_secs(10);
 /// Maximum number of dead tasks that are announced.
-const MOST_DEAD: usize = 2_000;
+const DEAD_TASKS_MAX: usize = 2_000;
 
 /// Starts gossip with the membership known from before a restart.
 pub(crate) fn start(
@@ -32,7 +32,7 @@ pub(crate) fn start(
     stopping: &CancellationToken,
 ) -> Arc<Membership> {
     let members = watch::Sender::new(Arc::default());
-    let told = watch::Sender::new(Arc::default());
+    let announced = watch::Sender::new(Arc::default());
     let settings = Settings {
         me: gossip::NodeId(agent.node().bits()),
         start: milliseconds_now(),
@@ -44,19 +44,19 @@ pub(crate) fn start(
         settings,
         pool.clone(),
         members.subscribe(),
-        told.subscribe(),
+        announced.subscribe(),
         tracker,
         stopping,
     ));
-    tracker.spawn(hear(agent.clone(), membership.view(), stopping.clone()));
-    let say = Say {
+    tracker.spawn(forward_view(agent.clone(), membership.view(), stopping.clone()));
+    let announcer = Announcer {
         agent: agent.clone(),
         listed: ClusterMembers::default(),
         members,
         dead: BTreeMap::new(),
-        told,
+        announced,
     };
-    tracker.spawn(say.run(stopping.clone()));
+    tracker.spawn(announcer.run(stopping.clone()));
     membership
 }
 
@@ -67,13 +67,13 @@ fn milliseconds_now() -> u64 {
     u64::try_from(since.unwrap_or_default().as_millis()).unwrap_or(u64::MAX)
 }
 
-async fn hear(
+async fn forward_view(
     agent: Arc<Agent>,
     mut view: watch::Receiver<Arc<View>>,
     stopping: CancellationToken,
 ) {
     loop {
-        let news = hearsay(&view.borrow_and_update());
+        let news = health_of(&view.borrow_and_update());
         agent.hear(news);
         tokio::select! {
             () = stopping.cancelled() => return,
@@ -82,7 +82,7 @@ async fn hear(
     }
 }
 
-fn hearsay(view: &View) -> GossipHealth {
+fn health_of(view: &View) -> GossipHealth {
     let silence = |absence| match absence {
         Absence::Suspected => Silence::Suspected,
         Absence::Silent | Absence::Unresponsive => Silence::Gone,
@@ -106,17 +106,17 @@ fn hearsay(view: &View) -> GossipHealth {
     }
 }
 
-struct Say {
+struct Announcer {
     agent: Arc<Agent>,
     listed: ClusterMembers,
     members: watch::Sender<Arc<Members>>,
     /// The tasks announced as dead. Those that have left the local load balancer have an expiry
     /// time.
     dead: BTreeMap<TaskId, Option<Instant>>,
-    told: watch::Sender<Arc<LocalFacts>>,
+    announced: watch::Sender<Arc<LocalFacts>>,
 }
 
-impl Say {
+impl Announcer {
     async fn run(mut self, stopping: CancellationToken) {
         let mut assignments = self.agent.assignments();
         let mut changes = self.agent.changes();
@@ -126,7 +126,7 @@ impl Say {
             if let Some(assignment) = assignment {
                 self.list(&assignment);
                 let dead = to_be_told(&assignment, &self.agent.dead());
-                self.tell(&dead, Instant::now());
+                self.announce(&dead, Instant::now());
             }
             let next = self.dead.values().flatten().min().copied();
             tokio::select! {
@@ -151,7 +151,7 @@ impl Say {
         self.members.send_replace(Arc::new(Members::new(members)));
     }
 
-    fn tell(&mut self, dead: &BTreeSet<TaskId>, now: Instant) {
+    fn announce(&mut self, dead: &BTreeSet<TaskId>, now: Instant) {
         for (task, until) in &mut self.dead {
             if !dead.contains(task) {
                 until.get_or_insert(now + LINGER);
@@ -160,18 +160,18 @@ impl Say {
         self.dead
             .retain(|_, until| until.is_none_or(|until| until > now));
         for task in dead {
-            if self.dead.len() < MOST_DEAD || self.dead.contains_key(task) {
+            if self.dead.len() < DEAD_TASKS_MAX || self.dead.contains_key(task) {
                 self.dead.insert(*task, None);
             }
         }
         let ids = self.dead.keys();
-        let told: LocalFacts = ids
+        let announced: LocalFacts = ids
             .map(|task| (gossip::TaskId(task.bits()), Phase::Draining))
             .collect();
-        self.told.send_if_modified(|known| {
-            let news = **known != told;
+        self.announced.send_if_modified(|known| {
+            let news = **known != announced;
             if news {
-                *known = Arc::new(told);
+                *known = Arc::new(announced);
             }
             news
         });

@@ -16,13 +16,13 @@ use tokio_util::sync::CancellationToken;
 
 /// Number of nodes measured concurrently, and in total. Nodes that share a network come first.
 const AT_ONCE: usize = 8;
-const MOST: usize = 256;
+const NODES_MAX: usize = 256;
 /// Time until the next measurement, after a success and after a failure.
 const AGAIN: Duration = Duration::from_secs(10 * 60);
 const RETRY: Duration = Duration::from_secs(30);
 const DIAL_DEADLINE: Duration = Duration::from_secs(2);
 /// The MTU of nearly all paths, in bytes.
-const USUAL: u16 = 1_500;
+const DEFAULT_MTU: u16 = 1_500;
 
 /// Measures the paths to the other nodes periodically, until `stopping` is cancelled.
 pub(crate) async fn follow(agent: Arc<Agent>, pool: Pool, stopping: CancellationToken) {
@@ -49,8 +49,8 @@ pub(crate) async fn follow(agent: Arc<Agent>, pool: Pool, stopping: Cancellation
             let pause = if path.is_some() { AGAIN } else { RETRY };
             due.insert(node, Instant::now() + pause);
             if let Some(path) = path {
-                if path < USUAL && paths.get(&node) != Some(&path) {
-                    tracing::info!(%node, path, "packets to a node must be smaller than usual");
+                if path < DEFAULT_MTU && paths.get(&node) != Some(&path) {
+                    tracing::info!(%node, path, "the path MTU to a node is below 1500 bytes");
                 }
                 paths.insert(node, path);
                 agent.set_paths(paths.clone());
@@ -69,7 +69,7 @@ async fn measure(pool: &Pool, node: NodeId) -> (NodeId, Option<u16>) {
     let first = measure_once(pool, node).await;
     // A congested network drops packets of any size, so a low MTU must be measured twice.
     let path = match first {
-        Some(path) if path < USUAL => measure_once(pool, node).await.max(first),
+        Some(path) if path < DEFAULT_MTU => measure_once(pool, node).await.max(first),
         _ => first,
     };
     (node, path)
@@ -78,7 +78,7 @@ async fn measure(pool: &Pool, node: NodeId) -> (NodeId, Option<u16>) {
 async fn measure_once(pool: &Pool, node: NodeId) -> Option<u16> {
     let dialled = pool.get(&node.to_string(), PATH, DIAL_DEADLINE).await;
     let connection = dialled
-        .inspect_err(|error| tracing::debug!(%node, %error, "a way cannot be measured"))
+        .inspect_err(|error| tracing::debug!(%node, %error, "cannot measure the path MTU"))
         .ok()?;
     let path = measure_path(&connection).await;
     connection.close("measured");
@@ -94,6 +94,6 @@ fn others(assignment: &Assignment) -> Vec<NodeId> {
         .map(|peer| peer.node)
         .chain(members)
         .filter(|node| seen.insert(*node))
-        .take(MOST)
+        .take(NODES_MAX)
         .collect()
 }

@@ -1,4 +1,4 @@
-//! The socket that clients use, and the signals that end the daemon.
+//! The API socket and the daemon's shutdown signals.
 
 use std::fs;
 use std::os::unix::fs::{FileTypeExt as _, PermissionsExt as _};
@@ -8,8 +8,7 @@ use anyhow::{Context as _, bail};
 use tokio::net::UnixListener;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Binds the socket, replacing one that a daemon which is gone has left behind. Members of `group`
-/// may use it, where there is such a group.
+/// Binds the socket, replacing a stale one. Members of `group` may use it, if that group exists.
 pub(crate) fn listen(path: &Path, group: &str) -> anyhow::Result<UnixListener> {
     let what = || format!("cannot listen on {}", path.display());
     if let Some(directory) = path.parent() {
@@ -25,14 +24,15 @@ pub(crate) fn listen(path: &Path, group: &str) -> anyhow::Result<UnixListener> {
         }
         Ok(found) if !found.file_type().is_socket() => {
             bail!(
-                "{}: something that is no socket is there: move it away, or give --socket another path",
+                "{}: the path exists and is not a socket: move it away, or choose another path with --socket",
                 what()
             )
         }
         Ok(_) => {
             if std::os::unix::net::UnixStream::connect(path).is_ok() {
                 bail!(
-                    "{}: another daemon answers there: stop it, or give --socket another path",
+                    "{}: another daemon is listening on it: stop that daemon, or choose another path with \
+                     --socket",
                     what()
                 );
             }
@@ -51,8 +51,8 @@ pub(crate) fn listen(path: &Path, group: &str) -> anyhow::Result<UnixListener> {
 
 /// Returns at SIGTERM or SIGINT.
 pub(crate) async fn wait_for_signal() -> anyhow::Result<()> {
-    let mut terminate = signal(SignalKind::terminate()).context("cannot watch for SIGTERM")?;
-    let mut interrupt = signal(SignalKind::interrupt()).context("cannot watch for SIGINT")?;
+    let mut terminate = signal(SignalKind::terminate()).context("cannot install the SIGTERM handler")?;
+    let mut interrupt = signal(SignalKind::interrupt()).context("cannot install the SIGINT handler")?;
     tokio::select! {
         _ = terminate.recv() => {}
         _ = interrupt.recv() => {}

@@ -22,7 +22,7 @@ const FILES_MAX: usize = 4;
 const PAUSE: Duration = Duration::from_millis(50);
 /// Number of pending records that triggers an early write. At 20,000 writes per second the state's
 /// buffer fills in 100 ms, and records that it drops would be missing here.
-const MOST_WAITING: u64 = AuditLog::LENGTH as u64 / 8;
+const PENDING_MAX: u64 = AuditLog::LENGTH as u64 / 8;
 /// Delay after a failed write. The disk may be full.
 const RETRY: Duration = Duration::from_secs(10);
 
@@ -51,12 +51,12 @@ pub(crate) async fn keep_writing(
                 Ok(Ok(last)) => Some(last),
                 Ok(Err(error)) => {
                     let error = format!("{error:#}");
-                    tracing::warn!(error, "the audit trail cannot be written down");
+                    tracing::warn!(error, "cannot write the audit log");
                     pause = Some(RETRY);
                     None
                 }
                 Err(error) => {
-                    tracing::error!(%error, "writing down the audit trail failed");
+                    tracing::error!(%error, "the audit log writer failed");
                     pause = Some(RETRY);
                     None
                 }
@@ -68,7 +68,7 @@ pub(crate) async fn keep_writing(
                 // The last write failed, so wait for the full retry delay.
                 (Some(_), None) => std::future::pending().await,
                 (Some(_), Some(written)) => {
-                    let most = written.saturating_add(MOST_WAITING);
+                    let most = written.saturating_add(PENDING_MAX);
                     let is_due = |state: &Arc<State>| state.trail().head().number > most;
                     states.wait_for(is_due).await.is_ok()
                 }

@@ -121,7 +121,7 @@ fn asked(host_config: &HostConfigAsked) -> Result<HostConfig, RuntimeError> {
     let words = serde_json::to_value(host_config).and_then(serde_json::from_value);
     words.map_err(|error| {
         RuntimeError::Refused(format!(
-            "the HostConfig is not as the engine knows them: {error}"
+            "invalid HostConfig: {error}"
         ))
     })
 }

@@ -1,4 +1,4 @@
-//! Locates a container's cgroups, in cgroup v1 and v2. Pure.
+//! Locates a container's cgroups, in cgroup v1 and v2.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Converts cumulative counters to usage rates. Pure.
+//! Converts cumulative counters to usage rates.
 
 mod cgroups;
 pub mod kernel;

@@ -1,4 +1,4 @@
-//! Parsers for procfs, sysfs and cgroup files. Pure.
+//! Parsers for procfs, sysfs and cgroup files.
 
 /// Parses a file that holds a single number.
 pub(crate) fn number(text: &str) -> Option<u64> {

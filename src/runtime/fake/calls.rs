@@ -119,9 +119,9 @@ impl Runtime for FakeRuntime {
         tokio::time::sleep(self.inner.delays.start).await;
         self.check_up()?;
         let (id, task, runs) = self.change(|state| state.start(container))?;
-        self.tell(&id, task, EventKind::Started);
+        self.emit(&id, task, EventKind::Started);
         if !runs {
-            self.tell(&id, task, EventKind::Exited);
+            self.emit(&id, task, EventKind::Exited);
         } else if image.contains("fleeting") {
             tokio::spawn(self.clone().end_soon(id, task));
         }
@@ -140,7 +140,7 @@ impl Runtime for FakeRuntime {
         if found.image.contains("hang-stop") {
             std::future::pending::<()>().await;
         }
-        self.tell(&found.id, found.task(), EventKind::Signalled);
+        self.emit(&found.id, found.task(), EventKind::Signalled);
         let stubborn = found.image.contains("stubborn");
         if stubborn {
             tokio::time::sleep(grace).await;
@@ -154,7 +154,7 @@ impl Runtime for FakeRuntime {
                 container.phase = exited(code);
             }
         });
-        self.tell(&found.id, found.task(), EventKind::Exited);
+        self.emit(&found.id, found.task(), EventKind::Exited);
         Ok(())
     }
 
@@ -170,7 +170,7 @@ impl Runtime for FakeRuntime {
             )));
         }
         self.change(|state| state.containers.remove(&found.id));
-        self.tell(&found.id, found.task(), EventKind::Removed);
+        self.emit(&found.id, found.task(), EventKind::Removed);
         Ok(())
     }
 

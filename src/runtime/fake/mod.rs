@@ -191,7 +191,7 @@ impl FakeRuntime {
         let ids = self.ids_of(task);
         self.change(|state| state.containers.retain(|id, _| !ids.contains(id)));
         for id in ids {
-            self.tell(&id, Some(task), EventKind::Removed);
+            self.emit(&id, Some(task), EventKind::Removed);
         }
     }
 
@@ -243,7 +243,7 @@ impl FakeRuntime {
                     container.phase = phase.clone();
                 }
             });
-            self.tell(&id, Some(task), kind);
+            self.emit(&id, Some(task), kind);
         }
     }
 
@@ -255,11 +255,11 @@ impl FakeRuntime {
             running.map(|it| it.phase = exited(1)).is_some()
         });
         if ended {
-            self.tell(&container, task, EventKind::Exited);
+            self.emit(&container, task, EventKind::Exited);
         }
     }
 
-    fn tell(&self, container: &str, task: Option<TaskId>, kind: EventKind) {
+    fn emit(&self, container: &str, task: Option<TaskId>, kind: EventKind) {
         if let Some(events) = &*lock(&self.inner.events) {
             // There may be no subscriber.
             let _ = events.send(RuntimeEvent {
@@ -283,7 +283,7 @@ impl FakeRuntime {
         if let Some(file) = &self.inner.file
             && let Err(error) = state.write(file)
         {
-            tracing::error!(%error, path = %file.display(), "cannot be written");
+            tracing::error!(%error, path = %file.display(), "cannot write the fake engine's state");
         }
         result
     }

@@ -1,5 +1,4 @@
-//! The state of the fake engine and the operations on it. Pure, except for reading and writing its
-//! file.
+//! The state of the fake engine and the operations on it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -204,7 +203,7 @@ impl FakeState {
                 })?;
                 if !known.subnet.contains(network.address) || known.gateway == network.address {
                     return Err(RuntimeError::Refused(format!(
-                        "invalid address {}: it is no free address of {}",
+                        "invalid address {}: not a free address in {}",
                         network.address, known.subnet
                     )));
                 }
@@ -267,7 +266,7 @@ impl FakeState {
             .find(|other| other.overlaps(&want.subnet));
         if let Some(taken) = taken {
             return Err(RuntimeError::NetworkConflict(format!(
-                "network {} cannot be made here: subnet {} overlaps {taken}",
+                "cannot create network {} on this node: subnet {} overlaps {taken}",
                 want.name, want.subnet
             )));
         }

@@ -1,6 +1,6 @@
 //! Pulls images from registries with the credentials of the service or the cluster.
 
-mod refusal;
+mod pull_error;
 mod throttling;
 
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ use swarmr_spec::secret::SecretPayload;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use self::refusal::explained;
+use self::pull_error::explained;
 
 /// How long a credential helper's result is cached. Cloud providers issue passwords that last for
 /// hours.
@@ -26,7 +26,7 @@ pub(crate) enum Login {
     /// Docker's `AuthConfig`, as JSON.
     Known(SecretPayload),
     /// The credentials come from `docker-credential-NAME`.
-    Helper { name: String, keyring: Arc<Keyring> },
+    Helper { name: String, keyring: Arc<CredentialCache> },
 }
 
 /// A cache of credential helper results, by helper name and registry.
@@ -34,13 +34,13 @@ pub(crate) enum Login {
 /// Calls are serialized per entry, so that many tasks starting together run the helper once, and a
 /// hung helper blocks only its own registry.
 #[derive(Debug, Default)]
-pub(crate) struct Keyring(Mutex<BTreeMap<(String, String), Answer>>);
+pub(crate) struct CredentialCache(Mutex<BTreeMap<(String, String), CacheEntry>>);
 
 /// A cache entry, locked while its helper runs.
-type Answer = Arc<Mutex<Option<Said>>>;
+type CacheEntry = Arc<Mutex<Option<CachedCredential>>>;
 
 #[derive(Debug, Clone)]
-struct Said {
+struct CachedCredential {
     at: Instant,
     auth: Option<SecretPayload>,
 }
@@ -74,49 +74,49 @@ pub(crate) async fn with_login<F: Future<Output = Result<(), RuntimeError>>>(
     };
     let began = Instant::now();
     let registry = image::registry(reference);
-    let said = keyring.ask(name, registry, None).await?;
-    match request(said.auth).await {
+    let cached = keyring.get_or_fetch(name, registry, None).await?;
+    match request(cached.auth).await {
         // The cached password may have been rotated since.
-        Err(RuntimeError::NoSuchImage(_) | RuntimeError::Refused(_)) if said.at < began => {
-            request(keyring.ask(name, registry, Some(said.at)).await?.auth).await
+        Err(RuntimeError::NoSuchImage(_) | RuntimeError::Refused(_)) if cached.at < began => {
+            request(keyring.get_or_fetch(name, registry, Some(cached.at)).await?.auth).await
         }
         result => result,
     }
 }
 
-impl Keyring {
+impl CredentialCache {
     /// Returns the cached credentials if they are fresh and newer than `refused`, and otherwise
     /// runs the helper.
-    async fn ask(
+    async fn get_or_fetch(
         &self,
         helper: &str,
         registry: &str,
         refused: Option<Instant>,
-    ) -> Result<Said, RuntimeError> {
+    ) -> Result<CachedCredential, RuntimeError> {
         let failed = |why: String| {
             RuntimeError::Refused(format!(
-                "docker-credential-{helper} of this node gives no login at {registry}: {why}"
+                "cannot get credentials for {registry} from docker-credential-{helper} on this node: {why}"
             ))
         };
         let key = (helper.to_owned(), registry.to_owned());
         let known = self.0.lock().await.entry(key).or_default().clone();
         let mut known = known.lock().await;
-        if let Some(said) = &*known
-            && said.at.elapsed() < FRESH
-            && refused.is_none_or(|refused| said.at > refused)
+        if let Some(cached) = &*known
+            && cached.at.elapsed() < FRESH
+            && refused.is_none_or(|refused| cached.at > refused)
         {
-            return Ok(said.clone());
+            return Ok(cached.clone());
         }
         let answer = credential::ask_helper(helper, credential::server(registry)).await;
         let login = answer.map_err(|error| failed(error.to_string()))?;
         let auth = login.map(|login| login.to_json()).transpose();
-        let said = Said {
+        let cached = CachedCredential {
             at: Instant::now(),
             auth: auth
                 .map_err(|error| failed(error.to_string()))?
                 .map(SecretPayload::new),
         };
-        *known = Some(said.clone());
-        Ok(said)
+        *known = Some(cached.clone());
+        Ok(cached)
     }
 }

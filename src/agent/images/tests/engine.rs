@@ -1,5 +1,6 @@
 //! An engine that only holds images, in the classic image store or in the containerd one.
 
+use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use async_trait::async_trait;
@@ -10,7 +11,7 @@ use swarmr_runtime::images::{Archive, ImageView};
 
 use super::*;
 use crate::images::manifest::{Manifest, platform_of};
-use crate::images::tar::{END, file_header, padding};
+use crate::images::tar::{END, Part, file_header, padding, read_parts};
 
 /// A layer counts as compressed if it starts with this.
 const COMPRESSED: &[u8] = b"compressed:";
@@ -207,19 +208,16 @@ impl ImageEngine for Engine {
 
     async fn load(&self, archive: Archive) -> Result<(), RuntimeError> {
         let pieces: Vec<Bytes> = archive.try_collect().await?;
-        let mut reader = tar::TarReader::default();
         let mut files: BTreeMap<String, Vec<u8>> = BTreeMap::new();
         let mut path = String::new();
-        for piece in pieces {
-            reader.push(&piece);
-            while let Some(part) = reader.next().unwrap() {
-                match part {
-                    tar::Part::Entry(entry) => path = entry.path,
-                    tar::Part::Data(data) => files.entry(path.clone()).or_default().extend(data),
-                }
+        read_parts(&pieces.concat()[..], |part| {
+            match part {
+                Part::Entry(entry) => path = entry.path,
+                Part::Data(data) => files.entry(path.clone()).or_default().extend(data),
             }
-        }
-        reader.finish().unwrap();
+            ControlFlow::Continue(())
+        })
+        .unwrap();
         let files: Files = files
             .into_iter()
             .map(|(path, it)| (path, it.into()))

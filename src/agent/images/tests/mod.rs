@@ -22,7 +22,7 @@ use swarmr_state::objects::level::ClusterVersion;
 use swarmr_state::objects::members::{ClusterMember, ClusterMembers};
 
 use self::engine::{Built, Engine};
-use super::draft::digest_of;
+use super::hashing_writer::digest_of;
 use super::*;
 
 const NAME: &str = "missing:1";
@@ -41,7 +41,7 @@ impl Node {
 
     /// The registry has every image whose name does not contain `missing`.
     async fn obtain_image(&self, reference: &str) -> Result<ObtainedImage, RuntimeError> {
-        let wanted = ImageWant {
+        let wanted = DesiredImage {
             service: ServiceId::from_bits(1),
             reference: reference.to_owned(),
             login: None,
@@ -53,7 +53,7 @@ impl Node {
 
     /// Returns the number of nodes that have downloaded a layer from this one.
     fn served(&self, layer: Digest) -> u32 {
-        let layer = self.images.shelf.get(layer);
+        let layer = self.images.cache.get(layer);
         layer.map_or(0, |layer| layer.offer(NodeId::from_bits(0)).served)
     }
 }
@@ -218,7 +218,7 @@ async fn what_nobody_has_is_refused_with_what_to_do() {
     let nodes = nodes(2);
     let refused = nodes[1].obtain().await.unwrap_err().to_string();
     assert!(
-        refused.contains("not found; no other node has it"),
+        refused.contains("not found; no other node has the image"),
         "{refused}"
     );
     assert!(refused.contains("swarmr image load"), "{refused}");

@@ -1,7 +1,7 @@
 //! Computes the desired state of the data path (overlays, load balancing and DNS) from an
-//! assignment. Pure.
+//! assignment.
 //!
-//! The managers' list of serving endpoints is reduced by local knowledge ([`Out`]). A dead
+//! The managers' list of serving endpoints is reduced by local knowledge ([`Exclusions`]). A dead
 //! container is removed immediately, before any manager learns of it, and an unresponsive node gets
 //! no new connections.
 
@@ -29,7 +29,7 @@ use swarmr_state::assignment::{
     AssignedNetwork, Assignment, DesiredPhase, NetworkEndpoint, NetworkService, PublishedPort,
 };
 
-use super::gossip_health::{Out, Silence};
+use super::gossip_health::{Exclusions, Silence};
 use super::{backend_selection, names, tunnel};
 use crate::network_driver::NetworkWants;
 
@@ -70,7 +70,7 @@ impl Default for Underlay {
 }
 
 /// Removes the IPv6 subnets from an assignment if this host has no IPv6.
-pub(crate) fn spoken(mut assignment: Assignment, ipv6: bool) -> Assignment {
+pub(crate) fn restrict_to_host(mut assignment: Assignment, ipv6: bool) -> Assignment {
     for network in assignment.networks.iter_mut().filter(|_| !ipv6) {
         network.subnet6 = None;
     }
@@ -79,7 +79,7 @@ pub(crate) fn spoken(mut assignment: Assignment, ipv6: bool) -> Assignment {
 
 /// Returns the desired state of the data path. Endpoints that `out` excludes get no connections,
 /// even if the managers still list them as serving.
-pub fn wants(assignment: &Assignment, out: &Out, underlay: &Underlay) -> NetworkWants {
+pub fn wants(assignment: &Assignment, out: &Exclusions, underlay: &Underlay) -> NetworkWants {
     let dead = addresses_of(assignment, |endpoint| out.dead.contains(&endpoint.task));
     let suspected = addresses_of(assignment, |it| {
         silence(it, out) == Some(Silence::Suspected)
@@ -240,19 +240,19 @@ pub(crate) fn overlay_mtu(network: &AssignedNetwork, underlay: &Underlay) -> u32
 }
 
 pub(crate) fn net_subnet(subnet: Subnet) -> NetSubnet {
-    NetSubnet::new(subnet.base(), subnet.prefix()).expect("our prefixes are at most 32 too")
+    NetSubnet::new(subnet.base(), subnet.prefix()).expect("both subnet types allow prefixes up to 32")
 }
 
 fn net_subnet6(subnet: Subnet6) -> NetSubnet6 {
-    NetSubnet6::new(subnet.base(), subnet.prefix()).expect("our prefixes are at most 128 too")
+    NetSubnet6::new(subnet.base(), subnet.prefix()).expect("both subnet types allow prefixes up to 128")
 }
 
 /// Returns the failure state of an endpoint's node, or `None` if it is responsive.
-pub(crate) fn silence(endpoint: &NetworkEndpoint, out: &Out) -> Option<Silence> {
+pub(crate) fn silence(endpoint: &NetworkEndpoint, out: &Exclusions) -> Option<Silence> {
     out.silent.get(&endpoint.node).copied()
 }
 
-pub(crate) fn serving_addresses(service: &NetworkService, out: &Out) -> Vec<Ipv4Addr> {
+pub(crate) fn serving_addresses(service: &NetworkService, out: &Exclusions) -> Vec<Ipv4Addr> {
     let serving = |endpoint: &&NetworkEndpoint| {
         endpoint.serving
             && !out.dead.contains(&endpoint.task)
@@ -271,13 +271,13 @@ pub(crate) fn serving_addresses(service: &NetworkService, out: &Out) -> Vec<Ipv4
 fn vips<'a>(
     network: &'a AssignedNetwork,
     here: NodeId,
-    out: &'a Out,
+    out: &'a Exclusions,
 ) -> impl Iterator<Item = DesiredVip> + 'a {
     network.services.iter().filter_map(move |service| {
         Some(DesiredVip {
             name: format!("{} on {}", service.name, network.name),
             address: service.virtual_address?,
-            backends: backend_selection::steered(serving_addresses(service, out), service, here),
+            backends: backend_selection::select_backends(serving_addresses(service, out), service, here),
             sticky: service.sticky,
         })
     })
@@ -297,7 +297,7 @@ fn published(
         backends.copied().partition(|it| rather_not.contains(it));
     let best = if heard.is_empty() { suspected } else { heard };
     let backends = match service {
-        Some(service) => backend_selection::steered(best, service, here),
+        Some(service) => backend_selection::select_backends(best, service, here),
         None => best,
     };
     let six = backends.iter().filter(|it| port.backends6.contains(it));

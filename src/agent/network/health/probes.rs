@@ -37,7 +37,7 @@ pub(crate) struct Prober {
     pub(crate) tunnel_port: u16,
     pub(crate) assignment: watch::Receiver<Option<Arc<Assignment>>>,
     pub(crate) progress: watch::Receiver<Progress>,
-    pub(crate) hearsay: watch::Receiver<Arc<GossipHealth>>,
+    pub(crate) gossip: watch::Receiver<Arc<GossipHealth>>,
     pub(crate) machine: watch::Receiver<NodeDescription>,
 }
 
@@ -48,7 +48,7 @@ impl Prober {
         let Some(assignment) = self.assignment.borrow().clone() else {
             return Vec::new();
         };
-        let (progress, gossip) = (self.progress.borrow(), self.hearsay.borrow());
+        let (progress, gossip) = (self.progress.borrow(), self.gossip.borrow());
         let is_member = |node| assignment.members.0.iter().any(|it| it.node == node);
         let mut targets = Vec::new();
         for network in &assignment.networks {

@@ -1,4 +1,4 @@
-//! The differences between the engine's standalone containers and the managers' record. Pure.
+//! The differences between the engine's standalone containers and the managers' record.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,6 +1,6 @@
 //! Chooses a task's next action, as a pure function of its desired, observed and reported state.
 //!
-//! A worker calls [`step`], performs the action, inspects the container and repeats. [`Facts`] is
+//! A worker calls [`step`], performs the action, inspects the container and repeats. [`TaskRecord`] is
 //! the only persistent state, so a worker that restarts after a crash continues where the previous
 //! one stopped.
 
@@ -16,7 +16,7 @@ use super::fence::Permit;
 
 /// A task's reported status, and the state that must survive an agent restart.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Facts {
+pub(crate) struct TaskRecord {
     pub(crate) state: TaskState,
     pub(crate) at: Timestamp,
     pub(crate) message: String,
@@ -30,12 +30,12 @@ pub(crate) struct Facts {
     #[serde(default)]
     pub(crate) stage: u32,
     /// When the engine last sent the container a signal, or the host began to shut down. Only the
-    /// copy in `Board` is kept up to date.
+    /// copy in `TaskStatusTable` is kept up to date.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) signalled_at: Option<Timestamp>,
 }
 
-impl Facts {
+impl TaskRecord {
     pub(crate) fn new(at: Timestamp) -> Self {
         Self {
             state: TaskState::Assigned,
@@ -61,7 +61,7 @@ impl Facts {
 
 /// The observed state of a task's container.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Sight {
+pub(crate) enum ObservedState {
     /// Not inspected yet, or invalidated by a later event.
     Unknown,
     Absent,
@@ -82,13 +82,13 @@ pub(crate) enum NetworksReady {
 
 /// All inputs of a step.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Situation<'a> {
+pub(crate) struct StepInput<'a> {
     /// The desired state, or `None` if the task is no longer assigned.
     pub(crate) want: Option<DesiredPhase>,
     /// The restart delay has not elapsed.
     pub(crate) delayed: bool,
-    pub(crate) sight: &'a Sight,
-    pub(crate) facts: &'a Facts,
+    pub(crate) observed: &'a ObservedState,
+    pub(crate) record: &'a TaskRecord,
     pub(crate) networks: &'a NetworksReady,
     /// Whether this node may run the task. Always granted unless its service is strict.
     pub(crate) permit: Permit,
@@ -113,7 +113,7 @@ pub(crate) struct Init<'a> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Step {
     Observe,
-    Tell(News),
+    Report(StatusUpdate),
     /// Wait for the restart delay before preparing anything.
     Delay,
     Pull,
@@ -135,7 +135,7 @@ pub(crate) enum Step {
 
 /// A new task status to report.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct News {
+pub(crate) struct StatusUpdate {
     pub(crate) state: TaskState,
     /// The status message, in Docker's wording.
     pub(crate) message: Cow<'static, str>,
@@ -143,14 +143,14 @@ pub(crate) struct News {
 }
 
 /// The error of a strict service's task that is stopped because the lease expired.
-const UNHEARD: &str = "no word from a leader for 10 s, and it must not run twice";
+const LEASE_EXPIRED: &str = "fenced: no contact with a leader for 10 s, and the task must not run twice";
 /// The error of a task that failed although its container exited with 0.
 pub(crate) const INTERRUPTED: &str = "stopped by a shutdown or restart of the container engine";
 /// The reason that a strict service's task waits for a lease.
-const UNPERMITTED: &str = "waiting for a word from a leader: it must not run twice";
+const AWAITING_LEASE: &str = "waiting for a lease from the leader, because the task must not run twice";
 
-fn tell(state: TaskState, message: impl Into<Cow<'static, str>>) -> Step {
-    Step::Tell(News {
+fn report(state: TaskState, message: impl Into<Cow<'static, str>>) -> Step {
+    Step::Report(StatusUpdate {
         state,
         message: message.into(),
         err: String::new(),
@@ -158,7 +158,7 @@ fn tell(state: TaskState, message: impl Into<Cow<'static, str>>) -> Step {
 }
 
 fn failed(err: String) -> Step {
-    Step::Tell(News {
+    Step::Report(StatusUpdate {
         state: TaskState::Failed,
         message: "started".into(),
         err,
@@ -166,135 +166,135 @@ fn failed(err: String) -> Step {
 }
 
 /// Returns the next action for a task.
-pub(crate) fn step(situation: &Situation<'_>) -> Step {
-    if *situation.sight == Sight::Unknown {
+pub(crate) fn step(input: &StepInput<'_>) -> Step {
+    if *input.observed == ObservedState::Unknown {
         return Step::Observe;
     }
-    match situation.want {
-        None => vanish(situation),
-        Some(DesiredPhase::Removed) => remove(situation),
-        Some(DesiredPhase::Stopped) => stop(situation),
+    match input.want {
+        None => clean_up(input),
+        Some(DesiredPhase::Removed) => remove(input),
+        Some(DesiredPhase::Stopped) => stop(input),
         Some(DesiredPhase::Draining)
-            if !situation.facts.was_started() && !is_running(situation) =>
+            if !input.record.was_started() && !is_running(input) =>
         {
             // The task never received traffic, so there is nothing to drain.
-            stop(situation)
+            stop(input)
         }
         Some(DesiredPhase::Ready | DesiredPhase::Running | DesiredPhase::Draining) => {
-            run(situation)
+            run(input)
         }
     }
 }
 
-fn is_running(situation: &Situation<'_>) -> bool {
-    matches!(situation.sight, Sight::Present(Phase::Running(_)))
+fn is_running(input: &StepInput<'_>) -> bool {
+    matches!(input.observed, ObservedState::Present(Phase::Running(_)))
 }
 
-fn vanish(situation: &Situation<'_>) -> Step {
-    match situation.sight {
-        Sight::Unknown => Step::Observe,
-        Sight::Absent => Step::Forget,
-        Sight::Present(Phase::Running(_)) => Step::Stop,
-        Sight::Present(Phase::Created | Phase::Exited { .. }) => Step::Remove,
+fn clean_up(input: &StepInput<'_>) -> Step {
+    match input.observed {
+        ObservedState::Unknown => Step::Observe,
+        ObservedState::Absent => Step::Forget,
+        ObservedState::Present(Phase::Running(_)) => Step::Stop,
+        ObservedState::Present(Phase::Created | Phase::Exited { .. }) => Step::Remove,
     }
 }
 
-fn remove(situation: &Situation<'_>) -> Step {
-    match stop(situation) {
+fn remove(input: &StepInput<'_>) -> Step {
+    match stop(input) {
         // Report the stop before removing the container, because the slot is free as soon as it has
         // stopped.
-        Step::Wait(_) if *situation.sight != Sight::Absent => Step::Remove,
+        Step::Wait(_) if *input.observed != ObservedState::Absent => Step::Remove,
         step => step,
     }
 }
 
-fn stop(situation: &Situation<'_>) -> Step {
-    if is_running(situation) {
+fn stop(input: &StepInput<'_>) -> Step {
+    if is_running(input) {
         Step::Stop
-    } else if situation.facts.has_ended() {
+    } else if input.record.has_ended() {
         Step::Wait(None)
     } else {
-        tell(TaskState::Shutdown, "shutdown")
+        report(TaskState::Shutdown, "shutdown")
     }
 }
 
-fn run(situation: &Situation<'_>) -> Step {
-    let facts = situation.facts;
-    if facts.has_ended() {
+fn run(input: &StepInput<'_>) -> Step {
+    let record = input.record;
+    if record.has_ended() {
         // A call that timed out may still have started the container.
-        return if is_running(situation) {
+        return if is_running(input) {
             Step::Stop
         } else {
             Step::Wait(None)
         };
     }
-    if facts.state < TaskState::Accepted {
-        return tell(TaskState::Accepted, "accepted");
+    if record.state < TaskState::Accepted {
+        return report(TaskState::Accepted, "accepted");
     }
-    if situation.delayed && facts.state < TaskState::Preparing && *situation.sight == Sight::Absent
+    if input.delayed && record.state < TaskState::Preparing && *input.observed == ObservedState::Absent
     {
         return Step::Delay;
     }
-    if situation.permit == Permit::Lost && is_running(situation) {
-        return match facts.fate {
-            None => Step::GiveUp(UNHEARD),
+    if input.permit == Permit::Lost && is_running(input) {
+        return match record.fate {
+            None => Step::GiveUp(LEASE_EXPIRED),
             Some(_) => Step::Stop,
         };
     }
-    if let Some(init) = situation.init {
-        return run_init(situation, init);
+    if let Some(init) = input.init {
+        return run_init(input, init);
     }
-    match situation.sight {
-        Sight::Unknown => Step::Observe,
-        Sight::Absent if facts.was_started() => failed("the container was removed".to_owned()),
-        Sight::Absent => prepare(situation),
-        Sight::Present(Phase::Created) => launch(situation),
-        Sight::Present(Phase::Running(health)) => tend(situation, *health),
-        Sight::Present(Phase::Exited {
+    match input.observed {
+        ObservedState::Unknown => Step::Observe,
+        ObservedState::Absent if record.was_started() => failed("the container was removed".to_owned()),
+        ObservedState::Absent => prepare(input),
+        ObservedState::Present(Phase::Created) => launch(input),
+        ObservedState::Present(Phase::Running(health)) => monitor(input, *health),
+        ObservedState::Present(Phase::Exited {
             code,
             out_of_memory,
             error,
-        }) => end(facts, *code, *out_of_memory, error),
+        }) => end(record, *code, *out_of_memory, error),
     }
 }
 
 /// Runs an init container to completion, as part of preparing the task.
-fn run_init(situation: &Situation<'_>, init: Init<'_>) -> Step {
+fn run_init(input: &StepInput<'_>, init: Init<'_>) -> Step {
     let Init { name, place, total } = init;
     let message = format!("preparing: init {place} of {total} {name}");
-    if situation.facts.state < TaskState::Preparing || situation.facts.message != message {
-        return tell(TaskState::Preparing, message);
+    if input.record.state < TaskState::Preparing || input.record.message != message {
+        return report(TaskState::Preparing, message);
     }
-    match situation.sight {
-        Sight::Unknown => Step::Observe,
-        Sight::Absent => prepare(situation),
+    match input.observed {
+        ObservedState::Unknown => Step::Observe,
+        ObservedState::Absent => prepare(input),
         // Do not start yet: it could interfere with the previous task, which is still running.
-        Sight::Present(Phase::Created) if situation.want == Some(DesiredPhase::Ready) => {
+        ObservedState::Present(Phase::Created) if input.want == Some(DesiredPhase::Ready) => {
             Step::Wait(None)
         }
-        Sight::Present(Phase::Created) => match situation.networks {
+        ObservedState::Present(Phase::Created) => match input.networks {
             NetworksReady::Missing(reason) | NetworksReady::Behind(reason) => {
                 Step::Wait(reason.clone())
             }
-            NetworksReady::Ready => start(situation),
+            NetworksReady::Ready => start(input),
         },
-        Sight::Present(Phase::Running(_)) => Step::Wait(Some(format!(
-            "waiting for init container {name} to end ({place} of {total})"
+        ObservedState::Present(Phase::Running(_)) => Step::Wait(Some(format!(
+            "waiting for init container {name} to complete ({place} of {total})"
         ))),
-        Sight::Present(Phase::Exited { code: 0, .. }) if situation.facts.fate.is_none() => {
+        ObservedState::Present(Phase::Exited { code: 0, .. }) if input.record.fate.is_none() => {
             Step::Advance
         }
-        Sight::Present(Phase::Exited {
+        ObservedState::Present(Phase::Exited {
             code,
             out_of_memory,
             error,
-        }) => Step::Tell(News {
+        }) => Step::Report(StatusUpdate {
             state: TaskState::Failed,
             message: message.into(),
             err: format!(
                 "init container {name}: {}",
                 exit_text(
-                    situation.facts.fate.as_deref(),
+                    input.record.fate.as_deref(),
                     *code,
                     *out_of_memory,
                     error
@@ -304,77 +304,77 @@ fn run_init(situation: &Situation<'_>, init: Init<'_>) -> Step {
     }
 }
 
-fn prepare(situation: &Situation<'_>) -> Step {
-    if situation.facts.state < TaskState::Preparing {
-        return tell(TaskState::Preparing, "preparing");
+fn prepare(input: &StepInput<'_>) -> Step {
+    if input.record.state < TaskState::Preparing {
+        return report(TaskState::Preparing, "preparing");
     }
-    match situation.networks {
+    match input.networks {
         NetworksReady::Missing(reason) => Step::Wait(reason.clone()),
-        NetworksReady::Behind(_) | NetworksReady::Ready if situation.image_missing => Step::Pull,
+        NetworksReady::Behind(_) | NetworksReady::Ready if input.image_missing => Step::Pull,
         NetworksReady::Behind(_) | NetworksReady::Ready => Step::Create,
     }
 }
 
-fn launch(situation: &Situation<'_>) -> Step {
-    if situation.facts.state < TaskState::Ready {
-        return tell(TaskState::Ready, "prepared");
+fn launch(input: &StepInput<'_>) -> Step {
+    if input.record.state < TaskState::Ready {
+        return report(TaskState::Ready, "prepared");
     }
-    if situation.want == Some(DesiredPhase::Ready) {
+    if input.want == Some(DesiredPhase::Ready) {
         return Step::Wait(None);
     }
-    match situation.networks {
+    match input.networks {
         NetworksReady::Missing(reason) | NetworksReady::Behind(reason) => {
             Step::Wait(reason.clone())
         }
         NetworksReady::Ready
-            if situation.facts.state < TaskState::Starting
-                && situation.permit == Permit::Granted =>
+            if input.record.state < TaskState::Starting
+                && input.permit == Permit::Granted =>
         {
-            tell(TaskState::Starting, "starting")
+            report(TaskState::Starting, "starting")
         }
-        NetworksReady::Ready => start(situation),
+        NetworksReady::Ready => start(input),
     }
 }
 
-fn start(situation: &Situation<'_>) -> Step {
-    match situation.permit {
+fn start(input: &StepInput<'_>) -> Step {
+    match input.permit {
         Permit::Granted => Step::Start,
-        Permit::Awaited | Permit::Lost => Step::Wait(Some(UNPERMITTED.to_owned())),
+        Permit::Awaited | Permit::Lost => Step::Wait(Some(AWAITING_LEASE.to_owned())),
     }
 }
 
-fn tend(situation: &Situation<'_>, health: Health) -> Step {
-    let facts = situation.facts;
-    if facts.state < TaskState::Starting {
-        return tell(TaskState::Starting, "starting");
+fn monitor(input: &StepInput<'_>, health: Health) -> Step {
+    let record = input.record;
+    if record.state < TaskState::Starting {
+        return report(TaskState::Starting, "starting");
     }
-    if facts.fate.is_some() {
+    if record.fate.is_some() {
         return Step::Stop;
     }
     match health {
         Health::Unhealthy => Step::GiveUp("unhealthy container"),
-        Health::Starting if facts.state == TaskState::Starting => {
+        Health::Starting if record.state == TaskState::Starting => {
             Step::Wait(Some("waiting for its health check to pass".to_owned()))
         }
         Health::Starting => Step::Wait(None),
-        Health::Unchecked | Health::Healthy if facts.state == TaskState::Running => {
+        Health::Unchecked | Health::Healthy if record.state == TaskState::Running => {
             Step::Wait(None)
         }
-        Health::Unchecked | Health::Healthy => match situation.networks {
+        Health::Unchecked | Health::Healthy => match input.networks {
             NetworksReady::Missing(reason) | NetworksReady::Behind(reason) => {
                 Step::Wait(reason.clone())
             }
-            NetworksReady::Ready if !situation.open => Step::Listen,
-            NetworksReady::Ready => tell(TaskState::Running, "started"),
+            NetworksReady::Ready if !input.open => Step::Listen,
+            NetworksReady::Ready => report(TaskState::Running, "started"),
         },
     }
 }
 
-fn end(facts: &Facts, code: i64, out_of_memory: bool, error: &str) -> Step {
-    if facts.fate.is_none() && code == 0 {
-        return tell(TaskState::Complete, "finished");
+fn end(record: &TaskRecord, code: i64, out_of_memory: bool, error: &str) -> Step {
+    if record.fate.is_none() && code == 0 {
+        return report(TaskState::Complete, "finished");
     }
-    failed(exit_text(facts.fate.as_deref(), code, out_of_memory, error))
+    failed(exit_text(record.fate.as_deref(), code, out_of_memory, error))
 }
 
 fn exit_text(fate: Option<&str>, code: i64, out_of_memory: bool, error: &str) -> String {

@@ -11,28 +11,28 @@ fn exited(code: i64) -> Phase {
     }
 }
 
-fn facts(state: TaskState) -> Facts {
-    Facts {
+fn record(state: TaskState) -> TaskRecord {
+    TaskRecord {
         state,
-        ..Facts::new(Timestamp(0))
+        ..TaskRecord::new(Timestamp(0))
     }
 }
 
-fn next(want: impl Into<Option<DesiredPhase>>, sight: Sight, state: TaskState) -> Step {
-    next_with(want, sight, &facts(state), &NetworksReady::Ready)
+fn next(want: impl Into<Option<DesiredPhase>>, observed: ObservedState, state: TaskState) -> Step {
+    next_with(want, observed, &record(state), &NetworksReady::Ready)
 }
 
 fn next_with(
     want: impl Into<Option<DesiredPhase>>,
-    sight: Sight,
-    facts: &Facts,
+    observed: ObservedState,
+    record: &TaskRecord,
     networks: &NetworksReady,
 ) -> Step {
-    step(&Situation {
+    step(&StepInput {
         delayed: false,
         want: want.into(),
-        sight: &sight,
-        facts,
+        observed: &observed,
+        record,
         networks,
         image_missing: false,
         open: true,
@@ -41,12 +41,12 @@ fn next_with(
     })
 }
 
-fn next_permitted(permit: Permit, sight: Sight, facts: &Facts) -> Step {
-    step(&Situation {
+fn next_permitted(permit: Permit, observed: ObservedState, record: &TaskRecord) -> Step {
+    step(&StepInput {
         delayed: false,
         want: Some(DesiredPhase::Running),
-        sight: &sight,
-        facts,
+        observed: &observed,
+        record,
         networks: &NetworksReady::Ready,
         image_missing: false,
         open: true,
@@ -57,17 +57,17 @@ fn next_permitted(permit: Permit, sight: Sight, facts: &Facts) -> Step {
 
 #[test]
 fn what_must_not_run_twice_starts_and_goes_on_only_with_a_leaders_word() {
-    use Sight::Present;
-    let (ready, running) = (facts(TaskState::Ready), facts(TaskState::Running));
+    use ObservedState::Present;
+    let (ready, running) = (record(TaskState::Ready), record(TaskState::Running));
     for permit in [Permit::Awaited, Permit::Lost] {
         let next = next_permitted(permit, Present(CREATED), &ready);
-        assert_eq!(next, Step::Wait(Some(UNPERMITTED.to_owned())));
+        assert_eq!(next, Step::Wait(Some(AWAITING_LEASE.to_owned())));
     }
-    let next = |permit, facts: &Facts| next_permitted(permit, Present(RUNNING), facts);
+    let next = |permit, record: &TaskRecord| next_permitted(permit, Present(RUNNING), record);
     assert_eq!(next(Permit::Awaited, &running), Step::Wait(None));
-    assert_eq!(next(Permit::Lost, &running), Step::GiveUp(UNHEARD));
-    let doomed = Facts {
-        fate: Some(UNHEARD.to_owned()),
+    assert_eq!(next(Permit::Lost, &running), Step::GiveUp(LEASE_EXPIRED));
+    let doomed = TaskRecord {
+        fate: Some(LEASE_EXPIRED.to_owned()),
         ..running
     };
     // Once it is being stopped, a renewed lease does not save it.
@@ -78,31 +78,31 @@ fn what_must_not_run_twice_starts_and_goes_on_only_with_a_leaders_word() {
 
 fn told(step: &Step) -> Option<(TaskState, &str)> {
     match step {
-        Step::Tell(news) => Some((news.state, news.err.as_str())),
+        Step::Report(news) => Some((news.state, news.err.as_str())),
         _ => None,
     }
 }
 
 #[test]
 fn a_wanted_task_goes_from_assigned_to_running_one_step_at_a_time() {
-    use Sight::{Absent, Present};
+    use ObservedState::{Absent, Present};
     use TaskState::*;
     let rows = [
-        (Absent, Assigned, tell(Accepted, "accepted")),
-        (Absent, Accepted, tell(Preparing, "preparing")),
+        (Absent, Assigned, report(Accepted, "accepted")),
+        (Absent, Accepted, report(Preparing, "preparing")),
         (Absent, Preparing, Step::Create),
-        (Present(CREATED), Preparing, tell(Ready, "prepared")),
-        (Present(CREATED), Ready, tell(Starting, "starting")),
+        (Present(CREATED), Preparing, report(Ready, "prepared")),
+        (Present(CREATED), Ready, report(Starting, "starting")),
         (Present(CREATED), Starting, Step::Start),
-        (Present(RUNNING), Starting, tell(Running, "started")),
+        (Present(RUNNING), Starting, report(Running, "started")),
         (Present(RUNNING), Running, Step::Wait(None)),
-        (Present(exited(0)), Running, tell(Complete, "finished")),
+        (Present(exited(0)), Running, report(Complete, "finished")),
     ];
-    for (sight, state, want) in rows {
+    for (observed, state, want) in rows {
         assert_eq!(
-            next(DesiredPhase::Running, sight.clone(), state),
+            next(DesiredPhase::Running, observed.clone(), state),
             want,
-            "{sight:?} at {state:?}"
+            "{observed:?} at {state:?}"
         );
     }
 }
@@ -111,11 +111,11 @@ fn a_wanted_task_goes_from_assigned_to_running_one_step_at_a_time() {
 fn a_task_that_is_to_be_ready_is_created_and_parked() {
     let parked = next(
         DesiredPhase::Ready,
-        Sight::Present(CREATED),
+        ObservedState::Present(CREATED),
         TaskState::Ready,
     );
     assert_eq!(parked, Step::Wait(None));
-    let created = next(DesiredPhase::Ready, Sight::Absent, TaskState::Preparing);
+    let created = next(DesiredPhase::Ready, ObservedState::Absent, TaskState::Preparing);
     assert_eq!(created, Step::Create);
 }
 
@@ -127,7 +127,7 @@ fn what_is_not_known_is_looked_at_first() {
         Some(DesiredPhase::Stopped),
     ] {
         assert_eq!(
-            next(want, Sight::Unknown, TaskState::Running),
+            next(want, ObservedState::Unknown, TaskState::Running),
             Step::Observe
         );
     }
@@ -135,12 +135,12 @@ fn what_is_not_known_is_looked_at_first() {
 
 #[test]
 fn an_image_that_the_engine_lacks_is_pulled_before_the_next_try() {
-    let step = step(&Situation {
+    let step = step(&StepInput {
         delayed: false,
         init: None,
         want: Some(DesiredPhase::Running),
-        sight: &Sight::Absent,
-        facts: &facts(TaskState::Preparing),
+        observed: &ObservedState::Absent,
+        record: &record(TaskState::Preparing),
         networks: &NetworksReady::Behind(None),
         image_missing: true,
         open: true,
@@ -155,22 +155,22 @@ fn nothing_is_created_before_its_networks_and_nothing_started_before_its_tables(
     let missing = NetworksReady::Missing(reason.clone());
     let behind = NetworksReady::Behind(None);
     let at =
-        |state, sight, networks| next_with(DesiredPhase::Running, sight, &facts(state), networks);
+        |state, observed, networks| next_with(DesiredPhase::Running, observed, &record(state), networks);
     assert_eq!(
-        at(TaskState::Preparing, Sight::Absent, &missing),
+        at(TaskState::Preparing, ObservedState::Absent, &missing),
         Step::Wait(reason)
     );
     assert_eq!(
-        at(TaskState::Preparing, Sight::Absent, &behind),
+        at(TaskState::Preparing, ObservedState::Absent, &behind),
         Step::Create
     );
     assert_eq!(
-        at(TaskState::Ready, Sight::Present(CREATED), &behind),
+        at(TaskState::Ready, ObservedState::Present(CREATED), &behind),
         Step::Wait(None)
     );
     // An adopted container is not reported as running until the network tables are in effect.
     assert_eq!(
-        at(TaskState::Starting, Sight::Present(RUNNING), &behind),
+        at(TaskState::Starting, ObservedState::Present(RUNNING), &behind),
         Step::Wait(None)
     );
 }
@@ -180,7 +180,7 @@ fn a_task_with_a_health_check_runs_when_it_is_healthy_and_fails_when_it_is_not()
     let at = |state, health| {
         next(
             DesiredPhase::Running,
-            Sight::Present(Phase::Running(health)),
+            ObservedState::Present(Phase::Running(health)),
             state,
         )
     };
@@ -192,7 +192,7 @@ fn a_task_with_a_health_check_runs_when_it_is_healthy_and_fails_when_it_is_not()
     assert_eq!(at(TaskState::Running, Health::Starting), Step::Wait(None));
     assert_eq!(
         at(TaskState::Starting, Health::Healthy),
-        tell(TaskState::Running, "started")
+        report(TaskState::Running, "started")
     );
     for state in [TaskState::Starting, TaskState::Running] {
         assert_eq!(
@@ -200,14 +200,14 @@ fn a_task_with_a_health_check_runs_when_it_is_healthy_and_fails_when_it_is_not()
             Step::GiveUp("unhealthy container")
         );
     }
-    let doomed = Facts {
+    let doomed = TaskRecord {
         fate: Some("unhealthy container".to_owned()),
-        ..facts(TaskState::Running)
+        ..record(TaskState::Running)
     };
     let after = |phase| {
         next_with(
             DesiredPhase::Running,
-            Sight::Present(phase),
+            ObservedState::Present(phase),
             &doomed,
             &NetworksReady::Ready,
         )
@@ -227,7 +227,7 @@ fn a_task_with_a_health_check_runs_when_it_is_healthy_and_fails_when_it_is_not()
 fn an_exit_that_is_not_zero_is_a_failure_with_its_causes() {
     let plain = next(
         DesiredPhase::Running,
-        Sight::Present(exited(3)),
+        ObservedState::Present(exited(3)),
         TaskState::Running,
     );
     assert_eq!(
@@ -241,7 +241,7 @@ fn an_exit_that_is_not_zero_is_a_failure_with_its_causes() {
     };
     let killed = next(
         DesiredPhase::Running,
-        Sight::Present(killed),
+        ObservedState::Present(killed),
         TaskState::Running,
     );
     assert!(told(&killed).unwrap().1.contains("memory"), "{killed:?}");
@@ -249,7 +249,7 @@ fn an_exit_that_is_not_zero_is_a_failure_with_its_causes() {
 
 #[test]
 fn a_task_is_never_run_twice() {
-    let removed = next(DesiredPhase::Running, Sight::Absent, TaskState::Running);
+    let removed = next(DesiredPhase::Running, ObservedState::Absent, TaskState::Running);
     assert_eq!(told(&removed).unwrap().0, TaskState::Failed);
     for state in [
         TaskState::Complete,
@@ -257,15 +257,15 @@ fn a_task_is_never_run_twice() {
         TaskState::Failed,
         TaskState::Rejected,
     ] {
-        for sight in [
-            Sight::Absent,
-            Sight::Present(CREATED),
-            Sight::Present(exited(1)),
+        for observed in [
+            ObservedState::Absent,
+            ObservedState::Present(CREATED),
+            ObservedState::Present(exited(1)),
         ] {
-            assert_eq!(next(DesiredPhase::Running, sight, state), Step::Wait(None));
+            assert_eq!(next(DesiredPhase::Running, observed, state), Step::Wait(None));
         }
         assert_eq!(
-            next(DesiredPhase::Running, Sight::Present(RUNNING), state),
+            next(DesiredPhase::Running, ObservedState::Present(RUNNING), state),
             Step::Stop
         );
     }
@@ -275,20 +275,20 @@ fn a_task_is_never_run_twice() {
 fn a_draining_task_goes_on_running_and_one_that_never_started_just_ends() {
     let serving = next(
         DesiredPhase::Draining,
-        Sight::Present(RUNNING),
+        ObservedState::Present(RUNNING),
         TaskState::Running,
     );
     assert_eq!(serving, Step::Wait(None));
-    for (sight, state) in [
-        (Sight::Absent, TaskState::Preparing),
-        (Sight::Present(CREATED), TaskState::Ready),
+    for (observed, state) in [
+        (ObservedState::Absent, TaskState::Preparing),
+        (ObservedState::Present(CREATED), TaskState::Ready),
     ] {
-        let ended = next(DesiredPhase::Draining, sight, state);
+        let ended = next(DesiredPhase::Draining, observed, state);
         assert_eq!(told(&ended).unwrap().0, TaskState::Shutdown);
     }
     let ended = next(
         DesiredPhase::Draining,
-        Sight::Present(exited(1)),
+        ObservedState::Present(exited(1)),
         TaskState::Running,
     );
     assert_eq!(told(&ended).unwrap().0, TaskState::Failed);
@@ -296,9 +296,9 @@ fn a_draining_task_goes_on_running_and_one_that_never_started_just_ends() {
 
 #[test]
 fn a_stopped_task_keeps_its_container_and_a_removed_one_does_not() {
-    use Sight::{Absent, Present};
+    use ObservedState::{Absent, Present};
     use TaskState::{Ready, Running, Shutdown};
-    let shutdown = tell(Shutdown, "shutdown");
+    let shutdown = report(Shutdown, "shutdown");
     let rows = [
         (DesiredPhase::Stopped, Present(RUNNING), Running, Step::Stop),
         (
@@ -336,18 +336,18 @@ fn a_stopped_task_keeps_its_container_and_a_removed_one_does_not() {
         (DesiredPhase::Removed, Absent, Shutdown, Step::Wait(None)),
         (DesiredPhase::Removed, Absent, Ready, shutdown),
     ];
-    for (want, sight, state, expected) in rows {
+    for (want, observed, state, expected) in rows {
         assert_eq!(
-            next(want, sight.clone(), state),
+            next(want, observed.clone(), state),
             expected,
-            "{want:?} {sight:?} {state:?}"
+            "{want:?} {observed:?} {state:?}"
         );
     }
 }
 
 #[test]
 fn of_a_forgotten_task_nothing_stays() {
-    use Sight::{Absent, Present};
+    use ObservedState::{Absent, Present};
     for state in [TaskState::Preparing, TaskState::Running, TaskState::Failed] {
         assert_eq!(next(None, Present(RUNNING), state), Step::Stop);
         assert_eq!(next(None, Present(exited(0)), state), Step::Remove);
@@ -358,16 +358,16 @@ fn of_a_forgotten_task_nothing_stays() {
 
 #[test]
 fn nobody_is_sent_to_an_application_that_does_not_listen_yet() {
-    let facts = facts(TaskState::Starting);
+    let record = record(TaskState::Starting);
     let at = |health, state, open| {
-        step(&Situation {
+        step(&StepInput {
             delayed: false,
             init: None,
             want: Some(DesiredPhase::Running),
-            sight: &Sight::Present(Phase::Running(health)),
-            facts: &Facts {
+            observed: &ObservedState::Present(Phase::Running(health)),
+            record: &TaskRecord {
                 state,
-                ..facts.clone()
+                ..record.clone()
             },
             networks: &NetworksReady::Ready,
             image_missing: false,
@@ -375,7 +375,7 @@ fn nobody_is_sent_to_an_application_that_does_not_listen_yet() {
             permit: Permit::Granted,
         })
     };
-    let started = tell(TaskState::Running, "started");
+    let started = report(TaskState::Running, "started");
     assert_eq!(
         at(Health::Unchecked, TaskState::Starting, false),
         Step::Listen
@@ -394,19 +394,19 @@ fn nobody_is_sent_to_an_application_that_does_not_listen_yet() {
 
 #[test]
 fn an_init_container_runs_to_its_end_before_the_next() {
-    use Sight::{Absent, Present};
+    use ObservedState::{Absent, Present};
     const DOING: &str = "preparing: init 1 of 2 migrate";
-    let at = |want: DesiredPhase, sight: &Sight, state, message: &str| {
-        let facts = Facts {
+    let at = |want: DesiredPhase, observed: &ObservedState, state, message: &str| {
+        let record = TaskRecord {
             message: message.to_owned(),
-            ..facts(state)
+            ..record(state)
         };
-        step(&Situation {
+        step(&StepInput {
             delayed: false,
             permit: Permit::Granted,
             want: Some(want),
-            sight,
-            facts: &facts,
+            observed,
+            record: &record,
             networks: &NetworksReady::Ready,
             image_missing: false,
             open: false,
@@ -417,7 +417,7 @@ fn an_init_container_runs_to_its_end_before_the_next() {
             }),
         })
     };
-    let preparing = |want, sight| at(want, &sight, TaskState::Preparing, DOING);
+    let preparing = |want, observed| at(want, &observed, TaskState::Preparing, DOING);
     assert_eq!(
         at(
             DesiredPhase::Running,
@@ -425,14 +425,14 @@ fn an_init_container_runs_to_its_end_before_the_next() {
             TaskState::Accepted,
             "accepted"
         ),
-        tell(TaskState::Preparing, DOING)
+        report(TaskState::Preparing, DOING)
     );
     assert_eq!(preparing(DesiredPhase::Running, Absent), Step::Create);
     assert_eq!(
         preparing(DesiredPhase::Running, Present(CREATED)),
         Step::Start
     );
-    let reason = Some("waiting for init container migrate to end (1 of 2)".to_owned());
+    let reason = Some("waiting for init container migrate to complete (1 of 2)".to_owned());
     assert_eq!(
         preparing(DesiredPhase::Running, Present(RUNNING)),
         Step::Wait(reason)

@@ -41,7 +41,7 @@ async fn a_call_that_hangs_holds_up_its_own_task_only() {
     for task in hanging {
         let rejected = reaches(&agent, task, TaskState::Rejected).await;
         assert!(
-            rejected.err.contains("create container took longer"),
+            rejected.err.contains("create container timed out"),
             "{}",
             rejected.err
         );
@@ -96,7 +96,7 @@ async fn a_task_that_waits_for_an_absent_engine_says_so_and_runs_when_it_is_ther
     let agent = node.start();
     agent.assign(node.fixture.assignment());
     let waiting = eventually("the reason is told", async || {
-        report_of(&agent, task).filter(|report| report.err.contains("does not answer"))
+        report_of(&agent, task).filter(|report| report.err.contains("is not responding"))
     })
     .await;
     assert_eq!(waiting.state, TaskState::Accepted);

@@ -119,7 +119,7 @@ async fn the_tables_are_in_force_before_a_task_is_told_to_run() {
     let assignment = node.fixture.assignment();
     agent.assign(assignment.clone());
     let waiting = eventually("the reason is told", async || {
-        report_of(&agent, task).filter(|report| report.err.contains("told to fail"))
+        report_of(&agent, task).filter(|report| report.err.contains("simulated failure"))
     })
     .await;
     assert_eq!(waiting.state, TaskState::Ready);
@@ -253,7 +253,11 @@ async fn an_image_that_exits_at_once_is_a_failure_and_one_that_cannot_be_had_a_r
     let states = [
         ("broken:1", TaskState::Failed, "task: non-zero exit (1)"),
         ("once:1", TaskState::Complete, ""),
-        ("missing:1", TaskState::Rejected, "not found"),
+        (
+            "missing:1",
+            TaskState::Rejected,
+            "cannot pull image: registry docker.io: manifest for missing:1 not found",
+        ),
         (
             "unstartable:1",
             TaskState::Failed,

@@ -49,7 +49,7 @@ async fn a_task_runs_once_its_application_listens_and_says_what_it_waits_for() {
     node.engine.listen([8080]);
     let agent = node.start();
     agent.assign(node.fixture.assignment());
-    let waits = "the application does not listen on its published port 80 yet";
+    let waits = "waiting for the application to listen on its published port 80";
     eventually("it says what it waits for", async || {
         let report = report_of(&agent, task)?;
         (report.state == TaskState::Starting && report.err == waits).then_some(())

@@ -96,7 +96,7 @@ impl TaskSockets {
         if let Some((task, name)) = self.task_at(path).zip(name)
             && let Err(error) = self.listen(task, name)
         {
-            tracing::warn!(%task, %error, "a task has lost its API socket");
+            tracing::warn!(%task, %error, "cannot reopen a task's API socket");
         }
     }
 

@@ -75,7 +75,7 @@ impl StateDirectory {
             .and_then(|()| fs::set_permissions(root, fs::Permissions::from_mode(0o700)))
             .with_context(|| {
                 format!(
-                    "{} cannot be used: run swarmr as root, or give --state-dir a directory that can be written",
+                    "cannot use {}: run swarmr as root, or choose a writable directory with --state-dir",
                     what()
                 )
             })?;
@@ -87,7 +87,8 @@ impl StateDirectory {
             .with_context(what)?;
         let lock = nix::fcntl::Flock::lock(lock, nix::fcntl::FlockArg::LockExclusiveNonblock).map_err(|(_, _)| {
             anyhow::anyhow!(
-                "{} is in use by another swarmr daemon: stop that one, or give --state-dir another directory",
+                "{} is in use by another swarmr daemon: stop that daemon, or choose another directory with \
+                 --state-dir",
                 what()
             )
         })?;
@@ -143,7 +144,7 @@ impl StateDirectory {
         let key = self.keyring.seal_private_key(&identity.key().to_pem())?;
         identity
             .save(&self.tls(), &key)
-            .context("cannot keep the certificate")
+            .context("cannot save the certificate")
     }
 
     /// Loads the saved identity. The keyring must be unlocked.
@@ -154,13 +155,13 @@ impl StateDirectory {
 
     /// Re-encrypts the small files that do not use the newest key; the manager does the same for
     /// its log. Must run before anything else reads them.
-    pub(crate) fn seal_anew(&self) -> anyhow::Result<()> {
+    pub(crate) fn reencrypt(&self) -> anyhow::Result<()> {
         self.is_behind.store(true, Ordering::Relaxed);
         if self.keyring.renew()? {
             // The old log's key is being discarded, and may have been stored unprotected.
             remove(&self.root.join(FORMER_RAFT))?;
             for name in swarmr_agent::SEALED {
-                self.seal_file_anew(name)?;
+                self.reencrypt_file(name)?;
             }
             if let Some(identity) = self.load_identity()? {
                 self.save_identity(&identity)?;
@@ -171,9 +172,9 @@ impl StateDirectory {
     }
 
     /// Re-encrypts one of the agent's files.
-    fn seal_file_anew(&self, name: &str) -> anyhow::Result<()> {
+    fn reencrypt_file(&self, name: &str) -> anyhow::Result<()> {
         let path = self.root.join("agent").join(name);
-        let what = || format!("cannot seal {}", path.display());
+        let what = || format!("cannot encrypt {}", path.display());
         if !path.exists() {
             return Ok(());
         }
@@ -185,7 +186,7 @@ impl StateDirectory {
             }
             // The agent treats an unreadable file as absent.
             Err(error) => {
-                tracing::warn!(path = %path.display(), %error, "cannot be read, left as it is");
+                tracing::warn!(path = %path.display(), %error, "cannot decrypt the file; leaving it unchanged");
                 Ok(())
             }
         }
@@ -246,7 +247,7 @@ impl StateDirectory {
         match fs::read(&path) {
             Ok(bytes) => serde_json::from_slice(&bytes).map(Some).with_context(|| {
                 format!(
-                    "{} is not what this version of swarmr writes",
+                    "cannot parse {}: it is corrupt or from another version of swarmr",
                     path.display()
                 )
             }),
@@ -274,30 +275,30 @@ impl StateDirectory {
         if swarmr_raft::member_of(&next) != Some(raft_id) {
             return remove(&next);
         }
-        self.shelve_raft()?;
+        self.archive_raft()?;
         remove(&path)?;
         fs::rename(&next, &path)
-            .with_context(|| format!("cannot put {} in place", path.display()))?;
+            .with_context(|| format!("cannot move the new Raft log to {}", path.display()))?;
         sync(&self.root)
     }
 
     /// Moves the log of a replaced group aside, in case it has to be inspected.
-    pub(crate) fn shelve_raft(&self) -> anyhow::Result<()> {
+    pub(crate) fn archive_raft(&self) -> anyhow::Result<()> {
         let path = self.raft();
         if swarmr_raft::member_of(&path).is_none() {
             return Ok(());
         }
         let former = self.root.join(FORMER_RAFT);
         remove(&former)?;
-        fs::rename(&path, former).with_context(|| format!("cannot lay {} aside", path.display()))
+        fs::rename(&path, former).with_context(|| format!("cannot move {} aside", path.display()))
     }
 
     /// Moves the audit log aside too, because the new group may use the same record numbers.
-    pub(crate) fn shelve_audit(&self) -> anyhow::Result<()> {
+    pub(crate) fn archive_audit(&self) -> anyhow::Result<()> {
         let former = self.root.join(FORMER_RAFT).join("audit");
         match fs::rename(self.audit(), former) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                Err(error).context("cannot lay the audit trail aside")
+                Err(error).context("cannot move the audit log aside")
             }
             _ => Ok(()),
         }
@@ -354,8 +355,8 @@ fn read_level(path: &Path) -> anyhow::Result<ClusterVersion> {
     let level = level.filter(|level| known.contains(level));
     level.with_context(|| {
         format!(
-            "{} says level {:?}, and this swarmr understands {} to {}: run the version that was here before, or a later \
-             one; to begin anew, give --state-dir an empty directory",
+            "{} specifies level {:?}, but this swarmr supports {} to {}: run the version that last used \
+             this directory, or a later one; to start over, choose an empty directory with --state-dir",
             path.display(),
             text.trim(),
             known.start(),

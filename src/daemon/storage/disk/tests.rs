@@ -42,11 +42,11 @@ fn the_former_key_stays_until_every_file_is_sealed_anew() {
     disk.raise_level(ClusterVersion::SECOND).unwrap();
     let obstacle = folder.path().join("agent").join(swarmr_agent::SEALED[0]);
     fs::create_dir(&obstacle).unwrap();
-    assert!(disk.seal_anew().is_err());
+    assert!(disk.reencrypt().is_err());
     disk.settle().unwrap();
     assert!(!disk.keyring().is_settled());
     fs::remove_dir(obstacle).unwrap();
-    disk.seal_anew().unwrap();
+    disk.reencrypt().unwrap();
     disk.settle().unwrap();
     assert!(disk.keyring().is_settled());
 }

@@ -33,7 +33,7 @@ pub(crate) async fn keep_following(
             let error = format!("{error:#}");
             tracing::error!(
                 error,
-                "this manager's keys are not locked as they should be"
+                "cannot apply the cluster's autolock setting to this manager's keys"
             );
         }
         tokio::select! {

@@ -12,7 +12,7 @@ use swarmr_state::encoding::codec;
 use crate::storage::disk::write_atomically;
 
 /// The file's associated data, so that no other ciphertext can be substituted for it.
-const PLACE: &[u8] = b"node/keys";
+const ASSOCIATED_DATA: &[u8] = b"node/keys";
 
 /// The file's content.
 #[derive(Serialize, Deserialize)]
@@ -55,8 +55,8 @@ impl Stored {
         match fs::read(path) {
             Ok(bytes) => codec::decode(&bytes).map(Some).map_err(|error| {
                 anyhow!(
-                    "{} cannot be read: {error}. It holds the key to everything else in the state directory: put back \
-                     what was there, or begin anew with an empty directory",
+                    "cannot read {}: {error}. It holds the encryption key for the rest of the state directory: \
+                     restore the file, or start over with an empty directory",
                     path.display()
                 )
             }),
@@ -81,7 +81,7 @@ impl Keys {
 
     /// Decrypts a locked file. Returns `None` if it was encrypted with another unlock key.
     pub(super) fn unlock(sealed: &[u8], key: &UnlockKey) -> Option<Self> {
-        let opened = Seal::new(key.expose()).open(PLACE, sealed).ok()?;
+        let opened = Seal::new(key.expose()).open(ASSOCIATED_DATA, sealed).ok()?;
         // Content from a newer version that cannot be decoded is treated like a wrong key.
         let mut keys: Self = codec::decode(&opened).ok()?;
         keys.lock = Some(key.clone());
@@ -95,7 +95,7 @@ impl Keys {
             None => Stored::Open(self.clone()),
             Some(lock) => {
                 let mut bytes = codec::encode(&*self)?;
-                Seal::new(lock.expose()).seal(PLACE, 0, &mut bytes);
+                Seal::new(lock.expose()).seal(ASSOCIATED_DATA, 0, &mut bytes);
                 Stored::Locked(bytes)
             }
         };

@@ -35,8 +35,8 @@ const BEGIN: &str = "-----BEGIN SEALED PRIVATE KEY-----\n";
 const END: &str = "\n-----END SEALED PRIVATE KEY-----\n";
 
 /// Advice for an operator whose state directory is incomplete.
-const WAYS_OUT: &str =
-    "put back the whole state directory as it was at one time, or begin anew with an empty one";
+const RECOVERY_ADVICE: &str =
+    "restore the whole state directory from one point in time, or start over with an empty one";
 
 /// The unlock key does not decrypt this node's keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,10 +49,10 @@ pub(crate) struct Keyring {
     /// Marker files of a log and a certificate. If either exists without keys, the directory has
     /// unencrypted files.
     signs: [PathBuf; 2],
-    held: Arc<Mutex<Held>>,
+    held: Arc<Mutex<KeyState>>,
 }
 
-enum Held {
+enum KeyState {
     /// Nothing is encrypted, because the node may still be downgraded to a release without
     /// encryption.
     Unwanted,
@@ -63,7 +63,7 @@ enum Held {
     Open(Box<Keys>),
 }
 
-impl std::fmt::Debug for Held {
+impl std::fmt::Debug for KeyState {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
             Self::Unwanted => "Unwanted",
@@ -74,7 +74,7 @@ impl std::fmt::Debug for Held {
     }
 }
 
-impl Held {
+impl KeyState {
     /// Returns the state for a directory without keys.
     fn none_at(level: ClusterVersion) -> Self {
         match level >= ClusterVersion::SECOND {
@@ -89,9 +89,9 @@ impl Keyring {
     pub(crate) fn load(root: &Path, level: ClusterVersion) -> anyhow::Result<Self> {
         let path = root.join("node").join("keys");
         let held = match Stored::read(&path)? {
-            Some(Stored::Open(keys)) => Held::Open(Box::new(keys)),
-            Some(Stored::Locked(sealed)) => Held::Locked(sealed),
-            None => Held::none_at(level),
+            Some(Stored::Open(keys)) => KeyState::Open(Box::new(keys)),
+            Some(Stored::Locked(sealed)) => KeyState::Locked(sealed),
+            None => KeyState::none_at(level),
         };
         Ok(Self {
             path,
@@ -102,20 +102,20 @@ impl Keyring {
 
     /// Returns whether the unlock key is needed before anything else can be read.
     pub(crate) fn is_locked(&self) -> bool {
-        matches!(*self.held(), Held::Locked(_))
+        matches!(*self.held(), KeyState::Locked(_))
     }
 
     /// Returns whether everything is encrypted with the newest key.
     pub(crate) fn is_settled(&self) -> bool {
-        matches!(&*self.held(), Held::Open(keys) if keys.before == Before::Nothing)
+        matches!(&*self.held(), KeyState::Open(keys) if keys.before == Before::Nothing)
     }
 
     /// Enables or disables key creation according to the directory's level. Existing keys are
     /// unaffected.
     pub(crate) fn follow_level(&self, level: ClusterVersion) {
         let mut held = self.held();
-        if matches!(*held, Held::Unwanted | Held::Nothing) {
-            *held = Held::none_at(level);
+        if matches!(*held, KeyState::Unwanted | KeyState::Nothing) {
+            *held = KeyState::none_at(level);
         }
     }
 
@@ -123,12 +123,12 @@ impl Keyring {
     pub(crate) fn unlock(&self, key: &UnlockKey) -> Result<(), WrongKey> {
         let mut held = self.held();
         match &*held {
-            Held::Unwanted | Held::Nothing => Err(WrongKey),
-            Held::Open(keys) if keys.lock.as_ref() == Some(key) => Ok(()),
-            Held::Open(_) => Err(WrongKey),
-            Held::Locked(sealed) => {
+            KeyState::Unwanted | KeyState::Nothing => Err(WrongKey),
+            KeyState::Open(keys) if keys.lock.as_ref() == Some(key) => Ok(()),
+            KeyState::Open(_) => Err(WrongKey),
+            KeyState::Locked(sealed) => {
                 let keys = Keys::unlock(sealed, key).ok_or(WrongKey)?;
-                *held = Held::Open(Box::new(keys));
+                *held = KeyState::Open(Box::new(keys));
                 Ok(())
             }
         }
@@ -138,7 +138,7 @@ impl Keyring {
     /// returns.
     pub(crate) fn follow(&self, lock: Option<&UnlockKey>, version: u64) -> anyhow::Result<()> {
         let mut held = self.held();
-        let Held::Open(keys) = &mut *held else {
+        let KeyState::Open(keys) = &mut *held else {
             return Ok(());
         };
         if !keys.of_manager || version <= keys.lock_version {
@@ -150,7 +150,7 @@ impl Keyring {
             changed.lock = lock.cloned();
             changed.write(&self.path)?;
             let locked = changed.lock.is_some();
-            tracing::info!(locked, "this manager's keys follow the cluster's lock");
+            tracing::info!(locked, "applied the cluster's autolock setting to this manager's keys");
         }
         **keys = changed;
         Ok(())
@@ -191,7 +191,7 @@ impl Keyring {
 
     /// Removes the lock when a manager becomes a worker. Workers start unattended and hold no
     /// cluster state.
-    pub(crate) fn follow_no_more(&self) -> anyhow::Result<()> {
+    pub(crate) fn remove_lock(&self) -> anyhow::Result<()> {
         self.change(|keys| {
             keys.of_manager = false;
             keys.lock = None;
@@ -201,7 +201,7 @@ impl Keyring {
 
     /// Drops the keys of a cluster that this node has left.
     pub(crate) fn forget(&self) {
-        *self.held() = Held::Nothing;
+        *self.held() = KeyState::Nothing;
     }
 
     /// Returns the stored form of a private key.
@@ -226,7 +226,7 @@ impl Keyring {
         String::from_utf8(pem).map_err(|error| error.to_string())
     }
 
-    fn held(&self) -> MutexGuard<'_, Held> {
+    fn held(&self) -> MutexGuard<'_, KeyState> {
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -234,9 +234,9 @@ impl Keyring {
     fn with_keys<T>(&self, read: impl FnOnce(&Keys) -> T) -> anyhow::Result<Option<T>> {
         self.change(|_| {})?;
         match &*self.held() {
-            Held::Open(keys) => Ok(Some(read(keys))),
-            Held::Unwanted => Ok(None),
-            Held::Nothing | Held::Locked(_) => bail!("this node's keys are locked"),
+            KeyState::Open(keys) => Ok(Some(read(keys))),
+            KeyState::Unwanted => Ok(None),
+            KeyState::Nothing | KeyState::Locked(_) => bail!("this node's keys are locked"),
         }
     }
 
@@ -244,10 +244,10 @@ impl Keyring {
     fn change(&self, change: impl FnOnce(&mut Keys)) -> anyhow::Result<()> {
         let mut held = self.held();
         let before = match &*held {
-            Held::Unwanted => return Ok(()),
-            Held::Open(keys) => Some((**keys).clone()),
-            Held::Nothing => None,
-            Held::Locked(_) => bail!("this node's keys are locked"),
+            KeyState::Unwanted => return Ok(()),
+            KeyState::Open(keys) => Some((**keys).clone()),
+            KeyState::Nothing => None,
+            KeyState::Locked(_) => bail!("this node's keys are locked"),
         };
         let mut changed = before.clone().unwrap_or_else(|| {
             Keys::fresh(match self.signs.iter().any(|path| path.exists()) {
@@ -258,7 +258,7 @@ impl Keyring {
         change(&mut changed);
         if before.as_ref() != Some(&changed) {
             changed.write(&self.path)?;
-            *held = Held::Open(Box::new(changed));
+            *held = KeyState::Open(Box::new(changed));
         }
         Ok(())
     }
@@ -282,13 +282,13 @@ impl Vault for Keyring {
         let path = self.path.display();
         let held = self.held();
         let keys = match &*held {
-            Held::Open(keys) => keys,
-            Held::Locked(_) => {
-                let why = format!("{path} holds its key, and is locked: swarmr unlock opens it");
+            KeyState::Open(keys) => keys,
+            KeyState::Locked(_) => {
+                let why = format!("the key file {path} is locked: run swarmr unlock");
                 return Err(io::Error::other(why));
             }
-            Held::Unwanted | Held::Nothing => {
-                let why = format!("{path} holds its key, and is missing: {WAYS_OUT}");
+            KeyState::Unwanted | KeyState::Nothing => {
+                let why = format!("the key file {path} is missing: {RECOVERY_ADVICE}");
                 return Err(io::Error::other(why));
             }
         };
@@ -298,7 +298,7 @@ impl Vault for Keyring {
             (opened, _) => opened,
         };
         opened.map_err(|error| {
-            let why = format!("{error}. {path} should hold its key: {WAYS_OUT}");
+            let why = format!("{error}. The key file {path} may not belong to it: {RECOVERY_ADVICE}");
             io::Error::new(io::ErrorKind::InvalidData, why)
         })
     }

@@ -83,7 +83,7 @@ fn a_worker_has_no_lock() {
     found(&keyring);
     keyring.follow(Some(&key(1)), 5).unwrap();
     assert!(disk.start().is_locked());
-    keyring.follow_no_more().unwrap();
+    keyring.remove_lock().unwrap();
     let restarted = disk.start();
     assert_eq!(restarted.open_private_key(&written).unwrap(), "pem");
     assert_eq!(
@@ -118,7 +118,7 @@ fn nothing_is_sealed_while_an_older_swarmr_may_come_back() {
     assert_eq!(keyring.seal_private_key("pem").unwrap(), "pem");
     keyring.settle().unwrap();
     keyring.follow(Some(&key(1)), 5).unwrap();
-    keyring.follow_no_more().unwrap();
+    keyring.remove_lock().unwrap();
     assert!(!keyring.is_settled() && !keyring.path.exists());
 
     fs::write(disk.0.path().join("raft/FORMAT"), "").unwrap();
@@ -157,5 +157,5 @@ fn who_lacks_the_keys_is_told_what_to_do() {
     let another = disk.start();
     found(&another);
     let another = another.open_private_key(&written).unwrap_err();
-    assert!(another.contains("put back the whole"), "{another}");
+    assert!(another.contains("restore the whole"), "{another}");
 }

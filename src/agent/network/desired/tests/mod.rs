@@ -160,16 +160,16 @@ pub(crate) fn assignment() -> Assignment {
     }
 }
 
-/// Returns an `Out` with these dead tasks.
-fn out(dead: &BTreeSet<TaskId>) -> Out {
-    Out {
+/// Returns an `Exclusions` with these dead tasks.
+fn out(dead: &BTreeSet<TaskId>) -> Exclusions {
+    Exclusions {
         dead: dead.clone(),
-        ..Out::default()
+        ..Exclusions::default()
     }
 }
 
 fn made() -> NetworkWants {
-    wants(&assignment(), &Out::default(), &Underlay::default())
+    wants(&assignment(), &Exclusions::default(), &Underlay::default())
 }
 
 fn names(wants: &NetworkWants, place: usize, name: &str) -> Option<Vec<IpAddr>> {
@@ -213,16 +213,16 @@ fn what_is_dead_here_is_out_of_everything_but_keeps_its_address() {
 fn a_network_may_choose_its_mtu() {
     let mut assignment = assignment();
     assignment.networks[0].mtu = Some(8950);
-    let wants = wants(&assignment, &Out::default(), &Underlay::default());
+    let wants = wants(&assignment, &Exclusions::default(), &Underlay::default());
     assert_eq!(wants.overlay.networks[0].mtu, 8950);
     assert_eq!(wants.overlay.networks[1].mtu, 1450);
 }
 
 #[test]
 fn a_silent_node_gets_nothing_new_and_keeps_what_it_has() {
-    let silent = |node: NodeId, silence| Out {
+    let silent = |node: NodeId, silence| Exclusions {
         silent: BTreeMap::from([(node, silence)]),
-        ..Out::default()
+        ..Exclusions::default()
     };
     for silence in [Silence::Suspected, Silence::Gone] {
         let wants = wants(&assignment(), &silent(THERE, silence), &Underlay::default());
@@ -236,7 +236,7 @@ fn a_silent_node_gets_nothing_new_and_keeps_what_it_has() {
 
 #[test]
 fn who_may_be_there_is_tried_when_nobody_is_and_who_was_given_up_is_not() {
-    let out = |silence| Out {
+    let out = |silence| Exclusions {
         dead: BTreeSet::from([TaskId::from_bits(1)]),
         silent: BTreeMap::from([(THERE, silence)]),
     };
@@ -253,11 +253,11 @@ fn who_may_be_there_is_tried_when_nobody_is_and_who_was_given_up_is_not() {
 #[test]
 fn a_node_speaks_of_its_own_tasks_only_and_of_this_one_nobody_else_does() {
     let task = |bits| TaskId::from_bits(bits);
-    let hearsay = GossipHealth {
+    let gossip = GossipHealth {
         nodes: BTreeMap::from([(HERE, Silence::Gone)]),
         dead: BTreeSet::from([(THERE, task(2)), (THERE, task(1)), (HERE, task(4))]),
     };
-    let out = Out::new(BTreeSet::new(), &hearsay, &assignment());
+    let out = Exclusions::new(BTreeSet::new(), &gossip, &assignment());
     assert_eq!(out.dead, BTreeSet::from([task(2)]));
     assert_eq!(out.silent, BTreeMap::new());
     let died = BTreeSet::from([task(1), task(2), task(9)]);
@@ -294,7 +294,7 @@ fn an_encrypted_network_goes_through_the_tunnels_and_a_plain_one_beside_them() {
             peer(Ipv4Addr::new(240, 83, 0, 3), None),
         ],
     });
-    let wants = wants(&assignment, &Out::default(), &Underlay::default());
+    let wants = wants(&assignment, &Exclusions::default(), &Underlay::default());
 
     let [app, db] = &wants.overlay.networks[..] else {
         panic!("not two networks");

@@ -15,7 +15,7 @@ use tokio::task::spawn_blocking;
 const BATCH_BYTES: usize = 1 << 20;
 
 #[derive(Debug)]
-pub(super) struct Draft {
+pub(super) struct HashingWriter {
     file: Arc<File>,
     digest: Sha256,
     /// Number of bytes written to the file.
@@ -23,7 +23,7 @@ pub(super) struct Draft {
     waiting: BytesMut,
 }
 
-impl Draft {
+impl HashingWriter {
     pub(super) fn new(file: Arc<File>) -> Self {
         Self {
             file,

@@ -10,15 +10,15 @@ use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
 
 /// A lock for each key. Its value lasts only while a caller holds the lock or waits for it.
 #[derive(Debug)]
-pub(super) struct OneByOne<K, V = ()>(Mutex<BTreeMap<K, Weak<AsyncMutex<V>>>>);
+pub(super) struct KeyedLock<K, V = ()>(Mutex<BTreeMap<K, Weak<AsyncMutex<V>>>>);
 
-impl<K, V> Default for OneByOne<K, V> {
+impl<K, V> Default for KeyedLock<K, V> {
     fn default() -> Self {
         Self(Mutex::new(BTreeMap::new()))
     }
 }
 
-impl<K: Ord, V: Default> OneByOne<K, V> {
+impl<K: Ord, V: Default> KeyedLock<K, V> {
     /// Acquires the lock for `key`, after all earlier callers.
     pub(super) async fn enter(&self, key: K) -> OwnedMutexGuard<V> {
         let place = self.place(key);

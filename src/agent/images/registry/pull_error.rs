@@ -1,4 +1,4 @@
-//! Adds context and advice to the engine's pull errors. Pure.
+//! Adds context and advice to the engine's pull errors.
 
 use swarmr_runtime::RuntimeError;
 use swarmr_spec::image;
@@ -7,18 +7,19 @@ use swarmr_spec::image;
 const HELP: [(&[&str], &str); 4] = [
     (
         &["http response to https client"],
-        "give the registry a certificate, or name it among insecure-registries in /etc/docker/daemon.json of each node",
+        "enable TLS on the registry, or add it to insecure-registries in /etc/docker/daemon.json on each node",
     ),
     (
         &["x509", "certificate", "tls: "],
-        "have the nodes' engines trust it: its authority belongs into /etc/docker/certs.d/REGISTRY/ca.crt",
+        "install the registry's CA certificate as /etc/docker/certs.d/REGISTRY/ca.crt on each node",
     ),
     (
         &[
             "no matching manifest",
             "does not match the specified platform",
         ],
-        "it is not made for this node's processor: keep the service to others with --constraint node.platform.arch==NAME",
+        "the image is not built for this node's architecture: restrict the service with --constraint \
+         node.platform.arch==NAME",
     ),
     (
         &[
@@ -27,32 +28,50 @@ const HELP: [(&[&str], &str); 4] = [
             "authentication required",
             "no basic auth",
         ],
-        "if it is there, log in with \"swarmr registry login REGISTRY\"",
+        "if the image exists, log in with \"swarmr registry login REGISTRY\"",
     ),
 ];
 
 /// Adds advice and the registry's name to an error. Engines omit the name of their default
 /// registry.
 pub(super) fn explained(reference: &str, error: RuntimeError) -> RuntimeError {
-    let (kind, said): (fn(String) -> RuntimeError, String) = match error {
-        RuntimeError::NoSuchImage(said) => (RuntimeError::NoSuchImage, said),
-        RuntimeError::Refused(said) => (RuntimeError::Refused, said),
-        passing => return passing,
+    let (kind, message): (fn(String) -> RuntimeError, String) = match error {
+        RuntimeError::NoSuchImage(message) => (RuntimeError::NoSuchImage, message),
+        RuntimeError::Refused(message) => (RuntimeError::Refused, message),
+        transient => return transient,
     };
     let registry = image::registry(reference);
-    let lower = said.to_lowercase();
+    let message = without_repeats(&message);
+    let lower = message.to_lowercase();
     let fits = |(parts, _): &&(&[&str], &str)| parts.iter().any(|part| lower.contains(part));
     let help = HELP.iter().find(fits).map(|(_, help)| *help);
     let help = help.map(|help| format!("; {}", help.replace("REGISTRY", registry)));
     kind(format!(
-        "registry {registry}: {said}{}",
+        "registry {registry}: {message}{}",
         help.unwrap_or_default()
     ))
+}
+
+/// Collapses repeated causes. Engines print a registry's error code and its message, which are
+/// often equal, as in `manifest unknown: manifest unknown`.
+fn without_repeats(message: &str) -> String {
+    let mut causes: Vec<&str> = message.trim_end().split(": ").collect();
+    causes.dedup_by(|next, previous| next.eq_ignore_ascii_case(previous));
+    causes.join(": ")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn repeated_causes_are_reported_once() {
+        let error = RuntimeError::NoSuchImage("manifest unknown: manifest unknown".to_owned());
+        assert_eq!(
+            explained("reg.example/web:2", error).to_string(),
+            "registry reg.example: manifest unknown"
+        );
+    }
 
     #[test]
     fn each_refusal_names_the_registry_and_what_helps() {

@@ -30,7 +30,7 @@ const FOUND_WITHIN: Duration = Duration::from_millis(700);
 const RETRY: Duration = Duration::from_millis(20);
 const RETRY_MAX: Duration = Duration::from_millis(500);
 /// A warning is logged if verification takes longer than this.
-const TOLD_AFTER: Duration = Duration::from_secs(10);
+const WARN_AFTER: Duration = Duration::from_secs(10);
 
 /// Runs until this node's identity is settled or the node stops.
 pub(crate) async fn follow(
@@ -61,13 +61,13 @@ pub(crate) async fn follow(
                 node.original.send_replace(Some(addr));
                 return;
             }
-            Some(Found::Nobody) if !is_told && began.elapsed() >= TOLD_AFTER => {
+            Some(Found::Nobody) if !is_told && began.elapsed() >= WARN_AFTER => {
                 is_told = true;
                 tracing::warn!(
                     addr = %node.settings().advertise,
-                    "no other manager finds this one where it is known to be, so it takes no part in their group. If its \
-                     address has changed and too few others are left to write that down, give it the former one, or run \
-                     swarmr recover on one of them"
+                    "no other manager can reach this one at its recorded address, so it cannot participate in the \
+                     Raft group. If its address has changed and the others have no quorum to record that, restore \
+                     the previous address, or run swarmr recover on one of the managers"
                 );
             }
             Some(Found::Nobody) | None => {}
@@ -101,8 +101,8 @@ impl Node {
             match answer {
                 Ok(ControlResponse::Found(Found::Nobody)) => said = Some(Found::Nobody),
                 Ok(ControlResponse::Found(found)) => return Some(found),
-                Ok(other) => tracing::debug!(?other, "not introduced"),
-                Err(error) => tracing::debug!(%error, "not introduced"),
+                Ok(other) => tracing::debug!(?other, "identity check failed"),
+                Err(error) => tracing::debug!(%error, "identity check failed"),
             }
         }
         said
@@ -120,7 +120,7 @@ impl Node {
         let Some(addr) = known.or_else(told) else {
             return Found::Nobody;
         };
-        match start_of(&self.door, node, &addr, FOUND_WITHIN).await {
+        match start_of(&self.endpoint, node, &addr, FOUND_WITHIN).await {
             Some(found) if found == start => Found::You,
             Some(_) => Found::Another { addr },
             None => Found::Nobody,
