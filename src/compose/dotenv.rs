@@ -8,8 +8,8 @@ use crate::finding::Findings;
 use crate::node::Place;
 use crate::variables::{Expanded, Lookup};
 
-/// Most bytes that the values of one file come to: each may be made of those above it.
-const MOST_BYTES: usize = 16 << 20;
+/// Maximum total size of one file's values. Each value can expand earlier ones.
+const MAX_BYTES: usize = 16 << 20;
 
 /// Adds the variables of a file to `found`, with the syntax of Docker Compose: `NAME=VALUE` or
 /// `NAME: VALUE`, optionally after `export`. Values are interpolated unless they are in single quotes,
@@ -81,9 +81,9 @@ pub(crate) fn read(
             Ok(expanded) => {
                 expanded.warn_of_unset(&place, name, findings);
                 total_bytes += expanded.text.len();
-                if total_bytes > MOST_BYTES {
+                if total_bytes > MAX_BYTES {
                     let message =
-                        format!("the values up to here have more than {MOST_BYTES} bytes");
+                        format!("the values exceed {MAX_BYTES} bytes in total");
                     findings.error(&place, name, message);
                     break;
                 }
@@ -129,7 +129,7 @@ fn decode(file: &str, bytes: &[u8], findings: &Findings) -> String {
 }
 
 fn invalid_name(name: &str) -> String {
-    format!("{name:?} is not a variable name: want NAME=VALUE")
+    format!("{name:?} is not a variable name: expected NAME=VALUE")
 }
 
 fn without_comment(text: &str) -> &str {
@@ -303,15 +303,15 @@ mod tests {
             read("f", text.as_bytes(), &Variables::default(), &findings).len(),
             1
         );
-        let told: Vec<String> = findings
+        let messages: Vec<String> = findings
             .into_sorted()
             .iter()
             .map(ToString::to_string)
             .collect();
         assert_eq!(
-            told,
+            messages,
             [
-                "f:2: \"a b\" is not a variable name: want NAME=VALUE",
+                "f:2: \"a b\" is not a variable name: expected NAME=VALUE",
                 "f:3: C: the quote \" is not closed"
             ]
         );
@@ -338,6 +338,6 @@ mod tests {
         let findings = Findings::default();
         let found = read("f", text.as_bytes(), &Variables::default(), &findings);
         let bytes: usize = found.values().map(String::len).sum();
-        assert!(bytes <= MOST_BYTES && findings.any_error(), "{bytes}");
+        assert!(bytes <= MAX_BYTES && findings.any_error(), "{bytes}");
     }
 }

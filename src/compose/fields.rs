@@ -1,4 +1,4 @@
-//! Reads a map key by key. What is left at the end was known to nobody, and is said so.
+//! Reads a map key by key, and reports the remaining keys as unknown.
 
 use std::fmt::Display;
 use std::str::FromStr;
@@ -9,13 +9,13 @@ use swarmr_spec::service::Labels;
 use crate::finding::Findings;
 use crate::node::{Node, Place, Value, path};
 
-/// The keys of one map that nobody has taken yet.
+/// The keys of one map that have not been consumed yet.
 #[derive(Debug)]
 pub(crate) struct Fields<'a> {
     node: Node,
     /// The path of the map.
     at: String,
-    /// Keys that were asked for: what is allowed here.
+    /// The keys requested so far, which are the valid keys of this map.
     known: Vec<&'static str>,
     findings: &'a Findings,
 }
@@ -24,7 +24,7 @@ impl<'a> Fields<'a> {
     pub(crate) fn new(node: Node, at: impl Into<String>, findings: &'a Findings) -> Self {
         let at = at.into();
         if !matches!(node.value, Value::Map(_) | Value::Null) {
-            findings.error(&node.place, &at, format!("want a map: got {}", node.kind()));
+            findings.error(&node.place, &at, format!("expected a map, got {}", node.kind()));
         }
         Self {
             node,
@@ -51,17 +51,17 @@ impl<'a> Fields<'a> {
     }
 
     fn wrong(&self, key: &str, node: &Node, allowed: impl Display) {
-        let message = format!("want {allowed}: got {}", node.kind());
+        let message = format!("expected {allowed}, got {}", node.kind());
         self.findings
             .error(&node.place, &path(&self.at, key), message);
     }
 
-    /// The value of a key that is taken later, or by somebody else.
+    /// Returns a key's value without consuming it.
     pub(crate) fn peek(&self, key: &str) -> Option<&Node> {
         self.node.get(key)
     }
 
-    /// The value of a key; `None` also where it is there and empty.
+    /// Consumes a key. Returns `None` if it is absent or null.
     pub(crate) fn take(&mut self, key: &'static str) -> Option<Node> {
         self.known.push(key);
         self.node.take(key).filter(|node| node.value != Value::Null)
@@ -72,11 +72,11 @@ impl<'a> Fields<'a> {
         if let Value::Text { text, .. } = node.value {
             return Some(text);
         }
-        self.wrong(key, &node, "a text");
+        self.wrong(key, &node, "a string");
         None
     }
 
-    /// A text of which `parse` makes something.
+    /// Consumes a string and parses it with `parse`.
     pub(crate) fn parsed<T, E: Display>(
         &mut self,
         key: &'static str,
@@ -84,7 +84,7 @@ impl<'a> Fields<'a> {
     ) -> Option<T> {
         let node = self.take(key)?;
         let Some(text) = node.as_text() else {
-            self.wrong(key, &node, "one value");
+            self.wrong(key, &node, "a single value");
             return None;
         };
         match parse(text) {
@@ -100,14 +100,14 @@ impl<'a> Fields<'a> {
 
     pub(crate) fn truth(&mut self, key: &'static str) -> Option<bool> {
         self.parsed(key, |text| {
-            truth(text).ok_or_else(|| format!("want true or false: got {text:?}"))
+            truth(text).ok_or_else(|| format!("expected true or false, got {text:?}"))
         })
     }
 
     pub(crate) fn number<T: FromStr>(&mut self, key: &'static str, allowed: &str) -> Option<T> {
         self.amount(key, |text| {
             text.parse()
-                .map_err(|_| format!("want {allowed}: got {text:?}"))
+                .map_err(|_| format!("expected {allowed}, got {text:?}"))
         })
     }
 
@@ -127,7 +127,7 @@ impl<'a> Fields<'a> {
         self.parsed(key, |text| parse(number.as_deref().unwrap_or(text)))
     }
 
-    /// Treats an empty text as an absent key. A variable that is not set often leaves one.
+    /// Treats an empty string as an absent key. An unset variable often expands to one.
     pub(crate) fn unless_empty(&mut self, key: &str) -> &mut Self {
         if self.peek(key).and_then(Node::as_text) == Some("") {
             self.node.take(key);
@@ -139,23 +139,23 @@ impl<'a> Fields<'a> {
         self.parsed(key, parse::duration)
     }
 
-    /// One of several words, each with what it means.
+    /// Consumes an enum value. `words` maps each keyword to its value.
     pub(crate) fn word<T: Copy>(&mut self, key: &'static str, words: &[(&str, T)]) -> Option<T> {
         self.unless_empty(key).parsed(key, |text| {
             let found = words.iter().find(|(word, _)| *word == text);
             found.map(|(_, value)| *value).ok_or_else(|| {
                 let words: Vec<&str> = words.iter().map(|(word, _)| *word).collect();
-                format!("want {}: got {text:?}", words.join(", "))
+                format!("expected {}, got {text:?}", words.join(", "))
             })
         })
     }
 
-    /// A list of texts.
+    /// Consumes a list of strings.
     pub(crate) fn texts(&mut self, key: &'static str) -> Vec<String> {
         self.parsed_each(key, |text| Ok::<_, String>(text.to_owned()))
     }
 
-    /// A list of texts of each of which `parse` makes something.
+    /// Consumes a list of strings and parses each with `parse`.
     pub(crate) fn parsed_each<T, E: Display>(
         &mut self,
         key: &'static str,
@@ -164,7 +164,7 @@ impl<'a> Fields<'a> {
         let mut all = Vec::new();
         for item in self.list(key) {
             let Some(text) = item.as_text() else {
-                self.wrong(key, &item, "a text");
+                self.wrong(key, &item, "a string");
                 continue;
             };
             match parse(text) {
@@ -202,7 +202,7 @@ impl<'a> Fields<'a> {
         items.into_iter().enumerate().map(number).collect()
     }
 
-    /// The entries of a map whose keys are the user's.
+    /// The entries of a map with user-defined keys.
     pub(crate) fn named(&mut self, key: &'static str) -> Vec<(String, Self)> {
         let at = path(&self.at, key);
         let Some(node) = self.take(key) else {
@@ -219,14 +219,14 @@ impl<'a> Fields<'a> {
         inner.collect()
     }
 
-    /// A map below this one.
+    /// A nested map.
     pub(crate) fn inner(&mut self, key: &'static str) -> Option<Self> {
         let at = path(&self.at, key);
         let findings = self.findings;
         self.take(key).map(|node| Self::new(node, at, findings))
     }
 
-    /// Names and texts; a name alone has the empty text.
+    /// Name-value pairs. A name without a value gets the empty string.
     pub(crate) fn pairs(&mut self, key: &'static str) -> Labels {
         let mut pairs = Labels::new();
         for (name, value) in self.pairs_or_names(key) {
@@ -235,7 +235,7 @@ impl<'a> Fields<'a> {
         pairs
     }
 
-    /// Names, and texts where there are any.
+    /// Names with optional values.
     pub(crate) fn pairs_or_names(&mut self, key: &'static str) -> Vec<(String, Option<String>)> {
         let Some(node) = self.take(key) else {
             return Vec::new();
@@ -249,17 +249,17 @@ impl<'a> Fields<'a> {
             match entry.node.value {
                 Value::Null => pairs.push((entry.key, None)),
                 Value::Text { text, .. } => pairs.push((entry.key, Some(text))),
-                _ => self.wrong(&path(key, &entry.key), &entry.node, "a text"),
+                _ => self.wrong(&path(key, &entry.key), &entry.node, "a string"),
             }
         }
         pairs
     }
 
-    /// Tells of keys that have no effect here, and why.
-    pub(crate) fn without_effect(&mut self, keys: &[(&'static str, &str)]) {
+    /// Warns about ignored keys, each with its reason.
+    pub(crate) fn warn_ignored(&mut self, keys: &[(&'static str, &str)]) {
         for (key, reason) in keys {
             if let Some(node) = self.take(key) {
-                let message = format!("without effect: {reason}");
+                let message = format!("ignored: {reason}");
                 self.findings
                     .warn(&node.place, &path(&self.at, key), message);
             }
@@ -270,20 +270,20 @@ impl<'a> Fields<'a> {
     pub(crate) fn end_with_warnings(self) {
         for entry in self.node.as_map().into_iter().flatten() {
             if !entry.key.starts_with("x-") {
-                let message = format!("without effect: want one of {}", self.known.join(", "));
+                let message = format!("unknown key is ignored: expected one of {}", self.known.join(", "));
                 self.findings
                     .warn(&entry.place, &path(&self.at, &entry.key), message);
             }
         }
     }
 
-    /// Refuses what nobody knew.
+    /// Reports the remaining keys as errors.
     pub(crate) fn end(self) {
         let Value::Map(entries) = self.node.value else {
             return;
         };
         for entry in entries {
-            // An empty key says nothing, but it is a key all the same.
+            // An unknown key is an error even if its value is null.
             if entry.key.starts_with("x-") || self.known.contains(&entry.key.as_str()) {
                 continue;
             }
@@ -295,7 +295,7 @@ impl<'a> Fields<'a> {
             let (place, at) = (&entry.place, path(&self.at, &entry.key));
             match near {
                 Some(near) => {
-                    let message = format!("there is no such key; did you mean {near}?");
+                    let message = format!("unknown key; did you mean {near}?");
                     self.findings.error(place, &at, message);
                 }
                 None => self.findings.unknown_key(place, &at, self.known.clone()),
@@ -326,9 +326,9 @@ fn decimal(text: &str) -> Option<String> {
         .or_else(|| float().map(|it| it.to_string()))
 }
 
-/// How many letters have to be changed, added or taken away.
+/// Levenshtein distance.
 fn distance(left: &str, right: &str) -> usize {
-    // Longer ones are no slips.
+    // A larger difference is not a typo.
     if left.len().abs_diff(right.len()) > 2 {
         return usize::MAX;
     }
@@ -363,17 +363,17 @@ mod tests {
         assert_eq!(fields.text("image").as_deref(), Some("a"));
         assert_eq!(fields.truth("tty"), None);
         fields.end();
-        let told: Vec<String> = findings
+        let messages: Vec<String> = findings
             .into_sorted()
             .iter()
             .map(ToString::to_string)
             .collect();
         assert_eq!(
-            told,
+            messages,
             [
-                "f:2: services.web.imagge: there is no such key; did you mean image?",
-                "f:4: services.web.colour: there is no such key: want one of image, tty",
-                "f:5: services.web.tty: want true or false: got \"maybe\""
+                "f:2: services.web.imagge: unknown key; did you mean image?",
+                "f:4: services.web.colour: unknown key: expected one of image, tty",
+                "f:5: services.web.tty: expected true or false, got \"maybe\""
             ]
         );
     }

@@ -1,5 +1,5 @@
-//! The files that a stack is made of. Nothing here reads them: what is missing is asked for, and the
-//! same function is called again with it.
+//! The files of a stack. This crate does no I/O: it reports the files that it still needs, and the
+//! caller reads them and calls again.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,27 +7,27 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::finding::Findings;
 use crate::node::Place;
 
-/// What came of reading a file.
+/// The result of reading a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Content {
     Bytes(Vec<u8>),
-    /// There is none of that name.
+    /// The file does not exist.
     Missing,
-    /// It is there and cannot be read.
+    /// The file exists but cannot be read.
     Unreadable(String),
 }
 
-/// What was read so far, by the path that was asked for.
+/// The files read so far, by requested path.
 pub type Files = BTreeMap<String, Content>;
 
-/// Files to take from, and what was missing on it.
+/// The available files, and the paths that were requested but not read yet.
 #[derive(Debug)]
-pub(crate) struct Shelf<'a> {
+pub(crate) struct FileSet<'a> {
     files: &'a Files,
     wanted: RefCell<BTreeSet<String>>,
 }
 
-impl<'a> Shelf<'a> {
+impl<'a> FileSet<'a> {
     pub(crate) const fn new(files: &'a Files) -> Self {
         Self {
             files,
@@ -35,7 +35,7 @@ impl<'a> Shelf<'a> {
         }
     }
 
-    /// A file that must be there; `place` and `key` are where it is named.
+    /// Returns a required file. `place` and `key` locate the reference to it.
     pub(crate) fn file(
         &self,
         path: &str,
@@ -45,15 +45,15 @@ impl<'a> Shelf<'a> {
     ) -> Option<&'a [u8]> {
         match self.files.get(path) {
             Some(Content::Missing) => {
-                findings.error(place, key, format!("there is no file {path}"));
+                findings.error(place, key, format!("file {path} does not exist"));
                 None
             }
-            _ => self.file_if_there(path, place, key, findings),
+            _ => self.optional_file(path, place, key, findings),
         }
     }
 
-    /// A file that may be missing.
-    pub(crate) fn file_if_there(
+    /// Returns an optional file.
+    pub(crate) fn optional_file(
         &self,
         path: &str,
         place: &Place,
@@ -71,7 +71,7 @@ impl<'a> Shelf<'a> {
                 findings.error(
                     place,
                     key,
-                    format!("the file {path} cannot be read: {reason}"),
+                    format!("cannot read {path}: {reason}"),
                 );
                 None
             }
@@ -82,7 +82,7 @@ impl<'a> Shelf<'a> {
         !self.wanted.borrow().is_empty()
     }
 
-    /// What has to be read before there is an answer.
+    /// Returns the paths that the caller must still read.
     pub(crate) fn into_wanted(self) -> BTreeSet<String> {
         self.wanted.into_inner()
     }

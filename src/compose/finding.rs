@@ -1,24 +1,24 @@
-//! What is wrong or without effect in a file, and where.
+//! Errors and warnings about a file, with their locations.
 
 use std::cell::RefCell;
 use std::fmt;
 
 use crate::node::Place;
 
-/// One thing to tell the user.
+/// An error or a warning.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Finding {
     pub place: Place,
-    /// The path of the key: `services.web.image`. Empty where it is about the file.
+    /// The path of the key, such as `services.web.image`. Empty if it concerns the whole file.
     pub key: String,
     pub message: String,
-    /// The keys that there are, where one is given that is none of them.
+    /// The valid keys, if this reports an unknown one.
     pub known: Vec<&'static str>,
     pub is_error: bool,
 }
 
-/// Keys that are named in one line.
-const MOST_NAMED: usize = 10;
+/// Maximum number of valid keys listed in a message.
+const MAX_LISTED_KEYS: usize = 10;
 
 impl Finding {
     fn new(place: &Place, key: &str, message: String) -> Self {
@@ -42,8 +42,8 @@ impl fmt::Display for Finding {
         if self.known.is_empty() {
             return Ok(());
         }
-        let named = &self.known[..self.known.len().min(MOST_NAMED)];
-        write!(f, ": want one of {}", named.join(", "))?;
+        let named = &self.known[..self.known.len().min(MAX_LISTED_KEYS)];
+        write!(f, ": expected one of {}", named.join(", "))?;
         match self.known.len() - named.len() {
             0 => Ok(()),
             left => write!(f, " and {left} more"),
@@ -51,12 +51,12 @@ impl fmt::Display for Finding {
     }
 }
 
-/// Gathers findings, so that all of them are told at once.
+/// Collects findings, so that all are reported at once.
 #[derive(Debug, Default)]
 pub struct Findings(RefCell<Vec<Finding>>);
 
-/// More than anybody reads; a file with more errors has one that causes the others.
-const MOST: usize = 1_000;
+/// Maximum number of findings. In a file with more, one error usually causes the others.
+const MAX_FINDINGS: usize = 1_000;
 
 impl Findings {
     pub fn error(&self, place: &Place, key: &str, message: impl Into<String>) {
@@ -70,21 +70,21 @@ impl Findings {
         });
     }
 
-    /// A key that is none of those that are known.
+    /// Reports an unknown key.
     pub fn unknown_key(&self, place: &Place, key: &str, mut known: Vec<&'static str>) {
         known.sort_unstable();
         self.add(Finding {
             known,
-            ..Finding::new(place, key, "there is no such key".to_owned())
+            ..Finding::new(place, key, "unknown key".to_owned())
         });
     }
 
     fn add(&self, finding: Finding) {
         let mut all = self.0.borrow_mut();
-        // What several services take from one anchor is told once.
-        // The first error is always kept, or many warnings would hide it.
-        let has_room = all.len() < MOST || finding.is_error && !all.iter().any(|it| it.is_error);
-        if has_room && !all.contains(&finding) {
+        // A finding in an anchor that several services use is reported once. The first error is
+        // always kept, or many warnings would hide it.
+        let has_capacity = all.len() < MAX_FINDINGS || finding.is_error && !all.iter().any(|it| it.is_error);
+        if has_capacity && !all.contains(&finding) {
             all.push(finding);
         }
     }
@@ -93,7 +93,7 @@ impl Findings {
         self.0.borrow().iter().any(|finding| finding.is_error)
     }
 
-    /// In the order of the files' lines.
+    /// Returns the findings sorted by file and line.
     pub fn into_sorted(self) -> Vec<Finding> {
         let mut all = self.0.into_inner();
         all.sort_by(|left, right| left.place.cmp(&right.place));
@@ -117,7 +117,7 @@ mod tests {
         let told = findings.into_sorted().remove(0);
         assert_eq!(
             told.to_string(),
-            "f:1: z: there is no such key: want one of a, b, c, d, e, f, g, h, i, j and 2 more"
+            "f:1: z: unknown key: expected one of a, b, c, d, e, f, g, h, i, j and 2 more"
         );
         assert_eq!(told.known.len(), 12);
     }

@@ -1,10 +1,9 @@
-//! What a stack's files say: Compose files in, specs and findings out. Layer: pure.
-//!
-//! [`compose`] gives the files as one, [`convert`] the objects that the API takes. Neither reads
-//! anything: a file that is missing is asked for (`Outcome::Wants`), and the caller comes again with
-//! it. On the way a file is read (`yaml`), gets its variables (`variables`), has its short forms
-//! written out (`forms`), and is put together with the others (`load`, `merge`); `convert` then takes
-//! it key by key, and `fields` tells of keys that nobody took.
+//! Converts Compose files to specs, with errors and warnings.
+//! [`compose`] returns the merged file, and [`convert`] the API objects. Neither does I/O: they
+//! request missing files (`Outcome::Wants`), and the caller calls again with them. Each file is
+//! parsed (`yaml`), interpolated (`variables`), normalized (`forms`) and merged with the others
+//! (`load`, `merge`). `convert` then consumes the result key by key, and `fields` reports unknown
+//! keys.
 
 mod convert;
 mod dotenv;
@@ -32,25 +31,25 @@ pub use variables::Variables;
 
 use swarmr_spec::validate::quoted_with;
 
-use file_set::Shelf;
+use file_set::FileSet;
 use finding::Findings;
 
-/// What became of a request.
+/// The result of a request.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Outcome<T> {
     /// These files have to be read first.
     Wants(BTreeSet<String>),
-    /// It is there; the findings are warnings.
+    /// Success, with warnings.
     Made(T, Vec<Finding>),
-    /// Something is wrong with the files.
+    /// The files are invalid.
     Refused(Vec<Finding>),
 }
 
-/// The files as one, in YAML. Where variables were put in, a dollar sign that is left is doubled, so
-/// that the file can be read again.
+/// Returns the merged files as YAML. After interpolation, remaining dollar signs are doubled, so
+/// that the output can be read again.
 pub fn compose(request: &Request, files: &Files) -> Outcome<String> {
-    finish(files, |shelf, findings| {
-        let mut tree = load::load(request, shelf, findings).tree;
+    finish(files, |file_set, findings| {
+        let mut tree = load::load(request, file_set, findings).tree;
         if request.expands {
             variables::escape(&mut tree);
         }
@@ -60,23 +59,23 @@ pub fn compose(request: &Request, files: &Files) -> Outcome<String> {
 
 /// The objects of the stack.
 pub fn convert(request: &Request, files: &Files) -> Outcome<Stack> {
-    finish(files, |shelf, findings| {
-        let project = load::load(request, shelf, findings);
-        if shelf.wants_more() {
+    finish(files, |file_set, findings| {
+        let project = load::load(request, file_set, findings);
+        if file_set.wants_more() {
             return Stack::default();
         }
-        convert::convert(&request.name, project, shelf, findings)
+        convert::convert(&request.name, project, file_set, findings)
     })
 }
 
 /// The variables of the environment and the env files, before any Compose file is read.
 pub fn variables(request: &Request, files: &Files) -> Outcome<Variables> {
-    finish(files, |shelf, findings| {
-        load::variables(request, shelf, findings)
+    finish(files, |file_set, findings| {
+        load::variables(request, file_set, findings)
     })
 }
 
-/// A stack's name, which begins those of its services.
+/// Validates a stack name, which is the prefix of its service names.
 pub fn stack_name(text: &str) -> Result<String, String> {
     let is_allowed = |char: char| char.is_ascii_alphanumeric() || matches!(char, '-' | '_');
     let fits = !text.is_empty()
@@ -86,16 +85,16 @@ pub fn stack_name(text: &str) -> Result<String, String> {
         Ok(text.to_owned())
     } else {
         Err(format!(
-            "got {}, want letters, digits, '-' and '_', beginning with a letter or digit",
+            "got {}, expected letters, digits, '-' and '_', beginning with a letter or digit",
             quoted_with(text, is_allowed)
         ))
     }
 }
 
-fn finish<T>(files: &Files, make: impl FnOnce(&Shelf<'_>, &Findings) -> T) -> Outcome<T> {
-    let (shelf, findings) = (Shelf::new(files), Findings::default());
-    let made = make(&shelf, &findings);
-    let wanted = shelf.into_wanted();
+fn finish<T>(files: &Files, make: impl FnOnce(&FileSet<'_>, &Findings) -> T) -> Outcome<T> {
+    let (file_set, findings) = (FileSet::new(files), Findings::default());
+    let made = make(&file_set, &findings);
+    let wanted = file_set.into_wanted();
     if !wanted.is_empty() {
         return Outcome::Wants(wanted);
     }

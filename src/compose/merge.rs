@@ -1,5 +1,5 @@
-//! The merge rules of the Compose Specification: maps are merged by key, lists grow but hold each
-//! thing once, and commands and tests are replaced whole.
+//! The merge rules of the Compose Specification: maps are merged by key, lists are appended without
+//! duplicates, and commands and tests are replaced.
 //!
 //! All layers are merged in one pass, so the time does not grow with their number times their size.
 
@@ -159,7 +159,7 @@ fn grouped<T>(items: Vec<T>, key: impl Fn(&T) -> String) -> Vec<Vec<T>> {
     groups
 }
 
-/// What makes two items of the list `key` the same thing.
+/// Returns the identity by which items of the list `key` are deduplicated.
 fn identity(item: &Node, key: &str) -> String {
     let part = |name: &str| {
         let text = item.get(name).and_then(Node::as_text);

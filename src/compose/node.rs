@@ -1,4 +1,4 @@
-//! A value of a file with the place where it was written.
+//! YAML values with their source locations.
 
 use std::fmt;
 use std::sync::Arc;
@@ -23,18 +23,18 @@ impl fmt::Display for Place {
 pub struct Node {
     pub place: Place,
     pub value: Value,
-    /// What the tags `!reset` and `!override` ask of merging.
+    /// The merge behaviour that a `!reset` or `!override` tag selects.
     pub merging: Merging,
 }
 
-/// Scalars stay the text that they were written as: who reads them knows what they should be, and
-/// `010` or `1.0` in an environment arrives as it stands there.
+/// Scalars keep their source text. The consumer knows the expected type, and `010` or `1.0` in an
+/// environment variable stays unchanged.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Value {
     Null,
     Text {
         text: String,
-        /// Written in a way that makes it a text whatever it looks like.
+        /// Whether the syntax forces it to be a string.
         quoted: bool,
     },
     List(Vec<Node>),
@@ -49,14 +49,14 @@ pub struct Entry {
     pub node: Node,
 }
 
-/// How a value meets the one of a former file.
+/// How a value is merged with the one from an earlier file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Merging {
     #[default]
     Usual,
-    /// The former value goes, and none takes its place.
+    /// Removes the earlier value.
     Reset,
-    /// The former value goes whole.
+    /// Replaces the earlier value entirely.
     Override,
 }
 
@@ -69,13 +69,13 @@ impl Node {
         }
     }
 
-    /// A text that is one whatever it looks like.
+    /// Creates a quoted string.
     pub fn text(place: &Place, text: impl Into<String>) -> Self {
         let text = text.into();
         Self::new(place, Value::Text { text, quoted: true })
     }
 
-    /// A number or a truth value.
+    /// Creates a number or a boolean.
     pub fn plain(place: &Place, text: impl Into<String>) -> Self {
         let (text, quoted) = (text.into(), false);
         Self::new(place, Value::Text { text, quoted })
@@ -115,7 +115,7 @@ impl Node {
         Some(&mut entry.node)
     }
 
-    /// Takes a key out, if this is a map that has it.
+    /// Removes a key, if this is a map that has it.
     pub fn take(&mut self, key: &str) -> Option<Self> {
         let entries = self.as_map_mut()?;
         let place = entries.iter().position(|entry| entry.key == key)?;
@@ -144,7 +144,7 @@ impl Node {
         }
     }
 
-    /// What it is, for messages.
+    /// Describes the value for messages.
     pub fn kind(&self) -> String {
         match &self.value {
             Value::Null => "nothing".to_owned(),
@@ -156,7 +156,7 @@ impl Node {
 }
 
 impl Entry {
-    /// An entry that stands where its value does.
+    /// Creates an entry at the location of its value.
     pub fn new(key: impl Into<String>, node: Node) -> Self {
         Self {
             key: key.into(),

@@ -1,16 +1,16 @@
-//! Whether a service is already what a file asks for.
+//! Compares a deployed service with the spec from a file.
 
 use serde_json::Value;
 use swarmr_spec::policy::{FailureAction, UpdateConfig, UpdateOrder};
 use swarmr_spec::{Mode, ServiceSpec};
 
-/// Whether two specs mean the same, be they as a client wrote them or as the daemon keeps them. They
-/// name their networks, secrets and configs alike.
+/// Returns whether two specs are equivalent, as written by a client or as stored by the daemon.
+/// Both must refer to networks, secrets and configs in the same way.
 pub fn same(left: &ServiceSpec, right: &ServiceSpec) -> bool {
-    settled(left) == settled(right)
+    normalized(left) == normalized(right)
 }
 
-/// The same spec with the words that the daemon fills in.
+/// Returns the spec with the defaults that the daemon fills in.
 pub fn filled(spec: &ServiceSpec) -> ServiceSpec {
     let mut spec = spec.clone();
     spec.task_template
@@ -30,13 +30,13 @@ pub fn filled(spec: &ServiceSpec) -> ServiceSpec {
     let endpoint = spec.endpoint_spec.get_or_insert_default();
     endpoint.mode.get_or_insert_default();
     for config in [&mut spec.update_config, &mut spec.rollback_config] {
-        config.as_mut().into_iter().for_each(fill_words);
+        config.as_mut().into_iter().for_each(fill_defaults);
     }
     spec
 }
 
-/// Filled in, and without what says nothing.
-fn settled(spec: &ServiceSpec) -> Value {
+/// Normalizes a spec: fills in defaults and removes empty values.
+fn normalized(spec: &ServiceSpec) -> Value {
     let mut spec = filled(spec);
     spec.task_template.force_update = 0;
     // Docker's client and ours spell these differently.
@@ -54,7 +54,7 @@ fn settled(spec: &ServiceSpec) -> Value {
         }
     }
     let mut value = serde_json::to_value(&spec).unwrap_or_default();
-    // Docker's client sends one that asks for nothing.
+    // Docker's client sends an object with no privileges set.
     let privileges = value.pointer_mut("/TaskTemplate/ContainerSpec/Privileges");
     if let Some(Value::Object(privileges)) = privileges {
         privileges.retain(|_, value| *value != Value::Bool(false));
@@ -63,12 +63,12 @@ fn settled(spec: &ServiceSpec) -> Value {
     value
 }
 
-fn fill_words(config: &mut UpdateConfig) {
+fn fill_defaults(config: &mut UpdateConfig) {
     config.failure_action.get_or_insert(FailureAction::Pause);
     config.order.get_or_insert(UpdateOrder::StopFirst);
 }
 
-/// Takes away what is empty. Numbers and truth values stay: a delay of 0 is not the usual one.
+/// Removes empty values. Numbers and booleans stay, because a delay of 0 differs from the default.
 fn strip(value: &mut Value) {
     let is_empty = |value: &Value| match value {
         Value::Null => true,
@@ -80,7 +80,7 @@ fn strip(value: &mut Value) {
     match value {
         Value::Object(fields) => {
             fields.values_mut().for_each(strip);
-            // A mode is a name for something empty.
+            // A global mode is an empty object whose key matters.
             fields.retain(|key, value| !is_empty(value) || key.starts_with("Global"));
         }
         Value::Array(items) => items.iter_mut().for_each(strip),

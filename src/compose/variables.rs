@@ -1,18 +1,18 @@
-//! `$NAME`, `${NAME:-default}` and their kin, as the Compose Specification has them.
+//! Variable interpolation (`$NAME`, `${NAME:-default}`, …) as defined by the Compose Specification.
 
 use std::collections::BTreeMap;
 
 use crate::finding::Findings;
 use crate::node::{Node, Place, Value, path};
 
-/// Defaults inside of defaults, at most.
-const MOST_LEVELS: usize = 16;
+/// Maximum nesting depth of defaults.
+const MAX_DEPTH: usize = 16;
 /// Keeps the search for matching braces linear in the input.
 const BRACE_LOOKAHEAD: usize = 256;
-/// Most bytes of a text with its variables.
-const MOST_TEXT_BYTES: usize = 1 << 20;
+/// Maximum size of an interpolated string.
+const MAX_TEXT_BYTES: usize = 1 << 20;
 
-/// Names and what they stand for.
+/// Variable names and values.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Variables(pub BTreeMap<String, String>);
 
@@ -20,11 +20,11 @@ pub struct Variables(pub BTreeMap<String, String>);
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Lookup<'a>(Vec<&'a BTreeMap<String, String>>);
 
-/// A text whose variables were put in.
+/// An interpolated string.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Expanded {
     pub text: String,
-    /// Variables that have no value and were given no default; they stand for nothing.
+    /// Unset variables without a default. They expand to the empty string.
     pub unset: Vec<String>,
 }
 
@@ -57,7 +57,7 @@ impl Variables {
             .map(str::to_owned)
     }
 
-    /// Adds those that are not there yet.
+    /// Adds the variables that are not set yet.
     pub fn fill_in(&mut self, others: &BTreeMap<String, String>) {
         for (name, value) in others {
             self.0.entry(name.clone()).or_insert_with(|| value.clone());
@@ -68,9 +68,9 @@ impl Variables {
         self.lookup().expand(text)
     }
 
-    /// Interpolates every text below `node`. `room` is by how many bytes all texts together may grow.
-    pub fn apply(&self, node: &mut Node, at: &str, findings: &Findings, room: &mut usize) {
-        self.lookup().apply(node, at, findings, room);
+    /// Interpolates every text below `node`. `budget` is the total number of bytes by which they may grow.
+    pub fn apply(&self, node: &mut Node, at: &str, findings: &Findings, budget: &mut usize) {
+        self.lookup().apply(node, at, findings, budget);
     }
 
     pub(crate) fn lookup(&self) -> Lookup<'_> {
@@ -97,20 +97,20 @@ impl<'a> Lookup<'a> {
         Ok(expanded)
     }
 
-    /// Puts variables into every text below `node`; keys are left as they are. `room` is by how many bytes
-    /// all texts together may grow.
-    pub(crate) fn apply(&self, node: &mut Node, at: &str, findings: &Findings, room: &mut usize) {
+    /// Interpolates every string below `node`, except keys. `budget` is the total number of bytes
+    /// by which they may grow.
+    pub(crate) fn apply(&self, node: &mut Node, at: &str, findings: &Findings, budget: &mut usize) {
         match &mut node.value {
             Value::Null => {}
-            _ if *room == 0 => {}
+            _ if *budget == 0 => {}
             Value::Text { text, .. } if !text.contains('$') => {}
             Value::Text { text, quoted } => match self.expand(text) {
                 Ok(expanded) => {
                     expanded.warn_of_unset(&node.place, at, findings);
                     let grown = expanded.text.len().saturating_sub(text.len());
-                    *room = room.saturating_sub(grown);
-                    if *room == 0 {
-                        let message = "up to here the variables make the files too long";
+                    *budget = budget.saturating_sub(grown);
+                    if *budget == 0 {
+                        let message = "the files are too long after interpolation";
                         findings.error(&node.place, at, message);
                     }
                     *text = expanded.text;
@@ -121,51 +121,51 @@ impl<'a> Lookup<'a> {
             },
             Value::List(items) => {
                 for (number, item) in items.iter_mut().enumerate() {
-                    self.apply(item, &format!("{at}[{number}]"), findings, room);
+                    self.apply(item, &format!("{at}[{number}]"), findings, budget);
                 }
             }
             Value::Map(entries) => {
                 for entry in entries {
-                    self.apply(&mut entry.node, &path(at, &entry.key), findings, room);
+                    self.apply(&mut entry.node, &path(at, &entry.key), findings, budget);
                 }
             }
         }
     }
 
     fn all(&self, text: &str, level: usize, unset: &mut Vec<String>) -> Result<String, String> {
-        let mut made = String::new();
+        let mut output = String::new();
         let mut rest = text;
         while let Some(dollar) = rest.find('$') {
-            if made.len() > MOST_TEXT_BYTES {
+            if output.len() > MAX_TEXT_BYTES {
                 return Err(format!(
-                    "with its variables it has more than {MOST_TEXT_BYTES} bytes"
+                    "the interpolated value exceeds {MAX_TEXT_BYTES} bytes"
                 ));
             }
-            made.push_str(&rest[..dollar]);
+            output.push_str(&rest[..dollar]);
             rest = &rest[dollar + 1..];
             if let Some(after) = rest.strip_prefix('$') {
-                made.push('$');
+                output.push('$');
                 rest = after;
             } else if let Some(inside) = rest.strip_prefix('{') {
                 let end = closing(inside).ok_or_else(|| {
                     format!(
-                        "{text:?}: \"${{\" is not closed; a dollar sign that is meant is written $$"
+                        "{text:?}: \"${{\" is not closed; write $$ for a literal dollar sign"
                     )
                 })?;
-                made.push_str(&self.braced(&inside[..end], level, unset)?);
+                output.push_str(&self.braced(&inside[..end], level, unset)?);
                 rest = &inside[end + 1..];
             } else {
                 let name = name_of(rest);
                 if name.is_empty() {
-                    made.push('$');
+                    output.push('$');
                 } else {
-                    made.push_str(&self.value(name, unset));
+                    output.push_str(&self.value(name, unset));
                 }
                 rest = &rest[name.len()..];
             }
         }
-        made.push_str(rest);
-        Ok(made)
+        output.push_str(rest);
+        Ok(output)
     }
 
     fn value(&self, name: &str, unset: &mut Vec<String>) -> String {
@@ -178,7 +178,7 @@ impl<'a> Lookup<'a> {
         )
     }
 
-    /// What stands between the braces.
+    /// Expands the expression between the braces.
     fn braced(
         &self,
         inside: &str,
@@ -189,22 +189,22 @@ impl<'a> Lookup<'a> {
         let rest = &inside[name.len()..];
         let wrong = || {
             format!(
-                "${{{inside}}} is not understood: want ${{NAME}}, or NAME followed by :-DEFAULT, \
+                "invalid interpolation ${{{inside}}}: expected ${{NAME}}, or NAME followed by :-DEFAULT, \
                  -DEFAULT, :?MESSAGE, ?MESSAGE, :+OTHER or +OTHER"
             )
         };
         if name.is_empty() {
             return Err(wrong());
         }
-        if level >= MOST_LEVELS {
+        if level >= MAX_DEPTH {
             return Err(format!(
-                "defaults are nested more than {MOST_LEVELS} levels deep"
+                "defaults are nested more than {MAX_DEPTH} levels deep"
             ));
         }
         if rest.is_empty() {
             return Ok(self.value(name, unset));
         }
-        // With a colon, an empty value is none.
+        // With a colon, an empty value counts as unset.
         let (counts_empty, rest) = match rest.strip_prefix(':') {
             Some(rest) => (false, rest),
             None => (true, rest),
@@ -224,9 +224,9 @@ impl<'a> Lookup<'a> {
                 Some(value) => Ok(value.to_owned()),
                 None => {
                     let message = other(message)?;
-                    let said = if message.is_empty() { "" } else { ": " };
+                    let separator = if message.is_empty() { "" } else { ": " };
                     Err(format!(
-                        "the variable {name} is required and has no value{said}{message}"
+                        "the variable {name} is required and has no value{separator}{message}"
                     ))
                 }
             },
@@ -264,7 +264,7 @@ fn name_of(text: &str) -> &str {
     &text[..end]
 }
 
-/// Where the brace closes that was opened before `text`.
+/// Returns the position of the brace that closes the one opened before `text`.
 fn closing(text: &str) -> Option<usize> {
     let first = matching_brace(text, false)?;
     // A default may hold a template such as `{{.Node.ID}}`. An unmatched brace is plain text.
@@ -342,9 +342,9 @@ mod tests {
     fn what_is_wrong_is_said_with_what_is_allowed() {
         for (text, expected) in [
             ("${X", "is not closed"),
-            ("${}", "is not understood"),
-            ("${X!y}", "is not understood"),
-            ("${X:}", "is not understood"),
+            ("${}", "invalid interpolation"),
+            ("${X!y}", "invalid interpolation"),
+            ("${X:}", "invalid interpolation"),
             (
                 "${NO:?set it, $X}",
                 "the variable NO is required and has no value: set it, x",

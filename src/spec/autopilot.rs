@@ -22,9 +22,9 @@ impl Autopilot {
     /// Allowed manager counts. An even count tolerates no more failures than the odd one below it.
     const COUNTS: [u8; 4] = [1, 3, 5, 7];
     /// Default for `replace_after`. Most hosts finish a reboot within this time.
-    const USUAL_PATIENCE: Nanos = Nanos::from_secs(30);
+    const DEFAULT_REPLACE_AFTER: Nanos = Nanos::from_secs(30);
     /// Minimum for `replace_after`. Node failures are not detected any faster.
-    const LEAST_PATIENCE: Nanos = Nanos::from_secs(1);
+    const MIN_REPLACE_AFTER: Nanos = Nanos::from_secs(1);
     /// Node label that, with the value [`Self::NEVER`], prevents a node from becoming a manager.
     pub const LABEL: &'static str = "swarmr.manager";
     pub const NEVER: &'static str = "never";
@@ -33,7 +33,7 @@ impl Autopilot {
 
     /// Returns how long a manager may be unreachable before another node replaces it.
     pub fn patience(&self) -> Nanos {
-        self.replace_after.unwrap_or(Self::USUAL_PATIENCE)
+        self.replace_after.unwrap_or(Self::DEFAULT_REPLACE_AFTER)
     }
 
     /// Returns whether a node with these labels may be a manager.
@@ -55,11 +55,11 @@ impl Autopilot {
         };
         let mut found = Vec::new();
         if !Self::COUNTS.contains(&self.managers) {
-            let allowed = "want 1, 3, 5 or 7, or no Autopilot at all";
+            let allowed = "expected 1, 3, 5 or 7; omit Autopilot to disable it";
             found.push(problem("Managers", self.managers.to_string(), allowed));
         }
-        if let Some(after) = self.replace_after.filter(|it| *it < Self::LEAST_PATIENCE) {
-            let allowed = "want 1s or more";
+        if let Some(after) = self.replace_after.filter(|it| *it < Self::MIN_REPLACE_AFTER) {
+            let allowed = "expected at least 1s";
             found.push(problem("ReplaceAfter", after.to_string(), allowed));
         }
         found

@@ -41,15 +41,15 @@ enum Operator {
 /// An error from parsing a constraint.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ParseConstraintError {
-    #[error("constraint {got:?} has no operator: want KEY==VALUE or KEY!=VALUE")]
+    #[error("constraint {got:?} has no operator: expected KEY==VALUE or KEY!=VALUE")]
     NoOperator { got: String },
     #[error(
-        "constraint {got:?}: {key:?} is no key of a node: want node.id, node.hostname, node.ip, \
-         node.role, node.platform.os, node.platform.arch, node.labels.NAME or engine.labels.NAME"
+        "constraint {got:?}: unknown key {key:?}: expected node.id, node.hostname, node.ip, node.role, \
+         node.platform.os, node.platform.arch, node.labels.NAME or engine.labels.NAME"
     )]
     Key { got: String, key: String },
     #[error(
-        "constraint {got:?}: {value:?} is no value: want one or more of letters, digits, spaces \
+        "constraint {got:?}: invalid value {value:?}: expected one or more letters, digits, spaces \
          and : - _ . * ( ) ? + [ ] \\ ^ $ | /"
     )]
     Value { got: String, value: String },
@@ -327,12 +327,12 @@ mod tests {
         let error = |text: &str| text.parse::<Constraint>().unwrap_err().to_string();
         assert_eq!(
             error("node.role=manager"),
-            "constraint \"node.role=manager\" has no operator: want KEY==VALUE or KEY!=VALUE"
+            "constraint \"node.role=manager\" has no operator: expected KEY==VALUE or KEY!=VALUE"
         );
-        assert!(error("node.rôle==manager").contains("\"node.rôle\" is no key of a node"));
+        assert!(error("node.rôle==manager").contains("unknown key \"node.rôle\""));
         assert!(error("node.labels.==a").contains("node.labels.NAME"));
-        assert!(error("node.role==").contains("\"\" is no value"));
-        assert!(error("node.role==a,b").contains("\"a,b\" is no value"));
+        assert!(error("node.role==").contains("invalid value \"\""));
+        assert!(error("node.role==a,b").contains("invalid value \"a,b\""));
         assert!(error("").contains("no operator"));
     }
 

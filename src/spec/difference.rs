@@ -3,14 +3,14 @@
 use crate::ServiceSpec;
 use crate::container::ContainerSpec;
 
-/// Describes each change from `former` to `spec` in a few words. The result is empty if nothing
+/// Describes each change from `previous` to `spec` in a few words. The result is empty if nothing
 /// changed.
-pub fn differences(former: &ServiceSpec, spec: &ServiceSpec) -> Vec<String> {
+pub fn differences(previous: &ServiceSpec, spec: &ServiceSpec) -> Vec<String> {
     let mut found = Vec::new();
-    let (old, new) = (&former.task_template, &spec.task_template);
+    let (old, new) = (&previous.task_template, &spec.task_template);
     container(&old.container_spec, &new.container_spec, &mut found);
     let replicas = |spec: &ServiceSpec| spec.replicas();
-    if let (Some(old), Some(new)) = (replicas(former), replicas(spec))
+    if let (Some(old), Some(new)) = (replicas(previous), replicas(spec))
         && old != new
     {
         found.push(format!("replicas {old} to {new}"));
@@ -21,7 +21,7 @@ pub fn differences(former: &ServiceSpec, spec: &ServiceSpec) -> Vec<String> {
         ("placement", old.placement != new.placement),
         (
             "networks",
-            old.networks != new.networks || former.networks != spec.networks,
+            old.networks != new.networks || previous.networks != spec.networks,
         ),
         ("log driver", old.log_driver != new.log_driver),
         ("forced", old.force_update != new.force_update),
@@ -29,14 +29,14 @@ pub fn differences(former: &ServiceSpec, spec: &ServiceSpec) -> Vec<String> {
             "other task settings",
             old.other != new.other || old.runtime != new.runtime,
         ),
-        ("labels", former.labels != spec.labels),
-        ("update policy", former.update_config != spec.update_config),
+        ("labels", previous.labels != spec.labels),
+        ("update policy", previous.update_config != spec.update_config),
         (
             "rollback policy",
-            former.rollback_config != spec.rollback_config,
+            previous.rollback_config != spec.rollback_config,
         ),
-        ("ports", former.endpoint_spec != spec.endpoint_spec),
-        ("swarmr's own settings", former.swarmr != spec.swarmr),
+        ("ports", previous.endpoint_spec != spec.endpoint_spec),
+        ("swarmr settings", previous.swarmr != spec.swarmr),
     ] {
         if differs {
             found.push(name.to_owned());
@@ -106,12 +106,12 @@ mod tests {
 
     #[test]
     fn what_differs_is_named_and_secrets_are_not() {
-        let mut former = ServiceSpec::default();
-        let container = &mut former.task_template.container_spec;
+        let mut previous = ServiceSpec::default();
+        let container = &mut previous.task_template.container_spec;
         container.image = "web:1".to_owned();
         container.env = vec!["KEY=secret".to_owned(), "OLD=1".to_owned()];
-        let mut spec = former.clone();
-        assert_eq!(differences(&former, &spec), Vec::<String>::new());
+        let mut spec = previous.clone();
+        assert_eq!(differences(&previous, &spec), Vec::<String>::new());
         let container = &mut spec.task_template.container_spec;
         container.image = "web:2".to_owned();
         container.env = vec!["KEY=better".to_owned()];
@@ -119,7 +119,7 @@ mod tests {
         spec.mode = Mode::Replicated(Replicated { replicas: Some(3) });
         spec.labels.insert("a".to_owned(), "b".to_owned());
         assert_eq!(
-            differences(&former, &spec),
+            differences(&previous, &spec),
             [
                 "image web:1 to web:2",
                 "env KEY,-OLD",

@@ -14,7 +14,7 @@ const DIGITS: &[u8; 16] = b"0123456789abcdef";
 pub struct Digest([u8; 32]);
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is no digest: want sha256: and 64 hex digits")]
+#[error("invalid digest {0:?}: expected sha256: followed by 64 hex digits")]
 pub struct ParseDigestError(String);
 
 impl Digest {

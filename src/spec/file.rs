@@ -110,7 +110,7 @@ impl FileReference {
         if name.is_empty() || text(&reference[kind.id_key()]).is_empty() {
             let (id, name) = (kind.id_key(), kind.name_key());
             return Err(format!(
-                "malformed {word} reference: {id} and {name} are both needed"
+                "malformed {word} reference: {id} and {name} are both required"
             ));
         }
         let id = kind
@@ -127,7 +127,7 @@ impl FileReference {
             none if none.is_empty() => Ok(0),
             number => number
                 .parse()
-                .map_err(|_| format!("{word} {name}: File.{key} {number:?} is no number")),
+                .map_err(|_| format!("{word} {name}: File.{key} {number:?} is not a number")),
         };
         let mode = match &file["Mode"] {
             Value::Null => Some(MODE),
@@ -139,7 +139,7 @@ impl FileReference {
             uid: owner("UID")?,
             gid: owner("GID")?,
             mode: mode.filter(|mode| *mode <= 0o7777).ok_or_else(|| {
-                format!("{word} {name}: File.Mode is a file mode, such as 292 for 0444")
+                format!("{word} {name}: File.Mode must be a file mode, such as 292 for 0444")
             })?,
             name,
             target,
@@ -236,8 +236,8 @@ mod tests {
             (reference("db", json!(0o10000)), "File.Mode"),
             (reference("db", json!("0444")), "File.Mode"),
         ] {
-            let said = FileReference::read(FileKind::Secret, &written).unwrap_err();
-            assert!(said.contains(wrong), "{said}");
+            let messages = FileReference::read(FileKind::Secret, &written).unwrap_err();
+            assert!(messages.contains(wrong), "{messages}");
         }
     }
 

@@ -15,7 +15,7 @@ pub const ID_LENGTH: usize = 25;
 
 /// An error from parsing an ID.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{got:?} is not an id: want {ID_LENGTH} characters of 0-9 and a-z")]
+#[error("invalid ID {got:?}: expected {ID_LENGTH} characters from 0-9 and a-z")]
 pub struct ParseIdError {
     got: String,
 }
@@ -199,7 +199,7 @@ impl de::Visitor<'_> for IdText {
     type Value = u128;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "an id of {ID_LENGTH} characters")
+        write!(f, "an ID of {ID_LENGTH} characters")
     }
 
     fn visit_str<E: de::Error>(self, text: &str) -> Result<u128, E> {
@@ -213,7 +213,7 @@ impl de::Visitor<'_> for IdBytes {
     type Value = u128;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("16 bytes of an id")
+        f.write_str("a 16-byte ID")
     }
 
     fn visit_bytes<E: de::Error>(self, bytes: &[u8]) -> Result<u128, E> {

@@ -9,11 +9,11 @@ pub enum ReferenceError {
     Empty,
     #[error("repository name must be lowercase")]
     UpperCase,
-    #[error("the name {0:?} has a part that is not letters and digits joined by '.', '_' or '-'")]
+    #[error("invalid name {0:?}: each component must be letters and digits, separated by '.', '_' or '-'")]
     Name(String),
-    #[error("the tag {0:?} is not 1 to 128 letters, digits, '_', '.' and '-'")]
+    #[error("invalid tag {0:?}: expected 1 to 128 letters, digits, '_', '.' and '-'")]
     Tag(String),
-    #[error("the digest {0:?} is not ALGORITHM:HEX, of which sha256 has 64 hex digits")]
+    #[error("invalid digest {0:?}: expected ALGORITHM:HEX, with 64 hex digits for sha256")]
     Digest(String),
     #[error("the name is longer than 255 characters")]
     TooLong,

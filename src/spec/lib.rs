@@ -1,4 +1,4 @@
-//! User-written data: specs, IDs and durations. Layer: pure.
+//! User-written data: specs, IDs and durations.
 //!
 //! The structs serialize to the JSON of Docker's Engine API, field for field. One type therefore
 //! serves the request, the replicated state and the response, and a client reads back what it sent.

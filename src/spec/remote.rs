@@ -59,7 +59,8 @@ pub fn validate_client_name(name: &str) -> Option<Problem> {
         field: "Name".to_owned(),
         got: quoted_with(name, is_allowed),
         allowed: format!(
-            "want 2 to {MAX_NAME_LENGTH} characters of a-z, A-Z, 0-9, _, . and -, beginning with a letter or digit"
+            "expected 2 to {MAX_NAME_LENGTH} characters from a-z, A-Z, 0-9, _, . and -, starting with a \
+             letter or digit"
         ),
         fix: String::new(),
     })
@@ -122,27 +123,27 @@ impl ClusterExtension {
         };
         let mut found = Vec::new();
         for name in self.other.keys() {
-            let allowed = "want RemoteAPI, OperatorMounts, Autopilot, HoldLevel, DenyTaskHostAccess or DaemonTimeout";
+            let allowed = "expected RemoteAPI, OperatorMounts, Autopilot, HoldLevel, DenyTaskHostAccess or DaemonTimeout";
             found.push(problem("Swarmr".to_owned(), format!("{name:?}"), allowed));
         }
         if let Some(timeout) = self.daemon_timeout.filter(|timeout| timeout.0 < 0) {
             let field = "Swarmr.DaemonTimeout".to_owned();
-            found.push(problem(field, timeout.to_string(), "want 0 or more"));
+            found.push(problem(field, timeout.to_string(), "expected 0 or more"));
         }
         if self.remote_api.as_ref().is_some_and(|api| api.port == 0) {
             let field = "Swarmr.RemoteAPI.Port".to_owned();
-            found.push(problem(field, "0".to_owned(), "want 1 to 65535"));
+            found.push(problem(field, "0".to_owned(), "expected 1 to 65535"));
         }
         let names = self.remote_api.iter().flat_map(|api| &api.names);
         for (place, name) in names.enumerate().filter(|(_, name)| !is_host(name)) {
             let field = format!("Swarmr.RemoteAPI.Names[{place}]");
-            let allowed = "want an IP address or a DNS name, without a port";
+            let allowed = "expected an IP address or a DNS name, without a port";
             found.push(problem(field, format!("{name:?}"), allowed));
         }
         let mounts = self.operator_mounts.iter().enumerate();
         for (place, path) in mounts.filter(|(_, path)| !is_plain_path(path)) {
             let field = format!("Swarmr.OperatorMounts[{place}]");
-            let allowed = "want the whole path of a folder, without . and .. and no / at its end";
+            let allowed = "expected an absolute directory path without . or .. components or a trailing /";
             found.push(problem(field, format!("{path:?}"), allowed));
         }
         found.extend(self.autopilot.iter().flat_map(Autopilot::problems));

@@ -40,6 +40,7 @@ written_as!({
 }: Subnet);
 written_as!({
     "type": "string",
-    "description": "How many tasks have the new spec, and after which time the next step follows by itself: 3, 10%, 10%:5m.",
+    "description": "Number or percentage of tasks that have the new spec, with an optional delay before the next step: 3, \
+     10%, 10%:5m.",
     "pattern": r"^[0-9]+%?(:[0-9a-zµ.]+)?$"
 }: Step);

@@ -38,14 +38,14 @@ pub enum TemplateError {
     #[error("in {text:?}: a placeholder is not closed by \"}}}}\"")]
     Unclosed { text: String },
     #[error(
-        "in {text:?}: unknown placeholder {placeholder:?}: want .Service.ID, .Service.Name, \
+        "in {text:?}: unknown placeholder {placeholder:?}: expected .Service.ID, .Service.Name, \
          .Service.Labels.NAME, .Node.ID, .Node.Hostname, .Node.Platform.OS, \
          .Node.Platform.Architecture, .Task.ID, .Task.Name or .Task.Slot"
     )]
     Unknown { text: String, placeholder: String },
     #[error("invalid placeholder {placeholder:?}: {reason}")]
     Invalid { placeholder: String, reason: String },
-    #[error("the placeholders of a container produce too much text, or take too many steps")]
+    #[error("the container's templates exceed the output or step limit")]
     TooLong,
 }
 
@@ -54,23 +54,23 @@ pub enum TemplateError {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum FileTemplateError {
     #[error(
-        "the template's line {line} has a placeholder that stands for nothing: want .Service.ID, \
-         .Service.Name, .Service.Labels.NAME, .Node.ID, .Node.Hostname, .Node.Platform.OS, \
-         .Node.Platform.Architecture, .Task.ID, .Task.Name, .Task.Slot, env \"NAME\", or \
-         secret \"TARGET\" or config \"TARGET\" for a file of the same service"
+        "template line {line} has an unknown placeholder: expected .Service.ID, .Service.Name, \
+         .Service.Labels.NAME, .Node.ID, .Node.Hostname, .Node.Platform.OS, .Node.Platform.Architecture, \
+         .Task.ID, .Task.Name, .Task.Slot, env \"NAME\", or secret \"TARGET\" or config \"TARGET\" for a file \
+         of the same service"
     )]
     Unknown { line: usize },
     #[error(
-        "by its line {line} the template has added more than {MOST_ADDED_BYTES} bytes, or taken too many steps"
+        "template line {line} exceeds the step limit or the limit of {MAX_ADDED_BYTES} added bytes"
     )]
     TooLong { line: usize },
-    #[error("the template's line {line} {reason}")]
+    #[error("template line {line} {reason}")]
     Invalid { line: usize, reason: &'static str },
 }
 
 /// Maximum number of bytes that placeholders may add, equal to the maximum config size. Without it,
 /// a few placeholders with large values could exhaust a node's memory.
-const MOST_ADDED_BYTES: usize = 1_000 << 10;
+const MAX_ADDED_BYTES: usize = 1_000 << 10;
 
 /// Step limit for files, which are rendered once per container, on its node.
 const FILE_STEPS: usize = 2_000_000;
@@ -95,13 +95,13 @@ pub fn expand(text: &str, fields: &TemplateFields) -> Result<String, TemplateErr
     })
 }
 
-/// Expands the placeholders in a secret or config. `answer` resolves `env`, `secret` and `config`.
+/// Expands the placeholders in a secret or config. `resolve` resolves `env`, `secret` and `config`.
 pub fn expand_file(
     text: &str,
     fields: &TemplateFields,
-    answer: impl Fn(Ask<'_>) -> Option<String>,
+    resolve: impl Fn(Ask<'_>) -> Option<String>,
 ) -> Result<String, FileTemplateError> {
-    render(text, fields, Some(&answer)).map_err(|error| file_error(text, &error))
+    render(text, fields, Some(&resolve)).map_err(|error| file_error(text, &error))
 }
 
 /// The first placeholder in `text` that fails for every task, with its braces, and the reason.
@@ -122,11 +122,11 @@ pub fn check_file(text: &str) -> Result<(), FileTemplateError> {
     }
 }
 
-type Answer<'a> = &'a dyn Fn(Ask<'_>) -> Option<String>;
+type Resolver<'a> = &'a dyn Fn(Ask<'_>) -> Option<String>;
 
 /// Renders with empty fields. An index that is out of range for them may be right for a real task.
-fn certain_error(text: &str, answer: Option<Answer<'_>>) -> Option<Error> {
-    let error = render(text, &TemplateFields::default(), answer).err();
+fn certain_error(text: &str, resolve: Option<Resolver<'_>>) -> Option<Error> {
+    let error = render(text, &TemplateFields::default(), resolve).err();
     error.filter(|error| error.fault.kind != FaultKind::OutOfRange)
 }
 
@@ -142,16 +142,16 @@ fn file_error(text: &str, error: &Error) -> FileTemplateError {
     FileTemplateError::Invalid { line, reason }
 }
 
-/// `answer` is given for files.
+/// `resolve` is set only for secrets and configs.
 fn render(
     text: &str,
     fields: &TemplateFields,
-    answer: Option<Answer<'_>>,
+    resolve: Option<Resolver<'_>>,
 ) -> Result<String, Error> {
     if !text.contains("{{") {
         return Ok(text.to_owned());
     }
-    let (functions, steps) = match answer {
+    let (functions, steps) = match resolve {
         Some(_) => (&["config", "env", "secret"][..], FILE_STEPS),
         None => (
             &[][..],
@@ -164,19 +164,19 @@ fn render(
         // Stored services rely on `.Service.Labels.com.example.tier`, which Go would split at the dots.
         free_keys_after: Some(".Service.Labels."),
     };
-    let output_bytes = text.len() + MOST_ADDED_BYTES;
+    let output_bytes = text.len() + MAX_ADDED_BYTES;
     let limits = Limits {
         steps,
         output_bytes,
         work_bytes: 8 * output_bytes,
     };
     let call = |function: &str, arguments: &[Value]| {
-        let answer = answer.filter(|_| functions.contains(&function))?;
+        let resolve = resolve.filter(|_| functions.contains(&function))?;
         let [name] = arguments else {
-            return Some(Err(FaultKind::Arguments.with("it takes one name")));
+            return Some(Err(FaultKind::Arguments.with("expected one name as the argument")));
         };
         Some(name.as_text().and_then(|name| {
-            let found = answer(match function {
+            let found = resolve(match function {
                 "config" => Ask::Config(name),
                 "secret" => Ask::Secret(name),
                 _ => Ask::Env(name),
@@ -282,7 +282,7 @@ mod tests {
 
     #[test]
     fn files_may_ask_for_more_and_their_errors_do_not_quote_them() {
-        let answer = |ask: Ask<'_>| match ask {
+        let resolve = |ask: Ask<'_>| match ask {
             Ask::Env("HOME") => Some("/root".to_owned()),
             Ask::Secret("db") => Some("{{hunter2}}".to_owned()),
             Ask::Config("/site") => Some("site".to_owned()),
@@ -290,7 +290,7 @@ mod tests {
         };
         let text = "{{.Task.Slot}} {{ env \"HOME\" }}\n{{secret `db`}}{{config \"/site\"}}";
         assert_eq!(
-            expand_file(text, &fields(), answer).as_deref(),
+            expand_file(text, &fields(), resolve).as_deref(),
             Ok("3 /root\n{{hunter2}}site")
         );
         for (text, line) in [
@@ -298,7 +298,7 @@ mod tests {
             ("{{range .Tasks}}{{end}}", 1),
             ("a\nb\n{{.Task.Slot", 3),
         ] {
-            let error = expand_file(text, &fields(), answer).unwrap_err();
+            let error = expand_file(text, &fields(), resolve).unwrap_err();
             assert_eq!(error, FileTemplateError::Unknown { line }, "{text}");
         }
         for text in [
@@ -306,7 +306,7 @@ mod tests {
             "\n{{hunter2}}",
             "\n{{slice (secret `db`) 99}}",
         ] {
-            let error = expand_file(text, &fields(), answer).unwrap_err();
+            let error = expand_file(text, &fields(), resolve).unwrap_err();
             assert!(
                 matches!(error, FileTemplateError::Invalid { line: 2, .. }),
                 "{text}"
@@ -319,7 +319,7 @@ mod tests {
 
     #[test]
     fn a_few_placeholders_cannot_stand_for_more_than_a_node_has() {
-        let much = "x".repeat(MOST_ADDED_BYTES / 2);
+        let much = "x".repeat(MAX_ADDED_BYTES / 2);
         let fields = TemplateFields {
             service_name: much.clone(),
             ..TemplateFields::default()

@@ -46,7 +46,7 @@ impl EnvLine<'_> {
     pub fn error(&self) -> Option<String> {
         let name = self.name;
         (name.is_empty() || name.contains(char::is_whitespace))
-            .then(|| format!("{name:?} is not a variable name: want NAME=VALUE"))
+            .then(|| format!("{name:?} is not a variable name: expected NAME=VALUE"))
     }
 
     /// Describes characters that are part of the value, but that an editor does not show.

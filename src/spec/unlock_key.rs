@@ -19,14 +19,15 @@ pub struct UnlockKey([u8; BYTES]);
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum UnlockKeyError {
     #[error(
-        "invalid unlock key: one begins with \"SWMKEY-1-\"; \"swarmr unlock-key\" shows it on a manager that is not locked"
+        "invalid unlock key: expected the prefix \"SWMKEY-1-\"; run \"swarmr unlock-key\" on an unlocked \
+         manager to show the key"
     )]
     Prefix,
     #[error(
         "invalid unlock key: {got} characters follow \"SWMKEY-1-\" instead of 43; was it copied whole?"
     )]
     Length { got: usize },
-    #[error("invalid unlock key: allowed are letters, digits, + and /; was it mistyped?")]
+    #[error("invalid unlock key: only letters, digits, + and / are allowed; was it mistyped?")]
     Character,
 }
 

@@ -37,7 +37,7 @@ pub fn is_network_storage(driver: &str, options: &BTreeMap<String, String>) -> b
         || kind.starts_with("fuse.")
 }
 
-/// What a volume's name varies with, by the placeholders in it.
+/// The scope in which a volume's name is constant, as determined by its placeholders.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NameScope {
     Service,

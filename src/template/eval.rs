@@ -46,7 +46,7 @@ struct Evaluator<'a> {
 }
 
 fn spend(left: &mut usize, amount: usize, limit: usize, unit: &str) -> Result<(), Fault> {
-    let exceeded = || FaultKind::Limit.with(format!("it needs more than {limit} {unit}"));
+    let exceeded = || FaultKind::Limit.with(format!("the template exceeds the limit of {limit} {unit}"));
     *left = left.checked_sub(amount).ok_or_else(exceeded)?;
     Ok(())
 }
@@ -86,7 +86,7 @@ impl<'a> Evaluator<'a> {
     fn scoped<T>(&mut self, inner: impl FnOnce(&mut Self) -> Result<T, Fault>) -> Result<T, Fault> {
         // Only templates that call each other get deeper than the parser allows.
         if self.depth > 2 * MAX_DEPTH {
-            return Err(FaultKind::Limit.with("its templates call each other too deeply"));
+            return Err(FaultKind::Limit.with("template calls are nested too deeply"));
         }
         let declared = self.variables.len();
         self.depth += 1;
@@ -127,7 +127,7 @@ impl<'a> Evaluator<'a> {
             } => return self.scoped(|it| it.range(over, body, otherwise, dot)),
             Node::Template { name, data } => {
                 let data = self.pipeline(data, dot)?;
-                let unknown = || FaultKind::Unknown.with(format!("there is no template {name:?}"));
+                let unknown = || FaultKind::Unknown.with(format!("template {name:?} is not defined"));
                 let nodes = self.tree.named.get(name).ok_or_else(unknown)?;
                 let outer = std::mem::replace(&mut self.variables, vec![("", data.clone())]);
                 self.scoped(|it| it.block(nodes, &data))?;
@@ -292,7 +292,7 @@ impl<'a> Evaluator<'a> {
             .iter_mut()
             .rev()
             .find(|(known, _)| *known == name);
-        let unknown = || FaultKind::Unknown.with(format!("there is no variable ${name}"));
+        let unknown = || FaultKind::Unknown.with(format!("undefined variable ${name}"));
         found.map(|(_, value)| value).ok_or_else(unknown)
     }
 }

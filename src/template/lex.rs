@@ -85,7 +85,7 @@ fn lex_action<'t>(
     action: &'t str,
     syntax: Syntax<'_>,
 ) -> Result<(Option<Vec<Token>>, &'t str), Fault> {
-    let unclosed = || FaultKind::Unclosed.with("an action is not closed: want }}");
+    let unclosed = || FaultKind::Unclosed.with("an action is not closed: expected }}");
     if let Some(comment) = action.trim_start_matches(SPACE).strip_prefix("/*") {
         let (_, mut rest) = comment.split_once("*/").ok_or_else(unclosed)?;
         while !closes(rest) {

@@ -38,7 +38,7 @@ pub struct Syntax<'a> {
     pub free_keys_after: Option<&'a str>,
 }
 
-/// What one rendering may use.
+/// Resource limits for one rendering.
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
     /// Operands evaluated, and iterations of loops.
@@ -48,10 +48,10 @@ pub struct Limits {
     pub work_bytes: usize,
 }
 
-/// Answers a function call, or returns `None` to leave it to the built-in function.
+/// Handles a function call, or returns `None` to fall back to the built-in function.
 pub type Call<'a> = &'a dyn Fn(&str, &[Value]) -> Option<Result<Value, Fault>>;
 
-/// The surroundings of one rendering.
+/// The limits and custom functions of one rendering.
 #[derive(Clone, Copy)]
 pub struct Environment<'a> {
     pub limits: Limits,
@@ -108,7 +108,7 @@ impl Fault {
     fn no_field<'a>(field: &str, known: impl Iterator<Item = &'a str>) -> Self {
         let known: Vec<String> = known.map(|key| format!(".{key}")).collect();
         let known = known.join(" ");
-        FaultKind::Unknown.with(format!("there is no field .{field}: want one of {known}"))
+        FaultKind::Unknown.with(format!("unknown field .{field}: expected one of {known}"))
     }
 }
 

@@ -221,7 +221,7 @@ impl<'a> Parser<'a> {
         match end {
             End::Keyword => Ok(Vec::new()),
             End::Else([]) => self.body("else"),
-            End::Else(_) => Err(invalid("want {{else}} or {{else if …}}")),
+            End::Else(_) => Err(invalid("expected {{else}} or {{else if …}}")),
             End::Text => Err(unended(keyword)),
         }
     }
@@ -322,7 +322,7 @@ impl<'a> Parser<'a> {
                 tokens.next();
                 let inner = self.nested(|it| it.pipeline(tokens, 1))?;
                 if tokens.peek() != Some(&&Token::Close) {
-                    return Err(invalid("a parenthesis is not closed: want )"));
+                    return Err(invalid("a parenthesis is not closed: expected )"));
                 }
                 Base::Pipeline(Box::new(inner))
             }
@@ -354,7 +354,7 @@ impl<'a> Parser<'a> {
         match known().any(|known| known == name) {
             true => Ok(Base::Function(name.to_owned())),
             false => Err(invalid(format!(
-                "there is no function {name:?}: want one of {}",
+                "function {name:?} is not defined: expected one of {}",
                 known().collect::<Vec<_>>().join(" ")
             ))),
         }

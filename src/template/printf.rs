@@ -20,7 +20,7 @@ pub(crate) fn width(wanted: usize) -> Result<usize, Fault> {
     match wanted <= MAX_WIDTH {
         true => Ok(wanted),
         false => Err(FaultKind::Limit.with(format!(
-            "a width of {wanted}: at most {MAX_WIDTH} is allowed"
+            "width {wanted} exceeds the maximum of {MAX_WIDTH}"
         ))),
     }
 }

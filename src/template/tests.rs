@@ -278,7 +278,7 @@ fn fields_are_checked_without_data() {
     ] {
         let error = check(text).unwrap_err().to_string();
         assert_eq!(
-            error, "there is no field .Nmae: want one of .ID .Labels",
+            error, "unknown field .Nmae: expected one of .ID .Labels",
             "{text}"
         );
     }

@@ -221,7 +221,7 @@ impl Value {
                 "nil pointer evaluating .{name}: the object before it is not set; test it with \"if\" or \"with\""
             ))),
             other => Err(FaultKind::Unknown.with(format!(
-                "there is no field .{name} in a value of type {}",
+                "unknown field .{name} in a value of type {}",
                 other.type_name()
             ))),
         }

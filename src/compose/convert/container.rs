@@ -1,4 +1,4 @@
-//! What runs in a service's containers.
+//! Converts a service's container settings.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,9 +16,9 @@ pub(super) fn container(scope: &Scope<'_>, fields: &mut Fields<'_>) -> Container
     let image = fields.text("image").unwrap_or_default();
     if image.is_empty() {
         let message = if fields.take("build").is_some() {
-            "want \"image\" beside \"build\": a stack runs images that are made already"
+            "\"image\" is required with \"build\": a stack runs only prebuilt images"
         } else {
-            "want an \"image\""
+            "\"image\" is required"
         };
         fields.error(message);
     }
@@ -64,7 +64,7 @@ pub(super) fn container(scope: &Scope<'_>, fields: &mut Fields<'_>) -> Container
 
 fn oom_score(text: &str) -> Result<i64, String> {
     let score = text.parse().ok().filter(|it| (-1000..=1000).contains(it));
-    score.ok_or_else(|| format!("want a number from -1000 to 1000: got {text:?}"))
+    score.ok_or_else(|| format!("expected a number from -1000 to 1000, got {text:?}"))
 }
 
 /// An empty list clears the image's entrypoint. The engine needs one empty word for that.
@@ -77,7 +77,7 @@ fn entrypoint(fields: &mut Fields<'_>) -> Vec<String> {
     words
 }
 
-/// An image without a tag or a digest is the latest; Docker's client writes that down, too.
+/// Adds `:latest` to an image without a tag or digest, as Docker's client does.
 fn tagged(image: String) -> String {
     let last = image.rsplit('/').next().unwrap_or_default();
     if last.is_empty() || last.contains([':', '@']) {
@@ -87,7 +87,7 @@ fn tagged(image: String) -> String {
     }
 }
 
-/// Those of files first, then those that stand in the service itself.
+/// Reads the env files, then applies the service's `environment` on top.
 fn environment(scope: &Scope<'_>, fields: &mut Fields<'_>) -> Vec<String> {
     let mut all: BTreeMap<String, String> = BTreeMap::new();
     let own = fields.pairs_or_names("environment");
@@ -102,11 +102,11 @@ fn environment(scope: &Scope<'_>, fields: &mut Fields<'_>) -> Vec<String> {
         let is_raw = file.word("format", &[("raw", true)]).unwrap_or(false);
         let (place, at) = (file.place().clone(), file.at().to_owned());
         let bytes = if required {
-            scope.shelf.file(&path, &place, &at, scope.findings)
+            scope.file_set.file(&path, &place, &at, scope.findings)
         } else {
             scope
-                .shelf
-                .file_if_there(&path, &place, &at, scope.findings)
+                .file_set
+                .optional_file(&path, &place, &at, scope.findings)
         };
         let bytes = scope.counted(bytes, &file);
         let read = if is_raw {
@@ -118,7 +118,7 @@ fn environment(scope: &Scope<'_>, fields: &mut Fields<'_>) -> Vec<String> {
         file.end();
     }
     for (name, value) in own {
-        // A name alone is left out if there is no such variable.
+        // A name without a value is omitted if that variable is not set.
         let value = value.or_else(|| scope.variables.get(&name).map(str::to_owned));
         match value {
             Some(value) => all.insert(name, value),
@@ -134,7 +134,7 @@ fn labels(scope: &Scope<'_>, fields: &mut Fields<'_>) -> Labels {
     let mut labels = Labels::new();
     let (place, at) = (fields.place().clone(), fields.at().to_owned());
     for file in fields.texts("label_file") {
-        let bytes = scope.shelf.file(&file, &place, &at, scope.findings);
+        let bytes = scope.file_set.file(&file, &place, &at, scope.findings);
         dotenv::read(
             &file,
             scope.counted(bytes, fields),
@@ -178,7 +178,7 @@ fn healthcheck(mut fields: Fields<'_>) -> Healthcheck {
     }
     let kind = health.test.first().map(String::as_str);
     if !matches!(kind, None | Some("NONE" | "CMD" | "CMD-SHELL")) {
-        fields.error("a \"test\" is a text, or a list that begins with NONE, CMD or CMD-SHELL");
+        fields.error("\"test\" must be a string, or a list that starts with NONE, CMD or CMD-SHELL");
     }
     fields.end();
     health

@@ -1,4 +1,4 @@
-//! `deploy` of a service, and the keys of plain Compose that mean the same.
+//! Converts a service's `deploy` section and the equivalent service-level keys.
 
 use swarmr_spec::generic::GenericResource;
 use swarmr_spec::policy::{RestartCondition, UpdateConfig};
@@ -13,7 +13,7 @@ use crate::fields::Fields;
 const REPLICAS: &str = "a number of tasks, 0 or more";
 
 #[derive(Clone, Copy, PartialEq)]
-enum Word {
+enum ModeName {
     Replicated,
     Global,
     ReplicatedJob,
@@ -22,22 +22,23 @@ enum Word {
 
 pub(super) fn mode(service: &mut Fields<'_>, deploy: &mut Fields<'_>) -> Mode {
     let words = [
-        ("replicated", Word::Replicated),
-        ("global", Word::Global),
-        ("replicated-job", Word::ReplicatedJob),
-        ("global-job", Word::GlobalJob),
+        ("replicated", ModeName::Replicated),
+        ("global", ModeName::Global),
+        ("replicated-job", ModeName::ReplicatedJob),
+        ("global-job", ModeName::GlobalJob),
     ];
-    let word = deploy.word("mode", &words).unwrap_or(Word::Replicated);
+    let word = deploy.word("mode", &words).unwrap_or(ModeName::Replicated);
     let scale = service.number("scale", REPLICAS);
     let replicas = preferred(deploy.number("replicas", REPLICAS), scale, "scale", service);
-    if replicas.is_some() && matches!(word, Word::Global | Word::GlobalJob) {
-        deploy.error("\"replicas\" is for the modes replicated and replicated-job: a global service has one task on each node");
+    if replicas.is_some() && matches!(word, ModeName::Global | ModeName::GlobalJob) {
+        deploy.error("\"replicas\" applies only to the modes replicated and replicated-job: a global service has one task \
+         per node");
     }
     match word {
-        Word::Replicated => Mode::Replicated(Replicated { replicas }),
-        Word::Global => Mode::Global(GlobalMode {}),
-        Word::GlobalJob => Mode::GlobalJob(GlobalMode {}),
-        Word::ReplicatedJob => Mode::ReplicatedJob(ReplicatedJob {
+        ModeName::Replicated => Mode::Replicated(Replicated { replicas }),
+        ModeName::Global => Mode::Global(GlobalMode {}),
+        ModeName::GlobalJob => Mode::GlobalJob(GlobalMode {}),
+        ModeName::ReplicatedJob => Mode::ReplicatedJob(ReplicatedJob {
             max_concurrent: replicas,
             total_completions: replicas,
         }),
@@ -100,7 +101,7 @@ pub(super) fn restart_policy(
     Some(policy)
 }
 
-/// Gives a service whose completion others await the default of Compose, which restarts nothing.
+/// Applies Compose's default restart policy, `no`, to a service whose completion others wait for.
 pub(super) fn run_once(spec: &mut ServiceSpec, service: &Fields<'_>) {
     if matches!(spec.mode, Mode::ReplicatedJob(_) | Mode::GlobalJob(_)) {
         return;
@@ -118,13 +119,13 @@ fn restart(text: &str) -> Result<RestartPolicy, String> {
         None => (text, Some(0)),
     };
     let condition = match (word, attempts) {
-        // Some write it without quotes, and YAML's older readers made a truth value of it.
+        // YAML 1.1 parsers turn an unquoted `no` into `false`.
         ("no" | "false", Some(0)) => RestartCondition::None,
         ("always" | "unless-stopped", Some(0)) => RestartCondition::Any,
         ("on-failure", Some(_)) => RestartCondition::OnFailure,
         _ => {
             return Err(format!(
-                "want no, always, unless-stopped or on-failure[:ATTEMPTS]: got {text:?}"
+                "expected no, always, unless-stopped or on-failure[:ATTEMPTS], got {text:?}"
             ));
         }
     };
@@ -162,19 +163,19 @@ pub(super) fn placement(service: &mut Fields<'_>, deploy: &mut Fields<'_>) -> Pl
     placement
 }
 
-/// Limits and reservations. What `deploy` says goes before the keys of plain Compose.
+/// Converts limits and reservations. `deploy` takes precedence over the service-level keys.
 pub(super) fn resources(
     service: &mut Fields<'_>,
     resources: Option<&mut Fields<'_>>,
 ) -> ResourceRequirements {
     let pids = "a number of processes";
-    let (mut cpus, mut memory, mut most_pids, mut reserved) = (None, None, None, None);
+    let (mut cpus, mut memory, mut max_pids, mut reserved) = (None, None, None, None);
     let mut reservations = Resources::default();
     if let Some(resources) = resources {
         if let Some(mut fields) = resources.inner("limits") {
             cpus = fields.amount("cpus", parse::cpus);
             memory = fields.amount("memory", memory_limit);
-            most_pids = fields.number::<i64>("pids", pids);
+            max_pids = fields.number::<i64>("pids", pids);
             fields.end();
         }
         if let Some(mut fields) = resources.inner("reservations") {
@@ -198,8 +199,8 @@ pub(super) fn resources(
         "mem_limit",
         service,
     );
-    let most_pids = preferred(
-        most_pids,
+    let max_pids = preferred(
+        max_pids,
         service.number("pids_limit", pids),
         "pids_limit",
         service,
@@ -210,7 +211,7 @@ pub(super) fn resources(
     let limits = Resources {
         nano_cpus: cpus.unwrap_or(0),
         memory_bytes: memory.unwrap_or(0).max(0),
-        pids: most_pids.unwrap_or(0).max(0),
+        pids: max_pids.unwrap_or(0).max(0),
         ..Resources::default()
     };
     // A Compose file counts memory and swap together, and 0 is the engine's default.
@@ -247,7 +248,7 @@ fn preferred<T: PartialEq>(
 ) -> Option<T> {
     if deploy.is_some() && plain.is_some() && deploy != plain {
         service.warn(format!(
-            "{key}: without effect, because \"deploy\" has another value"
+            "{key}: ignored, because \"deploy\" sets a different value"
         ));
     }
     deploy.or(plain)
@@ -255,7 +256,7 @@ fn preferred<T: PartialEq>(
 
 fn generic_resource(generic: &mut Fields<'_>) -> Option<GenericResource> {
     let Some(mut fields) = generic.inner("discrete_resource_spec") else {
-        generic.error("want a \"discrete_resource_spec\" with \"kind\" and \"value\"");
+        generic.error("expected a \"discrete_resource_spec\" with \"kind\" and \"value\"");
         return None;
     };
     let kind = fields.text("kind").unwrap_or_default();

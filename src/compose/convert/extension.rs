@@ -1,4 +1,4 @@
-//! What services of a stack have beyond Docker's: start order, devices, and `x-swarmr`.
+//! Converts the settings that Docker's services lack: start order, devices and `x-swarmr`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +22,7 @@ pub(super) fn extension(
 ) -> Extension {
     let mut extension = service
         .take("x-swarmr")
-        .map_or_else(Extension::default, |node| own(service, &node));
+        .map_or_else(Extension::default, |node| parse_extension(service, &node));
     extension.depends_on = dependencies(scope, service);
     let mut cdi_names = Vec::new();
     for mut device in service.maps("devices") {
@@ -42,7 +42,7 @@ pub(super) fn extension(
     extension.device_requests = gpus(service);
     if extension.host_config.is_some() {
         service.error(
-            "x-swarmr.host_config: the service has keys of its own for that, such as shm_size",
+            "x-swarmr.host_config: use the service-level keys instead, such as shm_size",
         );
     }
     extension.host_config = host_config(scope, service);
@@ -66,7 +66,7 @@ pub(super) fn extension(
     extension
 }
 
-/// Only a node's engine knows what a CDI name stands for. It gets the names, and they are not scheduled.
+/// Only a node's engine can resolve CDI names, so they are passed through and not scheduled.
 fn move_cdi_requests(extension: &mut Extension, mut names: Vec<String>) {
     const CDI: &str = "cdi";
     extension.device_requests.retain_mut(|request| {
@@ -106,13 +106,13 @@ fn request(mut fields: Fields<'_>, is_gpu: bool) -> DeviceRequest {
         capabilities.insert(0, "gpu".to_owned());
     }
     if capabilities.is_empty() {
-        fields.error("want \"capabilities\" that say what kind of device it is, such as [gpu]");
+        fields.error("\"capabilities\" is required to select the kind of device, such as [gpu]");
     }
     let count = |text: &str| match text {
         "all" => Ok(-1),
         text => text
             .parse::<i64>()
-            .map_err(|_| format!("want a number or all: got {text:?}")),
+            .map_err(|_| format!("expected a number or all, got {text:?}")),
     };
     let mut request = DeviceRequest {
         driver: fields.text("driver").unwrap_or_default(),
@@ -122,10 +122,10 @@ fn request(mut fields: Fields<'_>, is_gpu: bool) -> DeviceRequest {
         options: fields.pairs("options"),
     };
     match (request.count, request.device_ids.is_empty()) {
-        // Compose: all of them where nothing is said.
+        // Compose requests all devices by default.
         (0, true) => request.count = -1,
         (0, false) | (_, true) => {}
-        (_, false) => fields.error("\"count\" and \"device_ids\" exclude each other"),
+        (_, false) => fields.error("\"count\" and \"device_ids\" are mutually exclusive"),
     }
     fields.end();
     request
@@ -159,7 +159,7 @@ fn dependencies(scope: &Scope<'_>, service: &mut Fields<'_>) -> Vec<Dependency> 
         let required = fields.truth("required").unwrap_or(true);
         if fields.truth("restart") == Some(true) {
             let message =
-                "\"restart\" is without effect: a service goes on while another is updated";
+                "\"restart\" is ignored: a service keeps running while its dependency is updated";
             scope.findings.warn(fields.place(), fields.at(), message);
         }
         if scope.services.contains(&name) {
@@ -169,19 +169,19 @@ fn dependencies(scope: &Scope<'_>, service: &mut Fields<'_>) -> Vec<Dependency> 
                 on_update: false,
             });
         } else if scope.left_out.contains(&name) && required {
-            fields.error("this service is left out by its profiles: add --profile, or say \"required: false\"");
+            fields.error("this service is disabled by its profiles: add --profile, or set \"required: false\"");
         } else if required && scope.is_version_3 {
-            fields.warn("without effect: this stack has no such service");
+            fields.warn("ignored: this stack has no such service");
         } else if required {
-            fields.error("there is no such service");
+            fields.error("no such service");
         }
         fields.end();
     }
     all
 }
 
-/// Names of services that wait for each other in a circle.
-pub(super) fn circle(services: &[ServiceSpec]) -> Option<Vec<String>> {
+/// Returns the names of the services in a dependency cycle, if there is one.
+pub(super) fn cycle(services: &[ServiceSpec]) -> Option<Vec<String>> {
     let waits: BTreeMap<&str, Vec<&str>> = services
         .iter()
         .map(|service| {
@@ -192,34 +192,34 @@ pub(super) fn circle(services: &[ServiceSpec]) -> Option<Vec<String>> {
         })
         .collect();
     // A depth-first search without recursion, because a chain may be as long as the file.
-    let (mut done, mut on_trail) = (BTreeSet::new(), BTreeSet::new());
+    let (mut done, mut on_stack) = (BTreeSet::new(), BTreeSet::new());
     for (start, others) in &waits {
-        let mut trail = vec![(*start, others.iter())];
-        on_trail.insert(*start);
-        while let Some((name, others)) = trail.last_mut() {
+        let mut stack = vec![(*start, others.iter())];
+        on_stack.insert(*start);
+        while let Some((name, others)) = stack.last_mut() {
             let Some(next) = others.find(|other| !done.contains(**other)).copied() else {
                 done.insert(*name);
-                on_trail.remove(*name);
-                trail.pop();
+                on_stack.remove(*name);
+                stack.pop();
                 continue;
             };
-            if on_trail.contains(next) {
-                let names = trail
+            if on_stack.contains(next) {
+                let names = stack
                     .iter()
                     .map(|(name, _)| *name)
                     .skip_while(|name| *name != next);
                 return Some(names.chain([next]).map(str::to_owned).collect());
             }
             if let Some(others) = waits.get(next) {
-                on_trail.insert(next);
-                trail.push((next, others.iter()));
+                on_stack.insert(next);
+                stack.push((next, others.iter()));
             }
         }
     }
     None
 }
 
-/// Keys whose values are lengths of time.
+/// Keys whose values are durations.
 const DURATIONS: [&str; 7] = [
     "replace_after",
     "missed_window",
@@ -229,13 +229,13 @@ const DURATIONS: [&str; 7] = [
     "max_delay",
     "reset",
 ];
-/// Keys below which everything is text, whatever it looks like.
+/// Keys whose nested values are always strings.
 const TEXTS: [&str; 6] = ["labels", "steps", "args", "command", "env", "user"];
 
-/// `x-swarmr`: the settings of the API's `Swarmr` object, spelled as a Compose file spells keys.
-fn own(service: &Fields<'_>, node: &Node) -> Extension {
-    let mut json = spelled(node, "");
-    let understood = autoscale_in_words(&mut json)
+/// Parses `x-swarmr`: the API's `Swarmr` object with snake_case keys.
+fn parse_extension(service: &Fields<'_>, node: &Node) -> Extension {
+    let mut json = to_api_json(node, "");
+    let understood = expand_autoscale(&mut json)
         .map_err(|error| error.to_string())
         .and_then(|()| serde_json::from_value(json).map_err(|error| error.to_string()));
     understood.unwrap_or_else(|error| {
@@ -244,35 +244,35 @@ fn own(service: &Fields<'_>, node: &Node) -> Extension {
     })
 }
 
-/// How a service scales may be said in the words of the command line, and so may each of its schedules.
-fn autoscale_in_words(own: &mut Json) -> Result<(), ParseError> {
+/// Expands autoscaling settings and schedules that are written in command-line syntax.
+fn expand_autoscale(own: &mut Json) -> Result<(), ParseError> {
     let Some(autoscale) = own.get_mut("Autoscale") else {
         return Ok(());
     };
     if let Json::String(text) = autoscale {
-        let said = parse::autoscale(text, None)?;
-        *autoscale = serde_json::to_value(said).unwrap_or_default();
+        let parsed = parse::autoscale(text, None)?;
+        *autoscale = serde_json::to_value(parsed).unwrap_or_default();
     }
     let schedules = autoscale.get_mut("Schedules").and_then(Json::as_array_mut);
     for schedule in schedules.into_iter().flatten() {
         if let Json::String(text) = schedule {
-            let said = parse::autoscale_schedule(text)?;
-            *schedule = serde_json::to_value(said).unwrap_or_default();
+            let parsed = parse::autoscale_schedule(text)?;
+            *schedule = serde_json::to_value(parsed).unwrap_or_default();
         }
     }
     Ok(())
 }
 
-fn spelled(node: &Node, key: &str) -> Json {
+fn to_api_json(node: &Node, key: &str) -> Json {
     match &node.value {
         Value::Null => Json::Null,
-        Value::List(items) => items.iter().map(|item| spelled(item, key)).collect(),
+        Value::List(items) => items.iter().map(|item| to_api_json(item, key)).collect(),
         Value::Map(entries) => {
             let entry = |entry: &crate::node::Entry| {
                 if TEXTS.contains(&key) {
-                    (entry.key.clone(), spelled(&entry.node, key))
+                    (entry.key.clone(), to_api_json(&entry.node, key))
                 } else {
-                    (in_capitals(&entry.key), spelled(&entry.node, &entry.key))
+                    (pascal_case(&entry.key), to_api_json(&entry.node, &entry.key))
                 }
             };
             Json::Object(entries.iter().map(entry).collect::<Map<_, _>>())
@@ -292,8 +292,8 @@ fn spelled(node: &Node, key: &str) -> Json {
     }
 }
 
-/// `time_zone` is `TimeZone`.
-fn in_capitals(key: &str) -> String {
+/// Converts `time_zone` to `TimeZone`.
+fn pascal_case(key: &str) -> String {
     key.split('_')
         .map(|word| {
             let mut chars = word.chars();
@@ -313,7 +313,7 @@ mod tests {
     #[test]
     fn how_a_service_scales_is_said_key_by_key_or_in_words() {
         let read = |mut own: Json| -> Option<Autoscale> {
-            autoscale_in_words(&mut own).unwrap();
+            expand_autoscale(&mut own).unwrap();
             serde_json::from_value::<Extension>(own).unwrap().autoscale
         };
         let words = read(json!({"Autoscale": "min=2,max=20,cpu=60%"}));

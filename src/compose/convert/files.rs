@@ -1,4 +1,4 @@
-//! Secrets and configs: what is in them, and where services find them.
+//! Converts secrets, configs and the services' references to them.
 
 use serde_json::{Value, json};
 use swarmr_spec::config::Payload;
@@ -14,7 +14,7 @@ pub(super) fn definition(scope: &Scope<'_>, name: &str, mut fields: Fields<'_>) 
     let own_name = fields.text("name");
     let mut sources = Vec::new();
     if let Some(path) = fields.text("file") {
-        let bytes = scope.shelf.file(&path, &place, &at, scope.findings);
+        let bytes = scope.file_set.file(&path, &place, &at, scope.findings);
         sources.push(bytes.map(<[u8]>::to_vec).unwrap_or_default());
     }
     if let Some(content) = fields.text("content") {
@@ -47,22 +47,22 @@ pub(super) fn definition(scope: &Scope<'_>, name: &str, mut fields: Fields<'_>) 
     };
     let many = sources.len() + usize::from(external) + usize::from(file.driver.is_some());
     if many != 1 {
-        let message = "want exactly one of file, content, environment, external: true and driver";
-        fields.error(format!("{message}: got {many} of them"));
+        let message = "expected exactly one of file, content, environment, external: true and driver";
+        fields.error(format!("{message}, got {many}"));
     }
     fields.end();
     file
 }
 
-/// What services mount.
+/// The kind of object that a service mounts.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Kind {
     Secret,
     Config,
 }
 
-/// The entries of a service's `secrets` or `configs`, as Docker's API has them but for the ids, which
-/// the daemon knows.
+/// Converts a service's `secrets` or `configs` to the API's format, without IDs, which only the
+/// daemon knows.
 pub(super) fn references(scope: &Scope<'_>, kind: Kind, service: &mut Fields<'_>) -> Vec<Value> {
     let (key, word, known) = match kind {
         Kind::Secret => ("secrets", "Secret", &scope.secrets),
@@ -86,7 +86,8 @@ pub(super) fn references(scope: &Scope<'_>, kind: Kind, service: &mut Fields<'_>
                 format!("{word}Name"): file.name,
             })),
             None => fields.error(format!(
-                "there is no {source:?} under the file's own \"{key}\": define it there, perhaps as external"
+                "{source:?} is not defined in the top-level \"{key}\": define it there, as external if it \
+                 already exists"
             )),
         }
         fields.end();
@@ -105,12 +106,12 @@ pub(super) fn file_mode(fields: &mut Fields<'_>) -> Option<u32> {
     );
     let (mode, is_doubtful) = fields.parsed("mode", |text| {
         let octal = is_string.then(|| mode(&format!("0{text}"))).flatten();
-        let wrong = || format!("want an octal mode such as 0440: got {text:?}");
+        let wrong = || format!("expected an octal mode such as 0440, got {text:?}");
         octal.or_else(|| mode(text)).ok_or_else(wrong)
     })?;
     if is_doubtful {
         fields.warn(format!(
-            "a number without a zero before it is decimal: the mode is {mode:04o}"
+            "a number without a leading zero is decimal: the mode is {mode:04o}"
         ));
     }
     Some(mode)

@@ -1,4 +1,4 @@
-//! How far a service's containers are kept from their node, in the words of `docker run`.
+//! Converts container isolation settings, which use the syntax of `docker run`.
 
 use swarmr_spec::extension::{DeviceRate, DeviceWeight, HostConfig};
 use swarmr_spec::{parse, text_file};
@@ -6,7 +6,7 @@ use swarmr_spec::{parse, text_file};
 use super::Scope;
 use crate::fields::Fields;
 
-/// Takes the keys of a service; `None` where it has none of them.
+/// Consumes the service's isolation keys. Returns `None` if it has none.
 pub(super) fn host_config(scope: &Scope<'_>, service: &mut Fields<'_>) -> Option<HostConfig> {
     let number = "a number";
     let mut host = HostConfig {
@@ -50,14 +50,14 @@ fn namespace(service: &mut Fields<'_>, key: &'static str) -> String {
     let mode = service.text(key).unwrap_or_default();
     if mode.starts_with("service:") || mode.starts_with("container:") {
         service.warn(format!(
-            "{key}: {mode} is without effect, because that container may be on another node"
+            "{key}: {mode} is ignored, because that container may be on another node"
         ));
         return String::new();
     }
     mode
 }
 
-/// A profile of seccomp is named by its file, and the engine is given what stands there.
+/// Replaces the path of a seccomp profile with its content, which the engine expects.
 fn security_options(scope: &Scope<'_>, service: &mut Fields<'_>) -> Vec<String> {
     let (place, at) = (service.place().clone(), service.at().to_owned());
     let options = service.texts("security_opt").into_iter();
@@ -65,7 +65,7 @@ fn security_options(scope: &Scope<'_>, service: &mut Fields<'_>) -> Vec<String> 
         let Some(path) = parse::seccomp_file(&option) else {
             return Some(option);
         };
-        let profile = scope.shelf.file(path, &place, &at, scope.findings)?;
+        let profile = scope.file_set.file(path, &place, &at, scope.findings)?;
         let profile = text_file::decode(profile).map_err(|error| {
             scope
                 .findings

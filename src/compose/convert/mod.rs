@@ -1,4 +1,4 @@
-//! From the tree to what the API takes: names with the stack's before them, Docker's labels.
+//! Converts the merged tree to API objects, with the stack's name prefix and Docker's labels.
 
 mod container;
 mod deploy;
@@ -19,9 +19,9 @@ use swarmr_spec::service::Labels;
 use swarmr_spec::{NetworkSpec, ServiceSpec};
 
 use crate::fields::Fields;
-use crate::file_set::Shelf;
+use crate::file_set::FileSet;
 use crate::finding::Findings;
-use crate::load::{MOST_BYTES, Project};
+use crate::load::{MAX_BYTES, Project};
 use crate::node::Node;
 use crate::variables::Variables;
 use mounts::VolumeDefinition;
@@ -31,7 +31,7 @@ pub const NAMESPACE: &str = swarmr_spec::service::STACK_LABEL;
 /// The image as it was written, for clients that pin digests.
 pub const IMAGE: &str = "com.docker.stack.image";
 
-/// A stack as the API takes it, object by object.
+/// The API objects of a stack.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Stack {
     pub name: String,
@@ -47,7 +47,7 @@ pub struct Stack {
 pub struct StackNetwork {
     pub spec: NetworkSpec,
     pub driver: String,
-    /// It must be there already.
+    /// Whether it must already exist.
     pub external: bool,
 }
 
@@ -56,28 +56,28 @@ pub struct StackNetwork {
 pub struct StackFile {
     pub name: String,
     pub labels: Labels,
-    /// `None` where it must be there already, or where a driver has it.
+    /// `None` if it is external or provided by a driver.
     pub data: Option<Payload>,
-    /// It must be there already.
+    /// Whether it must already exist.
     pub external: bool,
-    /// What fetches a secret.
+    /// The secret driver.
     pub driver: Option<String>,
     pub driver_opts: Labels,
     pub template_driver: Option<String>,
 }
 
-/// What all parts of a stack share.
+/// The context that all parts of a stack share.
 struct Scope<'a> {
     stack: &'a str,
     variables: &'a Variables,
     /// See [`Project::contents`].
     contents: &'a BTreeMap<String, String>,
-    shelf: &'a Shelf<'a>,
+    file_set: &'a FileSet<'a>,
     /// How many more bytes of env and label files may be read. Every service may name the same one.
-    room: Cell<usize>,
+    budget: Cell<usize>,
     findings: &'a Findings,
     left_out: &'a BTreeSet<String>,
-    /// By their names in the file.
+    /// Keyed by their names in the file.
     volumes: BTreeMap<String, VolumeDefinition>,
     networks: BTreeMap<String, StackNetwork>,
     secrets: BTreeMap<String, StackFile>,
@@ -97,28 +97,29 @@ impl Scope<'_> {
     /// Counts a file that a service names towards the limit. A missing file is empty.
     fn counted<'b>(&self, bytes: Option<&'b [u8]>, fields: &Fields<'_>) -> &'b [u8] {
         let bytes = bytes.unwrap_or_default();
-        let Some(left) = self.room.get().checked_sub(bytes.len()) else {
+        let Some(left) = self.budget.get().checked_sub(bytes.len()) else {
             fields.error(format!(
-                "the env and label files have more than {MOST_BYTES} bytes together, each counted as often as it is named"
+                "the env and label files exceed {MAX_BYTES} bytes in total, counting each file once per \
+                 reference"
             ));
             return &[];
         };
-        self.room.set(left);
+        self.budget.set(left);
         bytes
     }
 
-    /// Labels with the stack's own.
+    /// Adds the stack's namespace label.
     fn labelled(&self, mut labels: Labels) -> Labels {
         labels.insert(NAMESPACE.to_owned(), self.stack.to_owned());
         labels
     }
 }
 
-/// Converts a loaded project; what is wrong is in `findings`.
+/// Converts a loaded project and reports problems to `findings`.
 pub(crate) fn convert(
     stack: &str,
     project: Project,
-    shelf: &Shelf<'_>,
+    file_set: &FileSet<'_>,
     findings: &Findings,
 ) -> Stack {
     let Project {
@@ -131,13 +132,13 @@ pub(crate) fn convert(
     let version = top.take("version");
     // The name on the command line takes precedence.
     drop(top.take("name"));
-    top.without_effect(&[("models", "swarmr runs no language models")]);
+    top.warn_ignored(&[("models", "models are not supported")]);
     let mut scope = Scope {
         stack,
         variables: &variables,
         contents: &contents,
-        room: Cell::new(MOST_BYTES),
-        shelf,
+        budget: Cell::new(MAX_BYTES),
+        file_set,
         findings,
         left_out: &left_out,
         volumes: BTreeMap::new(),
@@ -169,7 +170,7 @@ pub(crate) fn convert(
     }
     let mut services = top.named("services");
     if services.is_empty() && !findings.any_error() {
-        top.error("there is no service in it: want \"services\" with at least one");
+        top.error("no services are defined: expected at least one under \"services\"");
     }
     scope.services = services.iter().map(|(name, _)| name.clone()).collect();
     scope.run_once = services
@@ -183,10 +184,10 @@ pub(crate) fn convert(
         .into_iter()
         .map(|(name, fields)| service::service(&scope, &name, fields, &mut used))
         .collect();
-    if let Some(circle) = extension::circle(&services) {
+    if let Some(cycle) = extension::cycle(&services) {
         let message = format!(
-            "services wait for each other in a circle: {}",
-            circle.join(", ")
+            "dependency cycle between services: {}",
+            cycle.join(", ")
         );
         findings.error(&place, "services", message);
     }

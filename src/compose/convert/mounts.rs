@@ -1,4 +1,4 @@
-//! Volumes, binds and memory that containers mount.
+//! Converts volume, bind and tmpfs mounts.
 
 use serde::Serialize;
 use serde_json::{Map, Value, json};
@@ -30,11 +30,11 @@ pub(super) fn definition(
     let own_name = fields.text("name");
     let is_allowed = |char: char| char.is_ascii_alphanumeric() || "._-".contains(char);
     if own_name.is_none() && !external && !name.chars().all(is_allowed) {
-        fields.error("want a name of letters, digits, '.', '_' and '-'");
+        fields.error("expected a name of letters, digits, '.', '_' and '-'");
     }
     if external {
-        let reason = "an external volume exists already";
-        fields.without_effect(&[
+        let reason = "the volume is external";
+        fields.warn_ignored(&[
             ("driver", reason),
             ("driver_opts", reason),
             ("labels", reason),
@@ -101,7 +101,7 @@ fn mount(scope: &Scope<'_>, mut fields: Fields<'_>) -> Mount {
         ..Mount::default()
     };
     if mount.target.is_empty() {
-        fields.error("want a \"target\": the path inside the container");
+        fields.error("\"target\" is required: the path inside the container");
     }
     if let Some(consistency) = fields.text("consistency") {
         mount
@@ -128,8 +128,8 @@ fn mount(scope: &Scope<'_>, mut fields: Fields<'_>) -> Mount {
         {
             options.insert(option.to_owned(), json!(true));
         }
-        bind.without_effect(&[("selinux", "engines are not told of SELinux labels")]);
-        belongs(&bind, kind, "bind");
+        bind.warn_ignored(&[("selinux", "SELinux labels are not passed to the engine")]);
+        check_mount_type(&bind, kind, "bind");
         bind.end();
     }
     if let Some(mut volume) = fields.inner("volume") {
@@ -145,7 +145,7 @@ fn mount(scope: &Scope<'_>, mut fields: Fields<'_>) -> Mount {
             "Labels",
             (!labels.is_empty()).then_some(labels),
         );
-        belongs(&volume, kind, "volume");
+        check_mount_type(&volume, kind, "volume");
         volume.end();
     }
     if let Some(mut tmpfs) = fields.inner("tmpfs") {
@@ -155,12 +155,12 @@ fn mount(scope: &Scope<'_>, mut fields: Fields<'_>) -> Mount {
             tmpfs.amount("size", parse::bytes),
         );
         put(&mut options, "Mode", file_mode(&mut tmpfs));
-        belongs(&tmpfs, kind, "tmpfs");
+        check_mount_type(&tmpfs, kind, "tmpfs");
         tmpfs.end();
     }
     if let Some(mut image) = fields.inner("image") {
         put(&mut options, "Subpath", image.text("subpath"));
-        belongs(&image, kind, "image");
+        check_mount_type(&image, kind, "image");
         image.end();
     }
     let defined = scope
@@ -170,7 +170,7 @@ fn mount(scope: &Scope<'_>, mut fields: Fields<'_>) -> Mount {
     let (pin, bare_engine) = extension(&mut fields);
     match bare_engine {
         Some(_) if kind != "bind" => fields.error(format!(
-            "x-swarmr.bare_engine is for mounts of the type bind, and this is a {kind}"
+            "x-swarmr.bare_engine applies only to mounts of type bind, not {kind}"
         )),
         Some(true) => mount.set_bare_engine(),
         _ => {}
@@ -178,7 +178,7 @@ fn mount(scope: &Scope<'_>, mut fields: Fields<'_>) -> Mount {
     let pin = pin.or_else(|| defined?.pin);
     if pin.is_some() && kind != "volume" {
         fields.error(format!(
-            "x-swarmr.pin is for mounts of the type volume, and this is a {kind}"
+            "x-swarmr.pin applies only to mounts of type volume, not {kind}"
         ));
     }
     if kind == "volume" && !mount.source.is_empty() {
@@ -202,10 +202,10 @@ fn mount(scope: &Scope<'_>, mut fields: Fields<'_>) -> Mount {
     mount
 }
 
-fn belongs(fields: &Fields<'_>, kind: &str, own: &str) {
+fn check_mount_type(fields: &Fields<'_>, kind: &str, own: &str) {
     if kind != own {
         fields.error(format!(
-            "these options are for mounts of the type {own}, and this is a {kind}"
+            "these options apply only to mounts of type {own}, not {kind}"
         ));
     }
 }
@@ -216,7 +216,7 @@ fn put(options: &mut Map<String, Value>, key: &str, value: Option<impl Serialize
     }
 }
 
-/// A volume of the stack, or one that is there already.
+/// Resolves a named volume, which belongs to the stack or is external.
 fn named(
     scope: &Scope<'_>,
     fields: &Fields<'_>,
@@ -225,7 +225,8 @@ fn named(
 ) {
     let Some(volume) = scope.volumes.get(&mount.source) else {
         fields.error(format!(
-            "there is no volume {:?} under the file's own \"volumes\": define it there, or begin a path with ./ or /",
+            "volume {:?} is not defined in the top-level \"volumes\": define it there, or start a path with \
+             ./ or /",
             mount.source
         ));
         return;

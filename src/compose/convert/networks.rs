@@ -1,4 +1,4 @@
-//! Networks, and how services are on them.
+//! Converts networks and the services' attachments to them.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use swarmr_spec::service::NetworkAttachmentConfig;
 use super::{Scope, StackNetwork};
 use crate::fields::Fields;
 
-/// The network of services that name none.
+/// The network of services that list none.
 const DEFAULT: &str = "default";
 const OVERLAY: &str = "overlay";
 
@@ -19,7 +19,7 @@ pub(super) fn definition(scope: &Scope<'_>, name: &str, mut fields: Fields<'_>) 
     let own_name = fields.text("name");
     let mut driver = fields.text("driver").unwrap_or_else(|| OVERLAY.to_owned());
     if driver == "bridge" {
-        let message = "the driver bridge is for one machine: the network is an overlay network";
+        let message = "the bridge driver is limited to one host: using an overlay network instead";
         scope.findings.warn(fields.place(), fields.at(), message);
         OVERLAY.clone_into(&mut driver);
     }
@@ -44,7 +44,7 @@ pub(super) fn definition(scope: &Scope<'_>, name: &str, mut fields: Fields<'_>) 
         external,
     };
     if fields.truth("enable_ipv4") == Some(false) {
-        fields.error("a network has addresses of IPv4 always: leave enable_ipv4 away");
+        fields.error("IPv4 cannot be disabled: remove enable_ipv4");
     }
     fields.end();
     network
@@ -59,15 +59,15 @@ fn ipam(mut fields: Fields<'_>) -> Ipam {
             gateway: subnet.text("gateway").unwrap_or_default(),
             ip_range: subnet.text("ip_range").unwrap_or_default(),
         });
-        subnet.without_effect(&[("aux_addresses", "addresses are given to tasks only")]);
+        subnet.warn_ignored(&[("aux_addresses", "addresses are assigned only to tasks")]);
         subnet.end();
     }
-    fields.without_effect(&[("options", "the driver has none")]);
+    fields.warn_ignored(&[("options", "the IPAM driver has no options")]);
     fields.end();
     Ipam { driver, config }
 }
 
-/// The networks of a service; their names in the file go to `used`.
+/// Converts a service's network attachments and adds the networks' names in the file to `used`.
 pub(super) fn attachments(
     scope: &Scope<'_>,
     service: &str,
@@ -78,7 +78,7 @@ pub(super) fn attachments(
     for (name, mut network) in fields.named("networks") {
         if name != DEFAULT && !scope.networks.contains_key(&name) {
             network.error(
-                "there is no such network under the file's own \"networks\": define it there",
+                "the network is not defined in the top-level \"networks\": define it there",
             );
             continue;
         }
@@ -90,7 +90,7 @@ pub(super) fn attachments(
             driver_opts: network.pairs("driver_opts"),
         });
         used.insert(name);
-        network.without_effect(&[
+        network.warn_ignored(&[
             ("ipv4_address", "tasks get their addresses from the cluster"),
             ("ipv6_address", "tasks get their addresses from the cluster"),
             (
@@ -98,7 +98,7 @@ pub(super) fn attachments(
                 "tasks get their addresses from the cluster",
             ),
             ("mac_address", "tasks get their addresses from the cluster"),
-            ("interface_name", "devices are named by the cluster"),
+            ("interface_name", "the cluster assigns interface names"),
             ("priority", "the cluster orders the networks"),
             ("gw_priority", "the cluster orders the networks"),
         ]);
@@ -122,18 +122,19 @@ pub(super) fn attachments(
     attachments
 }
 
-/// `network_mode`, where it names a network that every node has. What is meant for one machine is told.
+/// Returns `network_mode` if it is `host` or `none`. Warns about modes that work only on a single
+/// host.
 fn mode(scope: &Scope<'_>, fields: &mut Fields<'_>, is_alone: bool) -> Option<String> {
     let mode = fields.unless_empty("network_mode").text("network_mode")?;
     if !matches!(mode.as_str(), "host" | "none") {
         let message = format!(
-            "the network_mode {mode} is for one machine: the service is on the stack's networks"
+            "network_mode {mode} is limited to one host: using the stack's networks instead"
         );
         scope.findings.warn(fields.place(), fields.at(), message);
         return None;
     }
     if !is_alone {
-        fields.error("\"network_mode\" and \"networks\" exclude each other: remove one of them");
+        fields.error("\"network_mode\" and \"networks\" are mutually exclusive: remove one of them");
     }
     is_alone.then_some(mode)
 }
@@ -143,7 +144,7 @@ fn target(scope: &Scope<'_>, name: &str) -> String {
     known.map_or_else(|| scope.scoped(name), |network| network.spec.name.clone())
 }
 
-/// A network that services are on; the default one need not be defined.
+/// Returns a network that services use. The default network needs no definition.
 pub(super) fn used(scope: &Scope<'_>, name: &str) -> StackNetwork {
     let known = scope.networks.get(name).cloned();
     known.unwrap_or_else(|| StackNetwork {

@@ -15,18 +15,18 @@ use crate::fields::Fields;
 pub(super) fn publish(spec: &mut ServiceSpec, service: &mut Fields<'_>) {
     let mut ports = BTreeMap::new();
     for fields in service.maps("ports") {
-        let asked = port(fields);
+        let request = port(fields);
         let PortConfig {
             published_port,
             target_port,
             protocol,
             publish_mode,
             ..
-        } = asked.port;
+        } = request.port;
         let is_host = publish_mode == PublishMode::Host;
         match ports.entry((published_port, target_port, protocol, is_host)) {
-            Entry::Vacant(entry) => drop(entry.insert(asked)),
-            Entry::Occupied(mut entry) => add_address(entry.get_mut(), asked, service),
+            Entry::Vacant(entry) => drop(entry.insert(request)),
+            Entry::Occupied(mut entry) => add_address(entry.get_mut(), request, service),
         }
     }
     let mut networks = spec
@@ -37,16 +37,16 @@ pub(super) fn publish(spec: &mut ServiceSpec, service: &mut Fields<'_>) {
     if let Some(network) = networks.find(|it| ["host", "none"].contains(it))
         && ports.keys().any(|(.., is_host)| !is_host)
     {
-        service.warn(format!("ports: without effect on the network {network}"));
+        service.warn(format!("ports: ignored on network {network}"));
         ports.retain(|(.., is_host), _| *is_host);
     }
     ports.values().for_each(|port| spec.publish_anew(port));
 }
 
 /// Adds another entry for the same port. Compose keeps addresses that overlap, and then cannot bind them.
-fn add_address(known: &mut PortAsked, asked: PortAsked, service: &Fields<'_>) {
+fn add_address(known: &mut PortAsked, request: PortAsked, service: &Fields<'_>) {
     let addresses = &mut known.extension.host_ips;
-    let new = asked.extension.host_ips.first().copied();
+    let new = request.extension.host_ips.first().copied();
     let before = addresses.len();
     let is_replaced = match new {
         // It is published on every address already.
@@ -63,7 +63,7 @@ fn add_address(known: &mut PortAsked, asked: PortAsked, service: &Fields<'_>) {
     addresses.extend(new);
     if is_replaced {
         let address = new.map_or_else(|| "all addresses".to_owned(), |it| it.to_string());
-        let port = asked.port.published_port;
+        let port = request.port.published_port;
         service.warn(format!(
             "ports: the entry for port {port} on {address} replaces an earlier one that overlaps with it"
         ));
@@ -89,14 +89,14 @@ fn port(mut fields: Fields<'_>) -> PortAsked {
         publish_mode: fields.word("mode", &modes).unwrap_or_default(),
     };
     let host_ip = fields.unless_empty("host_ip").parsed("host_ip", |text| {
-        let wrong = |_| format!("want an address of a node: got {text:?}");
+        let wrong = |_| format!("expected a node IP address, got {text:?}");
         text.parse::<IpAddr>().map_err(wrong)
     });
     let extension = PortExtension {
         host_ips: host_ip.into_iter().collect(),
         ..PortExtension::about(&port)
     };
-    fields.without_effect(&[("app_protocol", "nothing here depends on it")]);
+    fields.warn_ignored(&[("app_protocol", "swarmr does not use it")]);
     fields.end();
     PortAsked { port, extension }
 }

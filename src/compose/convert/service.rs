@@ -1,4 +1,4 @@
-//! One service.
+//! Converts one service.
 
 use std::collections::BTreeSet;
 
@@ -11,31 +11,31 @@ use crate::fields::Fields;
 use crate::finding::Findings;
 use crate::node::{Node, Value};
 
-/// Keys that the Compose Specification has and a cluster cannot follow.
-const WITHOUT_EFFECT: &[(&str, &str)] = &[
+/// Keys of the Compose Specification that a cluster cannot honour, each with the reason or a hint.
+const IGNORED_KEYS: &[(&str, &str)] = &[
     ("cpu_count", "use deploy.resources.limits.cpus"),
     ("cpu_percent", "use deploy.resources.limits.cpus"),
-    ("credential_spec", "it is for Windows"),
-    ("domainname", "containers have the names of their services"),
+    ("credential_spec", "it applies only to Windows"),
+    ("domainname", "containers are resolved by service name"),
     (
         "external_links",
         "services on one network find each other by name",
     ),
     ("links", "services on one network find each other by name"),
     ("mac_address", "tasks get their addresses from the cluster"),
-    ("models", "swarmr runs no language models"),
+    ("models", "models are not supported"),
     ("post_start", "lifecycle hooks are not supported"),
     ("pre_stop", "lifecycle hooks are not supported"),
     ("pre_start", "use x-swarmr.init_containers"),
-    ("provider", "services are containers"),
+    ("provider", "provider services are not supported"),
     ("pull_policy", "tags are resolved at each deployment"),
     ("pull_refresh_after", "tags are resolved at each deployment"),
     ("use_api_socket", "mount the socket instead"),
     (
         "volume_driver",
-        "name the driver under the file's own \"volumes\"",
+        "set the driver in the top-level \"volumes\"",
     ),
-    ("volumes_from", "name the volumes themselves"),
+    ("volumes_from", "list the volumes explicitly"),
 ];
 
 /// Keys that a cluster has no use for, and whose absence changes nothing in the container.
@@ -59,11 +59,11 @@ pub(super) fn summarize_harmless_keys(services: &mut [(String, Fields<'_>)], fin
     }
     if let Some(place) = first {
         let keys = Vec::from_iter(keys).join(", ");
-        findings.warn(&place, "", format!("without effect in a cluster: {keys}"));
+        findings.warn(&place, "", format!("ignored in a cluster: {keys}"));
     }
 }
 
-/// Converts one service; the networks it is on go to `used`.
+/// Converts one service and adds its networks to `used`.
 pub(super) fn service(
     scope: &Scope<'_>,
     name: &str,
@@ -105,13 +105,13 @@ pub(super) fn service(
     if scope.run_once.contains(name) {
         deploy::run_once(&mut spec, &fields);
     }
-    heed_labels(&mut spec, &deploy);
-    fields.without_effect(WITHOUT_EFFECT);
-    // Secrets and configs get their ids when they are made.
+    apply_autoscale_labels(&mut spec, &deploy);
+    fields.warn_ignored(IGNORED_KEYS);
+    // Secrets and configs get their IDs only when they are created.
     let mut presumed = spec.clone();
     presumed.task_template.container_spec.presume_files();
     for problem in validate(&presumed) {
-        // What has no image was told so already.
+        // A missing image has already been reported.
         if !(problem.field.ends_with(".Image")
             && spec.task_template.container_spec.image.is_empty())
         {
@@ -129,14 +129,14 @@ pub(super) fn service(
     spec
 }
 
-/// A service may scale as its labels say, which Docker's own tools let through.
-fn heed_labels(spec: &mut ServiceSpec, deploy: &Fields<'_>) {
+/// Applies the autoscaling labels, which Docker's own tools pass through.
+fn apply_autoscale_labels(spec: &mut ServiceSpec, deploy: &Fields<'_>) {
     let own = spec.autoscale().cloned();
     if let Err(error) = spec.heed_autoscale_labels(&Labels::new()) {
         deploy.error(format!("labels: {error}"));
     }
     if own.is_some() && spec.autoscale() != own.as_ref() {
-        deploy.error("labels: x-swarmr.autoscale says otherwise: keep one of the two");
+        deploy.error("labels: the autoscaling labels conflict with x-swarmr.autoscale: remove one of them");
     }
 }
 

@@ -6,7 +6,7 @@ use swarmr_spec::{ServiceSpec, parse};
 
 use crate::fields::Fields;
 
-/// What every tmpfs mount is by default.
+/// The default options of a tmpfs mount.
 const DEFAULTS: [&str; 4] = ["rw", "noexec", "nosuid", "nodev"];
 /// Options that the engine accepts in `HostConfig.Tmpfs`, but not in a mount.
 const ENGINE_OPTIONS: [&str; 24] = [
@@ -37,7 +37,7 @@ const ENGINE_OPTIONS: [&str; 24] = [
 ];
 
 enum Tmpfs {
-    /// What Docker's own client deploys, and its tools can show.
+    /// An ordinary mount, which Docker's client also deploys and its tools can show.
     Mount(Mount),
     /// A target with options that a mount cannot express.
     Engine(String, String),
@@ -70,7 +70,7 @@ fn tmpfs(text: &str) -> Result<Tmpfs, String> {
             }
             Some(("mode", mode)) => {
                 let mode = u32::from_str_radix(mode, 8)
-                    .map_err(|_| format!("want an octal mode: got {mode:?}"))?;
+                    .map_err(|_| format!("expected an octal mode, got {mode:?}"))?;
                 options.insert("Mode".to_owned(), json!(mode));
             }
             None if option == "ro" => read_only = true,
@@ -80,7 +80,7 @@ fn tmpfs(text: &str) -> Result<Tmpfs, String> {
             }
             _ => {
                 return Err(format!(
-                    "the option {option:?} is not known: want an option of tmpfs, such as size=, mode=, uid=, exec or ro"
+                    "unknown option {option:?}: expected a tmpfs option such as size=, mode=, uid=, exec or ro"
                 ));
             }
         }
@@ -102,7 +102,7 @@ fn tmpfs(text: &str) -> Result<Tmpfs, String> {
     Ok(Tmpfs::Mount(mount))
 }
 
-/// The kernel takes it as a share of the node's memory.
+/// The kernel interprets it as a percentage of the node's memory.
 fn is_percentage(size: &str) -> bool {
     size.strip_suffix('%')
         .is_some_and(|it| it.parse::<u32>().is_ok())

@@ -1,4 +1,4 @@
-//! Lists that are written as maps or as one text, and the other way round.
+//! Normalizes values that may be written as a list, a map or a string.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use swarmr_spec::parse;
 use crate::finding::Findings;
 use crate::node::{Entry, Node, Place, Value};
 
-/// `[A=1, B]` is `{A: 1, B: null}`. Values are texts from here on.
+/// `[A=1, B]` is `{A: 1, B: null}`. All values become strings.
 pub(super) fn pairs_to_map(node: &mut Node, at: &str, findings: &Findings) {
     match &mut node.value {
         Value::Map(entries) => {
@@ -21,7 +21,7 @@ pub(super) fn pairs_to_map(node: &mut Node, at: &str, findings: &Findings) {
             let mut entries: Vec<Entry> = Vec::new();
             for item in items {
                 let Some(text) = item.as_text() else {
-                    let message = format!("want NAME=VALUE: got {}", item.kind());
+                    let message = format!("expected NAME=VALUE, got {}", item.kind());
                     findings.error(&item.place, at, message);
                     continue;
                 };
@@ -31,7 +31,7 @@ pub(super) fn pairs_to_map(node: &mut Node, at: &str, findings: &Findings) {
                 };
                 entries.push(Entry::new(key, value));
             }
-            // The last one counts, as it does in an environment.
+            // The last entry wins, as in an environment.
             let mut seen = BTreeSet::new();
             entries.reverse();
             entries.retain(|entry| seen.insert(entry.key.clone()));
@@ -48,7 +48,7 @@ pub(super) fn names_to_map(node: &mut Node, at: &str, findings: &Findings) {
     list_to_map(node, at, findings, |place| Node::new(place, Value::Null));
 }
 
-/// `[a, b]` is `{a: …, b: …}` with what each stands for.
+/// `[a, b]` is `{a: …, b: …}` with values from `value`.
 pub(super) fn list_to_map(
     node: &mut Node,
     at: &str,
@@ -65,7 +65,7 @@ pub(super) fn list_to_map(
                     Some(name) if !seen.insert(name) => {}
                     Some(name) => entries.push(Entry::new(name, value(&item.place))),
                     None => {
-                        let message = format!("want a name: got {}", item.kind());
+                        let message = format!("expected a name, got {}", item.kind());
                         findings.error(&item.place, at, message);
                     }
                 }
@@ -84,7 +84,7 @@ pub(crate) fn one_to_list(node: &mut Node) {
     }
 }
 
-/// A command in one text is split as a shell splits it.
+/// Splits a command string into words, as a shell does.
 pub(super) fn words_to_list(node: &mut Node, at: &str, findings: &Findings) {
     let Some(text) = node.as_text() else { return };
     match parse::words(text) {
@@ -131,7 +131,7 @@ fn wrong(node: &mut Node, at: &str, allowed: &str, findings: &Findings) {
     findings.error(
         &node.place,
         at,
-        format!("want {allowed}: got {}", node.kind()),
+        format!("expected {allowed}, got {}", node.kind()),
     );
     node.value = Value::Null;
 }

@@ -1,5 +1,6 @@
-//! The short forms of the Compose Specification written out, so that merging and reading know one
-//! form of each key. Paths become absolute here, for only here is known whose file they stand in.
+//! Expands the short syntax of the Compose Specification, so that merging and conversion see one
+//! form of each key. Paths become absolute here, because later stages do not know their source
+//! file.
 
 mod lists;
 mod paths;
@@ -16,7 +17,7 @@ use lists::{hosts_to_list, list_to_map, names_to_map, pairs_to_map, words_to_lis
 pub(crate) use lists::one_to_list;
 pub use paths::Folder;
 
-/// Keys whose short forms cannot be taken apart while they have variables.
+/// Keys whose short syntax cannot be parsed before interpolation.
 const PARSED: [&str; 8] = [
     "command",
     "devices",
@@ -27,7 +28,7 @@ const PARSED: [&str; 8] = [
     "security_opt",
     "volumes",
 ];
-/// Lists that hold each thing once.
+/// Lists without duplicates.
 const UNIQUE: [&str; 10] = [
     "configs",
     "devices",
@@ -41,9 +42,9 @@ const UNIQUE: [&str; 10] = [
     "volumes",
 ];
 
-/// What the short forms of one file depend on.
+/// The context for expanding one file.
 struct Context<'a> {
-    /// Where relative paths begin.
+    /// The base directory of relative paths.
     folder: &'a Folder,
     is_interpolated: bool,
     findings: &'a Findings,
@@ -51,8 +52,8 @@ struct Context<'a> {
     ports_left: usize,
 }
 
-/// Writes a whole file out; `folder` is where its relative paths begin.
-pub(crate) fn write_out(
+/// Expands the short syntax in a whole file. `folder` is the base of its relative paths.
+pub(crate) fn normalize(
     file: &mut Node,
     folder: &Folder,
     is_interpolated: bool,
@@ -62,7 +63,7 @@ pub(crate) fn write_out(
         folder,
         is_interpolated,
         findings,
-        ports_left: ports::MOST,
+        ports_left: ports::MAX_PORTS,
     };
     for section in ["services", "networks", "volumes", "secrets", "configs"] {
         let entries = file.get_mut(section).and_then(Node::as_map_mut);
@@ -106,8 +107,8 @@ fn service(service: &mut Node, at: &str, context: &mut Context<'_>) {
             }
             "security_opt" => each(node, |item| profile(item, folder)),
             "secrets" | "configs" => each(node, |item| text_to_map(item, "source")),
-            "ports" => ports::write_out(node, &at, &mut context.ports_left, findings),
-            "volumes" => volumes::write_out(node, &at, folder, findings),
+            "ports" => ports::normalize(node, &at, &mut context.ports_left, findings),
+            "volumes" => volumes::normalize(node, &at, folder, findings),
             "devices" => each(node, |item| device(item, &at, findings)),
             "ulimits" => {
                 for entry in node.as_map_mut().into_iter().flatten() {
@@ -158,7 +159,7 @@ fn resource(resource: &mut Node, at: &str, context: &Context<'_>) {
     context
         .folder
         .resolve(file.filter(|it| context.is_interpolated || !it.has_dollar()));
-    // `external: {name: x}` is how former versions wrote `external: true` and `name: x`.
+    // `external: {name: x}` is the legacy form of `external: true` with `name: x`.
     let name = resource.get_mut("external").and_then(|external| {
         let name = external.take("name")?;
         external.value = Node::plain(&external.place, "true").value;
@@ -167,7 +168,7 @@ fn resource(resource: &mut Node, at: &str, context: &Context<'_>) {
     let Some(name) = name else { return };
     if let Some(own) = resource.get("name") {
         if own.as_text() != name.as_text() {
-            let message = "external.name is without effect, because \"name\" differs from it";
+            let message = "external.name is ignored, because \"name\" differs from it";
             findings.warn(&name.place, at, message);
         }
     } else if let Some(entries) = resource.as_map_mut() {
@@ -189,7 +190,7 @@ fn each(node: &mut Node, change: impl Fn(&mut Node)) {
     }
 }
 
-/// A text alone is the value of `key`.
+/// Wraps a string in a map, as the value of `key`.
 pub(crate) fn text_to_map(node: &mut Node, key: &str) {
     if node.as_text().is_some() {
         let text = node.clone();
@@ -209,7 +210,7 @@ fn device(node: &mut Node, at: &str, findings: &Findings) {
         [source, target, permissions] => (*source, *target, *permissions),
         _ => {
             let message =
-                format!("the device {text:?} is not valid: want PATH[:TARGET][:PERMISSIONS]");
+                format!("invalid device {text:?}: expected PATH[:TARGET][:PERMISSIONS]");
             findings.error(&node.place, at, message);
             (parts[0], parts[0], "rwm")
         }
@@ -229,7 +230,7 @@ pub(crate) fn is_cdi_name(text: &str) -> bool {
     parts.is_some_and(|(vendor, class)| !vendor.is_empty() && !class.is_empty())
 }
 
-/// Makes the path absolute that a profile of seccomp is read from.
+/// Makes the path of a seccomp profile absolute.
 fn profile(option: &mut Node, folder: &Folder) {
     if let Value::Text { text, .. } = &mut option.value
         && let Some(file) = parse::seccomp_file(text)

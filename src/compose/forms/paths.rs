@@ -1,8 +1,8 @@
-//! Where relative paths begin.
+//! Resolves relative paths.
 
 use crate::node::{Node, Value};
 
-/// The folder of a file, and what `~` stands for.
+/// A base directory, and the home directory that `~` expands to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Folder {
     /// An absolute path.
@@ -11,7 +11,7 @@ pub struct Folder {
 }
 
 impl Folder {
-    /// Another folder, as written in a file of this one.
+    /// Resolves a directory relative to this one.
     #[must_use]
     pub fn inside(&self, path: &str) -> Self {
         Self {
@@ -20,7 +20,7 @@ impl Folder {
         }
     }
 
-    /// The folder that a file lies in.
+    /// Returns the directory that contains `file`.
     #[must_use]
     pub fn of_file(&self, file: &str) -> Self {
         let file = self.absolute(file);
@@ -28,7 +28,7 @@ impl Folder {
         self.inside(if end == 0 { "/" } else { &file[..end] })
     }
 
-    /// A path without `.` and `..`, from the root on.
+    /// Returns the absolute path, without `.` and `..`.
     pub fn absolute(&self, path: &str) -> String {
         let home = path
             .strip_prefix('~')
@@ -49,7 +49,7 @@ impl Folder {
         format!("/{}", parts.join("/"))
     }
 
-    /// Makes the path absolute that a key holds.
+    /// Makes the path in `node` absolute.
     pub fn resolve(&self, node: Option<&mut Node>) {
         if let Some(Value::Text { text, .. }) = node.map(|node| &mut node.value) {
             *text = self.absolute(text);

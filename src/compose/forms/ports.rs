@@ -1,4 +1,4 @@
-//! `ports`: a text, or a map, for each.
+//! Expands `ports`, whose entries are strings or maps.
 
 use std::net::Ipv6Addr;
 
@@ -8,18 +8,18 @@ use swarmr_spec::service::Protocol;
 use crate::finding::Findings;
 use crate::node::{Entry, Node, Value};
 
-/// The most ports of one file. A few lines with ranges could otherwise fill the memory.
-pub(super) const MOST: usize = 200_000;
+/// Maximum number of ports per file. A few lines with ranges could otherwise exhaust memory.
+pub(super) const MAX_PORTS: usize = 200_000;
 
 /// Each port becomes a map; a range becomes several.
-pub(super) fn write_out(node: &mut Node, at: &str, left: &mut usize, findings: &Findings) {
+pub(super) fn normalize(node: &mut Node, at: &str, left: &mut usize, findings: &Findings) {
     let Value::List(items) = &mut node.value else {
         return;
     };
     let mut ports = Vec::new();
     for item in std::mem::take(items) {
         if *left == 0 {
-            let message = format!("the file has more than {MOST} ports, those of ranges included");
+            let message = format!("the file has more than {MAX_PORTS} ports after expanding ranges");
             findings.error(&node.place, at, message);
             break;
         }
@@ -33,7 +33,7 @@ pub(super) fn write_out(node: &mut Node, at: &str, left: &mut usize, findings: &
     *items = ports;
 }
 
-/// The protocol may be in capitals, and `published` may be a range.
+/// The protocol may be in upper case, and `published` may be a range.
 fn long(mut node: Node, at: &str, findings: &Findings) -> Vec<Node> {
     if let Some(Value::Text { text, .. }) = node.get_mut("protocol").map(|it| &mut it.value) {
         text.make_ascii_lowercase();
@@ -62,7 +62,7 @@ fn long(mut node: Node, at: &str, findings: &Findings) -> Vec<Node> {
 }
 
 fn short(text: &str, node: &Node, at: &str, findings: &Findings) -> Vec<Node> {
-    // Compose also reads an empty address, and one of IPv6 without brackets.
+    // Compose also accepts an empty address, and an IPv6 address without brackets.
     let usual = match text.rsplitn(3, ':').collect::<Vec<_>>()[..] {
         [target, published, ""] => format!("{published}:{target}"),
         [target, published, address] if address.parse::<Ipv6Addr>().is_ok() => {
@@ -71,9 +71,9 @@ fn short(text: &str, node: &Node, at: &str, findings: &Findings) -> Vec<Node> {
         _ => text.to_owned(),
     };
     match parse::port(&usual) {
-        Ok(ports) => ports.0.iter().map(|asked| written(asked, node)).collect(),
+        Ok(ports) => ports.0.iter().map(|request| written(request, node)).collect(),
         Err(error) => {
-            let message = format!("the port {text:?} is not valid: want {}", error.allowed);
+            let message = format!("invalid port {text:?}: expected {}", error.allowed);
             findings.error(&node.place, at, message);
             Vec::new()
         }

@@ -1,4 +1,4 @@
-//! `volumes` of a service: a text, or a map, for each.
+//! Expands a service's `volumes`, whose entries are strings or maps.
 
 use super::Folder;
 use super::lists::pairs_to_map;
@@ -11,7 +11,7 @@ const PROPAGATIONS: [&str; 6] = [
 /// `nocopy` is ignored on a bind mount only.
 const IGNORED: [&str; 6] = ["z", "Z", "cached", "delegated", "consistent", "nocopy"];
 
-pub(super) fn write_out(node: &mut Node, at: &str, folder: &Folder, findings: &Findings) {
+pub(super) fn normalize(node: &mut Node, at: &str, folder: &Folder, findings: &Findings) {
     let Value::List(items) = &mut node.value else {
         return;
     };
@@ -48,7 +48,7 @@ fn long(node: &mut Node, at: &str, folder: &Folder, findings: &Findings) -> Resu
 fn refuse_windows_path(text: &str) -> Result<(), String> {
     match text.as_bytes() {
         [b'a'..=b'z' | b'A'..=b'Z', b':', b'\\' | b'/', ..] | [b'\\', b'\\', ..] => Err(format!(
-            "{text:?} has a Windows path, but nodes run Linux: give the path on the node"
+            "{text:?} has a Windows path, but nodes run Linux: use the path on the node"
         )),
         _ => Ok(()),
     }
@@ -82,7 +82,7 @@ fn short(
         [source, target, options] => (*source, *target, *options),
         _ => {
             return Err(format!(
-                "the volume {text:?} is not valid: want [SOURCE:]TARGET[:OPTION,...]"
+                "invalid volume {text:?}: expected [SOURCE:]TARGET[:OPTION,...]"
             ));
         }
     };
@@ -94,7 +94,7 @@ fn short(
         entries.push(entry("source", source));
     }
     entries.push(entry("target", target));
-    // Of options that contradict each other, the last one counts.
+    // If options conflict, the last one wins.
     let (mut read_only, mut settings) = (false, None);
     for option in options.split(',').filter(|option| !option.is_empty()) {
         let is_propagation = PROPAGATIONS.contains(&option);
@@ -106,12 +106,12 @@ fn short(
             }
             _ if is_propagation || IGNORED.contains(&option) => {
                 let message =
-                    format!("the option {option} of the volume {text:?} is without effect");
+                    format!("option {option} of volume {text:?} is ignored");
                 findings.warn(&node.place, at, message);
             }
             _ => {
                 return Err(format!(
-                    "the volume {text:?} has the option {option:?}: want ro, rw, nocopy or one of {}",
+                    "volume {text:?} has the unknown option {option:?}: expected ro, rw, nocopy or one of {}",
                     PROPAGATIONS.join(", ")
                 ));
             }

@@ -2,13 +2,13 @@
 
 use serde_json::{Value, json};
 
-use super::plan::{Fate, Item, Kind, Note, THERE, Wishes};
+use super::plan::{Fate, Item, Kind, Note, EXISTS, Wishes};
 use super::swarm::{File, Swarm};
 
 pub(super) fn configs(old: &Swarm, here: &Swarm) -> Vec<Item> {
     let fate = |config: &File| match find(&here.configs, config) {
-        Some(there) if there.spec.data == config.spec.data => Fate::Stays(THERE.to_owned()),
-        Some(_) => Fate::Stays("there already, with another content, which stays".to_owned()),
+        Some(existing) if existing.spec.data == config.spec.data => Fate::Stays(EXISTS.to_owned()),
+        Some(_) => Fate::Stays("already exists with different content; not changed".to_owned()),
         None => Fate::Made(body(config)),
     };
     let item = |config: &File| Item {
@@ -20,23 +20,23 @@ pub(super) fn configs(old: &Swarm, here: &Swarm) -> Vec<Item> {
     sorted(&old.configs).into_iter().map(item).collect()
 }
 
-pub(super) fn secrets(old: &Swarm, here: &Swarm, wishes: &Wishes) -> Vec<Item> {
+pub(super) fn secrets(old: &Swarm, here: &Swarm, settings: &Wishes) -> Vec<Item> {
     let item = |secret: &File| {
         let name = secret.spec.name.clone();
         let mut notes = Vec::new();
         let fate = if find(&here.secrets, secret).is_some() {
-            Fate::Stays(THERE.to_owned())
-        } else if wishes.contents.contains(&name) {
+            Fate::Stays(EXISTS.to_owned())
+        } else if settings.contents.contains(&name) {
             if let Some(driver) = driver(secret) {
                 notes.push(Note::Dropped(format!(
-                    "the driver {driver}: swarmr keeps the content itself, as it is now"
+                    "secret driver {driver}: swarmr stores the current content itself"
                 )));
             }
             Fate::Made(body(secret))
         } else if let Some(driver) = driver(secret) {
             Fate::LeftOut(format!(
-                "its content comes from the driver {driver}, and swarmr has no drivers of secrets; \
-                 with --secret {name}=FILE it is kept by swarmr itself"
+                "its content comes from the driver {driver}, and swarmr does not support secret drivers; use \
+                 --secret {name}=FILE to store it in swarmr"
             ))
         } else {
             Fate::Lacks([name.clone()].into())

@@ -1,4 +1,4 @@
-//! Plans the migration of services from Docker Swarm. Layer: pure.
+//! Plans the migration of services from Docker Swarm.
 //!
 //! Both clusters serve the same API, so each is represented as a [`Swarm`]. [`plan`] compares them
 //! and decides what happens to each object and why. [`moves`] plans how services switch over while

@@ -48,7 +48,7 @@ pub fn chosen(old: &Swarm, names: &[String]) -> Result<BTreeSet<String>, String>
         let is_known = !meant.is_empty();
         chosen.extend(meant);
         if !is_known && chosen.len() == before {
-            return Err(format!("Docker's Swarm has no service or stack {name}"));
+            return Err(format!("Docker Swarm has no service or stack {name}"));
         }
     }
     Ok(chosen)
@@ -82,7 +82,7 @@ fn reason_to_stop(spec: &ServiceSpec, is_alongside: bool) -> Option<String> {
     }
     let mut ports = spec.ports().iter();
     let port = ports.find(|it| it.publish_mode == PublishMode::Host && it.published_port != 0)?;
-    is_alongside.then(|| format!("port {} of a node can be had once", port.published_port))
+    is_alongside.then(|| format!("only one of them can bind host port {}", port.published_port))
 }
 
 fn ports(service: &Service) -> Vec<u16> {
@@ -116,24 +116,23 @@ impl fmt::Display for Move {
         match &self.stops_first {
             Some(why) => write!(
                 f,
-                "> service {name}: stops in Docker's Swarm, then starts here, for {why}"
+                "> service {name}: stops in Docker Swarm, then starts here, because {why}"
             )?,
             None => write!(
                 f,
-                "> service {name}: starts here, then stops in Docker's Swarm"
+                "> service {name}: starts here, then stops in Docker Swarm"
             )?,
         }
         if !self.ports.is_empty() {
             let ports: Vec<String> = self.ports.iter().map(ToString::to_string).collect();
-            write!(f, "; its published ports come over: {}", listed(&ports))?;
+            write!(f, "; its published ports move with it: {}", listed(&ports))?;
         }
         writeln!(f)?;
         if !self.apart.is_empty() {
             let apart = listed(&self.apart);
             writeln!(
                 f,
-                "    mind: what shares its networks and stays there does not find it by name, nor it \
-                 them: {apart}"
+                "    note: name resolution stops working between it and these services, which stay in Docker Swarm: {apart}"
             )?;
         }
         Ok(())

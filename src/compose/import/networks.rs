@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use swarmr_spec::NetworkSpec;
 use swarmr_spec::network::Subnet;
 
-use super::plan::{Fate, Item, Kind, Note, THERE, Wishes, listed};
+use super::plan::{Fate, Item, Kind, Note, EXISTS, Wishes, listed};
 use super::swarm::{IpamConfig, Network, Swarm};
 
 const SWARM: &str = "swarm";
@@ -14,16 +14,16 @@ const OVERLAY: &str = "overlay";
 /// The option in which Docker stores a network's VXLAN ID. Each cluster assigns its own.
 const NUMBER: &str = "com.docker.network.driver.overlay.vxlanid_list";
 
-pub(super) fn items(old: &Swarm, here: &Swarm, wishes: &Wishes, is_alongside: bool) -> Vec<Item> {
+pub(super) fn items(old: &Swarm, here: &Swarm, settings: &Wishes, is_alongside: bool) -> Vec<Item> {
     let keeps = |subnet: &str| -> Result<(), &'static str> {
         if is_alongside {
-            return Err("which these machines have for Docker's Swarm");
+            return Err("which Docker Swarm uses on these hosts");
         }
-        if !wishes.keeps_subnets && old.pools.may_have_given(subnet) {
-            return Err("from the pool that Docker chooses from (--keep-subnets keeps it)");
+        if !settings.keeps_subnets && old.pools.may_have_given(subnet) {
+            return Err("which is from Docker's default address pool (--keep-subnets keeps it)");
         }
-        match meets(subnet, here) {
-            Some(_) => Err("which a network of the cluster has"),
+        match overlapping(subnet, here) {
+            Some(_) => Err("which overlaps a network of this cluster"),
             None => Ok(()),
         }
     };
@@ -37,7 +37,7 @@ pub(super) fn items(old: &Swarm, here: &Swarm, wishes: &Wishes, is_alongside: bo
     let item = |network: &Network| {
         let mut notes = Vec::new();
         let fate = match refusal(network) {
-            _ if there(&network.name) => Fate::Stays(THERE.to_owned()),
+            _ if there(&network.name) => Fate::Stays(EXISTS.to_owned()),
             Some(why) => Fate::LeftOut(why),
             None => Fate::Made(body(network, keeps, &mut notes)),
         };
@@ -55,7 +55,7 @@ fn refusal(network: &Network) -> Option<String> {
     let driver = &network.driver;
     (driver != OVERLAY).then(|| {
         format!(
-            "its driver is {driver}, and an engine cannot have two copies of it: stop its services in Docker's \
+            "its driver is {driver}, and an engine cannot have two copies of it: stop its services in Docker \
              Swarm, create it with \"swarmr network create --scope swarm\", and import again"
         )
     })
@@ -72,16 +72,16 @@ fn body(
     options.remove(NUMBER);
     match options.get_mut(NetworkSpec::ENCRYPTED) {
         // Docker encrypts if the option is present, whatever its value.
-        Some(said) => *said = "true".to_owned(),
+        Some(value) => *value = "true".to_owned(),
         None => notes.push(Note::Changed(
-            "traffic between nodes is encrypted, as in all networks that do not say encrypted=false"
+            "traffic between nodes is encrypted, which is the default unless encrypted=false is set"
                 .to_owned(),
         )),
     }
     if !matches!(network.ipam.driver.as_str(), "" | "default") {
         let driver = &network.ipam.driver;
         notes.push(Note::Dropped(format!(
-            "the IPAM driver {driver}: swarmr gives addresses itself"
+            "the IPAM driver {driver}: swarmr assigns addresses itself"
         )));
     }
     let config = network.ipam.config.iter();
@@ -109,7 +109,7 @@ fn subnet(config: &IpamConfig, notes: &mut Vec<Note>) -> Value {
     if !config.auxiliary_addresses.is_empty() {
         let names: Vec<&String> = config.auxiliary_addresses.keys().collect();
         notes.push(Note::Dropped(format!(
-            "the addresses kept free for {}: swarmr keeps none free",
+            "the auxiliary addresses for {}: swarmr does not reserve addresses",
             listed(&names)
         )));
     }
@@ -117,7 +117,7 @@ fn subnet(config: &IpamConfig, notes: &mut Vec<Note>) -> Value {
 }
 
 /// Returns the name and subnet of the first cluster network that overlaps `subnet`.
-fn meets<'a>(subnet: &str, here: &'a Swarm) -> Option<(&'a str, &'a str)> {
+fn overlapping<'a>(subnet: &str, here: &'a Swarm) -> Option<(&'a str, &'a str)> {
     let subnet: Subnet = subnet.parse().ok()?;
     let networks = here.networks.iter().filter(|it| it.scope == SWARM);
     let mut subnets = networks.flat_map(|network| {
@@ -138,10 +138,10 @@ pub(super) fn overlap(old: &Swarm, here: &Swarm) -> Option<String> {
         configs.map(|config| (&network.name, &config.subnet))
     });
     subnets.find_map(|(name, subnet)| {
-        let (other, taken) = meets(subnet, here)?;
+        let (other, taken) = overlapping(subnet, here)?;
         Some(format!(
-            "{taken} of the network {other} overlaps {subnet} of Docker's {name}, and an engine runs tasks \
-             of one of them only"
+            "subnet {taken} of network {other} overlaps {subnet} of Docker's network {name}, and an engine \
+             can run tasks on only one of them"
         ))
     })
 }

@@ -3,7 +3,7 @@
 use serde_json::json;
 use swarmr_spec::{Availability, NodeSpec};
 
-use super::plan::{Fate, Item, Kind, Note, THERE, listed};
+use super::plan::{Fate, Item, Kind, Note, EXISTS, listed};
 use super::swarm::{Node, Swarm};
 
 /// Returns one item for each node that has labels or is not active, sorted by host name.
@@ -22,7 +22,8 @@ fn item(node: &Node, here: &Swarm) -> Option<Item> {
     let availability = node.spec.availability;
     if availability != Availability::Active {
         notes.push(Note::Mind(format!(
-            "it is set to {availability} in Docker's Swarm; here that is \"swarmr node {availability} {name}\""
+            "its availability in Docker Swarm is {availability}; to match it, run \"swarmr node \
+             {availability} {name}\""
         )));
     }
     if node.spec.labels.is_empty() && notes.is_empty() {
@@ -38,34 +39,34 @@ fn item(node: &Node, here: &Swarm) -> Option<Item> {
 
 fn fate(node: &Node, here: &Swarm, notes: &mut Vec<Note>) -> Fate {
     let name = &node.description.hostname;
-    let Some(there) = here
+    let Some(existing) = here
         .nodes
         .iter()
         .find(|it| it.description.hostname == *name)
     else {
         return Fate::LeftOut(
-            "the cluster has no node of that name yet: let it join and import again".to_owned(),
+            "the cluster has no node with that name yet: join it and import again".to_owned(),
         );
     };
-    let (old, now) = (&node.spec.labels, &there.spec.labels);
+    let (old, now) = (&node.spec.labels, &existing.spec.labels);
     let others = old
         .iter()
         .filter(|(key, value)| now.get(*key).is_some_and(|it| it != *value));
     let others: Vec<&String> = others.map(|(key, _)| key).collect();
     if !others.is_empty() {
         notes.push(Note::Dropped(format!(
-            "{}: the node has other values here, which stay",
+            "{}: the node has different values here, which are kept",
             listed(&others)
         )));
     }
     if old.keys().all(|key| now.contains_key(key)) {
-        return Fate::Stays(THERE.to_owned());
+        return Fate::Stays(EXISTS.to_owned());
     }
     let mut labels = old.clone();
     labels.extend(now.clone());
     let spec = NodeSpec {
         labels,
-        ..there.spec.clone()
+        ..existing.spec.clone()
     };
-    Fate::Made(json!({"ID": there.id, "Version": there.version.index, "Spec": spec}))
+    Fate::Made(json!({"ID": existing.id, "Version": existing.version.index, "Spec": spec}))
 }

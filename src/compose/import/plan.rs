@@ -80,13 +80,13 @@ pub enum Note {
 
 /// Plans how to import the objects of `old` into `here`. Existing objects are never changed, except
 /// that missing node labels are added.
-pub fn plan(old: &Swarm, here: &Swarm, wishes: &Wishes) -> Plan {
+pub fn plan(old: &Swarm, here: &Swarm, settings: &Wishes) -> Plan {
     let is_alongside = old.shares_machines(here);
-    let mut items = networks::items(old, here, wishes, is_alongside);
+    let mut items = networks::items(old, here, settings, is_alongside);
     items.extend(files::configs(old, here));
-    items.extend(files::secrets(old, here, wishes));
+    items.extend(files::secrets(old, here, settings));
     items.extend(nodes::items(old, here));
-    let services = services::items(old, here, wishes, is_alongside, &items);
+    let services = services::items(old, here, settings, is_alongside, &items);
     items.extend(services);
     Plan {
         items,
@@ -144,14 +144,14 @@ impl fmt::Display for Item {
         match &self.fate {
             Fate::Made(_) => writeln!(f, "+ {kind} {name}")?,
             Fate::Stays(why) => writeln!(f, "= {kind} {name}: {why}")?,
-            Fate::LeftOut(why) => writeln!(f, "! {kind} {name} left out: {why}")?,
+            Fate::LeftOut(why) => writeln!(f, "! {kind} {name} skipped: {why}")?,
             Fate::Lacks(secrets) => {
                 let secrets: Vec<&str> = secrets.iter().map(String::as_str).collect();
                 let of = match kind {
-                    Kind::Secret => "Docker never tells its content".to_owned(),
+                    Kind::Secret => "Docker does not expose secret content".to_owned(),
                     _ => format!("it needs the content of {}", secrets.join(", ")),
                 };
-                writeln!(f, "! {kind} {name} left out: {of}")?;
+                writeln!(f, "! {kind} {name} skipped: {of}")?;
             }
         }
         for note in &self.notes {
@@ -166,7 +166,7 @@ impl fmt::Display for Note {
         match self {
             Self::Changed(what) => write!(f, "changed: {what}"),
             Self::Dropped(what) => write!(f, "dropped: {what}"),
-            Self::Mind(what) => write!(f, "mind: {what}"),
+            Self::Mind(what) => write!(f, "note: {what}"),
             Self::Bound { volume, node } => write!(
                 f,
                 "bound: volume {volume} to node {node}, which has its data"
@@ -182,15 +182,15 @@ impl fmt::Display for Plan {
 }
 
 /// The usual reason for doing nothing.
-pub(super) const THERE: &str = "there already";
+pub(super) const EXISTS: &str = "already exists";
 
 /// Joins names with commas, abbreviating a long list.
 pub(super) fn listed<T: AsRef<str>>(names: &[T]) -> String {
-    const MOST: usize = 5;
-    let first: Vec<&str> = names.iter().take(MOST).map(AsRef::as_ref).collect();
+    const MAX_LISTED: usize = 5;
+    let first: Vec<&str> = names.iter().take(MAX_LISTED).map(AsRef::as_ref).collect();
     let first = first.join(", ");
     match names.len() {
-        0..=MOST => first,
-        all => format!("{first} and {} others", all - MOST),
+        0..=MAX_LISTED => first,
+        all => format!("{first} and {} others", all - MAX_LISTED),
     }
 }

@@ -16,8 +16,8 @@ pub(super) fn of(spec: &ServiceSpec) -> Option<String> {
     let credentials = privileges.is_some_and(|it| !is_trivial(&it["CredentialSpec"]));
     let mut configs = task.container_spec.configs.iter();
     let why = if is_plugin {
-        "it is an engine's plugin, and swarmr runs containers only: install it on each node with \
-         \"docker plugin install\""
+        "it is an engine plugin, and swarmr runs only containers: install it on each node with \"docker \
+         plugin install\""
     } else if !matches!(runtime, "" | "container") {
         return Some(format!(
             "its runtime is {runtime}, and swarmr runs containers only"
@@ -25,7 +25,7 @@ pub(super) fn of(spec: &ServiceSpec) -> Option<String> {
     } else if credentials {
         "its credential spec is for Windows, where swarmr does not run"
     } else if configs.any(|config| config.get("Runtime").is_some_and(|it| !it.is_null())) {
-        "one of its configs is for the runtime and no file, as credential specs for Windows are"
+        "it has a runtime config, which is used for Windows credential specs and is not supported"
     } else {
         return None;
     };

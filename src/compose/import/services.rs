@@ -1,4 +1,4 @@
-//! Services: what they come to in the new cluster.
+//! Plans the import of services.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,44 +12,44 @@ use swarmr_spec::validate::validate;
 
 use super::data::{self, volumes};
 use super::moving::restored;
-use super::plan::{Fate, Item, Kind, Note, THERE, Wishes, listed};
+use super::plan::{Fate, Item, Kind, Note, EXISTS, Wishes, listed};
 use super::swarm::{Service, Swarm};
 use super::{networks, refusal};
 use crate::{filled, same};
 
-/// What all services share.
-struct Scene<'a> {
+/// The context that all services share.
+struct ImportContext<'a> {
     old: &'a Swarm,
     here: &'a Swarm,
-    wishes: &'a Wishes,
+    settings: &'a Wishes,
     is_alongside: bool,
-    /// Networks, secrets and configs, with what becomes of them.
+    /// The planned networks, secrets and configs.
     others: &'a [Item],
-    /// Names of networks by their ids, in the old swarm and here.
+    /// Network names by ID, for the old and the new cluster.
     networks: [BTreeMap<&'a str, &'a str>; 2],
 }
 
 pub(super) fn items(
     old: &Swarm,
     here: &Swarm,
-    wishes: &Wishes,
+    settings: &Wishes,
     is_alongside: bool,
     others: &[Item],
 ) -> Vec<Item> {
-    let scene = Scene {
+    let context = ImportContext {
         old,
         here,
-        wishes,
+        settings,
         is_alongside,
         others,
         networks: [networks::names(old), networks::names(here)],
     };
     let mut services: Vec<&Service> = old.services.iter().collect();
     services.sort_by(|left, right| left.spec.name.cmp(&right.spec.name));
-    services.into_iter().map(|it| scene.item(it)).collect()
+    services.into_iter().map(|it| context.item(it)).collect()
 }
 
-impl Scene<'_> {
+impl ImportContext<'_> {
     fn item(&self, service: &Service) -> Item {
         let mut notes = Vec::new();
         let fate = self.fate(service, &mut notes);
@@ -65,35 +65,35 @@ impl Scene<'_> {
     }
 
     fn fate(&self, service: &Service, notes: &mut Vec<Note>) -> Fate {
-        let (former, was_moved) = match restored(&service.spec) {
-            Some(former) => (former, true),
+        let (original, was_moved) = match restored(&service.spec) {
+            Some(original) => (original, true),
             None => (service.spec.clone(), false),
         };
-        let name = &former.name;
-        let there = self.here.service(name);
-        if was_moved && there.is_some() {
-            return Fate::Stays("moved before".to_owned());
+        let name = &original.name;
+        let existing = self.here.service(name);
+        if was_moved && existing.is_some() {
+            return Fate::Stays("already moved".to_owned());
         }
-        if let Some(why) = refusal::of(&former).or_else(|| self.missing(&former)) {
+        if let Some(why) = refusal::of(&original).or_else(|| self.missing(&original)) {
             return Fate::LeftOut(why);
         }
-        let spec = self.converted(service, former, notes);
-        if let Some(there) = there {
-            return Fate::Stays(self.compared(&spec, &there.spec));
+        let spec = self.converted(service, original, notes);
+        if let Some(existing) = existing {
+            return Fate::Stays(self.compared(&spec, &existing.spec));
         }
-        if spec.mode.is_job() && !self.wishes.with_jobs {
-            return Fate::LeftOut("it is a job, and making it runs it: --jobs does".to_owned());
+        if spec.mode.is_job() && !self.settings.with_jobs {
+            return Fate::LeftOut("it is a job, and creating it would run it; use --jobs to import it".to_owned());
         }
         let mut presumed = spec.clone();
         presumed.task_template.container_spec.presume_files();
         if let Some(problem) = validate(&presumed).first() {
             return Fate::LeftOut(problem.to_string());
         }
-        let moved = &self.wishes.moved;
+        let moved = &self.settings.moved;
         let one_by_one = self.is_alongside || !moved.is_empty();
         if one_by_one && !spec.mode.is_job() && !moved.contains(&spec.name) {
             return Fate::Stays(format!(
-                "goes on in Docker's Swarm until \"--move {}\"",
+                "keeps running in Docker Swarm until \"--move {}\"",
                 spec.name
             ));
         }
@@ -107,7 +107,7 @@ impl Scene<'_> {
         }
     }
 
-    /// The same service in the new cluster's terms: others by name and not by id.
+    /// Converts a service for the new cluster. It refers to other objects by name instead of ID.
     fn converted(
         &self,
         service: &Service,
@@ -128,8 +128,7 @@ impl Scene<'_> {
             {
                 port.published_port = given.published_port;
                 notes.push(Note::Changed(format!(
-                    "port {} was Docker's choice and is now the service's own, so that clients still \
-                     find it",
+                    "port {} was assigned by Docker and is now set explicitly, so that clients can still reach it",
                     given.published_port
                 )));
             }
@@ -138,7 +137,7 @@ impl Scene<'_> {
         spec
     }
 
-    /// Ids of nodes mean nothing elsewhere; their names do.
+    /// Replaces node IDs, which are specific to a cluster, with host names.
     fn constraints(&self, spec: &mut ServiceSpec, notes: &mut Vec<Note>) {
         let placement = spec.task_template.placement.iter_mut();
         for constraint in placement.flat_map(|it| &mut it.constraints) {
@@ -156,19 +155,19 @@ impl Scene<'_> {
             if let Some(hostname) = self.old.hostname(value.trim()) {
                 let new = format!("node.hostname{operator}{hostname}");
                 notes.push(Note::Changed(format!(
-                    "{constraint} is {new}: the node has another id here"
+                    "{constraint} becomes {new}: the node has a different ID here"
                 )));
                 *constraint = new;
             }
         }
     }
 
-    /// What containers keep on their node is only there.
+    /// Handles mounts whose data exists on only one node.
     fn mounts(&self, service: &Service, spec: &mut ServiceSpec, notes: &mut Vec<Note>) {
         let mounts = &spec.task_template.container_spec.mounts;
         if self.is_alongside && mounts.iter().any(Mount::binds_engine_socket) {
             notes.push(Note::Mind(
-                "its mount of docker.sock leads to Docker Swarm until the daemon runs without \
+                "its docker.sock mount connects to Docker Swarm until the daemon runs without \
                  --alongside-swarm; to see swarmr's services before that, mount /run/swarmr/docker.sock"
                     .to_owned(),
             ));
@@ -181,7 +180,7 @@ impl Scene<'_> {
         let volumes = listed(&volumes);
         if !self.is_alongside {
             notes.push(Note::Mind(format!(
-                "what is in the volumes {volumes} stays on their machines: copy it before tasks start elsewhere"
+                "the data in volumes {volumes} stays on the old hosts: copy it before tasks start on other nodes"
             )));
             return;
         }
@@ -206,7 +205,8 @@ impl Scene<'_> {
                 mounts.filter(|it| sources.contains(&it.source)).for_each(|it| it.set_pin(false));
                 let constraint = format!("node.hostname=={node}");
                 notes.push(Note::Changed(format!(
-                    "it is kept on {node}, which has its volumes {volumes}, by the constraint {constraint} and pin=false"
+                    "it is restricted to {node}, which has its volumes {volumes}, by the constraint \
+                     {constraint} and pin=false"
                 )));
                 if !data::is_pinned(spec) {
                     let placement = spec.task_template.placement.get_or_insert_default();
@@ -220,22 +220,22 @@ impl Scene<'_> {
         }
     }
 
-    /// What is between the service that there is and the one that an import would make.
-    fn compared(&self, wanted: &ServiceSpec, there: &ServiceSpec) -> String {
-        let mut there = there.clone();
-        there.task_template.force_update = 0;
-        by_names(&mut there, &self.networks[1]);
-        if same(wanted, &there) {
-            return THERE.to_owned();
+    /// Describes how the existing service differs from the one that an import would create.
+    fn compared(&self, wanted: &ServiceSpec, existing: &ServiceSpec) -> String {
+        let mut existing = existing.clone();
+        existing.task_template.force_update = 0;
+        by_names(&mut existing, &self.networks[1]);
+        if same(wanted, &existing) {
+            return EXISTS.to_owned();
         }
-        let differences = differences(&filled(&there), &filled(wanted));
+        let differences = differences(&filled(&existing), &filled(wanted));
         format!(
-            "there already and stays as it is, though Docker's has another: {}",
+            "already exists and is not changed, although Docker's differs: {}",
             listed(&differences)
         )
     }
 
-    /// Why a service cannot be made: something that it needs is not.
+    /// Returns why a service cannot be created, if one of its networks is unavailable.
     fn missing(&self, spec: &ServiceSpec) -> Option<String> {
         let mut networks = spec.networks().iter();
         networks.find_map(|network| {
@@ -244,14 +244,14 @@ impl Scene<'_> {
             let item = self.other(Kind::Network, name);
             match item.map(|it| &it.fate) {
                 None if is_nodes_own(name) => None,
-                None => Some(format!("its network {name} is no network of the cluster")),
-                Some(Fate::LeftOut(why)) => Some(format!("its network {name} is left out: {why}")),
+                None => Some(format!("its network {name} is not a cluster network")),
+                Some(Fate::LeftOut(why)) => Some(format!("its network {name} is skipped: {why}")),
                 Some(_) => None,
             }
         })
     }
 
-    /// Secrets of which nobody knows the content.
+    /// Returns the service's secrets whose content is unavailable.
     fn lacking(&self, spec: &ServiceSpec) -> BTreeSet<String> {
         let secrets = spec.task_template.container_spec.secrets.iter();
         let names = secrets.filter_map(|secret| secret["SecretName"].as_str());
@@ -271,12 +271,12 @@ impl Scene<'_> {
     }
 }
 
-/// Puts names where ids of networks are, in their order, and takes away those of files.
+/// Replaces network IDs with names, sorts the networks, and clears secret and config IDs.
 fn by_names(spec: &mut ServiceSpec, names: &BTreeMap<&str, &str>) {
-    let former = std::mem::take(&mut spec.networks);
+    let original = std::mem::take(&mut spec.networks);
     let networks = &mut spec.task_template.networks;
     if networks.is_empty() {
-        *networks = former;
+        *networks = original;
     }
     for network in networks.iter_mut() {
         if let Some(name) = names.get(network.target.as_str()) {

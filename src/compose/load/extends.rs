@@ -1,21 +1,21 @@
-//! `extends`: services on top of others.
+//! `extends`: services that inherit from other services.
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use super::{Loader, Setting};
+use super::{Loader, LoadContext};
 use crate::fields::Fields;
 use crate::merge::{SERVICE, merge};
 use crate::node::{Entry, Node, Place};
 
 /// The longest chain of services that extend each other.
-const MOST_LEVELS: usize = 100;
+const MAX_DEPTH: usize = 100;
 
 /// A file in which extended services are looked up.
 struct Source<'a> {
     file: String,
-    setting: Setting<'a>,
+    context: LoadContext<'a>,
     services: BTreeMap<String, Node>,
 }
 
@@ -34,14 +34,14 @@ impl Loader<'_> {
         &self,
         tree: &mut Node,
         file: &str,
-        setting: &Setting<'_>,
+        context: &LoadContext<'_>,
         earlier: &[Node],
     ) {
         if !services_of(tree).any(|it| it.node.get("extends").is_some()) {
             return;
         }
         let mut sources = Sources {
-            own: Source::new(file, setting.clone(), tree),
+            own: Source::new(file, context.clone(), tree),
             others: BTreeMap::new(),
             earlier,
             earlier_services: OnceCell::new(),
@@ -59,13 +59,13 @@ impl Loader<'_> {
     /// A service and all that it extends, the deepest base first.
     fn chain(&self, service: &Entry, sources: &mut Sources<'_>) -> Vec<Node> {
         let mut source = Rc::clone(&sources.own);
-        let mut trail = vec![(source.file.clone(), service.key.clone())];
+        let mut stack = vec![(source.file.clone(), service.key.clone())];
         let mut layers = vec![service.node.clone()];
         while let Some(extends) = layers.last_mut().and_then(|it| it.take("extends")) {
             let place = extends.place.clone();
             let at = format!(
                 "services.{}.extends",
-                trail.last().map_or("", |(_, name)| name)
+                stack.last().map_or("", |(_, name)| name)
             );
             let Some((name, file)) = self.reference(extends, &at) else {
                 break;
@@ -74,18 +74,18 @@ impl Loader<'_> {
                 source = self.source(&file, &source, &place, sources);
             }
             let step = (source.file.clone(), name.clone());
-            let base = if trail.contains(&step) {
-                let names: Vec<&str> = trail.iter().map(|(_, name)| name.as_str()).collect();
+            let base = if stack.contains(&step) {
+                let names: Vec<&str> = stack.iter().map(|(_, name)| name.as_str()).collect();
                 let names = names.join(", ");
                 Err(format!(
-                    "services extend each other in a circle: {names}, {name}"
+                    "extends cycle between services: {names}, {name}"
                 ))
-            } else if trail.len() > MOST_LEVELS {
+            } else if stack.len() > MAX_DEPTH {
                 Err(format!(
-                    "services extend each other more than {MOST_LEVELS} levels deep"
+                    "services extend each other more than {MAX_DEPTH} levels deep"
                 ))
             } else {
-                let missing = || format!("there is no service {name} in {}", source.file);
+                let missing = || format!("service {name} is not defined in {}", source.file);
                 sources.service(&source, &name).ok_or_else(missing)
             };
             match base {
@@ -93,7 +93,7 @@ impl Loader<'_> {
                 Ok(_) => {}
                 Err(message) => self.findings.error(&place, &at, message),
             }
-            trail.push(step);
+            stack.push(step);
         }
         layers.reverse();
         layers
@@ -105,7 +105,7 @@ impl Loader<'_> {
             return Some((name.to_owned(), None));
         }
         if extends.get("service").and_then(Node::as_text).is_none() {
-            let message = "want a service's name, or a map with \"service\" and perhaps \"file\"";
+            let message = "expected a service name, or a map with \"service\" and an optional \"file\"";
             self.findings.error(&extends.place, at, message);
             return None;
         }
@@ -123,27 +123,27 @@ impl Loader<'_> {
         place: &Place,
         sources: &mut Sources<'a>,
     ) -> Rc<Source<'a>> {
-        let file = from.setting.folder.absolute(file);
+        let file = from.context.folder.absolute(file);
         let load = || {
-            let mut setting = from.setting.clone();
-            setting.folder = setting.folder.of_file(&file);
-            // A file that includes this one again would have no end.
-            setting
+            let mut context = from.context.clone();
+            context.folder = context.folder.of_file(&file);
+            // Prevents endless recursion if that file includes this one.
+            context
                 .within
-                .push(from.setting.folder.absolute(&from.file));
-            let tree = self.file(&file, &setting, place);
-            Source::new(&file, setting, &tree)
+                .push(from.context.folder.absolute(&from.file));
+            let tree = self.file(&file, &context, place);
+            Source::new(&file, context, &tree)
         };
         Rc::clone(sources.others.entry(file.clone()).or_insert_with(load))
     }
 }
 
 impl<'a> Source<'a> {
-    fn new(file: &str, setting: Setting<'a>, tree: &Node) -> Rc<Self> {
+    fn new(file: &str, context: LoadContext<'a>, tree: &Node) -> Rc<Self> {
         let services = services_of(tree).map(|it| (it.key.clone(), it.node.clone()));
         Rc::new(Self {
             file: file.to_owned(),
-            setting,
+            context,
             services: services.collect(),
         })
     }

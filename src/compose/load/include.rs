@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use super::{Loader, SECTIONS, Setting};
+use super::{Loader, SECTIONS, LoadContext};
 use crate::fields::Fields;
 use crate::forms::{one_to_list, text_to_map};
 use crate::merge::{FILE, merge};
 use crate::node::{Entry, Node, Value, path};
 use crate::yaml;
 
-/// Files that include files, at most.
-const MOST_LEVELS: usize = 16;
+/// Maximum nesting depth of includes.
+const MAX_DEPTH: usize = 16;
 
 impl Loader<'_> {
     /// The file overrides what it includes key by key, and an earlier include a later one, as in Compose.
@@ -19,7 +19,7 @@ impl Loader<'_> {
         tree: Node,
         include: Node,
         file: &str,
-        setting: &Setting<'_>,
+        context: &LoadContext<'_>,
     ) -> Node {
         let items = match include.value {
             Value::List(items) => items,
@@ -28,7 +28,7 @@ impl Loader<'_> {
         };
         let included = items
             .into_iter()
-            .filter_map(|item| self.included(item, file, setting));
+            .filter_map(|item| self.included(item, file, context));
         let mut layers: Vec<Node> = included.collect();
         self.warn_of_conflicts(&layers);
         let mut whole = Node::new(&tree.place, Value::Null);
@@ -44,7 +44,7 @@ impl Loader<'_> {
     }
 
     /// The sections of the files that one item names.
-    fn included(&self, mut item: Node, file: &str, setting: &Setting<'_>) -> Option<Node> {
+    fn included(&self, mut item: Node, file: &str, context: &LoadContext<'_>) -> Option<Node> {
         let place = item.place.clone();
         text_to_map(&mut item, "path");
         for key in ["path", "env_file"] {
@@ -54,23 +54,23 @@ impl Loader<'_> {
         let [paths, env_files] = ["path", "env_file"].map(|key| {
             let paths = fields.texts(key).into_iter();
             paths
-                .map(|it| setting.folder.absolute(&it))
+                .map(|it| context.folder.absolute(&it))
                 .collect::<Vec<_>>()
         });
         let directory = fields.text("project_directory");
         fields.end_with_warnings();
-        let mut within = setting.within.clone();
-        within.push(setting.folder.absolute(file));
+        let mut within = context.within.clone();
+        within.push(context.folder.absolute(file));
         let problem = if paths.is_empty() {
-            Some("want a path, or a map with \"path\"".to_owned())
+            Some("expected a path, or a map with \"path\"".to_owned())
         } else if paths.iter().any(|path| within.contains(path)) {
             Some(format!(
-                "the files include each other in a circle: {}",
+                "include cycle between files: {}",
                 within.join(", ")
             ))
-        } else if within.len() > MOST_LEVELS {
+        } else if within.len() > MAX_DEPTH {
             Some(format!(
-                "the files include each other more than {MOST_LEVELS} levels deep"
+                "the files include each other more than {MAX_DEPTH} levels deep"
             ))
         } else {
             None
@@ -80,13 +80,13 @@ impl Loader<'_> {
             return None;
         }
         let folder = match directory {
-            Some(directory) => setting.folder.inside(&directory),
-            None => setting.folder.of_file(paths.first()?),
+            Some(directory) => context.folder.inside(&directory),
+            None => context.folder.of_file(paths.first()?),
         };
-        let own = self.env_files(&folder, &setting.variables, &env_files, &place);
-        let inner = Setting {
+        let own = self.env_files(&folder, &context.variables, &env_files, &place);
+        let inner = LoadContext {
             folder,
-            variables: setting.variables.or(&own),
+            variables: context.variables.or(&own),
             within,
         };
         let mut tree = self.files(&paths, &inner, &place);

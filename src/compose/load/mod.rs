@@ -1,4 +1,4 @@
-//! From files to one tree: variables, `include`, `extends`, several files over each other, profiles.
+//! Loads files into one tree, applying variables, `include`, `extends`, overrides and profiles.
 
 mod extends;
 mod include;
@@ -7,7 +7,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::fields::{Fields, truth};
-use crate::file_set::Shelf;
+use crate::file_set::FileSet;
 use crate::finding::Findings;
 use crate::forms::{self, Folder};
 use crate::merge::{FILE, clean, merge};
@@ -15,70 +15,72 @@ use crate::node::{Entry, Node, Place, Value, path};
 use crate::variables::{Lookup, Variables};
 use crate::{dotenv, yaml};
 
-/// Most bytes of all files with their variables. One may be named again and again, also by those that it names.
-pub(crate) const MOST_BYTES: usize = 64 << 20;
-/// What a file counts at least.
-const LEAST_BYTES: usize = 16 << 10;
+/// Maximum total size of all files after interpolation. A file can be referenced repeatedly, even
+/// recursively.
+pub(crate) const MAX_BYTES: usize = 64 << 20;
+/// Minimum size that a file is charged.
+const MIN_BYTES: usize = 16 << 10;
 const SECTIONS: [&str; 5] = ["services", "networks", "volumes", "secrets", "configs"];
 
-/// What is asked for.
+/// The files to load, and the options for loading them.
 #[derive(Debug, Clone)]
 pub struct Request {
     /// The stack's name.
     pub name: String,
-    /// Later ones go over earlier ones.
+    /// Later files override earlier ones.
     pub files: Vec<String>,
-    /// Where relative paths begin.
+    /// The base directory of relative paths.
     pub folder: Folder,
-    /// Files of variables; where none is named, `.env` if it is there.
+    /// Env files. If empty, `.env` is used if it exists.
     pub env_files: Vec<String>,
-    /// The caller's, which go over those of files.
+    /// The caller's environment, which overrides the env files.
     pub environment: Variables,
     pub profiles: BTreeSet<String>,
-    /// Whether variables are put in.
+    /// Whether variables are interpolated.
     pub expands: bool,
 }
 
-/// One tree out of all files.
+/// The merged tree of all files.
 #[derive(Debug)]
 pub(crate) struct Project {
     pub tree: Node,
     /// The values of the variables that secrets and configs are read from, by the object's path.
     pub contents: BTreeMap<String, String>,
     pub variables: Variables,
-    /// Services that no asked-for profile has.
+    /// Services that are disabled by their profiles.
     pub left_out: BTreeSet<String>,
 }
 
 struct Loader<'a> {
     request: &'a Request,
-    shelf: &'a Shelf<'a>,
+    file_set: &'a FileSet<'a>,
     findings: &'a Findings,
-    /// What is left of `MOST_BYTES`.
-    room: Cell<usize>,
+    /// The unused part of `MAX_BYTES`.
+    budget: Cell<usize>,
     contents: RefCell<BTreeMap<String, String>>,
 }
 
-/// Files that are read together: where their paths begin and what their variables stand for.
+/// The base directory and variables of files that are loaded together.
 #[derive(Clone)]
-struct Setting<'a> {
+struct LoadContext<'a> {
     folder: Folder,
     variables: Lookup<'a>,
-    /// The files that include these, or take services from them.
+    /// The files that include or extend these.
     within: Vec<String>,
 }
 
-/// Loads everything; what is wrong is in `findings`, what is missing on `shelf`.
-pub(crate) fn load(request: &Request, shelf: &Shelf<'_>, findings: &Findings) -> Project {
-    let loader = Loader::new(request, shelf, findings);
+/// Loads the project. Problems go to `findings`, and `file_set` records the files that are still
+/// needed.
+pub(crate) fn load(request: &Request, file_set: &FileSet<'_>, findings: &Findings) -> Project {
+    let loader = Loader::new(request, file_set, findings);
     let nowhere = start_of("command line");
     let variables = loader.variables();
-    let setting = Setting {
+    let context = LoadContext {
         folder: request.folder.clone(),
         variables: variables.lookup(),
         within: Vec::new(),
     };
-    let mut tree = loader.files(&request.files, &setting, &nowhere);
+    let mut tree = loader.files(&request.files, &context, &nowhere);
     clean(&mut tree);
     let mut profiles = request.profiles.clone();
     if profiles.is_empty() {
@@ -94,8 +96,8 @@ pub(crate) fn load(request: &Request, shelf: &Shelf<'_>, findings: &Findings) ->
 }
 
 /// The variables that the request's Compose files are interpolated with.
-pub(crate) fn variables(request: &Request, shelf: &Shelf<'_>, findings: &Findings) -> Variables {
-    Loader::new(request, shelf, findings).variables()
+pub(crate) fn variables(request: &Request, file_set: &FileSet<'_>, findings: &Findings) -> Variables {
+    Loader::new(request, file_set, findings).variables()
 }
 
 fn start_of(file: &str) -> Place {
@@ -106,12 +108,12 @@ fn start_of(file: &str) -> Place {
 }
 
 impl<'a> Loader<'a> {
-    const fn new(request: &'a Request, shelf: &'a Shelf<'a>, findings: &'a Findings) -> Self {
+    const fn new(request: &'a Request, file_set: &'a FileSet<'a>, findings: &'a Findings) -> Self {
         Self {
             request,
-            shelf,
+            file_set,
             findings,
-            room: Cell::new(MOST_BYTES),
+            budget: Cell::new(MAX_BYTES),
             contents: RefCell::new(BTreeMap::new()),
         }
     }
@@ -131,18 +133,18 @@ impl<'a> Loader<'a> {
         variables
     }
 
-    /// Whether so many more bytes may be read.
-    fn has_room(&self, bytes: usize, place: &Place) -> bool {
-        self.charge(bytes.max(LEAST_BYTES), place)
+    /// Charges a file of this size against the limit, and returns whether it fits.
+    fn has_capacity(&self, bytes: usize, place: &Place) -> bool {
+        self.charge(bytes.max(MIN_BYTES), place)
     }
 
     /// Counts bytes towards the limit, and returns whether they fit.
     fn charge(&self, bytes: usize, place: &Place) -> bool {
-        let left = self.room.get().saturating_sub(bytes);
-        self.room.set(left);
+        let left = self.budget.get().saturating_sub(bytes);
+        self.budget.set(left);
         if left == 0 {
             let message = format!(
-                "the files have more than {MOST_BYTES} bytes together, each counted as often as it is named"
+                "the files exceed {MAX_BYTES} bytes in total, counting each file once per reference"
             );
             self.findings.error(place, "", message);
         }
@@ -163,16 +165,16 @@ impl<'a> Loader<'a> {
             .is_some_and(|it| ["1", "t", "true"].contains(&it.to_ascii_lowercase().as_str()));
         if files.is_empty() && !is_disabled {
             let file = folder.absolute(".env");
-            if let Some(bytes) = self.shelf.file_if_there(&file, place, "", self.findings)
-                && self.has_room(bytes.len(), place)
+            if let Some(bytes) = self.file_set.optional_file(&file, place, "", self.findings)
+                && self.has_capacity(bytes.len(), place)
             {
                 dotenv::read(&file, bytes, variables, &mut found, self.findings);
             }
         }
         for file in files {
             let file = folder.absolute(file);
-            if let Some(bytes) = self.shelf.file(&file, place, "", self.findings)
-                && self.has_room(bytes.len(), place)
+            if let Some(bytes) = self.file_set.file(&file, place, "", self.findings)
+                && self.has_capacity(bytes.len(), place)
             {
                 dotenv::read(&file, bytes, variables, &mut found, self.findings);
             }
@@ -180,22 +182,22 @@ impl<'a> Loader<'a> {
         found
     }
 
-    /// Several files over each other.
-    fn files(&self, files: &[String], setting: &Setting<'_>, place: &Place) -> Node {
+    /// Loads and merges several files.
+    fn files(&self, files: &[String], context: &LoadContext<'_>, place: &Place) -> Node {
         let mut layers = Vec::new();
         for file in files {
-            let mut tree = self.file(file, setting, place);
-            self.extend_all(&mut tree, file, setting, &layers);
+            let mut tree = self.file(file, context, place);
+            self.extend_all(&mut tree, file, context, &layers);
             layers.push(tree);
         }
         merge(layers, FILE).unwrap_or_else(|| Node::new(place, Value::Map(Vec::new())))
     }
 
-    /// One file, written out, with what it includes; `extends` is as it was.
-    fn file(&self, file: &str, setting: &Setting<'_>, place: &Place) -> Node {
+    /// Loads and normalizes one file with its includes. `extends` is not resolved yet.
+    fn file(&self, file: &str, context: &LoadContext<'_>, place: &Place) -> Node {
         let nothing = || Node::new(&start_of(file), Value::Map(Vec::new()));
-        let bytes = self.shelf.file(file, place, "", self.findings);
-        let Some(bytes) = bytes.filter(|bytes| self.has_room(bytes.len(), place)) else {
+        let bytes = self.file_set.file(file, place, "", self.findings);
+        let Some(bytes) = bytes.filter(|bytes| self.has_capacity(bytes.len(), place)) else {
             return nothing();
         };
         let documents = yaml::documents(file, bytes, self.findings).unwrap_or_else(|error| {
@@ -203,32 +205,32 @@ impl<'a> Loader<'a> {
             Vec::new()
         });
         let documents = documents.into_iter().filter(|tree| self.is_compose(tree));
-        let trees = documents.map(|tree| self.document(tree, file, setting));
+        let trees = documents.map(|tree| self.document(tree, file, context));
         merge(trees.collect(), FILE).unwrap_or_else(nothing)
     }
 
-    fn document(&self, mut tree: Node, file: &str, setting: &Setting<'_>) -> Node {
+    fn document(&self, mut tree: Node, file: &str, context: &LoadContext<'_>) -> Node {
         if self.request.expands {
-            let mut room = self.room.get();
+            let mut budget = self.budget.get();
             for entry in tree.as_map_mut().into_iter().flatten() {
                 if !entry.key.starts_with("x-") {
-                    let variables = &setting.variables;
-                    variables.apply(&mut entry.node, &entry.key, self.findings, &mut room);
+                    let variables = &context.variables;
+                    variables.apply(&mut entry.node, &entry.key, self.findings, &mut budget);
                 }
             }
-            self.room.set(room);
+            self.budget.set(budget);
         }
-        forms::write_out(
+        forms::normalize(
             &mut tree,
-            &setting.folder,
+            &context.folder,
             self.request.expands,
             self.findings,
         );
         if self.request.expands {
-            self.take_variables(&mut tree, &setting.variables);
+            self.take_variables(&mut tree, &context.variables);
         }
         match tree.take("include") {
-            Some(include) => self.include(tree, include, file, setting),
+            Some(include) => self.include(tree, include, file, context),
             None => tree,
         }
     }
@@ -271,7 +273,7 @@ impl<'a> Loader<'a> {
 
     fn is_compose(&self, tree: &Node) -> bool {
         let Some(entries) = tree.as_map() else {
-            let message = format!("want a map with \"services\": got {}", tree.kind());
+            let message = format!("expected a map with \"services\", got {}", tree.kind());
             self.findings.error(&tree.place, "", message);
             return false;
         };
@@ -283,8 +285,7 @@ impl<'a> Loader<'a> {
         if tree.get("services").is_none()
             && let Some(service) = entries.iter().find(is_service)
         {
-            let message = "services stand below the key \"services\"; without it the file is of Compose's \
-                           first version, which is not read any more";
+            let message = "services must be under the \"services\" key; the Compose version 1 format is not supported";
             self.findings.error(&service.place, &service.key, message);
             return false;
         }

@@ -1,4 +1,4 @@
-//! YAML as text and as values.
+//! YAML parsing and serialization.
 
 mod read;
 mod write;

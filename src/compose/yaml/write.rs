@@ -1,4 +1,4 @@
-//! From values to text that reads as the same values.
+//! Serializes values as YAML that parses back to the same values.
 
 use crate::node::{Node, Value};
 
@@ -82,7 +82,7 @@ fn inline(node: &Node) -> String {
     }
 }
 
-/// Plain where every reader of YAML takes it for the same text.
+/// Leaves a scalar unquoted only if every YAML parser reads it as the same string.
 fn scalar(text: &str, is_text: bool) -> String {
     let usual = |char: char| char.is_ascii_alphanumeric() || "_./-+=@%, $(){}^*~".contains(char);
     let first = text.chars().next();

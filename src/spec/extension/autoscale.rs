@@ -135,9 +135,9 @@ impl Autoscale {
             let Some(since) = clock.ok().and_then(|it| it.last_between(year_ago, at)) else {
                 continue;
             };
-            for (bound, said) in [(&mut min, schedule.min), (&mut max, schedule.max)] {
-                if let Some(said) = said.filter(|_| since >= bound.0) {
-                    *bound = (since, said);
+            for (bound, value) in [(&mut min, schedule.min), (&mut max, schedule.max)] {
+                if let Some(value) = value.filter(|_| since >= bound.0) {
+                    *bound = (since, value);
                 }
             }
         }
@@ -190,8 +190,8 @@ impl ServiceSpec {
             Measure::Memory => of.memory_bytes,
             Measure::Requests | Measure::Metric(_) => 0,
         };
-        let said = [&resources.limits, &resources.reservations];
-        let mut amounts = said.into_iter().flatten().map(amount);
+        let value = [&resources.limits, &resources.reservations];
+        let mut amounts = value.into_iter().flatten().map(amount);
         amounts.find(|amount| *amount > 0)
     }
 }

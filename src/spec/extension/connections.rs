@@ -35,19 +35,19 @@ impl Connections {
     /// Returns the weight of tasks on a node with these labels. It is 1 if the label is missing or
     /// is not a number from 1 to [`HEAVIEST`](Self::HEAVIEST).
     pub fn weight(&self, labels: &Labels) -> u8 {
-        let said = labels.get(&self.weight_label);
-        said.and_then(|said| parse(said)).unwrap_or(1)
+        let value = labels.get(&self.weight_label);
+        value.and_then(|value| parse(value)).unwrap_or(1)
     }
 
     /// Returns the label's value if it is not a valid weight.
     pub fn no_weight<'a>(&self, labels: &'a Labels) -> Option<&'a str> {
-        let said = labels.get(&self.weight_label)?;
-        parse(said).is_none().then_some(said)
+        let value = labels.get(&self.weight_label)?;
+        parse(value).is_none().then_some(value)
     }
 }
 
-fn parse(said: &str) -> Option<u8> {
-    let weight = said.parse().ok()?;
+fn parse(value: &str) -> Option<u8> {
+    let weight = value.parse().ok()?;
     (1..=Connections::HEAVIEST)
         .contains(&weight)
         .then_some(weight)
@@ -63,12 +63,12 @@ mod tests {
             weight_label: "size".to_owned(),
             ..Connections::default()
         };
-        let weight = |name: &str, said: &str| {
-            connections.weight(&Labels::from([(name.to_owned(), said.to_owned())]))
+        let weight = |name: &str, value: &str| {
+            connections.weight(&Labels::from([(name.to_owned(), value.to_owned())]))
         };
-        let said = [("size", "3", 3), ("size", "100", 100), ("other", "3", 1)];
+        let value = [("size", "3", 3), ("size", "100", 100), ("other", "3", 1)];
         let unheard = [("size", "0", 1), ("size", "101", 1), ("size", "big", 1)];
-        for (name, text, expected) in said.into_iter().chain(unheard) {
+        for (name, text, expected) in value.into_iter().chain(unheard) {
             assert_eq!(weight(name, text), expected, "{name}={text}");
             let labels = Labels::from([(name.to_owned(), text.to_owned())]);
             let unheard = connections.no_weight(&labels).is_some();

@@ -1,4 +1,4 @@
-//! How far a task's containers are kept from their node, and what they may use of it.
+//! Container isolation settings and host resource limits.
 
 use std::collections::BTreeMap;
 
@@ -9,15 +9,15 @@ use crate::device::DeviceRequest;
 use crate::nullable::{is_default, nullable};
 use crate::service::Labels;
 
-/// `HostConfig` of a container, as far as Docker's services cannot say it. Each key is the engine's and
-/// means what it means there; what is left out is as the engine has it.
+/// The container `HostConfig` settings that Docker's service spec lacks. Keys have the same meaning
+/// as in the Engine API, and omitted keys use the engine's defaults.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct HostConfig {
-    /// All that root on the node may do, and all its devices.
+    /// Grants all capabilities and access to all of the node's devices.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub privileged: bool,
-    /// Of `/dev/shm`, in bytes.
+    /// Size of `/dev/shm`, in bytes.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub shm_size: i64,
     /// `none`, `private`, `shareable` or `host`.
@@ -41,25 +41,25 @@ pub struct HostConfig {
     pub cgroupns_mode: String,
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub cgroup_parent: String,
-    /// One that the node's engine knows by that name.
+    /// Name of a container runtime that is registered with the node's engine.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub runtime: String,
-    /// In addition to what the container's `Privileges` say.
+    /// Security options in addition to the container's `Privileges`.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub security_opt: Vec<String>,
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub storage_opt: Labels,
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub annotations: Labels,
-    /// Such as `c 13:* rwm`.
+    /// Device cgroup rules, such as `c 13:* rwm`.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub device_cgroup_rules: Vec<String>,
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub oom_kill_disable: bool,
-    /// Share of the processors when they are short; the engine's default is 1024.
+    /// Relative CPU weight under contention. The engine's default is 1024.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub cpu_shares: i64,
-    /// In microseconds, as are the three that follow.
+    /// CFS period. This and the next three fields are in microseconds.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub cpu_period: i64,
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
@@ -68,12 +68,12 @@ pub struct HostConfig {
     pub cpu_realtime_period: i64,
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub cpu_realtime_runtime: i64,
-    /// Such as `0-2,7`.
+    /// CPUs that the container may use, such as `0-2,7`.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub cpuset_cpus: String,
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub cpuset_mems: String,
-    /// From 10 to 1000.
+    /// Relative block I/O weight, from 10 to 1000.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub blkio_weight: u16,
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
@@ -100,12 +100,12 @@ pub struct HostConfig {
     /// Devices that the engine resolves itself, such as CDI names. They are not scheduled.
     #[serde(deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub device_requests: Vec<DeviceRequest>,
-    /// What this version does not know, as in [`Extension`](super::Extension).
+    /// Fields that are unknown to this version, as in [`Extension`](super::Extension).
     #[serde(flatten)]
     pub other: BTreeMap<String, serde_json::Value>,
 }
 
-/// What a container may read from or write to a block device, in bytes or operations a second.
+/// A read or write limit for a block device, in bytes or operations per second.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct DeviceRate {
@@ -113,7 +113,7 @@ pub struct DeviceRate {
     pub rate: i64,
 }
 
-/// A container's share of a block device, from 10 to 1000.
+/// A container's relative I/O weight on a block device, from 10 to 1000.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct DeviceWeight {

@@ -138,7 +138,7 @@ impl Extension {
     /// Removes the settings of ports that are not in `ports`.
     pub fn keep_ports_of(&mut self, ports: &[PortConfig]) {
         self.ports
-            .retain(|said| ports.iter().any(|port| said.is_about(port)));
+            .retain(|entry| ports.iter().any(|port| entry.is_about(port)));
     }
 
     /// Returns the host-mode ports. The engine publishes them, so they are fixed when a container

@@ -58,8 +58,8 @@ impl FromStr for Step {
             ParseError::new(
                 "step",
                 text,
-                "a share or a number of tasks, and perhaps a time after which the next step \
-                 follows, such as 10%, 3 or 10%:5m",
+                "a percentage or number of tasks, with an optional delay before the next step, such as 10%, 3 \
+                 or 10%:5m",
             )
         };
         let (size, delay) = match text.split_once(':') {

@@ -13,12 +13,12 @@ const SCHEDULE_LABEL: &str = "swarmr.autoscale-schedule";
 
 /// Parses settings such as
 /// `min=2,max=20,cpu=60%,memory=70%,requests=100/s,metric=queue:30,metrics=:9090/metrics,scale-down-after=5m`
-/// and applies them to `former`. `cpu=off` removes one target, and `off` disables autoscaling.
-pub fn autoscale(text: &str, former: Option<Autoscale>) -> Result<Option<Autoscale>, ParseError> {
+/// and applies them to `previous`. `cpu=off` removes one target, and `off` disables autoscaling.
+pub fn autoscale(text: &str, previous: Option<Autoscale>) -> Result<Option<Autoscale>, ParseError> {
     if text == "off" {
         return Ok(None);
     }
-    let mut autoscale = former.unwrap_or_default();
+    let mut autoscale = previous.unwrap_or_default();
     for field in fields(text)? {
         let setting = field.split_once('=');
         let (key, value) = setting.ok_or_else(|| wrong(&field, "off, or KEY=VALUE,…"))?;
@@ -27,10 +27,10 @@ pub fn autoscale(text: &str, former: Option<Autoscale>) -> Result<Option<Autosca
         match key {
             "min" => autoscale.min = Some(count(value)?),
             "max" => autoscale.max = count(value)?,
-            "cpu" => autoscale.cpu_percent = said(value, percent)?,
-            "memory" => autoscale.memory_percent = said(value, percent)?,
-            "requests" => autoscale.requests_per_s = said(value, requests_per_s)?,
-            "metrics" => autoscale.metrics_from = said(value, endpoint)?,
+            "cpu" => autoscale.cpu_percent = unless_off(value, percent)?,
+            "memory" => autoscale.memory_percent = unless_off(value, percent)?,
+            "requests" => autoscale.requests_per_s = unless_off(value, requests_per_s)?,
+            "metrics" => autoscale.metrics_from = unless_off(value, endpoint)?,
             "scale-down-after" => autoscale.scale_down_after = Some(duration(value)?),
             "metric" if is_off => autoscale.metrics.clear(),
             "metric" => set_metric(&mut autoscale.metrics, metric(value)?),
@@ -64,22 +64,22 @@ pub fn autoscale_schedule(text: &str) -> Result<ScheduledBounds, ParseError> {
     clock.map_err(|error| {
         wrong(
             text,
-            &format!("such as \"0 8 * * mon-fri min=10\": {error}"),
+            &format!("a schedule such as \"0 8 * * mon-fri min=10\": {error}"),
         )
     })?;
     if schedule.min.or(schedule.max).is_none() {
-        return Err(wrong(text, "min=COUNT, max=COUNT or both after it"));
+        return Err(wrong(text, "min=COUNT, max=COUNT or both after the cron expression"));
     }
     Ok(schedule)
 }
 
 impl ServiceSpec {
     /// Sets the autoscaling settings from the service's labels, if those differ from the labels in
-    /// `former`.
-    pub fn heed_autoscale_labels(&mut self, former: &Labels) -> Result<(), ParseError> {
-        let said = |labels: &Labels| [LABEL, SCHEDULE_LABEL].map(|key| labels.get(key).cloned());
-        let [settings, schedules] = said(&self.labels);
-        if said(former) == [settings.clone(), schedules.clone()] {
+    /// `previous`.
+    pub fn heed_autoscale_labels(&mut self, previous: &Labels) -> Result<(), ParseError> {
+        let settings_of = |labels: &Labels| [LABEL, SCHEDULE_LABEL].map(|key| labels.get(key).cloned());
+        let [settings, schedules] = settings_of(&self.labels);
+        if settings_of(previous) == [settings.clone(), schedules.clone()] {
             return Ok(());
         }
         let mut autoscale = match settings {
@@ -103,7 +103,7 @@ fn wrong(got: &str, allowed: &str) -> ParseError {
     ParseError::new("autoscale setting", got, allowed)
 }
 
-fn said<T>(
+fn unless_off<T>(
     value: &str,
     parse: impl FnOnce(&str) -> Result<T, ParseError>,
 ) -> Result<Option<T>, ParseError> {
@@ -115,14 +115,14 @@ fn said<T>(
 
 fn percent(text: &str) -> Result<u64, ParseError> {
     let number = text.strip_suffix('%').unwrap_or(text).parse();
-    number.map_err(|_| wrong(text, "a whole number of percent, such as 60%"))
+    number.map_err(|_| wrong(text, "an integer percentage, such as 60%"))
 }
 
 fn requests_per_s(text: &str) -> Result<f64, ParseError> {
     number(text.strip_suffix("/s").unwrap_or(text)).ok_or_else(|| {
         wrong(
             text,
-            "new connections a second for each task, such as 100/s",
+            "new connections per second for each task, such as 100/s",
         )
     })
 }
@@ -226,7 +226,7 @@ mod tests {
         for (text, part) in [
             ("0 8 * * 1-5", "min=COUNT"),
             ("0 8 * * min=3", "got 4 fields"),
-            ("@daily min=3 zone=Rome", "no time zone"),
+            ("@daily min=3 zone=Rome", "unknown time zone"),
             ("@daily least=3", "min, max and zone"),
         ] {
             let error = autoscale_schedule(text).unwrap_err().to_string();

@@ -86,8 +86,8 @@ pub fn gpus(text: &str) -> Result<DeviceRequest, ParseError> {
 /// Parses `KIND=PATTERN[,driver=NAME][,shared]`, such as `gpu=/dev/nvidia*,driver=nvidia`.
 pub fn device_kind(text: &str) -> Result<DeviceKind, ParseError> {
     let wrong = || {
-        let allowed = "KIND=/PATH[,driver=NAME][,shared], whose last part may have one *";
-        ParseError::new("kind of device", text, allowed)
+        let allowed = "KIND=/PATH[,driver=NAME][,shared]; the last path component may contain one *";
+        ParseError::new("device kind", text, allowed)
     };
     let mut pieces = text.split(',');
     let (kind, pattern) = pieces

@@ -13,8 +13,8 @@ pub fn microseconds(text: &str) -> Result<i64, ParseError> {
 /// Returns the path of the seccomp profile that a security option refers to. Engines expect the
 /// profile's content instead of a path.
 pub fn seccomp_file(option: &str) -> Option<&str> {
-    let said = option.strip_prefix("seccomp")?;
-    let file = said.strip_prefix(['=', ':'])?;
+    let rest = option.strip_prefix("seccomp")?;
+    let file = rest.strip_prefix(['=', ':'])?;
     // The option may already hold the inlined profile, or name no file.
     let is_text = file.trim_start().starts_with('{');
     (!is_text && !matches!(file, "" | "unconfined" | "builtin")).then_some(file)

@@ -1,6 +1,6 @@
 //! Parsers from command-line values to spec types, used by the CLI.
 //!
-//! Every error names the kind of value, the input and what is allowed. Layer: pure.
+//! Every error names the kind of value, the input and what is allowed.
 
 mod affinity;
 mod autoscale;
@@ -27,7 +27,7 @@ pub use quantity::{bytes, count, cpus, duration, ratio};
 
 /// An error from parsing a command-line value.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{what} {got:?} is not valid: want {allowed}")]
+#[error("invalid {what} {got:?}: expected {allowed}")]
 pub struct ParseError {
     pub what: &'static str,
     pub got: String,
@@ -88,7 +88,7 @@ pub fn words(text: &str) -> Result<Vec<String>, ParseError> {
     let mut all = Vec::new();
     let mut word: Option<String> = None;
     let mut chars = text.chars();
-    let open = || ParseError::new("command", text, "every quote to be closed");
+    let open = || ParseError::new("command", text, "a closing quote");
     while let Some(next) = chars.next() {
         match next {
             '\'' => {
@@ -176,7 +176,7 @@ mod tests {
         let error = truth("readonly", "yes").unwrap_err();
         assert_eq!(
             error.to_string(),
-            r#"readonly "yes" is not valid: want true or false"#
+            r#"invalid readonly "yes": expected true or false"#
         );
     }
 }

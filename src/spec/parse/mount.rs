@@ -44,7 +44,12 @@ pub fn mount(text: &str) -> Result<Mount, ParseError> {
                 let label = format!("{PIN_LABEL}={}", flag("pin")?);
                 options.read(text, "volume-label", &label)?;
             }
-            (_, None) => return Err(wrong("key=value for every key but readonly")),
+            (_, None) => {
+                return Err(wrong(&match long_syntax(text) {
+                    Some(long) => format!("KEY=VALUE pairs; use --mount {long}"),
+                    None => "KEY=VALUE pairs, such as type=volume,src=data,dst=/data".to_owned(),
+                }));
+            }
             ("type", Some(kind)) => {
                 let kind = kind.to_ascii_lowercase();
                 if !KINDS.contains(&kind.as_str()) {
@@ -72,6 +77,25 @@ pub fn mount(text: &str) -> Result<Mount, ParseError> {
     Ok(mount)
 }
 
+/// Translates the `SOURCE:TARGET[:ro|rw]` syntax of `docker run --volume`, for an error hint.
+fn long_syntax(text: &str) -> Option<String> {
+    let (source, target, read_only) = match text.split(':').collect::<Vec<_>>()[..] {
+        [source, target] | [source, target, "rw"] => (source, target, ""),
+        [source, target, "ro"] => (source, target, ",readonly"),
+        _ => return None,
+    };
+    if source.is_empty() || !target.starts_with('/') || text.contains([',', '=']) {
+        return None;
+    }
+    let (kind, source) = match source {
+        _ if source.starts_with('/') => ("bind", source),
+        // A relative path has no meaning on another node.
+        _ if source.starts_with(['.', '~']) || source.contains('/') => ("bind", "/ABSOLUTE/PATH"),
+        _ => ("volume", source),
+    };
+    Some(format!("type={kind},src={source},dst={target}{read_only}"))
+}
+
 fn check(text: &str, mount: &Mount, options: &Options) -> Result<(), ParseError> {
     let wrong = |allowed: &str| ParseError::new("mount", text, allowed);
     let kind = mount.kind.as_deref().unwrap_or("volume");
@@ -79,14 +103,14 @@ fn check(text: &str, mount: &Mount, options: &Options) -> Result<(), ParseError>
         return Err(wrong("a target"));
     }
     match kind {
-        "bind" if mount.source.is_empty() => return Err(wrong("a source, for it is a bind mount")),
+        "bind" if mount.source.is_empty() => return Err(wrong("a source for a bind mount")),
         "bind" if !mount.source.starts_with('/') => {
             return Err(wrong("an absolute path as the source of a bind mount"));
         }
         "tmpfs" if !mount.source.is_empty() => {
-            return Err(wrong("no source, for a tmpfs mount has none"));
+            return Err(wrong("no source for a tmpfs mount"));
         }
-        "image" if mount.source.is_empty() => return Err(wrong("an image as its source")),
+        "image" if mount.source.is_empty() => return Err(wrong("an image as the source")),
         _ => {}
     }
     let own = match kind {
@@ -158,7 +182,7 @@ impl Options {
             _ => {
                 return Err(wrong(format!(
                     "one of the keys type, source, target, readonly, pin, bare-engine, consistency, \
-                     bind-*, volume-*, tmpfs-*, image-subpath; {key} is none of them"
+                     bind-*, volume-*, tmpfs-*, image-subpath; got {key}"
                 )));
             }
         }
@@ -187,7 +211,7 @@ fn as_object(value: &mut Value) -> &mut Map<String, Value> {
     if !value.is_object() {
         *value = json!({});
     }
-    value.as_object_mut().expect("it was made an object above")
+    value.as_object_mut().expect("the value was just replaced with an object")
 }
 
 #[cfg(test)]
@@ -226,6 +250,19 @@ mod tests {
         for (text, want) in table {
             let got = serde_json::to_value(mount(text).unwrap()).unwrap();
             assert_eq!(got, want, "{text}");
+        }
+    }
+
+    #[test]
+    fn the_short_volume_syntax_gets_a_hint() {
+        for (text, hint) in [
+            ("data:/data", "use --mount type=volume,src=data,dst=/data"),
+            ("/a:/b:ro", "use --mount type=bind,src=/a,dst=/b,readonly"),
+            ("./a:/b", "use --mount type=bind,src=/ABSOLUTE/PATH,dst=/b"),
+            ("target", "such as type=volume,src=data,dst=/data"),
+        ] {
+            let error = mount(text).unwrap_err().to_string();
+            assert!(error.ends_with(hint), "{error}");
         }
     }
 

@@ -67,7 +67,7 @@ pub fn network(text: &str) -> Result<NetworkAttachmentConfig, ParseError> {
     let wrong = |allowed: &str| ParseError::new("network", text, allowed);
     if !text.contains('=') {
         if text.is_empty() {
-            return Err(wrong("a network's name"));
+            return Err(wrong("a network name"));
         }
         return Ok(NetworkAttachmentConfig {
             target: text.to_owned(),
@@ -90,7 +90,7 @@ pub fn network(text: &str) -> Result<NetworkAttachmentConfig, ParseError> {
         }
     }
     if network.target.is_empty() {
-        return Err(wrong("a name=NAME"));
+        return Err(wrong("name=NAME"));
     }
     Ok(network)
 }
@@ -153,7 +153,7 @@ pub fn capability(text: &str) -> Result<String, ParseError> {
         name if !well_formed(name) => Err(ParseError::new(
             "capability",
             text,
-            "a capability's name, such as NET_ADMIN, or ALL",
+            "a capability name, such as NET_ADMIN, or ALL",
         )),
         name if name.starts_with("CAP_") => Ok(upper),
         name => Ok(format!("CAP_{name}")),

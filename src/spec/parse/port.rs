@@ -37,13 +37,13 @@ const ALLOWED: &str = "[[ADDRESS:]PUBLISHED:]TARGET[/tcp|udp|sctp], such as 8080
 /// `published=8080,target=80,mode=host`. A published range maps to a target range of the same size,
 /// or to a single target.
 pub fn port(text: &str) -> Result<Ports, ParseError> {
-    asked(text).map(|asked| asked.ports).map(Ports)
+    parsed(text).map(|parsed| parsed.ports).map(Ports)
 }
 
 /// Parses `80`, `80-82/udp` or a full `--publish` value. Only the targets, the protocol and an
 /// explicit mode are used.
 pub fn ports_to_remove(text: &str) -> Result<PortsToRemove, ParseError> {
-    let Asked { ports, mode } = asked(text)?;
+    let ParsedPorts { ports, mode } = parsed(text)?;
     let ports = ports
         .into_iter()
         .map(|PortAsked { port, .. }| PortToRemove {
@@ -55,13 +55,13 @@ pub fn ports_to_remove(text: &str) -> Result<PortsToRemove, ParseError> {
 }
 
 /// The result of parsing one value.
-struct Asked {
+struct ParsedPorts {
     ports: Vec<PortAsked>,
     /// The mode, if it was given explicitly.
     mode: Option<PublishMode>,
 }
 
-fn asked(text: &str) -> Result<Asked, ParseError> {
+fn parsed(text: &str) -> Result<ParsedPorts, ParseError> {
     if text.contains('=') {
         long(text)
     } else {
@@ -69,7 +69,7 @@ fn asked(text: &str) -> Result<Asked, ParseError> {
     }
 }
 
-fn long(text: &str) -> Result<Asked, ParseError> {
+fn long(text: &str) -> Result<ParsedPorts, ParseError> {
     let wrong = |allowed: &str| ParseError::new("port", text, allowed);
     let mut port = PortConfig::default();
     let mut extension = PortExtension::default();
@@ -108,10 +108,10 @@ fn long(text: &str) -> Result<Asked, ParseError> {
     }
     port.publish_mode = mode.unwrap_or_default();
     let ports = pairs(text, &port, published, &targets, &extension)?;
-    Ok(Asked { ports, mode })
+    Ok(ParsedPorts { ports, mode })
 }
 
-fn short(text: &str) -> Result<Asked, ParseError> {
+fn short(text: &str) -> Result<ParsedPorts, ParseError> {
     let wrong = |allowed: &str| ParseError::new("port", text, allowed);
     let (ports, protocol_name) = text.split_once('/').unwrap_or((text, "tcp"));
     let protocol = protocol(protocol_name).ok_or_else(|| wrong(ALLOWED))?;
@@ -139,7 +139,7 @@ fn short(text: &str) -> Result<Asked, ParseError> {
     let published = published.filter(|it| !it.is_empty());
     let published = published.map(|it| range(it).ok_or_else(|| wrong(ALLOWED)));
     let ports = pairs(text, &port, published.transpose()?, &targets, &extension)?;
-    Ok(Asked { ports, mode: None })
+    Ok(ParsedPorts { ports, mode: None })
 }
 
 /// Parses an IP address. Brackets around an IPv6 address are optional.
@@ -148,7 +148,7 @@ fn host_ip(text: &str, value: &str) -> Result<IpAddr, ParseError> {
         .strip_prefix('[')
         .and_then(|rest| rest.strip_suffix(']'));
     bare.unwrap_or(value).parse().map_err(|_| {
-        let allowed = "an address of a node, such as 192.0.2.5, 127.0.0.1 or [2001:db8::5]";
+        let allowed = "a node IP address, such as 192.0.2.5, 127.0.0.1 or [2001:db8::5]";
         ParseError::new("port", text, allowed)
     })
 }
@@ -170,11 +170,11 @@ fn pairs(
     if targets.len() != published.len() && targets.len() != 1 {
         let (many, few) = (published.len(), targets.len());
         return Err(wrong(&format!(
-            "as many published ports as targets, or one target ({many} are published, {few} are targets)"
+            "as many published ports as targets, or one target (got {many} published ports and {few} targets)"
         )));
     }
     let both = published.into_iter().zip(targets.iter().cycle());
-    let asked = both.map(|(published_port, target_port)| {
+    let parsed = both.map(|(published_port, target_port)| {
         let port = PortConfig {
             target_port: *target_port,
             published_port,
@@ -187,7 +187,7 @@ fn pairs(
         };
         PortAsked { port, extension }
     });
-    Ok(asked.collect())
+    Ok(parsed.collect())
 }
 
 fn range(text: &str) -> Option<Vec<u16>> {
@@ -332,7 +332,7 @@ mod tests {
     fn ranges_of_different_length_are_told_apart() {
         let error = port("8000-8010:8000-8009").unwrap_err().to_string();
         assert!(
-            error.ends_with("(11 are published, 10 are targets)"),
+            error.ends_with("(got 11 published ports and 10 targets)"),
             "{error}"
         );
     }

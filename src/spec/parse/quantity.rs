@@ -99,7 +99,7 @@ pub fn cpus(text: &str) -> Result<i64, ParseError> {
             ParseError::new(
                 "number of CPUs",
                 text,
-                "a number of at most nine decimal places, such as 0.5",
+                "a number with at most nine decimal places, such as 0.5",
             )
         })
 }
@@ -172,7 +172,7 @@ mod tests {
         }
         assert_eq!(
             duration("5d").unwrap_err().to_string(),
-            "duration \"5d\" is not valid: want numbers with a unit of ns, us, ms, s, m or h, \
+            "invalid duration \"5d\": expected numbers with a unit of ns, us, ms, s, m or h, \
              such as 10s or 1h30m"
         );
     }

@@ -37,7 +37,7 @@ pub struct Clock {
 pub enum ClockError {
     #[error(transparent)]
     Cron(#[from] CronError),
-    #[error("there is no time zone {0:?}: want a name such as Europe/Rome or UTC")]
+    #[error("unknown time zone {0:?}: expected a name such as Europe/Rome or UTC")]
     Zone(String),
 }
 

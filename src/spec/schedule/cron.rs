@@ -35,20 +35,20 @@ impl Field {
 /// An error from parsing a cron expression.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CronError {
-    #[error("got {0} fields, want 5: minute, hour, day of the month, month, day of the week")]
+    #[error("got {0} fields, expected 5: minute, hour, day of the month, month, day of the week")]
     Count(usize),
     #[error(
-        "there is no word {0:?}: want @hourly, @daily, @midnight, @weekly, @monthly, @yearly or @annually"
+        "unknown shorthand {0:?}: expected @hourly, @daily, @midnight, @weekly, @monthly, @yearly or @annually"
     )]
     Word(String),
-    #[error("{part:?} is no {field}: want {low} to {high}, a range, a list or a step such as */5")]
+    #[error("invalid {field} {part:?}: expected {low} to {high}, a range, a list or a step such as */5")]
     Part {
         part: String,
         field: &'static str,
         low: u8,
         high: u8,
     },
-    #[error("no such day ever comes: no month that it names has a day of that number")]
+    #[error("the schedule never fires: none of its months has that day")]
     Never,
 }
 
@@ -150,7 +150,7 @@ impl Cron {
     }
 
     /// Returns whether the expression matches any day in any year.
-    fn comes(&self) -> bool {
+    fn can_fire(&self) -> bool {
         let by_weekday = !self.days.open && !self.weekdays.open;
         by_weekday
             || (1..=MONTH.high).any(|month| {
@@ -191,7 +191,7 @@ impl FromStr for Cron {
             months: field(month, &MONTH)?,
             weekdays,
         };
-        if cron.comes() {
+        if cron.can_fire() {
             Ok(cron)
         } else {
             Err(CronError::Never)
@@ -323,23 +323,23 @@ mod tests {
             ("", "got 0 fields"),
             ("* * * *", "got 4 fields"),
             ("0 0 * * * *", "got 6 fields"),
-            ("@often", "no word \"@often\""),
-            ("60 * * * *", "\"60\" is no minute: want 0 to 59"),
-            ("* 24 * * *", "is no hour"),
-            ("* * 0 * *", "is no day of the month"),
-            ("* * * 13 *", "is no month"),
-            ("* * * * 8", "is no day of the week"),
+            ("@often", "unknown shorthand \"@often\""),
+            ("60 * * * *", "invalid minute \"60\": expected 0 to 59"),
+            ("* 24 * * *", "invalid hour"),
+            ("* * 0 * *", "invalid day of the month"),
+            ("* * * 13 *", "invalid month"),
+            ("* * * * 8", "invalid day of the week"),
             ("*/0 * * * *", "\"*/0\""),
             ("5-1 * * * *", "\"5-1\""),
             ("+5 * * * *", "\"+5\""),
             ("1,,2 * * * *", "\"\""),
             ("x * * * *", "\"x\""),
             ("1-2-3 * * * *", "\"1-2-3\""),
-            ("* * 31 feb,apr *", "no such day"),
-            ("* * 30 2 *", "no such day"),
+            ("* * 31 feb,apr *", "never fires"),
+            ("* * 30 2 *", "never fires"),
         ] {
-            let said = read(text);
-            assert!(said.contains(part), "{text:?}: {said}");
+            let message = read(text);
+            assert!(message.contains(part), "{text:?}: {message}");
         }
     }
 

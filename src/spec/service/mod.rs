@@ -201,15 +201,15 @@ impl ServiceSpec {
             .map_or(&[], |endpoint| endpoint.ports.as_slice())
     }
 
-    /// Whether it publishes through the routing mesh and is on no network of its own.
+    /// Whether it publishes through the routing mesh and has no network attachments.
     pub fn needs_ingress(&self) -> bool {
         self.networks().is_empty() && self.publishes_in_mesh()
     }
 
     /// Returns swarmr's additional settings for `port`, if any.
     pub fn port_extension(&self, port: &PortConfig) -> Option<&PortExtension> {
-        let mut said = self.swarmr.iter().flat_map(|it| &it.ports);
-        said.find(|said| said.is_about(port))
+        let mut entry = self.swarmr.iter().flat_map(|it| &it.ports);
+        entry.find(|entry| entry.is_about(port))
     }
 
     /// Returns the node addresses on which `port` is published. An empty slice means all addresses.

@@ -1,4 +1,4 @@
-//! What can be wrong with the rules that keep tasks together or apart.
+//! Validates affinity and anti-affinity rules.
 
 use super::Findings;
 use crate::extension::AffinityRule;
@@ -10,16 +10,16 @@ pub(super) fn check_affinities(name: &str, rules: &[AffinityRule], found: &mut F
             found.add(
                 format!("Swarmr.{name}[{place}].Labels"),
                 "no label".to_owned(),
-                "one or more labels of the services that the rule speaks of",
-                "name a label, such as app=db",
+                "expected at least one label that selects services",
+                "add a label, such as app=db",
             );
         }
         if Topology::parse(&rule.topology).is_none() {
             found.add(
                 format!("Swarmr.{name}[{place}].Topology"),
                 format!("{:?}", rule.topology),
-                Topology::ALLOWED,
-                "write it as node.labels.zone",
+                &format!("expected {}", Topology::ALLOWED),
+                "use a key such as node.labels.zone",
             );
         }
     }

@@ -1,4 +1,4 @@
-//! What can be wrong with how a service scales by itself.
+//! Validates autoscaling settings.
 
 use super::extension::check_known;
 use super::{Findings, MAX_REPLICAS, quoted};
@@ -9,8 +9,8 @@ use crate::service::{Protocol, PublishMode};
 use crate::{Mode, ServiceSpec};
 
 const FIELD: &str = "Swarmr.Autoscale";
-/// Of a reservation more than all may be used.
-const MOST_PERCENT: u64 = 1_000;
+/// Above 100, because usage may exceed a reservation.
+const MAX_PERCENT: u64 = 1_000;
 
 pub(super) fn check_autoscale(spec: &ServiceSpec, autoscale: &Autoscale, found: &mut Findings) {
     check_known(FIELD, &autoscale.other, found);
@@ -18,7 +18,8 @@ pub(super) fn check_autoscale(spec: &ServiceSpec, autoscale: &Autoscale, found: 
         found.add(
             FIELD,
             "a service that is not replicated".to_owned(),
-            "only replicated services scale by themselves: a global one has a task on each node, a job as many as it is to complete",
+            "only replicated services can autoscale: a global service has one task per node, and a job has a \
+             fixed number of completions",
             "remove the setting",
         );
         return;
@@ -31,9 +32,9 @@ pub(super) fn check_autoscale(spec: &ServiceSpec, autoscale: &Autoscale, found: 
     if autoscale.sleeps() && !can_be_woken(spec) {
         found.add(
             format!("{FIELD}.Min"),
-            "0 for a service that nobody could wake".to_owned(),
-            "without a task it is woken by a TCP connection to its own address or to its port in the mesh",
-            "attach it to an overlay network or publish a TCP port, both with the endpoint mode vip, or give min=1",
+            "0 for a service that cannot be woken".to_owned(),
+            "a service at zero replicas is woken by a TCP connection to its virtual IP or routing mesh port",
+            "use endpoint mode vip with an overlay network or a published TCP port, or set min=1",
         );
     }
 }
@@ -49,9 +50,9 @@ fn check_bounds(autoscale: &Autoscale, found: &mut Findings) {
         if schedule.min.or(schedule.max).is_none() {
             found.add(
                 &*at,
-                "a time that changes nothing".to_owned(),
-                "from a time on there are other bounds",
-                "give min, max or both",
+                "a schedule without bounds".to_owned(),
+                "a schedule must change the replica bounds",
+                "set min, max or both",
             );
         }
         let bounds = Bounds {
@@ -70,15 +71,15 @@ fn check_pair(at: &str, bounds: Bounds, found: &mut Findings) {
         found.add(
             format!("{at}.Max"),
             bounds.max.to_string(),
-            &format!("1 to {MAX_REPLICAS} tasks at most"),
-            "say how many there may be, such as max=10",
+            &format!("expected 1 to {MAX_REPLICAS} replicas"),
+            "set the maximum, such as max=10",
         );
     } else if bounds.min > bounds.max {
         found.add(
             format!("{at}.Min"),
             bounds.min.to_string(),
             &format!(
-                "no more than the most that there may be, which is {}",
+                "must not exceed the maximum of {}",
                 bounds.max
             ),
             "lower min, or raise max",
@@ -94,7 +95,7 @@ fn check_clock(at: &str, schedule: &ScheduledBounds, found: &mut Findings) {
         ClockError::Cron(_) => ("Cron", &schedule.cron),
         ClockError::Zone(_) => ("TimeZone", &schedule.time_zone),
     };
-    let fix = "write it as \"0 8 * * mon-fri min=10 zone=Europe/Rome\"";
+    let fix = "use a schedule such as \"0 8 * * mon-fri min=10 zone=Europe/Rome\"";
     found.add(format!("{at}.{name}"), quoted(got), &error.to_string(), fix);
 }
 
@@ -103,9 +104,9 @@ fn check_targets(spec: &ServiceSpec, autoscale: &Autoscale, found: &mut Findings
     if targets.is_empty() && autoscale.schedules.is_empty() && !autoscale.sleeps() {
         found.add(
             FIELD,
-            "nothing to go by".to_owned(),
-            "something has to say how many tasks are needed",
-            "give a target such as cpu=60% or requests=100/s, or a schedule",
+            "no target or schedule".to_owned(),
+            "autoscaling needs one to compute the replica count",
+            "set a target such as cpu=60% or requests=100/s, or a schedule",
         );
     }
     for (measure, target) in targets {
@@ -118,18 +119,18 @@ fn check_targets(spec: &ServiceSpec, autoscale: &Autoscale, found: &mut Findings
         let at = format!("{FIELD}.{name}");
         if flags.is_empty() {
             if !(target.is_finite() && target > 0.0) {
-                let allowed = "a target is a number above 0";
-                found.add(at, target.to_string(), allowed, "give such as 100");
+                let allowed = "the target must be greater than 0";
+                found.add(at, target.to_string(), allowed, "use a value such as 100");
             }
-        } else if !(1.0..=MOST_PERCENT as f64).contains(&target) {
-            let allowed = format!("1 to {MOST_PERCENT} percent");
-            found.add(at, target.to_string(), &allowed, "give such as 60%");
+        } else if !(1.0..=MAX_PERCENT as f64).contains(&target) {
+            let allowed = format!("expected 1 to {MAX_PERCENT} percent");
+            found.add(at, target.to_string(), &allowed, "use a value such as 60%");
         } else if spec.share_of(measure).is_none() {
             found.add(
                 at,
-                format!("{target} % of nothing"),
-                "a share of the limit, or else of the reservation, and there is neither",
-                &format!("say what a task may use, with {flags}"),
+                format!("{target}% without a limit or reservation"),
+                "the target is a percentage of the limit, or else of the reservation",
+                &format!("set {flags}"),
             );
         }
     }
@@ -138,17 +139,17 @@ fn check_targets(spec: &ServiceSpec, autoscale: &Autoscale, found: &mut Findings
         found.add(
             format!("{FIELD}.Metrics"),
             got,
-            "a figure has a name",
-            "give such as metric=queue:30",
+            "a metric name is required",
+            "use a value such as metric=queue:30",
         );
     }
     let endpoint = autoscale.metrics_from.as_ref();
     if !autoscale.metrics.is_empty() && endpoint.is_none() {
         found.add(
             format!("{FIELD}.MetricsFrom"),
-            "metrics that come from nowhere".to_owned(),
-            "tasks tell their figures in Prometheus' format",
-            "say where, such as metrics=:9090/metrics",
+            "metric targets without an endpoint".to_owned(),
+            "custom metrics are scraped from each task's Prometheus endpoint",
+            "set the endpoint, such as metrics=:9090/metrics",
         );
     }
     if let Some(endpoint) = endpoint
@@ -157,13 +158,13 @@ fn check_targets(spec: &ServiceSpec, autoscale: &Autoscale, found: &mut Findings
         found.add(
             format!("{FIELD}.MetricsFrom"),
             quoted(&format!(":{}{}", endpoint.port, endpoint.path())),
-            "a port of the container and a path that begins with /",
-            "give such as metrics=:9090/metrics",
+            "expected a container port and a path that starts with /",
+            "use a value such as metrics=:9090/metrics",
         );
     }
 }
 
-/// Whether anybody could make a connection that wakes it.
+/// Whether a client could open a connection that wakes the service.
 fn can_be_woken(spec: &ServiceSpec) -> bool {
     let is_in_mesh = spec
         .ports()
@@ -203,12 +204,12 @@ mod tests {
             "Schedules": [{"Cron": "0 8 * * 1-5", "Min": 10}]});
         assert_eq!(problems(&whole, json!({})), [""; 0]);
         for (autoscale, part) in [
-            (json!({"CpuPercent": 60}), "Max: got 0: 1 to 100000"),
-            (json!({"Max": 5}), "got nothing to go by"),
+            (json!({"CpuPercent": 60}), "Max: got 0: expected 1 to 100000"),
+            (json!({"Max": 5}), "got no target or schedule"),
             (json!({"Min": 6, "Max": 5, "CpuPercent": 60}), "Min: got 6"),
             (
                 json!({"Max": 5, "CpuPercent": 0}),
-                "CpuPercent: got 0: 1 to 1000",
+                "CpuPercent: got 0: expected 1 to 1000",
             ),
             (json!({"Max": 5, "MemoryPercent": 60}), "--limit-memory"),
             (json!({"Max": 5, "RequestsPerS": 0}), "RequestsPerS: got 0"),
@@ -226,7 +227,7 @@ mod tests {
             ),
             (
                 json!({"Max": 5, "Schedules": [{"Cron": "0 8 * * 1-5"}]}),
-                "give min, max or both",
+                "set min, max or both",
             ),
             (
                 json!({"Max": 5, "Schedules": [{"Cron": "@daily", "Min": 9}]}),
@@ -245,9 +246,9 @@ mod tests {
                 "Swarmr.Autoscale.Often",
             ),
         ] {
-            let said = problems(&autoscale, json!({}));
-            let fits = said.len() == 1 && said[0].contains(part);
-            assert!(fits, "{autoscale}: {said:?}");
+            let messages = problems(&autoscale, json!({}));
+            let fits = messages.len() == 1 && messages[0].contains(part);
+            assert!(fits, "{autoscale}: {messages:?}");
         }
     }
 
@@ -261,23 +262,23 @@ mod tests {
         };
         assert_eq!(problems(&sleepy, port("tcp", "vip")), [""; 0]);
         for deaf in [json!({}), port("udp", "vip")] {
-            let said = problems(&sleepy, deaf);
+            let messages = problems(&sleepy, deaf);
             assert!(
-                said.len() == 1 && said[0].contains("give min=1"),
-                "{said:?}"
+                messages.len() == 1 && messages[0].contains("set min=1"),
+                "{messages:?}"
             );
         }
     }
 
     #[test]
     fn only_replicated_services_scale() {
-        let said = problems(
+        let messages = problems(
             &json!({"Max": 5, "CpuPercent": 60}),
             json!({"Mode": {"Global": {}}}),
         );
         assert!(
-            said.len() == 1 && said[0].contains("not replicated"),
-            "{said:?}"
+            messages.len() == 1 && messages[0].contains("not replicated"),
+            "{messages:?}"
         );
     }
 }

@@ -1,4 +1,4 @@
-//! What can be wrong with the settings that Docker's services do not have.
+//! Validates swarmr's extensions to the service spec.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use crate::extension::{
 };
 use crate::{Mode, RestartPolicy, ServiceSpec, UpdateOrder};
 
-const MOST_REVISIONS: u64 = 100;
+const MAX_REVISIONS: u64 = 100;
 
 pub(super) fn check_extension(spec: &ServiceSpec, extension: &Extension, found: &mut Findings) {
     check_known("Swarmr", &extension.other, found);
@@ -32,7 +32,7 @@ pub(super) fn check_extension(spec: &ServiceSpec, extension: &Extension, found: 
             found.add(
                 "Swarmr.Rollback",
                 "steps".to_owned(),
-                "a rollback has no steps: it is to be done soon",
+                "a rollback cannot be staged",
                 "remove Steps and StepDelay",
             );
         }
@@ -56,13 +56,13 @@ pub(super) fn check_extension(spec: &ServiceSpec, extension: &Extension, found: 
         check_autoscale(spec, autoscale, found);
     }
     if let Some(limit) = extension.revisions_limit
-        && !(1..=MOST_REVISIONS).contains(&limit)
+        && !(1..=MAX_REVISIONS).contains(&limit)
     {
         found.add(
             "Swarmr.RevisionsLimit",
             limit.to_string(),
-            "1 to 100 revisions are remembered",
-            "give a number such as 10",
+            "expected 1 to 100 revisions",
+            "use a value such as 10",
         );
     }
 }
@@ -76,22 +76,22 @@ pub(super) fn check_known(
         found.add(
             format!("{field}.{name}"),
             name.clone(),
-            "no such setting in this version",
-            "remove it, or update swarmr on this manager",
+            "unknown setting in this version",
+            "remove it, or upgrade swarmr on this manager",
         );
     }
 }
 
-/// Who resolves the name of a service without an address of its own chooses by himself.
+/// Clients of a `dnsrr` service choose a task themselves, so no load-balancing policy applies.
 fn check_connections(spec: &ServiceSpec, connections: &Connections, found: &mut Findings) {
     let field = "Swarmr.Connections";
     check_known(field, &connections.other, found);
     if !spec.wants_vip() {
         found.add(
             field,
-            "connections of a dnsrr service".to_owned(),
-            "only connections to a service's own address and to its ports in the mesh are steered",
-            "use the endpoint mode vip, or remove the setting",
+            "a load-balancing policy on a dnsrr service".to_owned(),
+            "only connections to the virtual IP and to routing mesh ports are load-balanced",
+            "use --endpoint-mode vip, or remove the setting",
         );
     }
 }
@@ -111,14 +111,14 @@ fn check_replace_after(spec: &ServiceSpec, setting: ReplaceAfter, found: &mut Fi
     }
 }
 
-/// What would run two tasks of a slot at once.
+/// Rejects settings that would run two tasks of a slot at once.
 fn check_strict(spec: &ServiceSpec, found: &mut Findings) {
     let field = "Swarmr.StrictSingle";
     if spec.mode.is_job() {
         found.add(
             field,
-            "a strict job".to_owned(),
-            "only services that go on are kept from running twice",
+            "a job".to_owned(),
+            "only long-running services can be strict-single",
             "remove the setting",
         );
     }
@@ -129,9 +129,9 @@ fn check_strict(spec: &ServiceSpec, found: &mut Findings) {
         if order == UpdateOrder::StartFirst {
             found.add(
                 field,
-                format!("{name} that are start-first"),
-                "a new task must not run beside the one whose place it takes",
-                "use the order stop-first, or remove the setting",
+                format!("start-first {name}"),
+                "a new task must not run at the same time as the task that it replaces",
+                "use stop-first order, or remove the setting",
             );
         }
     }
@@ -149,30 +149,30 @@ fn check_rolling(field: &str, rolling: &RollingExtension, found: &mut Findings) 
     }
 }
 
-/// Steps grow. Shares and numbers cannot be compared before there are tasks.
+/// Steps must increase. A percentage and a count cannot be compared before tasks exist.
 fn check_steps(spec: &ServiceSpec, update: &RollingExtension, found: &mut Findings) {
     let field = "Swarmr.Update.Steps";
     let is_job = matches!(spec.mode, Mode::ReplicatedJob(_) | Mode::GlobalJob(_));
     if is_job && !update.steps.is_empty() {
         found.add(
             field,
-            "steps of a job".to_owned(),
-            "jobs do not roll",
+            "steps for a job".to_owned(),
+            "jobs have no rolling updates",
             "remove the steps",
         );
     }
     for pair in update.steps.windows(2) {
         let grows = match (pair[0].size, pair[1].size) {
-            (StepSize::Percent(former), StepSize::Percent(next))
-            | (StepSize::Slots(former), StepSize::Slots(next)) => former < next,
+            (StepSize::Percent(previous), StepSize::Percent(next))
+            | (StepSize::Slots(previous), StepSize::Slots(next)) => previous < next,
             _ => true,
         };
         if !grows {
             found.add(
                 field,
                 format!("{} after {}", pair[1], pair[0]),
-                "each step takes more tasks than the one before",
-                "order them, such as 10%,50%,100%",
+                "each step must cover more tasks than the previous one",
+                "sort the steps, such as 10%,50%,100%",
             );
         }
     }
@@ -192,8 +192,8 @@ fn check_restart(spec: &ServiceSpec, restart: &RestartExtension, found: &mut Fin
         found.add(
             format!("{field}.Backoff"),
             factor.to_string(),
-            "each delay is 1 to 100 times the one before",
-            "give a number such as 2; 1 keeps the delay as it is",
+            "expected a factor from 1 to 100",
+            "use a value such as 2, or 1 for a constant delay",
         );
     }
     let policy = spec.task_template.restart_policy.as_ref();
@@ -202,7 +202,7 @@ fn check_restart(spec: &ServiceSpec, restart: &RestartExtension, found: &mut Fin
         found.add(
             format!("{field}.MaxDelay"),
             longest.to_string(),
-            &format!("no shorter than the first delay, which is {delay}"),
+            &format!("must be at least the restart delay of {delay}"),
             "raise it, or lower the restart delay",
         );
     }

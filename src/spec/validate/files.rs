@@ -1,4 +1,4 @@
-//! What can be wrong with secrets and configs, and with a service's references to them.
+//! Validates secrets, configs and a service's references to them.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use crate::config::Templating;
 use crate::file::{FileKind, FileReference};
 use crate::{ConfigSpec, ContainerSpec, SecretSpec, template};
 
-/// Everything that is wrong with a config.
+/// Returns all validation errors of a config.
 pub fn validate_config(spec: &ConfigSpec) -> Vec<Problem> {
     let mut found = Findings::default();
     check_name(FileKind::Config, &spec.name, &mut found);
@@ -26,7 +26,7 @@ pub fn validate_config(spec: &ConfigSpec) -> Vec<Problem> {
     found.problems
 }
 
-/// Everything that is wrong with a secret. No problem quotes what is in it.
+/// Returns all validation errors of a secret. They never quote its data.
 pub fn validate_secret(spec: &SecretSpec) -> Vec<Problem> {
     let mut found = Findings::default();
     check_name(FileKind::Secret, &spec.name, &mut found);
@@ -68,8 +68,8 @@ fn check_template(templating: Option<&Templating>, data: &[u8], found: &mut Find
         found.add(
             "Templating.Name",
             format!("{name:?}"),
-            "the one template driver is golang",
-            "leave --template-driver away, or give it golang",
+            "the only supported template driver is golang",
+            "use --template-driver golang, or omit the flag",
         );
         return;
     }
@@ -84,7 +84,7 @@ fn check_template(templating: Option<&Templating>, data: &[u8], found: &mut Find
         Err(_) => found.add(
             "Data",
             "a template".to_owned(),
-            "a template is text in UTF-8",
+            "a template must be valid UTF-8",
             "",
         ),
     }
@@ -97,7 +97,7 @@ pub fn template_warnings(templating: Option<&Templating>, data: &[u8]) -> Vec<Pr
     found.warnings
 }
 
-/// References to secrets and configs; whether there are such is for the state to say.
+/// Validates secret and config references. The state machine checks that the objects exist.
 pub(super) fn check_references(container: &ContainerSpec, found: &mut Findings) {
     let at = "TaskTemplate.ContainerSpec";
     let mut paths: BTreeSet<String> = container
@@ -116,8 +116,8 @@ pub(super) fn check_references(container: &ContainerSpec, found: &mut Findings) 
                 Ok(file) if !paths.insert(file.path()) => found.add(
                     format!("{field}.File.Name"),
                     format!("{:?}", file.target),
-                    "conflicting target: something else of the service lies there",
-                    "give one of them another target",
+                    "conflicting target: another mount, secret or config uses this path",
+                    "change one of the targets",
                 ),
                 Ok(_) => {}
             }

@@ -1,4 +1,4 @@
-//! What can be wrong with how a task's containers are kept from their node.
+//! Validates container isolation settings (`Swarmr.HostConfig`).
 
 use std::collections::BTreeSet;
 
@@ -8,21 +8,21 @@ use crate::ServiceSpec;
 use crate::extension::HostConfig;
 
 const AT: &str = "Swarmr.HostConfig";
-/// Of the kernel's scheduler for block devices.
+/// The weights that the kernel's block I/O scheduler accepts.
 const WEIGHTS: std::ops::RangeInclusive<u16> = 10..=1000;
 
 pub(super) fn check_host_config(spec: &ServiceSpec, host: &HostConfig, found: &mut Findings) {
     check_known(AT, &host.other, found);
     check_modes(host, found);
-    check_processors(spec, host, found);
+    check_cpu(spec, host, found);
     check_devices(host, found);
     check_tmpfs(spec, host, found);
     if host.shm_size < 0 {
         found.add(
             format!("{AT}.ShmSize"),
             host.shm_size.to_string(),
-            "a number of bytes",
-            "give a size such as 64m",
+            "expected a non-negative number of bytes",
+            "use a size such as 64m",
         );
     }
 }
@@ -32,7 +32,7 @@ fn check_tmpfs(spec: &ServiceSpec, host: &HostConfig, found: &mut Findings) {
     let mut targets: BTreeSet<&str> = mounts.map(|it| it.target.trim_end_matches('/')).collect();
     for target in host.tmpfs.keys() {
         let (allowed, fix) = if !target.starts_with('/') {
-            ("an absolute path inside the container", "begin it with /")
+            ("expected an absolute path inside the container", "start it with /")
         } else if !targets.insert(target.trim_end_matches('/')) {
             (
                 "duplicate mount point: each path can be mounted once",
@@ -45,7 +45,7 @@ fn check_tmpfs(spec: &ServiceSpec, host: &HostConfig, found: &mut Findings) {
     }
 }
 
-/// What is another container's cannot be shared: it may be on another node.
+/// Another container's namespaces cannot be shared, because it may be on another node.
 fn check_modes(host: &HostConfig, found: &mut Findings) {
     let modes: [(&str, &str, &[&str]); 5] = [
         (
@@ -63,14 +63,14 @@ fn check_modes(host: &HostConfig, found: &mut Findings) {
             found.add(
                 format!("{AT}.{name}"),
                 format!("{mode:?}"),
-                &format!("want {}", allowed.join(", ")),
-                "leave it out for the engine's default",
+                &format!("expected {}", allowed.join(", ")),
+                "omit it to use the engine's default",
             );
         }
     }
 }
 
-fn check_processors(spec: &ServiceSpec, host: &HostConfig, found: &mut Findings) {
+fn check_cpu(spec: &ServiceSpec, host: &HostConfig, found: &mut Findings) {
     let limits = spec.task_template.resources.as_ref();
     let limits = limits.and_then(|resources| resources.limits.as_ref());
     let is_limited = limits.is_some_and(|limits| limits.nano_cpus != 0);
@@ -78,7 +78,7 @@ fn check_processors(spec: &ServiceSpec, host: &HostConfig, found: &mut Findings)
         found.add(
             format!("{AT}.CpuQuota"),
             host.cpu_quota.to_string(),
-            "a limit of CPUs is a period and a quota already",
+            "a CPU limit already sets the period and quota",
             "remove the limit, or CpuPeriod and CpuQuota",
         );
     }
@@ -93,8 +93,8 @@ fn check_devices(host: &HostConfig, found: &mut Findings) {
             found.add(
                 format!("{AT}.{name}"),
                 weight.to_string(),
-                "a weight is a number from 10 to 1000",
-                "500 is what everybody has",
+                "expected a weight from 10 to 1000",
+                "the default is 500",
             );
         }
     }
@@ -105,13 +105,13 @@ fn check_devices(host: &HostConfig, found: &mut Findings) {
         ("BlkioDeviceWriteIOps", &host.blkio_device_write_iops),
     ];
     for (name, rates) in rates {
-        for said in rates {
-            if !said.path.starts_with('/') || said.rate <= 0 {
+        for limit in rates {
+            if !limit.path.starts_with('/') || limit.rate <= 0 {
                 found.add(
                     format!("{AT}.{name}"),
-                    format!("{:?} at {}", said.path, said.rate),
-                    "an absolute path of a block device, and a rate above 0",
-                    "write it as /dev/sda and 1048576",
+                    format!("{:?} at {}", limit.path, limit.rate),
+                    "expected the absolute path of a block device and a rate greater than 0",
+                    "use values such as /dev/sda and 1048576",
                 );
             }
         }

@@ -1,4 +1,4 @@
-//! Settings of a container that Docker accepts and that do not do what they seem to.
+//! Warnings for container settings that Docker accepts but that do not work as written.
 
 use std::net::IpAddr;
 
@@ -25,8 +25,8 @@ pub(super) fn check_ignored(container: &ContainerSpec, found: &mut Findings) {
         found.warn(
             format!("{AT}.Healthcheck.Test"),
             quoted(kind),
-            "the engine runs no check of this type",
-            "begin the list with CMD or CMD-SHELL",
+            "the engine ignores health checks of this type",
+            "start the list with CMD or CMD-SHELL",
         );
     }
     for (index, line) in container.hosts.iter().enumerate() {
@@ -36,8 +36,8 @@ pub(super) fn check_ignored(container: &ContainerSpec, found: &mut Findings) {
             found.warn(
                 format!("{AT}.Hosts[{index}]"),
                 quoted(line),
-                "an entry is an address, a space and a name",
-                "write it as in /etc/hosts",
+                "expected an IP address, a space and a host name",
+                "use the format of /etc/hosts",
             );
         }
     }

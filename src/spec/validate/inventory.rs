@@ -1,4 +1,4 @@
-//! What can be wrong with the generic resources and devices that a service asks for.
+//! Validates the generic resources and devices that a service requests.
 
 use std::collections::BTreeSet;
 
@@ -34,8 +34,8 @@ pub(super) fn check_generic(kind: &str, resources: &[GenericResource], found: &m
                 found.add(
                     field,
                     resource.to_string(),
-                    "a generic resource has a kind, and a number above 0 or a name",
-                    "write it as ssd=1 or gpu=UUID1",
+                    "expected a kind, and a count greater than 0 or a name",
+                    "use a value such as ssd=1 or gpu=UUID1",
                 );
             };
             // A negative reservation would add to what its node has.
@@ -47,8 +47,8 @@ pub(super) fn check_generic(kind: &str, resources: &[GenericResource], found: &m
             found.add(
                 field,
                 resource.to_string(),
-                "each kind, and each name of a kind, can be reserved once",
-                "add the numbers up",
+                "each kind or named resource can be reserved only once",
+                "combine the entries",
             );
         }
     }
@@ -62,23 +62,23 @@ pub(super) fn check_devices(devices: &[DeviceMapping], found: &mut Findings) {
             found.add(
                 format!("{at}.PathOnHost"),
                 format!("{:?}", device.path_on_host),
-                "an absolute path on the node, or a directory of device nodes",
-                "write it as /dev/NAME",
+                "expected the absolute path of a device or device directory on the node",
+                "use a path such as /dev/NAME",
             );
         }
         if !device.cgroup_permissions.is_empty() && !is_permissions(&device.cgroup_permissions) {
             found.add(
                 format!("{at}.CgroupPermissions"),
                 format!("{:?}", device.cgroup_permissions),
-                "some of r (read), w (write) and m (make device nodes), each once",
-                "leave it out for all of them",
+                "expected a combination of r (read), w (write) and m (mknod), each at most once",
+                "omit it to allow all three",
             );
         }
         if !seen.insert(&device.path_on_host) {
             found.add(
                 format!("{at}.PathOnHost"),
                 format!("{:?}", device.path_on_host),
-                "each device can be given once",
+                "each device can be mapped only once",
                 "remove one of them",
             );
         }
@@ -93,8 +93,8 @@ pub(super) fn check_device_requests(requests: &[DeviceRequest], found: &mut Find
             found.add(
                 format!("{at}.Count"),
                 request.count.to_string(),
-                "1 or more devices, or -1 for all that the node has",
-                "give Count or DeviceIDs",
+                "expected at least 1, or -1 for all of the node's devices",
+                "set Count or DeviceIDs",
             );
         }
         if !request.device_ids.is_empty() && request.count != 0 {
@@ -109,7 +109,7 @@ pub(super) fn check_device_requests(requests: &[DeviceRequest], found: &mut Find
             found.add(
                 format!("{at}.DeviceIDs"),
                 request.device_ids.join(", "),
-                "each device can be asked for once",
+                "each device can be requested only once",
                 "remove one of them",
             );
         }

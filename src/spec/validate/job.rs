@@ -1,4 +1,4 @@
-//! What can be wrong with a job and its schedule.
+//! Validates jobs and their schedules.
 
 use super::Findings;
 use crate::schedule::ClockError;
@@ -16,7 +16,7 @@ pub(super) fn check_job(spec: &ServiceSpec, found: &mut Findings) {
             name,
             "a config".to_owned(),
             "update and rollback configuration is not supported for jobs",
-            "leave it out: an update of a job is a new run",
+            "remove it; updating a job starts a new run",
         );
     };
     if spec.update_config.is_some() {
@@ -32,8 +32,8 @@ pub(super) fn check_job(spec: &ServiceSpec, found: &mut Findings) {
         found.warn(
             "Mode.ReplicatedJob.MaxConcurrent",
             "0".to_owned(),
-            "1 or more, or nothing would ever run",
-            "give the number of tasks that may run at once",
+            "no task runs unless it is at least 1",
+            "set the number of tasks that may run at once",
         );
     }
 }
@@ -44,7 +44,7 @@ fn check_schedule(schedule: &Schedule, is_job: bool, found: &mut Findings) {
         found.add(
             at,
             format!("{:?}", schedule.cron),
-            "only the modes replicated-job and global-job run by a schedule",
+            "only replicated-job and global-job services can have a schedule",
             "create the service with --mode cron-job",
         );
     }
@@ -54,7 +54,7 @@ fn check_schedule(schedule: &Schedule, is_job: bool, found: &mut Findings) {
             format!("{at}.Cron"),
             format!("{:?}", schedule.cron),
             &error.to_string(),
-            "write it as \"*/5 8-18 * * mon-fri\" or @daily",
+            "use a schedule such as \"*/5 8-18 * * mon-fri\" or @daily",
         ),
         Err(error @ ClockError::Zone(_)) => found.add(
             format!("{at}.TimeZone"),
@@ -74,7 +74,7 @@ fn check_schedule(schedule: &Schedule, is_job: bool, found: &mut Findings) {
         found.add(
             format!("{at}.HistoryRuns"),
             schedule.history_runs.unwrap_or_default().to_string(),
-            &format!("1 to {most}: runs are part of what all managers hold"),
+            &format!("expected 1 to {most}, because every manager stores the run history"),
             "",
         );
     }
@@ -82,8 +82,8 @@ fn check_schedule(schedule: &Schedule, is_job: bool, found: &mut Findings) {
         found.add(
             format!("{at}.{name}"),
             name.clone(),
-            "no such setting in this version",
-            "remove it, or update swarmr on this manager",
+            "unknown setting in this version",
+            "remove it, or upgrade swarmr on this manager",
         );
     }
 }
@@ -114,10 +114,10 @@ mod tests {
         );
         for (schedule, part) in [
             (json!({}), "Swarmr.Schedule.Cron: got \"\""),
-            (json!({"Cron": "61 * * * *"}), "\"61\" is no minute"),
+            (json!({"Cron": "61 * * * *"}), "invalid minute \"61\""),
             (
                 json!({"Cron": "@daily", "TimeZone": "Rome"}),
-                "no time zone \"Rome\"",
+                "unknown time zone \"Rome\"",
             ),
             (
                 json!({"Cron": "@daily", "MissedWindow": -1}),
@@ -125,17 +125,17 @@ mod tests {
             ),
             (
                 json!({"Cron": "@daily", "HistoryRuns": 101}),
-                "HistoryRuns: got 101: 1 to 100",
+                "HistoryRuns: got 101: expected 1 to 100",
             ),
             (
                 json!({"Cron": "@daily", "Often": 1}),
                 "Swarmr.Schedule.Often",
             ),
         ] {
-            let said = problems(&job, &schedule);
+            let messages = problems(&job, &schedule);
             assert!(
-                said.len() == 1 && said[0].contains(part),
-                "{schedule}: {said:?}"
+                messages.len() == 1 && messages[0].contains(part),
+                "{schedule}: {messages:?}"
             );
         }
         let service = problems(&json!({"Replicated": {}}), &json!({"Cron": "@daily"}));
@@ -151,9 +151,9 @@ mod tests {
         });
         let spec: ServiceSpec = serde_json::from_value(spec).unwrap();
         let found = [validate(&spec), warnings(&spec)].concat();
-        let said: Vec<String> = found.iter().map(ToString::to_string).collect();
-        assert_eq!(said.len(), 2, "{said:?}");
-        assert!(said[0].contains("not supported for jobs"), "{said:?}");
-        assert!(said[1].contains("MaxConcurrent: got 0"), "{said:?}");
+        let messages: Vec<String> = found.iter().map(ToString::to_string).collect();
+        assert_eq!(messages.len(), 2, "{messages:?}");
+        assert!(messages[0].contains("not supported for jobs"), "{messages:?}");
+        assert!(messages[1].contains("MaxConcurrent: got 0"), "{messages:?}");
     }
 }

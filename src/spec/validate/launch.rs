@@ -24,8 +24,8 @@ pub(super) fn check_launch(spec: &ServiceSpec, found: &mut Findings) {
         found.warn(
             format!("{CONTAINER}.Dir"),
             quoted(&container.dir),
-            "the working directory is an absolute path",
-            "begin it with /",
+            "the working directory must be an absolute path",
+            "start it with /",
         );
     }
 }
@@ -55,7 +55,7 @@ fn check_environment(at: &str, env: &[String], found: &mut Findings) {
 /// Quotes only the placeholder, because the rest of a variable may be a password.
 fn check_template(field: String, text: &str, found: &mut Findings) {
     if let Some((placeholder, reason)) = invalid_placeholder(text) {
-        let allowed = format!("a placeholder is a Go template, but {reason}");
+        let allowed = format!("invalid Go template: {reason}");
         let fix = r#"correct it, or write literal braces as {{"{{"}}"#;
         found.add(field, quoted(&placeholder), &allowed, fix);
     }
@@ -84,8 +84,8 @@ fn check_mount(at: &str, mount: &Mount, found: &mut Findings) {
         found.warn(
             format!("{at}.Source"),
             quoted(&mount.source),
-            "a local volume's name has only letters, digits, '_', '.' and '-'",
-            "use type=bind to mount a path of the node",
+            "a local volume name may contain only letters, digits, '_', '.' and '-'",
+            "use type=bind to mount a host path",
         );
     }
 }

@@ -1,5 +1,5 @@
-//! What is wrong with what a user wrote: every problem at once, each with what is allowed and what
-//! to do. Called by the API before anything is proposed, and by the CLI before it asks.
+//! Spec validation. Reports all problems at once, each with the allowed values and a suggested fix.
+//! The API calls it before proposing a change, and the CLI before sending a request.
 //!
 //! A probable mistake that Docker Swarm accepts is a warning, not a problem.
 
@@ -16,7 +16,7 @@ mod mounts;
 mod objects;
 mod ports;
 mod service;
-mod shown;
+mod quote;
 mod start;
 
 use std::fmt;
@@ -30,33 +30,34 @@ pub use files::{template_warnings, validate_config, validate_secret};
 pub use launch::allow_stored;
 pub use objects::{network_warnings, validate_local_network, validate_network, validate_node};
 pub use service::{validate, warnings};
-pub(crate) use shown::quoted;
-pub use shown::quoted_with;
+pub(crate) use quote::quoted;
+pub use quote::quoted_with;
 
-/// Docker's floor: a container below it does not start.
+/// Docker's minimum. A container with less memory does not start.
 pub const MIN_MEMORY_BYTES: i64 = 4 << 20;
 /// A thousandth of a CPU.
 pub const MIN_NANO_CPUS: i64 = 1_000_000;
-/// As many CPUs as Linux knows on one machine.
+/// The maximum number of CPUs that Linux supports on one host.
 pub const MAX_NANO_CPUS: i64 = 8_192_000_000_000;
-/// Tasks of one service at once. All managers hold all of them in memory, and a slip of the finger must not fill it.
+/// Maximum number of concurrent tasks per service. Every manager keeps all tasks in memory, and a
+/// typo must not exhaust it.
 pub const MAX_REPLICAS: u64 = 100_000;
-/// Most bytes that a config holds.
+/// Maximum size of a config.
 pub const MAX_CONFIG_BYTES: usize = 1_000 << 10;
-/// A secret is smaller than this.
+/// Exclusive upper bound on the size of a secret.
 pub const SECRET_BYTES_LIMIT: usize = 500 << 10;
 const MAX_LABEL_LENGTH: usize = 63;
 const MAX_FILE_NAME_LENGTH: usize = 64;
 
-/// One thing that is wrong.
+/// A validation error or warning.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Problem {
-    /// Where: a path of field names as the API spells them.
+    /// Path of the field, with the API's field names.
     pub field: String,
     pub got: String,
-    /// What would be right.
+    /// The allowed values, or the rule that was violated.
     pub allowed: String,
-    /// What to do next.
+    /// The suggested fix.
     pub fix: String,
 }
 
@@ -99,7 +100,7 @@ impl Findings {
         self.warnings.append(&mut found.warnings);
     }
 
-    /// A name that cannot be one; `is_allowed` says which characters names have.
+    /// Reports an invalid name. `is_allowed` selects the valid characters.
     fn name(
         &mut self,
         field: impl Into<String>,
@@ -116,8 +117,8 @@ impl Findings {
             self.add(
                 field,
                 format!("{} ns", length.0),
-                "a duration is 0 or more",
-                "give a positive duration such as 10s",
+                "expected a duration of 0 or more",
+                "use a duration such as 10s",
             );
         }
     }

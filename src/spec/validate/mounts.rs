@@ -1,4 +1,4 @@
-//! What can be wrong with mounts.
+//! Validates mounts.
 
 use std::collections::BTreeSet;
 
@@ -10,10 +10,10 @@ use crate::container::Mount;
 use crate::nullable::is_trivial;
 use crate::volume::{NameScope, PIN_LABEL};
 
-/// Kinds of mounts that Docker knows and no node here can make.
+/// Mount types that Docker supports and swarmr does not.
 const UNMOUNTABLE: [(&str, &str); 2] = [
-    ("npipe", "named pipes are for nodes with Windows"),
-    ("cluster", "swarmr has no cluster volumes yet"),
+    ("npipe", "named pipes require Windows nodes"),
+    ("cluster", "cluster volumes are not supported yet"),
 ];
 
 pub(super) fn check_mounts(mounts: &[Mount], found: &mut Findings) {
@@ -41,7 +41,7 @@ pub(super) fn check_mounts(mounts: &[Mount], found: &mut Findings) {
                 format!("{at}.Type"),
                 format!("{kind:?}"),
                 why,
-                "mount a volume, a bind, a tmpfs or an image",
+                "use type volume, bind, tmpfs or image",
             );
         }
         found.leniently(|found| {
@@ -66,7 +66,7 @@ fn check_option_groups(mount: &Mount, kind: &str, at: &str, found: &mut Findings
             found.add(
                 format!("{at}.{group}"),
                 format!("a mount of type {kind}"),
-                &format!("these options are for the type {owner}"),
+                &format!("these options apply only to type {owner}"),
                 "remove them",
             );
         }
@@ -79,7 +79,7 @@ pub(super) fn check_pins(spec: &ServiceSpec, found: &mut Findings) {
             continue;
         };
         let problem = match mount.pin() {
-            None => "pin is true or false",
+            None => "pin must be true or false",
             Some(false) => continue,
             Some(true) if !mount.is_named_volume() => {
                 "only a named volume can bind tasks to a node"
@@ -105,15 +105,15 @@ fn check_target(mount: &Mount, at: &str, found: &mut Findings) {
         found.add(
             field,
             "nothing".to_owned(),
-            "a mount needs the path inside the container",
+            "a mount requires a target path in the container",
             "add target=PATH",
         );
-    } else if !is_whole(&mount.target) {
+    } else if !is_absolute(&mount.target) {
         found.add(
             field,
             format!("{:?}", mount.target),
-            "a path inside the container that begins with /",
-            "write it whole",
+            "expected an absolute path inside the container",
+            "start it with /",
         );
     }
 }
@@ -123,15 +123,15 @@ fn check_bind(mount: &Mount, at: &str, found: &mut Findings) {
         found.add(
             format!("{at}.Source"),
             "nothing".to_owned(),
-            "a bind mount needs the path on the node",
+            "a bind mount requires a host path",
             "add source=PATH",
         );
-    } else if !is_whole(&mount.source) {
+    } else if !is_absolute(&mount.source) {
         found.add(
             format!("{at}.Source"),
             format!("{:?}", mount.source),
-            "a path on the node that begins with /: nodes have no working directory in common",
-            "write it whole, or mount a volume of that name",
+            "expected an absolute host path, because nodes share no working directory",
+            "start it with /, or use type=volume for a named volume",
         );
     }
     for option in ["ReadOnlyNonRecursive", "ReadOnlyForceRecursive"] {
@@ -139,9 +139,9 @@ fn check_bind(mount: &Mount, at: &str, found: &mut Findings) {
         if is_set == Some(true) && !mount.read_only {
             found.add(
                 format!("{at}.BindOptions.{option}"),
-                "a mount that can be written".to_owned(),
-                "how far a mount is read-only is for one that is read-only",
-                "add readonly, or leave bind-recursive out",
+                "a writable mount".to_owned(),
+                "this option applies only to read-only mounts",
+                "add readonly, or remove bind-recursive",
             );
         }
     }
@@ -161,8 +161,8 @@ fn check_tmpfs(mount: &Mount, at: &str, found: &mut Findings) {
         found.add(
             format!("{at}.TmpfsOptions.SizeBytes"),
             bytes.to_string(),
-            "0 (no limit) or more",
-            "give a size such as 64m",
+            "expected 0 (no limit) or more",
+            "use a size such as 64m",
         );
     }
 }
@@ -171,7 +171,7 @@ fn option_of<'a>(mount: &'a Mount, group: &str, name: &str) -> Option<&'a Value>
     mount.options.get(group)?.get(name)
 }
 
-/// A placeholder may stand for a whole path.
-fn is_whole(path: &str) -> bool {
+/// A leading placeholder may expand to an absolute path.
+fn is_absolute(path: &str) -> bool {
     path.starts_with('/') || path.starts_with("{{")
 }

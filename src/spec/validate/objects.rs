@@ -1,4 +1,4 @@
-//! What can be wrong with networks and nodes.
+//! Validates networks and nodes.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -9,16 +9,16 @@ use crate::subnet6::Subnet6;
 use crate::{NetworkSpec, NodeSpec};
 
 const MTU: &str = "com.docker.network.driver.mtu";
-/// RFC 791 and RFC 8200, section 5: what every link carries.
-const LEAST_MTU: u16 = 68;
-const LEAST_MTU_OF_IPV6: u16 = 1280;
+/// Minimum link MTUs, from RFC 791 and RFC 8200, section 5.
+const MIN_MTU: u16 = 68;
+const MIN_IPV6_MTU: u16 = 1280;
 
-/// Everything that is wrong with a network.
+/// Returns all validation errors of a network.
 pub fn validate_network(spec: &NetworkSpec) -> Vec<Problem> {
     check_network(spec).problems
 }
 
-/// The settings of a network that do not do what they seem to.
+/// Returns warnings for network settings that do not work as written.
 pub fn network_warnings(spec: &NetworkSpec) -> Vec<Problem> {
     check_network(spec).warnings
 }
@@ -30,26 +30,26 @@ fn check_network(spec: &NetworkSpec) -> Findings {
         found.add(
             "Ingress",
             "true".to_owned(),
-            "the routing mesh's network is neither attachable nor internal",
-            "leave --attachable and --internal away",
+            "the ingress network cannot be attachable or internal",
+            "remove --attachable and --internal",
         );
     }
-    if let Some(said) = spec.options.get(NetworkSpec::ENCRYPTED)
-        && !matches!(said.as_str(), "" | "true" | "1" | "false" | "0")
+    if let Some(value) = spec.options.get(NetworkSpec::ENCRYPTED)
+        && !matches!(value.as_str(), "" | "true" | "1" | "false" | "0")
     {
         found.warn(
             "Options.encrypted",
-            format!("{said:?}"),
+            format!("{value:?}"),
             "the network is encrypted, because only \"false\" and \"0\" turn that off",
-            "leave --opt encrypted away, or give --opt encrypted=false",
+            "remove --opt encrypted, or use --opt encrypted=false",
         );
     }
     if !matches!(spec.ipam.driver.as_str(), "" | "default") {
         found.add(
             "IPAM.Driver",
             format!("{:?}", spec.ipam.driver),
-            "only the driver default is known",
-            "leave --ipam-driver away",
+            "only the default IPAM driver is supported",
+            "remove --ipam-driver",
         );
     }
     let (six, four): (Vec<_>, Vec<_>) = spec.ipam.config.iter().partition(|it| it.is_ipv6());
@@ -58,8 +58,8 @@ fn check_network(spec: &NetworkSpec) -> Findings {
             found.add(
                 "IPAM.Config",
                 format!("{} {family} subnets", configs.len()),
-                "a network has one subnet of IPv4 and, where it speaks IPv6, one of that",
-                "give one --subnet of each",
+                "a network can have one IPv4 subnet and, with IPv6 enabled, one IPv6 subnet",
+                "use at most one --subnet per address family",
             );
         }
     }
@@ -67,12 +67,12 @@ fn check_network(spec: &NetworkSpec) -> Findings {
         found.add(
             "EnableIPv6",
             "false with an IPv6 subnet".to_owned(),
-            "a network with an IPv6 subnet speaks IPv6",
-            "add --ipv6, or leave that --subnet away",
+            "an IPv6 subnet requires IPv6 to be enabled",
+            "add --ipv6, or remove that --subnet",
         );
     }
-    if let Some(said) = spec.options.get(MTU) {
-        check_mtu(said, spec.enable_ipv6, &mut found);
+    if let Some(value) = spec.options.get(MTU) {
+        check_mtu(value, spec.enable_ipv6, &mut found);
     }
     for config in four {
         check_ipam(config, &mut found);
@@ -93,8 +93,8 @@ fn check_network(spec: &NetworkSpec) -> Findings {
     found
 }
 
-/// Everything that is wrong with a node-local network. Driver options are checked by each node's
-/// engine when a task needs the network.
+/// Returns all validation errors of a node-local network. Each node's engine checks the driver
+/// options when a task needs the network.
 pub fn validate_local_network(spec: &LocalNetworkSpec) -> Vec<Problem> {
     let mut found = Findings::default();
     check_network_name(&spec.name, &mut found);
@@ -114,7 +114,7 @@ pub fn validate_local_network(spec: &LocalNetworkSpec) -> Vec<Problem> {
             "ConfigFrom",
             quoted(&spec.config_from),
             "a network with --config-from takes its options and addresses from that network",
-            "give them when you create the --config-only network on each node",
+            "set them when you create the --config-only network on each node",
         );
     }
     let is_address = |text: &str| text.parse::<IpAddr>().is_ok();
@@ -149,8 +149,8 @@ pub fn validate_local_network(spec: &LocalNetworkSpec) -> Vec<Problem> {
                 found.add(
                     format!("IPAM.Config.{field}"),
                     quoted(text),
-                    "it cannot be parsed",
-                    &format!("write it like {example}"),
+                    "invalid format",
+                    &format!("use a value such as {example}"),
                 );
             }
         }
@@ -167,7 +167,7 @@ fn check_network_name(name: &str, found: &mut Findings) {
             "Name",
             name,
             is_name_char,
-            "a network name is 1 to 63 letters, digits, '_', '.' and '-' and begins with a letter or digit",
+            "a network name must be 1 to 63 letters, digits, '_', '.' and '-' and start with a letter or digit",
         );
     }
     if is_nodes_own(name) {
@@ -180,35 +180,35 @@ fn check_network_name(name: &str, found: &mut Findings) {
     }
 }
 
-/// Everything that is wrong with a node's settings.
+/// Returns all validation errors of a node spec.
 pub fn validate_node(spec: &NodeSpec) -> Vec<Problem> {
     let mut found = Findings::default();
     if spec.labels.keys().any(|name| name.is_empty()) {
         found.add(
             "Labels",
             "an empty name".to_owned(),
-            "a label is name=value",
+            "expected name=value",
             "give the label a name",
         );
     }
     found.problems
 }
 
-fn check_mtu(said: &str, has_ipv6: bool, found: &mut Findings) {
+fn check_mtu(value: &str, has_ipv6: bool, found: &mut Findings) {
     let (least, family) = match has_ipv6 {
-        true => (LEAST_MTU_OF_IPV6, "IPv6"),
-        false => (LEAST_MTU, "IPv4"),
+        true => (MIN_IPV6_MTU, "IPv6"),
+        false => (MIN_MTU, "IPv4"),
     };
-    // To Docker 0 is as good as nothing.
+    // Docker treats 0 as unset.
     let fits = |mtu| mtu == 0 || mtu >= least;
-    if !said.parse::<u16>().is_ok_and(fits) {
+    if !value.parse::<u16>().is_ok_and(fits) {
         found.add(
             format!("Options.{MTU}"),
-            format!("{said:?}"),
+            format!("{value:?}"),
             &format!(
-                "a number of bytes from {least} to 65535: every link of {family} carries so many"
+                "expected a size from {least} to 65535 bytes; {least} is the minimum MTU of {family}"
             ),
-            "leave it away: networks find out what passes between the nodes",
+            "omit it to detect the path MTU between nodes automatically",
         );
     }
 }
@@ -239,7 +239,7 @@ fn check_ipam6(config: &IpamConfig, found: &mut Findings) {
         found.add(
             "IPAM.Config.Gateway",
             format!("{:?}", config.gateway),
-            "an IPv6 address inside the subnet",
+            "expected an IPv6 address inside the subnet",
             "",
         );
     }
@@ -248,7 +248,7 @@ fn check_ipam6(config: &IpamConfig, found: &mut Findings) {
         found.add(
             "IPAM.Config.IPRange",
             format!("{:?}", config.ip_range),
-            "an IPv6 subnet inside the network's",
+            "expected an IPv6 range inside the subnet",
             "",
         );
     }
@@ -277,7 +277,7 @@ fn check_ipam(config: &IpamConfig, found: &mut Findings) {
             found.add(
                 "IPAM.Config.Gateway",
                 format!("{:?}", config.gateway),
-                "an IPv4 address inside the subnet",
+                "expected an IPv4 address inside the subnet",
                 "",
             );
         }
@@ -291,7 +291,7 @@ fn check_ipam(config: &IpamConfig, found: &mut Findings) {
             found.add(
                 "IPAM.Config.IPRange",
                 format!("{:?}", config.ip_range),
-                "an IPv4 subnet inside the network's",
+                "expected an IPv4 range inside the subnet",
                 "",
             );
         }

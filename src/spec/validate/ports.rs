@@ -1,4 +1,4 @@
-//! What can be wrong with what published ports have beyond Docker's.
+//! Validates swarmr's extensions to published ports.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -47,8 +47,8 @@ fn subject(port: &PortExtension) -> (Protocol, u16, u16, bool) {
     )
 }
 
-/// Each entry is about one port that the service publishes. `about` counts the ports that it matches,
-/// and `known` the entries that name the same one.
+/// Each entry must match exactly one published port. `about` counts the ports that it matches, and
+/// `known` the entries for the same port.
 fn check_subject(port: &PortExtension, about: usize, known: usize, at: &str, found: &mut Findings) {
     let got = format!(
         "{}:{}/{}",
@@ -58,20 +58,20 @@ fn check_subject(port: &PortExtension, about: usize, known: usize, at: &str, fou
         found.add(
             at,
             got,
-            "a port that stands in EndpointSpec.Ports, with the same protocol, ports and mode",
+            "expected a port from EndpointSpec.Ports, with the same protocol, ports and mode",
             "publish the port, or remove the entry",
         );
     } else if about > 1 || known > 1 {
         found.add(
             at,
             got,
-            "one entry for one port",
-            "say which port is published, and name all its addresses in one entry",
+            "expected exactly one entry per port",
+            "set the published port, and list all its addresses in one entry",
         );
     }
 }
 
-/// Nodes speak it, and only for connections that they pass on themselves.
+/// Nodes send the PROXY header, so it works only for connections that they proxy.
 fn check_proxy_protocol(
     extension: &Extension,
     port: &PortExtension,
@@ -82,7 +82,7 @@ fn check_proxy_protocol(
         found.add(
             at,
             port.protocol.to_string(),
-            "only connections over TCP begin with a header",
+            "the PROXY protocol requires TCP",
             "remove it",
         );
     }
@@ -90,15 +90,15 @@ fn check_proxy_protocol(
         found.add(
             at,
             "mode=host".to_owned(),
-            "only ports of the routing mesh have it",
-            "use mode=ingress; with mode=host the server sees its client anyway",
+            "the PROXY protocol requires a routing mesh port",
+            "use mode=ingress; with mode=host the server already sees the client's address",
         );
     }
     if extension.connections.as_ref().is_some_and(|it| it.sticky) {
         found.add(
             at,
             "a service with sticky connections".to_owned(),
-            "the nodes call the tasks themselves, so all clients of a node would come to one",
+            "nodes open the connections to tasks, so all clients of a node would reach the same task",
             "remove one of the two",
         );
     }
@@ -114,15 +114,15 @@ fn check_addresses(ips: &[IpAddr], at: &str, found: &mut Findings) {
             found.add(
                 at,
                 ip.to_string(),
-                "an address that means the same on every network of a node",
-                "name another address of the node",
+                "multicast and link-local addresses are not allowed",
+                "use another address of the node",
             );
         }
         if ips[..place].iter().any(|other| overlap(*other, *ip)) {
             found.add(
                 at,
                 ip.to_string(),
-                "each address once",
+                "addresses must not repeat or overlap",
                 "remove one of them",
             );
         }
@@ -136,8 +136,8 @@ mod tests {
 
     #[test]
     fn what_is_said_of_ports_is_about_one_and_possible() {
-        let said = |published: u16, ips: &[&str]| serde_json::json!({"TargetPort": 80, "PublishedPort": published, "HostIPs": ips});
-        let problems = |said: &[serde_json::Value]| {
+        let entry = |published: u16, ips: &[&str]| serde_json::json!({"TargetPort": 80, "PublishedPort": published, "HostIPs": ips});
+        let problems = |entry: &[serde_json::Value]| {
             let spec = serde_json::json!({
                 "Name": "web",
                 "TaskTemplate": {"ContainerSpec": {"Image": "web:1"}},
@@ -145,23 +145,23 @@ mod tests {
                     {"TargetPort": 80, "PublishedPort": 80},
                     {"TargetPort": 80, "PublishedPort": 81}
                 ]},
-                "Swarmr": {"Ports": said}
+                "Swarmr": {"Ports": entry}
             });
             let spec: ServiceSpec = serde_json::from_value(spec).unwrap();
             let found = validate(&spec);
             found.into_iter().map(|it| it.allowed).collect::<Vec<_>>()
         };
-        assert_eq!(problems(&[said(80, &["192.0.2.5", "::1"])]), [""; 0]);
-        assert!(problems(&[said(82, &["::1"])])[0].starts_with("a port that stands in"));
-        assert_eq!(problems(&[said(0, &["::1"])]), ["one entry for one port"]);
-        let twice = [said(80, &["::1"]), said(80, &["192.0.2.5"])];
+        assert_eq!(problems(&[entry(80, &["192.0.2.5", "::1"])]), [""; 0]);
+        assert!(problems(&[entry(82, &["::1"])])[0].starts_with("expected a port from"));
+        assert_eq!(problems(&[entry(0, &["::1"])]), ["expected exactly one entry per port"]);
+        let twice = [entry(80, &["::1"]), entry(80, &["192.0.2.5"])];
         assert_eq!(problems(&twice).len(), 2);
         for (ips, allowed) in [
-            (["fe80::1"].as_slice(), "an address that means"),
-            (&["224.0.0.1"], "an address that means"),
-            (&["0.0.0.0", "192.0.2.5"], "each address once"),
+            (["fe80::1"].as_slice(), "multicast and link-local"),
+            (&["224.0.0.1"], "multicast and link-local"),
+            (&["0.0.0.0", "192.0.2.5"], "addresses must not repeat or overlap"),
         ] {
-            let found = problems(&[said(80, ips)]);
+            let found = problems(&[entry(80, ips)]);
             assert!(
                 found.len() == 1 && found[0].starts_with(allowed),
                 "{found:?}"
@@ -173,13 +173,13 @@ mod tests {
         let problems = |protocol: &str, mode: &str, sticky: bool| {
             let port = serde_json::json!({"Protocol": protocol, "TargetPort": 80,
                 "PublishedPort": 80, "PublishMode": mode});
-            let mut said = port.clone();
-            said["ProxyProtocol"] = "v2".into();
+            let mut entry = port.clone();
+            entry["ProxyProtocol"] = "v2".into();
             let spec = serde_json::json!({
                 "Name": "web",
                 "TaskTemplate": {"ContainerSpec": {"Image": "web:1"}},
                 "EndpointSpec": {"Ports": [port]},
-                "Swarmr": {"Ports": [said], "Connections": {"Sticky": sticky}}
+                "Swarmr": {"Ports": [entry], "Connections": {"Sticky": sticky}}
             });
             let spec: ServiceSpec = serde_json::from_value(spec).unwrap();
             validate(&spec).len()

@@ -1,4 +1,4 @@
-//! What can be wrong with a service.
+//! Validates service specs.
 
 use std::collections::BTreeSet;
 
@@ -21,7 +21,7 @@ use crate::service::{EndpointMode, Placement, PublishMode, ResourceRequirements,
 use crate::topology::Topology;
 use crate::{Mode, Nanos, ServiceSpec, image};
 
-/// Everything that is wrong with a service; empty when nothing is.
+/// Returns all validation errors of a service.
 pub fn validate(spec: &ServiceSpec) -> Vec<Problem> {
     check(spec).problems
 }
@@ -91,8 +91,8 @@ fn check_replicas(mode: &Mode, found: &mut Findings) {
         found.add(
             field,
             replicas.to_string(),
-            &format!("a service has at most {MAX_REPLICAS} tasks at once"),
-            "give a number such as 3, or spread the work over several services",
+            &format!("a service can have at most {MAX_REPLICAS} tasks at once"),
+            "use a value such as 3, or split the work across several services",
         );
     }
 }
@@ -104,7 +104,7 @@ fn check_container(container: &ContainerSpec, found: &mut Findings) {
             format!("{at}.Image"),
             quoted(&container.image),
             &format!("invalid image reference: {error}"),
-            "write [HOST[:PORT]/]PATH[:TAG][@DIGEST], lower case",
+            "use [HOST[:PORT]/]PATH[:TAG][@DIGEST], in lower case",
         );
     }
     if let Some(grace) = container.stop_grace_period {
@@ -121,7 +121,7 @@ fn check_container(container: &ContainerSpec, found: &mut Findings) {
             found.warn(
                 format!("{at}.Env[{place}]"),
                 "a variable without a name".to_owned(),
-                "an environment variable is NAME=VALUE",
+                "expected NAME=VALUE",
                 "give it a name",
             );
         }
@@ -141,8 +141,8 @@ fn check_healthcheck(health: &Healthcheck, found: &mut Findings) {
             found.add(
                 format!("{at}.{name}"),
                 format!("{} ns", length.0),
-                "0 (the image's own) or 1 ms and more",
-                "give a duration such as 10s",
+                "expected 0 (inherit from the image) or at least 1 ms",
+                "use a duration such as 10s",
             );
         }
     }
@@ -150,7 +150,7 @@ fn check_healthcheck(health: &Healthcheck, found: &mut Findings) {
         found.add(
             format!("{at}.Retries"),
             health.retries.to_string(),
-            "0 (the image's own) or more",
+            "expected 0 (inherit from the image) or more",
             "",
         );
     }
@@ -182,7 +182,7 @@ fn check_resources(resources: &ResourceRequirements, found: &mut Findings) {
             found.warn(
                 format!("TaskTemplate.Resources.Reservations.{name}"),
                 reserved.to_string(),
-                &format!("at most the limit, which is {limit}"),
+                &format!("it exceeds the limit of {limit}"),
                 "lower the reservation or raise the limit",
             );
         }
@@ -198,7 +198,7 @@ fn check_swap(resources: &ResourceRequirements, found: &mut Findings) {
         found.add(
             "TaskTemplate.Resources.SwapBytes",
             bytes.to_string(),
-            "0 or more bytes, or -1 for any amount, beside a limit of memory",
+            "expected 0 or more bytes, or -1 for unlimited, together with a memory limit",
             "set Limits.MemoryBytes too",
         );
     }
@@ -208,8 +208,8 @@ fn check_swap(resources: &ResourceRequirements, found: &mut Findings) {
         found.add(
             "TaskTemplate.Resources.MemorySwappiness",
             share.to_string(),
-            "a number from 0 to 100, or -1 for the node's own",
-            "leave it out for the node's own",
+            "expected 0 to 100, or -1 for the host's default",
+            "omit it to use the host's default",
         );
     }
 }
@@ -220,7 +220,7 @@ fn check_amounts(kind: &str, amounts: &Resources, found: &mut Findings) {
             format!("TaskTemplate.Resources.{kind}.NanoCPUs"),
             amounts.nano_cpus.to_string(),
             "invalid cpu value: Must be at least 1000000 (0.001 CPUs)",
-            "give a number of CPUs such as 0.5",
+            "use a number of CPUs such as 0.5",
         );
     }
     if amounts.nano_cpus > MAX_NANO_CPUS {
@@ -228,7 +228,7 @@ fn check_amounts(kind: &str, amounts: &Resources, found: &mut Findings) {
             format!("TaskTemplate.Resources.{kind}.NanoCPUs"),
             amounts.nano_cpus.to_string(),
             "invalid cpu value: Must be at most 8192000000000 (8192 CPUs)",
-            "give a number of CPUs such as 0.5",
+            "use a number of CPUs such as 0.5",
         );
     }
     if amounts.memory_bytes != 0 && amounts.memory_bytes < MIN_MEMORY_BYTES {
@@ -236,7 +236,7 @@ fn check_amounts(kind: &str, amounts: &Resources, found: &mut Findings) {
             format!("TaskTemplate.Resources.{kind}.MemoryBytes"),
             amounts.memory_bytes.to_string(),
             "invalid memory value: Must be at least 4MiB (4194304 bytes)",
-            "give an amount such as 64m",
+            "use a size such as 64m",
         );
     }
 }
@@ -268,7 +268,7 @@ fn check_placement(placement: &Placement, found: &mut Findings) {
                 field,
                 got,
                 &allowed,
-                "write it as node.role==worker or node.labels.zone!=a",
+                "use a constraint such as node.role==worker or node.labels.zone!=a",
             );
         }
     }
@@ -281,7 +281,7 @@ fn check_placement(placement: &Placement, found: &mut Findings) {
             found.warn(
                 format!("TaskTemplate.Placement.Preferences[{place}]"),
                 format!("{descriptor:?}"),
-                &format!("it spreads nothing: it names none of {}", Topology::ALLOWED),
+                &format!("it has no effect: expected {}", Topology::ALLOWED),
                 "",
             );
         }
@@ -304,8 +304,8 @@ fn check_update_config(name: &str, config: &UpdateConfig, found: &mut Findings) 
         found.add(
             format!("{name}.MaxFailureRatio"),
             config.max_failure_ratio.to_string(),
-            "a ratio is between 0 and 1",
-            "0.25 accepts that a quarter of the tasks fail",
+            "expected a ratio from 0 to 1",
+            "for example, 0.25 tolerates failures in a quarter of the tasks",
         );
     }
 }
@@ -322,8 +322,8 @@ fn check_endpoint(spec: &ServiceSpec, found: &mut Findings) {
             found.add(
                 format!("{at}.TargetPort"),
                 "0".to_owned(),
-                "1 to 65535",
-                "name the port that the container listens on",
+                "expected 1 to 65535",
+                "set the port that the container listens on",
             );
         }
         if port.published_port != 0 && !published.insert((port.protocol, port.published_port)) {
@@ -339,7 +339,7 @@ fn check_endpoint(spec: &ServiceSpec, found: &mut Findings) {
                 format!("{at}.PublishMode"),
                 "ingress".to_owned(),
                 "EndpointSpec: port published with ingress mode can't be used with dnsrr mode",
-                "use mode=host, or the endpoint mode vip",
+                "use mode=host, or --endpoint-mode vip",
             );
         }
     }
@@ -350,12 +350,12 @@ fn check_networks(spec: &ServiceSpec, found: &mut Findings) {
     for (place, network) in spec.networks().iter().enumerate() {
         let field = format!("TaskTemplate.Networks[{place}].Target");
         if network.target.is_empty() {
-            found.add(field, "\"\"".to_owned(), "a network's name or id", "");
+            found.add(field, "\"\"".to_owned(), "expected a network name or ID", "");
         } else if !targets.insert(&network.target) {
             found.warn(
                 field,
                 format!("{:?}", network.target),
-                "the network is named twice, and is attached once",
+                "the network is listed twice but attached only once",
                 "remove one of them",
             );
         }
@@ -364,15 +364,15 @@ fn check_networks(spec: &ServiceSpec, found: &mut Findings) {
     if !networks.any(|it| matches!(it.target.as_str(), "host" | "none")) {
         return;
     }
-    let said: Vec<&str> = spec
+    let names: Vec<&str> = spec
         .networks()
         .iter()
         .map(|it| it.target.as_str())
         .collect();
-    if said.len() > 1 {
+    if names.len() > 1 {
         found.add(
             "TaskTemplate.Networks",
-            said.join(", "),
+            names.join(", "),
             "the networks host and none cannot be combined with another network",
             "remove them, or the others",
         );
@@ -384,10 +384,10 @@ fn check_networks(spec: &ServiceSpec, found: &mut Findings) {
             format!(
                 "port {} on the network {}",
                 port.target_port,
-                said.join(", ")
+                names.join(", ")
             ),
-            "the routing mesh leads to tasks on the cluster's networks only",
-            "publish it with mode=host, or use a network of the cluster",
+            "the routing mesh reaches only tasks on overlay networks",
+            "publish it with mode=host, or use an overlay network",
         );
     }
 }

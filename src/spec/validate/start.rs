@@ -1,4 +1,4 @@
-//! What can be wrong with start order and init containers.
+//! Validates start dependencies and init containers.
 
 use std::collections::BTreeSet;
 
@@ -15,22 +15,22 @@ pub(super) fn check_dependencies(name: &str, extension: &Extension, found: &mut 
             found.add(
                 at,
                 "nothing".to_owned(),
-                "the name of a service",
-                "name the service",
+                "expected a service name",
+                "set the service to wait for",
             );
         } else if service == name {
             found.add(
                 at,
                 format!("{service:?}"),
-                "another service: none can wait for itself",
+                "a service cannot depend on itself",
                 "remove it",
             );
         } else if !seen.insert(service) {
             found.add(
                 at,
                 format!("{service:?} again"),
-                "each service once",
-                "leave the stricter condition",
+                "each service can be listed only once",
+                "keep the stricter condition",
             );
         }
     }
@@ -45,13 +45,13 @@ pub(super) fn check_init_containers(extension: &Extension, found: &mut Findings)
                 format!("{at}.Name"),
                 &init.name,
                 is_name_char,
-                "a name of letters, digits, '_', '.' and '-'",
+                "expected a name of letters, digits, '_', '.' and '-'",
             );
         } else if !seen.insert(&init.name) {
             found.add(
                 format!("{at}.Name"),
                 format!("{:?} again", init.name),
-                "each name once",
+                "init container names must be unique",
                 "choose another name",
             );
         }
@@ -60,7 +60,7 @@ pub(super) fn check_init_containers(extension: &Extension, found: &mut Findings)
                 format!("{at}.Image"),
                 format!("{:?}", init.image),
                 &error.to_string(),
-                "name an image such as alpine:3",
+                "use an image such as alpine:3",
             );
         }
     }

@@ -170,8 +170,8 @@ fn a_second_import_changes_nothing() {
         let here = carried_out(&first, here);
         let second = plan(&dockers(), &here, &wishes);
         assert_eq!(second.changes(), 0, "{second}");
-        let said = second.to_string();
-        assert!(!said.contains("Docker's has another"), "{said}");
+        let output = second.to_string();
+        assert!(!output.contains("although Docker's differs"), "{output}");
     }
 }
 
@@ -185,21 +185,21 @@ fn networks_with_the_same_addresses_cannot_be_on_the_same_machines() {
     for (subnet, overlap) in [
         (
             "10.0.0.0/20",
-            Some("overlaps 10.0.0.0/24 of Docker's ingress"),
+            Some("overlaps 10.0.0.0/24 of Docker's network ingress"),
         ),
         (
             "172.30.8.0/24",
-            Some("overlaps 172.30.0.0/16 of Docker's office"),
+            Some("overlaps 172.30.0.0/16 of Docker's network office"),
         ),
         ("10.64.0.0/20", None),
     ] {
         for mut here in [same_machines(), elsewhere()] {
             here.networks.push(network(subnet));
             let plan = plan(&dockers(), &here, &wishes(&[], &[]));
-            let said = plan.overlap.unwrap_or_default();
+            let output = plan.overlap.unwrap_or_default();
             match overlap.filter(|_| plan.is_alongside) {
-                Some(overlap) => assert!(said.contains(overlap), "{subnet}: {said}"),
-                None => assert_eq!(said, "", "{subnet}"),
+                Some(overlap) => assert!(output.contains(overlap), "{subnet}: {output}"),
+                None => assert_eq!(output, "", "{subnet}"),
             }
         }
     }
@@ -213,11 +213,11 @@ fn subnets_are_kept_where_nobody_else_has_them() {
     let taken =
         json!({"Name": "n", "Scope": "swarm", "IPAM": {"Config": [{"Subnet": "172.30.0.0/20"}]}});
     here.networks.push(serde_json::from_value(taken).unwrap());
-    let said = plan(&dockers(), &here, &wishes).to_string();
-    assert!(!said.contains("10.0.1.0/24"), "{said}");
+    let output = plan(&dockers(), &here, &wishes).to_string();
+    assert!(!output.contains("10.0.1.0/24"), "{output}");
     assert!(
-        said.contains("the subnet 172.30.0.0/16, which a network of the cluster has"),
-        "{said}"
+        output.contains("the subnet 172.30.0.0/16, which overlaps a network of this cluster"),
+        "{output}"
     );
 }
 
@@ -243,13 +243,13 @@ fn what_differs_is_told_and_stays() {
     old.configs[0].spec.data = "Yg==".to_owned();
     let again = plan(&old, &here, &wishes);
     assert_eq!(again.changes(), 0, "{again}");
-    let said = again.to_string();
+    let output = again.to_string();
     for line in [
-        "= config shop_site: there already, with another content, which stays",
-        "= service shop_web: there already and stays as it is, though Docker's has another: other \
+        "= config shop_site: already exists with different content; not changed",
+        "= service shop_web: already exists and is not changed, although Docker's differs: other \
          container settings",
     ] {
-        assert!(said.lines().any(|it| it == line), "{said}");
+        assert!(output.lines().any(|it| it == line), "{output}");
     }
 }
 
@@ -285,7 +285,7 @@ fn an_import_goes_on_where_it_was_interrupted() {
     web.spec = serde_json::from_value(left).unwrap();
     assert_eq!(moves(&old, &wishes.moved, true), []);
     let done = plan(&old, &here, &wishes).to_string();
-    assert!(done.contains("= service shop_web: moved before"), "{done}");
+    assert!(done.contains("= service shop_web: already moved"), "{done}");
     // If a user removes it from swarmr, it is imported again with its original scale.
     let again = plan(&old, &same_machines(), &wishes);
     let mut items = again.items.iter();
@@ -301,7 +301,7 @@ fn names_that_mean_nothing_are_refused() {
     let unknown = chosen(&dockers(), &["shop".to_owned(), "shap".to_owned()]);
     assert_eq!(
         unknown,
-        Err("Docker's Swarm has no service or stack shap".to_owned())
+        Err("Docker Swarm has no service or stack shap".to_owned())
     );
     let shop: BTreeSet<String> = chosen(&dockers(), &["shop".to_owned()]).unwrap();
     assert_eq!(shop, ["shop_db".to_owned(), "shop_web".to_owned()].into());

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use swarmr_compose as stack;
 use swarmr_compose::Content;
 
-use super::{request, settle, told};
+use super::{request, settle, render_findings};
 
 pub(super) const SERVICE: &str = "services:\n  a:\n    image: a\n    ";
 const CONTAINER: &str = "/0/TaskTemplate/ContainerSpec";
@@ -20,8 +20,8 @@ pub(super) fn load<T: AsRef<[u8]>>(files: &[(&str, T)], shell: &[(&str, &str)]) 
         })
     };
     match settle(&request(&[files[0].0], shell), read, stack::convert) {
-        Ok((stack, findings)) => (json!(stack.services), told(&findings)),
-        Err(findings) => (Value::Null, told(&findings)),
+        Ok((stack, findings)) => (json!(stack.services), render_findings(&findings)),
+        Err(findings) => (Value::Null, render_findings(&findings)),
     }
 }
 
@@ -79,25 +79,25 @@ fn keys_have_their_value_and_a_warning_if_part_of_it_is_lost() {
             "ports: ['80:80']\n    network_mode: host",
             "/0/EndpointSpec/Ports",
             Value::Null,
-            "on the network host",
+            "on network host",
         ),
         (
             "ipc: service:b",
             "/0/Swarmr/HostConfig",
             Value::Null,
-            "ipc: service:b is without effect",
+            "ipc: service:b is ignored",
         ),
         (
             "pid: container:b",
             "/0/Swarmr/HostConfig",
             Value::Null,
-            "pid: container:b is without effect",
+            "pid: container:b is ignored",
         ),
         (
             "pre_start: [{command: [x]}]",
             "~/Args",
             Value::Null,
-            "pre_start: without effect",
+            "pre_start: ignored",
         ),
         (
             "deploy: {restart_policy: {condition: always}}",
@@ -263,7 +263,7 @@ fn harmless_keys_share_one_warning() {
     let (_, findings) = load(&[("c.yml", compose)], &[]);
     assert_eq!(
         findings,
-        "warning: c.yml:4: without effect in a cluster: container_name, expose\n"
+        "warning: c.yml:4: ignored in a cluster: container_name, expose\n"
     );
 }
 

@@ -5,9 +5,9 @@ use swarmr_compose as stack;
 use swarmr_compose::{Request, Stack, StackFile, StackNetwork};
 use swarmr_spec::{NetworkSpec, ServiceSpec};
 
-use super::{folder, read, request, settle, told};
+use super::{folder, read, request, settle, render_findings};
 
-/// What the files come to: what is said of them, the one file that they make, and the objects.
+/// The result of loading the files: the findings, the merged file and the objects.
 fn shown(request: &Request) -> String {
     let objects = settle(request, read, stack::convert);
     let (objects, findings) = match objects {
@@ -15,8 +15,8 @@ fn shown(request: &Request) -> String {
         Err(findings) => (Value::Null, findings),
     };
     let file = settle(request, read, stack::compose)
-        .map_or_else(|findings| told(&findings), |(file, _)| file);
-    format!("{}---\n{file}---\n{objects:#}\n", told(&findings))
+        .map_or_else(|findings| render_findings(&findings), |(file, _)| file);
+    format!("{}---\n{file}---\n{objects:#}\n", render_findings(&findings))
 }
 
 fn json_of(stack: &Stack) -> Value {
@@ -94,7 +94,7 @@ fn dockers_own_client_makes_the_same_of_a_file() {
     let recorded = std::fs::read(folder().join("docker.recorded.json")).unwrap();
     let mut recorded: Value = serde_json::from_slice(&recorded).unwrap();
     let (stack, findings) = settle(&request(&["docker.yml"], &[]), read, stack::convert).unwrap();
-    assert_eq!(told(&findings), "");
+    assert_eq!(render_findings(&findings), "");
 
     let mut services = recorded["services"].take();
     for service in services.as_array_mut().unwrap() {
@@ -142,7 +142,7 @@ fn dockers_own_client_makes_the_same_of_a_file() {
     }
 }
 
-/// What `stack config` prints is a file that comes to the same.
+/// The output of `stack config` converts to the same stack.
 #[test]
 fn the_one_file_reads_as_all_of_them() {
     let variables = [

@@ -5,7 +5,7 @@ use swarmr_compose as stack;
 use swarmr_compose::Content;
 
 use super::compatibility::{SERVICE, at, load};
-use super::{request, settle, told};
+use super::{request, settle, render_findings};
 
 const FILES: &str = "secrets: {k: {content: k}, l: {content: l}}";
 
@@ -63,7 +63,7 @@ fn numbers_booleans_and_tags_are_read_as_yaml_defines_them() {
             "scale: 2\n    deploy: {replicas: 3}",
             replicas,
             json!(3),
-            "scale: without effect",
+            "scale: ignored",
         ),
         ("init: n", "~/Init", json!(false), ""),
         (
@@ -95,7 +95,7 @@ fn numbers_booleans_and_tags_are_read_as_yaml_defines_them() {
             "user: !overide me",
             "~/User",
             json!("me"),
-            "the tag !overide is without effect",
+            "the tag !overide is ignored",
         ),
     ]);
 }
@@ -198,7 +198,7 @@ fn lists_and_options_have_the_values_of_compose() {
             "volumes: ['/a:/x:nocopy']",
             "~/Mounts/0/Source",
             json!("/a"),
-            "nocopy of the volume",
+            "nocopy of volume",
         ),
         (
             "volumes: [{type: volume, target: /x, volume: {labels: [a=b]}}]",
@@ -216,13 +216,13 @@ fn lists_and_options_have_the_values_of_compose() {
             "pull_refresh_after: 1h",
             "~/Image",
             json!("a:latest"),
-            "pull_refresh_after: without effect",
+            "pull_refresh_after: ignored",
         ),
         (
             "volumes: ['v:/v']\nvolumes: {v: {external: true, driver: d}}",
             "~/Mounts/0/Source",
             json!("v"),
-            "driver: without effect",
+            "driver: ignored",
         ),
     ]);
 }
@@ -231,15 +231,15 @@ fn lists_and_options_have_the_values_of_compose() {
 fn nothing_is_dropped_silently() {
     let ranges = format!("ports: [{}]", "1-65535, ".repeat(5));
     for (keys, error) in [
-        ("ulimits: [nofile=1]", "ulimits: want a map"),
+        ("ulimits: [nofile=1]", "ulimits: expected a map"),
         (
             "ulimits: {nofile: {soft: 1, hard: 2, sofft: 3}}",
             "did you mean soft?",
         ),
-        ("profiles: {a: b}", "profiles: want a list"),
+        ("profiles: {a: b}", "profiles: expected a list"),
         (
             "devices: ['/dev/a:/dev/b:rw:more']",
-            "want PATH[:TARGET][:PERMISSIONS]",
+            "expected PATH[:TARGET][:PERMISSIONS]",
         ),
         ("oom_score_adj: 2000", "from -1000 to 1000"),
         ("volumes: [':/x']", "has an empty source"),
@@ -282,7 +282,7 @@ fn the_printed_file_means_the_same_elsewhere() {
         let mut request = request(&["c.yml"], &[("N", "3")]);
         request.expands = expands;
         let (text, _) =
-            settle(&request, read, stack::compose).unwrap_or_else(|it| panic!("{}", told(&it)));
+            settle(&request, read, stack::compose).unwrap_or_else(|it| panic!("{}", render_findings(&it)));
         assert!(text.contains(printed), "{keys}: {text}");
     }
 }

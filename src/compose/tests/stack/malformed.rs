@@ -3,17 +3,17 @@
 use swarmr_compose as stack;
 use swarmr_compose::{Content, Files, Outcome};
 
-use super::{read, request, settle, told};
+use super::{read, request, settle, render_findings};
 
-/// Everything that is said of a file with this text.
-fn said(text: &str) -> String {
+/// The errors and warnings for a file with this content.
+fn findings_of(text: &str) -> String {
     let from = |path: &str| match path {
         "c.yml" => Content::Bytes(text.as_bytes().to_vec()),
         "/app/c.yml" => Content::Bytes(text.as_bytes().to_vec()),
         path => read(path),
     };
     match settle(&request(&["c.yml"], &[]), from, stack::convert) {
-        Ok((_, findings)) | Err(findings) => told(&findings),
+        Ok((_, findings)) | Err(findings) => render_findings(&findings),
     }
 }
 
@@ -25,104 +25,104 @@ fn every_mistake_is_told_with_its_line_and_what_is_allowed() {
         (
             "a key twice",
             "services:\n  a: {image: a}\n  a: {image: b}\n",
-            "c.yml:3: the key \"a\" is here again: it was given on line 2",
+            "c.yml:3: duplicate key \"a\": first defined on line 2",
         ),
         (
             "a slip",
             &format!("{web}enviroment: {{}}\n"),
-            "c.yml:4: services.web.enviroment: there is no such key; did you mean environment?",
+            "c.yml:4: services.web.enviroment: unknown key; did you mean environment?",
         ),
         (
             "a wrong type",
             &format!("{web}deploy: {{replicas: three}}\n"),
-            "c.yml:4: services.web.deploy.replicas: want a number of tasks, 0 or more: got \"three\"",
+            "c.yml:4: services.web.deploy.replicas: expected a number of tasks, 0 or more, got \"three\"",
         ),
         (
             "a negative number",
             &format!("{web}deploy: {{replicas: -1}}\n"),
-            "services.web.deploy.replicas: want a number of tasks",
+            "services.web.deploy.replicas: expected a number of tasks",
         ),
         (
             "a list where a map is",
             "services: [a]\n",
-            "c.yml:1: services: want a map: got a list",
+            "c.yml:1: services: expected a map, got a list",
         ),
         (
             "a service that is a text",
             "services: {web: nginx}\n",
-            "services.web: want a map: got \"nginx\"",
+            "services.web: expected a map, got \"nginx\"",
         ),
-        ("no services", "networks: {}\n", "there is no service in it"),
-        ("an empty file", "", "there is no service in it"),
+        ("no services", "networks: {}\n", "no services are defined"),
+        ("an empty file", "", "no services are defined"),
         (
             "only a text",
             "hello\n",
-            "c.yml:1: want a map with \"services\": got \"hello\"",
+            "c.yml:1: expected a map with \"services\", got \"hello\"",
         ),
         (
             "the first version",
             "web:\n  image: a\n",
-            "c.yml:1: web: services stand below the key \"services\"",
+            "c.yml:1: web: services must be under the \"services\" key",
         ),
         (
             "only build",
             "services:\n  web:\n    build: .\n",
-            "want \"image\" beside \"build\"",
+            "\"image\" is required with \"build\"",
         ),
         (
             "no image",
             "services:\n  web:\n    tty: true\n",
-            "services.web: want an \"image\"",
+            "services.web: \"image\" is required",
         ),
         (
             "an unknown network",
             &format!("{web}networks: [front]\n"),
-            "c.yml:4: services.web.networks.front: there is no such network",
+            "c.yml:4: services.web.networks.front: the network is not defined",
         ),
         (
             "an unknown volume",
             &format!("{web}volumes: ['data:/data']\n"),
-            "there is no volume \"data\" under the file's own \"volumes\"",
+            "volume \"data\" is not defined in the top-level \"volumes\"",
         ),
         (
             "an unknown secret",
             &format!("{web}secrets: [key]\n"),
-            "there is no \"key\" under the file's own \"secrets\"",
+            "\"key\" is not defined in the top-level \"secrets\"",
         ),
         (
             "an unknown config",
             &format!("{web}configs: [key]\n"),
-            "there is no \"key\" under the file's own \"configs\"",
+            "\"key\" is not defined in the top-level \"configs\"",
         ),
         (
             "an unknown dependency",
             &format!("{web}depends_on: [db]\n"),
-            "services.web.depends_on.db: there is no such service",
+            "services.web.depends_on.db: no such service",
         ),
         (
             "a circle",
             "services:\n  a: {image: a, depends_on: [b]}\n  b: {image: b, depends_on: [a]}\n",
-            "services wait for each other in a circle: s_a, s_b, s_a",
+            "dependency cycle between services: s_a, s_b, s_a",
         ),
         (
             "extends in a circle",
             "services:\n  a: {extends: b}\n  b: {extends: {service: a}}\n",
-            "services extend each other in a circle: a, b, a",
+            "extends cycle between services: a, b, a",
         ),
         (
             "extends of nothing",
             "services:\n  a: {extends: b}\n",
-            "c.yml:2: services.a.extends: there is no service b in c.yml",
+            "c.yml:2: services.a.extends: service b is not defined in c.yml",
         ),
         (
             "an include of itself",
             "include: [c.yml]\nservices: {a: {image: a}}\n",
-            "c.yml:1: include: the files include each other in a circle",
+            "c.yml:1: include: include cycle between files",
         ),
         (
             "a missing include",
             "include: [none.yml]\nservices: {a: {image: a}}\n",
-            "c.yml:1: there is no file /app/none.yml",
+            "c.yml:1: file /app/none.yml does not exist",
         ),
         (
             "an open variable",
@@ -142,7 +142,7 @@ fn every_mistake_is_told_with_its_line_and_what_is_allowed() {
         (
             "a port too large",
             &format!("{web}ports: ['99999:80']\n"),
-            "c.yml:4: services.web.ports: the port \"99999:80\" is not valid",
+            "c.yml:4: services.web.ports: invalid port \"99999:80\"",
         ),
         (
             "uneven ranges",
@@ -162,12 +162,12 @@ fn every_mistake_is_told_with_its_line_and_what_is_allowed() {
         (
             "a wrong duration",
             &format!("{web}stop_grace_period: 5\n"),
-            "services.web.stop_grace_period: duration \"5\" is not valid: want numbers with a unit",
+            "services.web.stop_grace_period: invalid duration \"5\": expected numbers with a unit",
         ),
         (
             "a wrong size",
             &format!("{web}mem_limit: 5x\n"),
-            "size \"5x\" is not valid",
+            "invalid size \"5x\"",
         ),
         (
             "too little memory",
@@ -177,17 +177,17 @@ fn every_mistake_is_told_with_its_line_and_what_is_allowed() {
         (
             "a health test of no kind",
             &format!("{web}healthcheck: {{test: [curl]}}\n"),
-            "begins with NONE, CMD or CMD-SHELL",
+            "starts with NONE, CMD or CMD-SHELL",
         ),
         (
             "replicas of a global service",
             &format!("{web}deploy: {{mode: global, replicas: 2}}\n"),
-            "\"replicas\" is for the modes replicated and replicated-job",
+            "\"replicas\" applies only to the modes replicated and replicated-job",
         ),
         (
             "an unknown mode",
             &format!("{web}deploy: {{mode: everywhere}}\n"),
-            "want replicated, global, replicated-job, global-job: got \"everywhere\"",
+            "expected replicated, global, replicated-job, global-job, got \"everywhere\"",
         ),
         (
             "a wrong constraint",
@@ -197,22 +197,22 @@ fn every_mistake_is_told_with_its_line_and_what_is_allowed() {
         (
             "a secret of two sources",
             &format!("secrets: {{a: {{file: /app/motd, content: x}}}}\n{web}tty: true\n"),
-            "secrets.a: want exactly one of file, content, environment",
+            "secrets.a: expected exactly one of file, content, environment",
         ),
         (
             "a secret without its file",
             &format!("secrets: {{a: {{file: nowhere}}}}\n{web}tty: true\n"),
-            "there is no file /app/nowhere",
+            "file /app/nowhere does not exist",
         ),
         (
             "a mode that is no octal number",
             &format!("secrets: {{a: {{content: x}}}}\n{web}secrets: [{{source: a, mode: 0999}}]\n"),
-            "want an octal mode such as 0440: got \"0999\"",
+            "expected an octal mode such as 0440, got \"0999\"",
         ),
         (
             "an unknown key at the top",
             "service: {}\nservices: {a: {image: a}}\n",
-            "c.yml:1: service: there is no such key; did you mean services?",
+            "c.yml:1: service: unknown key; did you mean services?",
         ),
         (
             "a wrong setting of ours",
@@ -235,7 +235,7 @@ fn every_mistake_is_told_with_its_line_and_what_is_allowed() {
                 "{web}deploy: {{labels: {{swarmr.autoscale: 'max=5,requests=9/s'}}}}\n    \
                  x-swarmr: {{autoscale: 'max=6,requests=9/s'}}\n"
             ),
-            "keep one of the two",
+            "conflict with x-swarmr.autoscale",
         ),
         (
             "an image in capitals",
@@ -245,7 +245,7 @@ fn every_mistake_is_told_with_its_line_and_what_is_allowed() {
         (
             "an open quote",
             &format!("{web}command: \"sh -c 'x\"\n"),
-            "every quote to be closed",
+            "expected a closing quote",
         ),
         (
             "a mount twice",
@@ -257,14 +257,14 @@ fn every_mistake_is_told_with_its_line_and_what_is_allowed() {
             &format!(
                 "{web}volumes: [{{type: bind, source: /a, target: /b, volume: {{nocopy: true}}}}]\n"
             ),
-            "these options are for mounts of the type volume, and this is a bind",
+            "these options apply only to mounts of type volume, not bind",
         ),
     ];
     for (what, text, expected) in table {
-        let said = said(text);
+        let output = findings_of(text);
         assert!(
-            said.contains("error: ") && said.contains(expected),
-            "{what}: {said}"
+            output.contains("error: ") && output.contains(expected),
+            "{what}: {output}"
         );
     }
 }
@@ -283,13 +283,13 @@ fn files_that_are_no_text_or_are_missing_are_told() {
             },
             stack::convert,
         );
-        told(&answer.unwrap_err())
+        render_findings(&answer.unwrap_err())
     };
     let binary = Content::Bytes(b"services:\n  a: \xff\n".to_vec());
     assert!(from(&binary).contains("c.yml:2: the file is not UTF-8 text"));
-    assert!(from(&Content::Missing).contains("there is no file c.yml"));
+    assert!(from(&Content::Missing).contains("file c.yml does not exist"));
     let denied = Content::Unreadable("permission denied".to_owned());
-    assert!(from(&denied).contains("the file c.yml cannot be read: permission denied"));
+    assert!(from(&denied).contains("cannot read c.yml: permission denied"));
     assert!(matches!(
         stack::convert(&request(&["c.yml"], &[]), &Default::default()),
         Outcome::Wants(_)
@@ -309,10 +309,10 @@ fn files_that_name_others_again_and_again_are_told() {
     let Outcome::Refused(findings) = stack::convert(&request(&["/app/0.yml"], &[]), &files) else {
         panic!("they come to more than anybody has");
     };
-    let said = told(&findings);
+    let output = render_findings(&findings);
     assert!(
-        said.contains("each counted as often as it is named"),
-        "{said}"
+        output.contains("counting each file once per reference"),
+        "{output}"
     );
 }
 
@@ -333,9 +333,9 @@ fn a_service_from_the_file_that_includes_its_own_is_told() {
     let Outcome::Refused(findings) = stack::convert(&request(&["/app/a.yml"], &[]), &files) else {
         panic!("they have no end");
     };
-    let said = told(&findings);
-    let circle = "in a circle: /app/a.yml, /app/b.yml, /app/a.yml";
-    assert!(said.contains(circle), "{said}");
+    let output = render_findings(&findings);
+    let circle = "cycle between files: /app/a.yml, /app/b.yml, /app/a.yml";
+    assert!(output.contains(circle), "{output}");
 }
 
 #[test]
@@ -351,5 +351,5 @@ fn variables_that_stand_for_much_in_many_places_are_told() {
     };
     let request = request(&["c.yml"], &[("MUCH", &much)]);
     let findings = settle(&request, read, stack::convert).unwrap_err();
-    assert!(told(&findings).contains("make the files too long"));
+    assert!(render_findings(&findings).contains("too long after interpolation"));
 }

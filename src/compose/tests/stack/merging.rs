@@ -99,7 +99,7 @@ fn misspelt_keys_of_include_and_extends_are_reported() {
     assert!(services.is_array(), "{findings}");
     for key in ["include.envfile", "services.b.extends.fiel"] {
         assert!(
-            findings.contains(&format!("{key}: without effect")),
+            findings.contains(&format!("{key}: unknown key is ignored")),
             "{findings}"
         );
     }
@@ -121,11 +121,11 @@ fn extends_and_env_files_cannot_multiply_without_bound() {
         ),
         (
             format!("{SERVICE}x-large: {large}\n{children}"),
-            "bytes together",
+            "bytes in total",
         ),
         (
             format!("{SERVICE}env_file: e\n{children}"),
-            "the env and label files have more than",
+            "the env and label files exceed",
         ),
     ] {
         let (services, findings) = load(&[("c.yml", text), ("e", format!("#{large}"))], &[]);

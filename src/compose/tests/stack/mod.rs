@@ -1,4 +1,4 @@
-//! Stacks: Compose files of all kinds, what they come to, and what is said of wrong ones.
+//! Tests of the conversion of Compose files, and of the errors for invalid ones.
 
 mod compatibility;
 mod corpus;
@@ -12,7 +12,7 @@ use std::path::PathBuf;
 
 use swarmr_compose::{Content, Files, Finding, Folder, Outcome, Request, Variables};
 
-/// Where the files of the corpus seem to lie.
+/// The virtual directory of the corpus files.
 const APP: &str = "/app";
 
 fn folder() -> PathBuf {
@@ -70,7 +70,7 @@ fn read(path: &str) -> Content {
     std::fs::read(folder().join(relative)).map_or(Content::Missing, Content::Bytes)
 }
 
-fn told(findings: &[Finding]) -> String {
+fn render_findings(findings: &[Finding]) -> String {
     let line = |finding: &Finding| {
         let kind = if finding.is_error { "error" } else { "warning" };
         format!("{kind}: {finding}\n")

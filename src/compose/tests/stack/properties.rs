@@ -1,4 +1,4 @@
-//! Whatever a file says, there is an answer.
+//! Property tests: no input makes the loader panic.
 
 use proptest::prelude::*;
 use swarmr_compose as stack;
@@ -112,7 +112,7 @@ proptest! {
         ends(&text);
     }
 
-    /// A service under which anything may stand.
+    /// A service with arbitrary content.
     #[test]
     fn any_service_has_an_answer(text in lines()) {
         let inner: String = text.lines().map(|line| format!("    {line}\n")).collect();

@@ -1,4 +1,4 @@
-//! From a parser's events to values: anchors and their aliases, `<<`, and bounds on all of it.
+//! Builds values from parser events. Resolves anchors, aliases and `<<`, and enforces size limits.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,26 +7,26 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use granit_parser::{Event, ScalarStyle, ScanError, Span, Tag};
 
-use super::{MOST_BYTES, ReadError};
+use super::{MAX_BYTES, ReadError};
 use crate::finding::Findings;
 use crate::node::{Entry, Merging, Node, Place, Value};
 
-/// Most values of a file, those that aliases repeat included.
-const MOST_VALUES: usize = 200_000;
-/// Most bytes of its texts, those that aliases repeat included.
-const MOST_TEXT_BYTES: usize = 4 * MOST_BYTES;
-/// Deepest nesting, that of aliases included. Later passes call themselves for each level.
-const MOST_LEVELS: usize = 100;
+/// Maximum number of values in a file, after expanding aliases.
+const MAX_VALUES: usize = 200_000;
+/// Maximum total size of its strings, after expanding aliases.
+const MAX_TEXT_BYTES: usize = 4 * MAX_BYTES;
+/// Maximum nesting depth, after expanding aliases. Later passes recurse for each level.
+const MAX_DEPTH: usize = 100;
 
-/// A list or a map whose end has not come.
+/// A list or map that is still being parsed.
 struct Open {
     node: Node,
     anchor: usize,
-    /// Of a map: the key that waits for its value.
+    /// For a map: the key whose value comes next.
     key: Option<(String, Place)>,
-    /// Of a map: the line of each key so far.
+    /// For a map: the line of each key so far.
     lines: BTreeMap<String, usize>,
-    /// Of a map: what `<<` brings.
+    /// For a map: the values of `<<`.
     merged: Vec<Node>,
     /// Levels below it.
     height: usize,
@@ -38,7 +38,7 @@ struct Anchored {
     size: Size,
 }
 
-/// What a value takes, with all below it.
+/// The size of a value, including its descendants.
 #[derive(Clone, Copy, Default)]
 struct Size {
     values: usize,
@@ -131,7 +131,7 @@ impl<'a> Builder<'a> {
             ) => {}
             Some(other) => {
                 let message =
-                    format!("the tag !{other} is without effect: want !reset or !override");
+                    format!("the tag !{other} is ignored: expected !reset or !override");
                 self.findings.warn(place, "", message);
             }
         }
@@ -140,17 +140,17 @@ impl<'a> Builder<'a> {
 
     fn count(&mut self, place: &Place, size: Size) -> Result<(), ReadError> {
         self.size.grow(size);
-        let (most, what) = if self.size.values > MOST_VALUES {
-            (MOST_VALUES, "values")
-        } else if self.size.text_bytes > MOST_TEXT_BYTES {
-            (MOST_TEXT_BYTES, "bytes of text")
+        let (most, what) = if self.size.values > MAX_VALUES {
+            (MAX_VALUES, "values")
+        } else if self.size.text_bytes > MAX_TEXT_BYTES {
+            (MAX_TEXT_BYTES, "bytes of text")
         } else {
             return Ok(());
         };
         Err(ReadError {
             place: place.clone(),
             message: format!(
-                "the file has more than {most} {what}, those that aliases repeat included"
+                "the file has more than {most} {what} after expanding aliases"
             ),
         })
     }
@@ -170,14 +170,14 @@ impl<'a> Builder<'a> {
         Ok(())
     }
 
-    /// Whether something with so many levels may stand here.
+    /// Checks that a value of this height fits within the nesting limit.
     fn fits(&self, place: &Place, height: usize) -> Result<(), ReadError> {
-        if self.open.len() + height < MOST_LEVELS {
+        if self.open.len() + height < MAX_DEPTH {
             return Ok(());
         }
         Err(ReadError {
             place: place.clone(),
-            message: format!("values are nested more than {MOST_LEVELS} levels deep"),
+            message: format!("values are nested more than {MAX_DEPTH} levels deep"),
         })
     }
 
@@ -187,7 +187,7 @@ impl<'a> Builder<'a> {
         };
         if let Value::Map(entries) = &mut open.node.value {
             for merged in open.merged {
-                bring(entries, &mut open.lines, merged)?;
+                merge_keys(entries, &mut open.lines, merged)?;
             }
         }
         self.put(open.node, open.anchor, open.height + 1)
@@ -197,7 +197,7 @@ impl<'a> Builder<'a> {
         let Some(anchored) = self.anchors.get(&anchor) else {
             return Err(ReadError {
                 place: place.clone(),
-                message: "the alias stands inside of what it repeats".to_owned(),
+                message: "the alias refers to an anchor that contains it".to_owned(),
             });
         };
         let (height, size) = (anchored.height, anchored.size);
@@ -207,10 +207,10 @@ impl<'a> Builder<'a> {
         node.map_or(Ok(()), |node| self.put(node, 0, height))
     }
 
-    /// Puts a whole value where it belongs.
+    /// Adds a complete value to its parent.
     fn put(&mut self, node: Node, anchor: usize, height: usize) -> Result<(), ReadError> {
         if anchor != 0 {
-            // It is kept for its aliases, as often as anchors stand around it.
+            // A copy is kept for aliases, so a value counts once per enclosing anchor.
             let size = Size::of(&node);
             self.count(&node.place, size)?;
             let anchored = Anchored {
@@ -233,14 +233,14 @@ impl<'a> Builder<'a> {
                 Some((key, place)) => {
                     let mut node = node;
                     if !matches!(node.value, Value::Text { .. }) {
-                        // A list or a map is where its key is, and not where its first value is.
+                        // A list or map has the location of its key, not of its first value.
                         node.place = place.clone();
                     }
                     if let Some(first) = parent.lines.insert(key.clone(), place.line) {
                         return Err(ReadError {
                             place,
                             message: format!(
-                                "the key {key:?} is here again: it was given on line {first}"
+                                "duplicate key {key:?}: first defined on line {first}"
                             ),
                         });
                     }
@@ -257,7 +257,7 @@ impl<'a> Builder<'a> {
         let written = text.lines().nth(line - 1).unwrap_or_default();
         let mut message = error.info();
         if written.trim_start_matches(' ').starts_with('\t') {
-            message.push_str("; the line is indented by a tab, and YAML wants spaces");
+            message.push_str("; the line is indented with a tab, but YAML requires spaces");
         }
         ReadError {
             place: Place {
@@ -303,7 +303,7 @@ fn binary(encoded: &str, place: &Place) -> Result<String, ReadError> {
     let text = bytes.ok().and_then(|bytes| String::from_utf8(bytes).ok());
     text.ok_or_else(|| ReadError {
         place: place.clone(),
-        message: "!!binary wants UTF-8 text in base64; put other data in a file".to_owned(),
+        message: "!!binary must be base64-encoded UTF-8 text; put other data in a file".to_owned(),
     })
 }
 
@@ -311,14 +311,14 @@ fn key(node: Node) -> Result<(String, Place), ReadError> {
     match node.value {
         Value::Text { text, .. } => Ok((text, node.place)),
         _ => Err(ReadError {
-            message: format!("a key is a text: got {}", node.kind()),
+            message: format!("a key must be a string, got {}", node.kind()),
             place: node.place,
         }),
     }
 }
 
-/// `<<`: the keys of another map, or of several, that are not there yet.
-fn bring(
+/// Applies `<<`: adds the keys of one or more maps, unless they are already present.
+fn merge_keys(
     entries: &mut Vec<Entry>,
     lines: &mut BTreeMap<String, usize>,
     merged: Node,
@@ -335,9 +335,9 @@ fn bring(
         Value::List(maps) => {
             for map in maps {
                 if matches!(map.value, Value::List(_)) {
-                    return bring(entries, lines, Node::new(&map.place, Value::Null));
+                    return merge_keys(entries, lines, Node::new(&map.place, Value::Null));
                 }
-                bring(entries, lines, map)?;
+                merge_keys(entries, lines, map)?;
             }
             Ok(())
         }

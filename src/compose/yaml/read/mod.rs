@@ -1,4 +1,4 @@
-//! From text to values, with bounds on what a small file can grow to.
+//! Parses YAML, with limits on how far a small file can expand.
 
 mod builder;
 
@@ -11,10 +11,10 @@ use self::builder::Builder;
 use crate::finding::Findings;
 use crate::node::{Node, Place, Value};
 
-/// Most bytes of a file.
-const MOST_BYTES: usize = 4 << 20;
+/// Maximum file size.
+const MAX_BYTES: usize = 4 << 20;
 
-/// Why a file is not understood.
+/// An error from parsing a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ReadError {
     pub place: Place,
@@ -42,8 +42,8 @@ pub(crate) fn documents(
         place: place.clone(),
         message,
     };
-    if bytes.len() > MOST_BYTES {
-        let message = format!("the file has more than {MOST_BYTES} bytes");
+    if bytes.len() > MAX_BYTES {
+        let message = format!("the file has more than {MAX_BYTES} bytes");
         return Err(wrong(&top, message));
     }
     let text = &text_file::decode(bytes).map_err(|error| {
@@ -110,13 +110,13 @@ mod tests {
         for (text, expected) in [
             (
                 "a: 1\nb: 2\na: 3\n",
-                "f:3: the key \"a\" is here again: it was given on line 1",
+                "f:3: duplicate key \"a\": first defined on line 1",
             ),
             ("a:\n\t- b\n", "f:2: "),
             ("a: [1, 2\nb: 3\n", "f:"),
             ("a: *nothing\n", "f:1: "),
-            ("? [a]\n: b\n", "f:1: a key is a text: got a list"),
-            ("a: &a [*a]\n", "f:1: the alias stands inside"),
+            ("? [a]\n: b\n", "f:1: a key must be a string, got a list"),
+            ("a: &a [*a]\n", "f:1: the alias refers to an anchor that contains it"),
             ("a: {<<: 3}\n", "f:1: \"<<\" takes a map"),
         ] {
             let error = tree(text).unwrap_err();
@@ -125,7 +125,7 @@ mod tests {
         let error = read("f", b"a: 1\nb: \xff\n").unwrap_err();
         assert_eq!(error.place.line, 2);
         assert!(error.message.contains("the byte 0xff"), "{error:?}");
-        assert!(read("f", &vec![b' '; MOST_BYTES + 1]).is_err());
+        assert!(read("f", &vec![b' '; MAX_BYTES + 1]).is_err());
         assert_eq!(
             tree("\u{feff}a: 1\n").unwrap().get("a").unwrap().as_text(),
             Some("1")

@@ -1,21 +1,21 @@
-//! How messages show a name that was refused: so that everything in it can be seen.
+//! Quotes rejected names in messages so that every character is visible.
 
-/// Longer ones are cut off; no name is that long.
-const MOST_CHARACTERS: usize = 100;
+/// Longer names are truncated. No valid name is this long.
+const MAX_CHARACTERS: usize = 100;
 
-/// A name in quotes. What is not plain ASCII stands as its number: letters that look like others, and what looks like
-/// nothing or would command a terminal.
+/// Quotes a name and escapes everything but printable ASCII, which exposes look-alike letters,
+/// invisible characters and terminal control codes.
 pub(crate) fn quoted(name: &str) -> String {
     let count = name.chars().count();
-    let shown: String = name.chars().take(MOST_CHARACTERS).collect();
+    let shown: String = name.chars().take(MAX_CHARACTERS).collect();
     let shown = shown.escape_default();
-    match count > MOST_CHARACTERS {
+    match count > MAX_CHARACTERS {
         true => format!("\"{shown}…\" ({count} characters)"),
         false => format!("\"{shown}\""),
     }
 }
 
-/// The same, with the first character that is not allowed and its place, from 1.
+/// Like `quoted`, and adds the first invalid character with its 1-based position.
 pub fn quoted_with(name: &str, is_allowed: impl Fn(char) -> bool) -> String {
     let mut characters = name.chars().enumerate();
     match characters.find(|(_, character)| !is_allowed(*character)) {
