@@ -9,7 +9,7 @@ use crate::output::template::Template;
 pub fn output_template(bytes: &[u8]) -> Option<()> {
     let template = Template::parse(std::str::from_utf8(bytes).ok()?).ok()?;
     let data = r#"{"ID":"abc","Name":"web","N":3,"Up":true,"Labels":{"b":"2","a":"1"},"Ports":[{"P":80},{"P":443}]}"#;
-    let data: Data = serde_json::from_str(data).expect("it is JSON");
+    let data: Data = serde_json::from_str(data).expect("the sample is valid JSON");
     template.render_object(&data, "Node").ok().map(drop)
 }
 

@@ -29,10 +29,10 @@ pub trait Connector: std::fmt::Debug + Send + Sync {
 
 /// The transport to the server.
 #[derive(Debug, Clone)]
-pub(crate) enum Way {
+pub(crate) enum Transport {
     Socket,
     Manager(Manager),
-    Within(Arc<dyn Connector>),
+    InProcess(Arc<dyn Connector>),
 }
 
 /// A remote manager.
@@ -60,15 +60,15 @@ impl Client {
         };
         let address = format!("tcp://{host}:{port}");
         Ok(Self {
-            way: Way::Manager(manager),
+            transport: Transport::Manager(manager),
             ..Self::new(Path::new(&address), request_id)
         })
     }
 
     /// Creates an in-process client of this daemon.
-    pub fn within(door: Arc<dyn Connector>, request_id: &str) -> Self {
+    pub fn within(connector: Arc<dyn Connector>, request_id: &str) -> Self {
         Self {
-            way: Way::Within(door),
+            transport: Transport::InProcess(connector),
             ..Self::new(Path::new("this manager"), request_id)
         }
     }
@@ -80,10 +80,10 @@ impl Client {
     }
 
     pub async fn connect(&self) -> Result<Pipe, ClientError> {
-        let manager = match &self.way {
-            Way::Socket => return Ok(Box::new(self.connect_to_socket().await?)),
-            Way::Within(door) => return Ok(door.open()),
-            Way::Manager(manager) => manager,
+        let manager = match &self.transport {
+            Transport::Socket => return Ok(Box::new(self.connect_to_socket().await?)),
+            Transport::InProcess(connector) => return Ok(connector.open()),
+            Transport::Manager(manager) => manager,
         };
         let called = manager.visitor.call(&manager.host, manager.port).await;
         let stream = called.map_err(|source| ClientError::Broken {

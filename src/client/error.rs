@@ -11,13 +11,13 @@ use swarmr_api_types::{ErrorBody, ErrorCode};
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
     /// The socket does not exist, or no process listens on it.
-    #[error("nothing listens on {}", socket.display())]
+    #[error("nothing is listening on {}", socket.display())]
     NotRunning { socket: PathBuf },
     /// This user may not use the socket.
-    #[error("no permission to use {}", socket.display())]
+    #[error("permission denied on {}", socket.display())]
     NoPermission { socket: PathBuf },
     /// The connection broke before the response was complete.
-    #[error("the connection to {} broke", socket.display())]
+    #[error("the connection to {} failed", socket.display())]
     Broken {
         socket: PathBuf,
         /// Whether the request may have taken effect.
@@ -25,13 +25,13 @@ pub enum ClientError {
         #[source]
         source: std::io::Error,
     },
-    #[error("no answer within {} s", after.as_secs_f32())]
+    #[error("no response within {} s", after.as_secs_f32())]
     TimedOut {
         after: Duration,
         may_have_happened: bool,
     },
     /// The outcome of a write is unknown. Managers can look it up by `operation`.
-    #[error("whether the change was made is not known")]
+    #[error("the outcome of the change is unknown")]
     Unknown {
         operation: String,
         #[source]
@@ -45,7 +45,7 @@ pub enum ClientError {
         message: String,
     },
     /// The response cannot be decoded by this version.
-    #[error("the answer to {request} was not understood")]
+    #[error("cannot decode the response to {request}")]
     Undecodable {
         request: String,
         #[source]
@@ -61,7 +61,7 @@ impl ClientError {
     }
 
     /// Returns whether the write may have taken effect despite the error.
-    pub(crate) fn leaves_open(&self) -> bool {
+    pub(crate) fn is_outcome_unknown(&self) -> bool {
         match self {
             Self::Broken {
                 may_have_happened, ..
@@ -76,10 +76,10 @@ impl ClientError {
     }
 
     /// Returns whether the error is the managers' definitive rejection of a write.
-    pub(crate) fn decides(&self) -> bool {
+    pub(crate) fn is_definitive(&self) -> bool {
         let unavailable = StatusCode::SERVICE_UNAVAILABLE;
         matches!(self, Self::Refused { status, .. } if *status != unavailable)
-            && !self.leaves_open()
+            && !self.is_outcome_unknown()
     }
 }
 
@@ -97,7 +97,7 @@ pub(crate) fn refusal(status: StatusCode, body: &[u8]) -> ClientError {
         ..ErrorBody::default()
     });
     let message = if error.message.is_empty() {
-        format!("the daemon answered {status} and said no more")
+        format!("the daemon returned {status} without an error message")
     } else {
         error.message
     };
@@ -123,7 +123,7 @@ mod tests {
         assert_eq!(told(b"plain\n"), "plain");
         assert_eq!(
             told(b""),
-            "the daemon answered 404 Not Found and said no more"
+            "the daemon returned 404 Not Found without an error message"
         );
         let coded = refusal(status, br#"{"message":"m","code":"no-quorum"}"#);
         assert!(matches!(

@@ -63,7 +63,7 @@ impl Client {
         target: &str,
         body: Option<Vec<u8>>,
     ) -> Result<Bytes, ClientError> {
-        if write::is_named(&method, target) {
+        if write::supports_idempotency_key(&method, target) {
             return self.write(method, target, body).await;
         }
         self.exchange_once(method, target, body, None).await

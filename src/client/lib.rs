@@ -26,7 +26,7 @@ use serde::de::DeserializeOwned;
 
 pub use self::connection::Connector;
 pub use self::connection::Identity;
-use self::connection::Way;
+use self::connection::Transport;
 pub use self::error::ClientError;
 use self::error::{decode, refusal};
 use self::exchange::Content;
@@ -50,7 +50,7 @@ pub type Upgraded = TokioIo<hyper::upgrade::Upgraded>;
 pub struct Client {
     /// Address for messages. For a remote manager it is `tcp://HOST:PORT`.
     socket: PathBuf,
-    way: Way,
+    transport: Transport,
     request_id: String,
     deadline: Duration,
     /// Header name and value for registry credentials or a backup key.
@@ -65,7 +65,7 @@ impl Client {
     pub fn new(socket: &Path, request_id: &str) -> Self {
         Self {
             socket: socket.to_owned(),
-            way: Way::Socket,
+            transport: Transport::Socket,
             request_id: request_id.to_owned(),
             deadline: DEADLINE,
             secret: None,
@@ -111,7 +111,7 @@ impl Client {
 
     /// Returns whether the client calls a remote manager rather than the local daemon.
     pub const fn is_remote(&self) -> bool {
-        matches!(self.way, Way::Manager(_))
+        matches!(self.transport, Transport::Manager(_))
     }
 
     pub fn request_id(&self) -> &str {
@@ -180,7 +180,7 @@ impl Client {
     }
 
     /// Sends a `DELETE` and decodes the response.
-    pub async fn delete_with_answer<T: DeserializeOwned>(
+    pub async fn delete_json<T: DeserializeOwned>(
         &self,
         target: &str,
     ) -> Result<T, ClientError> {
@@ -240,7 +240,7 @@ impl Client {
             if response.status() != StatusCode::SWITCHING_PROTOCOLS {
                 let status = response.status();
                 self.collect(true, response).await?;
-                return Err(refusal(status, b"it did not become a connection"));
+                return Err(refusal(status, b"the server did not upgrade the connection"));
             }
             let upgraded = hyper::upgrade::on(&mut response).await;
             upgraded

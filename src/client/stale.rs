@@ -13,8 +13,8 @@ pub(crate) struct Stale(Arc<Mutex<Option<String>>>);
 
 impl Stale {
     pub(crate) fn note(&self, headers: &HeaderMap) {
-        let said = headers.get(AGE_HEADER).and_then(|age| age.to_str().ok());
-        if let Some(age) = said {
+        let header = headers.get(AGE_HEADER).and_then(|age| age.to_str().ok());
+        if let Some(age) = header {
             *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(age.to_owned());
         }
     }

@@ -12,7 +12,7 @@ use crate::{Client, ClientError};
 
 /// Returns whether the request is committed through Raft, and therefore supports an idempotency
 /// key.
-pub(crate) fn is_named(method: &Method, target: &str) -> bool {
+pub(crate) fn supports_idempotency_key(method: &Method, target: &str) -> bool {
     let path = target.split('?').next().unwrap_or_default();
     method != Method::GET && route(method, path).proposes()
 }
@@ -32,13 +32,13 @@ impl Client {
         let key = OperationId::fresh(now, rand::random()).to_string();
         let sent = self.exchange_once(method.clone(), target, body.clone(), Some(&key));
         let error = match sent.await {
-            Err(error) if error.leaves_open() => error,
-            answer => return answer,
+            Err(error) if error.is_outcome_unknown() => error,
+            reply => return reply,
         };
-        if self.knows_names(&error) {
+        if self.is_retry_safe(&error) {
             match self.exchange_once(method, target, body, Some(&key)).await {
-                Err(again) if !again.decides() => {}
-                answer => return answer,
+                Err(again) if !again.is_definitive() => {}
+                reply => return reply,
             }
         }
         Err(match error {
@@ -65,7 +65,7 @@ impl Client {
 
     /// Returns whether the error came from a manager or its connection, so that a retry is safe. An
     /// engine would apply the write twice. Timeouts are not retried.
-    fn knows_names(&self, error: &ClientError) -> bool {
+    fn is_retry_safe(&self, error: &ClientError) -> bool {
         match error {
             ClientError::Refused { code, .. } => *code == Some(ErrorCode::OutcomeUnknown),
             ClientError::Broken { .. } => self.is_remote(),
@@ -87,7 +87,7 @@ mod tests {
             (Method::POST, "/containers/web/exec", false),
             (Method::POST, "/swarm/init", false),
         ] {
-            assert_eq!(is_named(&method, target), named, "{method} {target}");
+            assert_eq!(supports_idempotency_key(&method, target), named, "{method} {target}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! `swarmr audit`: who changed what.
+//! `swarmr audit`: shows and verifies the audit log.
 
 use clap::Args;
 use swarmr_api_types::audit::{AuditCheck, AuditRecord};
@@ -30,27 +30,27 @@ const COLUMNS: Columns = Columns {
 
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Each change that somebody asked for is a record, also where it was refused: by whom (the name of a \
-        client's certificate, uid:0 for who came by a manager's socket, task:… for a task, token:… for a node that \
-        joined), from where, and what was changed. Contents of secrets are in none."
+    after_help = "Every requested change is recorded, even if it was rejected. A record shows the caller (a client \
+    certificate's name, uid:0 for a user of a manager's socket, task:… for a task, token:… for a joining node), the \
+    source address and what was changed. Secret contents are never recorded."
 )]
 pub(crate) struct AuditArgs {
-    /// From then on: 2026-11-23T02:30:00Z, seconds since 1970, or 10m for so long ago
+    /// Show records since a time (2026-11-23T02:30:00Z or Unix seconds) or a duration ago (10m)
     #[arg(long, value_name = "INSTANT|DURATION")]
     since: Option<String>,
-    /// Until then, and no further
+    /// Show records until this time
     #[arg(long, value_name = "INSTANT|DURATION")]
     until: Option<String>,
-    /// Show so many of the newest; 0 for all
+    /// Number of most recent records to show; 0 shows all
     #[arg(long, value_name = "COUNT", default_value_t = 100)]
     limit: usize,
-    /// Show only what this client or user asked for
+    /// Only show requests from this client or user
     #[arg(long, value_name = "NAME|uid:NUMBER")]
     by: Option<String>,
-    /// table, "table TEMPLATE", json, or a Go template
+    /// Output format: table, "table TEMPLATE", json, or a Go template
     #[arg(long, value_name = "FORMAT")]
     format: Option<String>,
-    /// Look whether a record was changed or is missing on this manager's disk
+    /// Verify that no record on this manager's disk was modified or is missing
     #[arg(long, conflicts_with_all = ["since", "until", "by", "format"])]
     verify: bool,
 }
@@ -107,13 +107,13 @@ async fn verify(context: &Context) -> Result<(), Failure> {
     if !found.problems.is_empty() {
         let problems = found.problems.join("\n");
         return Err(Failure::new(Exit::Error, problems).next(
-            "What is missing may have come while this manager was away: the other managers have it.",
+            "Missing records may have been written while this manager was offline; check the other managers.",
         ));
     }
     context.print(&match last {
         0 => "There are no records yet.\n".to_owned(),
         _ => format!(
-            "Records {first} to {last} are as they were written. The last one's hash:\n{hash}\n"
+            "Records {first} to {last} are intact. Hash of the last record:\n{hash}\n"
         ),
     })
 }

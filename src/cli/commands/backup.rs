@@ -104,7 +104,7 @@ pub(crate) async fn run(context: &Context, command: BackupCommand) -> Result<(),
         BackupCommand::Create(args) => create(context, &args).await,
         BackupCommand::Verify(args) => {
             let contents = check(context, &args.file, &args.key.key()?).await?;
-            context.print(&described(&contents))
+            context.print(&summary(&contents))
         }
         BackupCommand::Key => context.print(&format!("{}\n", fresh_key().reveal())),
     }
@@ -140,18 +140,18 @@ async fn create(context: &Context, args: &CreateArgs) -> Result<(), Failure> {
             return Err(failure);
         }
     };
-    context.print(&described(&contents))?;
+    context.print(&summary(&contents))?;
     if given.is_none() {
         context.print(&format!(
-            "\nWhoever restores it needs this key, which is kept nowhere else:\n\n    {}\n",
+            "\nYou need this key to restore the backup. It is not stored anywhere else:\n\n    {}\n",
             key.reveal()
         ))?;
     }
     if let Some(key_file) = &args.key_file
-        && are_together(key_file, &args.file)
+        && in_same_directory(key_file, &args.file)
     {
         context.say(&format!(
-            "WARNING: {} lies beside the backup that it opens: whoever gets one gets both. Keep it elsewhere",
+            "WARNING: {} is in the same directory as the backup that it decrypts. Store the key separately",
             key_file.display()
         ));
     }
@@ -159,7 +159,7 @@ async fn create(context: &Context, args: &CreateArgs) -> Result<(), Failure> {
 }
 
 /// Returns whether both files exist and are in the same directory.
-fn are_together(one: &Path, other: &Path) -> bool {
+fn in_same_directory(one: &Path, other: &Path) -> bool {
     let folder = |file: &Path| Some(fs::canonicalize(file).ok()?.parent()?.to_owned());
     folder(one).is_some_and(|it| folder(other) == Some(it))
 }
@@ -172,9 +172,9 @@ pub(crate) async fn restore(
     let key = args.key.key()?;
     if args.addresses.availability != Availability::Active {
         return Err(Failure::usage(
-            "--availability means nothing here: a node is what it was in the backup",
+            "--availability cannot be used with restore: the node keeps its availability from the backup",
         )
-        .next("Leave it out, and run \"swarmr node update --availability\" afterwards."));
+        .next("Omit it, and run \"swarmr node update --availability\" afterwards."));
     }
     let expected = Expected {
         listen_addr: args.addresses.listen_addr.clone(),
@@ -184,7 +184,7 @@ pub(crate) async fn restore(
     launch::ensure_daemon(context, global, &args.machine, &expected).await?;
     if args.dry_run {
         let contents = check(context, &args.file, &key).await?;
-        return context.print(&described(&contents));
+        return context.print(&summary(&contents));
     }
     let addresses = &args.addresses;
     let query = [
@@ -197,10 +197,10 @@ pub(crate) async fn restore(
     let file = read(&args.file)?;
     let target = target(&["swarmr", "v1", "restore"], &query);
     let restored: Restored = client.post_file(&target, file).await?;
-    context.print(&described(&restored.contents))?;
+    context.print(&summary(&restored.contents))?;
     context.print(&format!(
-        "\nNode {} is the only manager now. Nodes that find it at an address of a former manager go on as they \
-         were;\nothers join again (swarmr leave --force, swarmr join).\n",
+        "\nNode {} is now the only manager. Nodes that can reach it at a previous manager's address reconnect \
+         automatically;\nother nodes must rejoin (swarmr leave --force, swarmr join).\n",
         restored.node
     ))
 }
@@ -211,7 +211,7 @@ async fn check(context: &Context, file: &Path, key: &BackupKey) -> Result<Conten
     Ok(client.post_file(&target, read(file)?).await?)
 }
 
-fn described(contents: &Contents) -> String {
+fn summary(contents: &Contents) -> String {
     let Contents {
         cluster,
         taken_at,
@@ -235,10 +235,10 @@ fn fresh_key() -> BackupKey {
 }
 
 fn key_in(file: &Path) -> Result<BackupKey, Failure> {
-    let told = |error: &dyn Display| format!("key file {}: {error}", file.display());
-    let text = input::file_text(file).map_err(|error| Failure::error(told(&error)))?;
+    let describe = |error: &dyn Display| format!("key file {}: {error}", file.display());
+    let text = input::file_text(file).map_err(|error| Failure::error(describe(&error)))?;
     let key = text.trim().parse::<BackupKey>();
-    key.map_err(|error| Failure::usage(told(&error)))
+    key.map_err(|error| Failure::usage(describe(&error)))
 }
 
 fn parsed(text: &str) -> Result<BackupKey, Failure> {

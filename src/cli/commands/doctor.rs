@@ -30,12 +30,12 @@ pub(crate) async fn run(context: &Context, args: DoctorArgs) -> Result<(), Failu
     let mend = if args.dry_run { "false" } else { "true" };
     let path = target(&["swarmr", "v1", "network", "doctor"], &[("mend", mend)]);
     let client = context.client.with_deadline(DEADLINE);
-    let answer = client.post_empty(&path).await?;
-    let mut nodes: Vec<NodeReport> = serde_json::from_slice(&answer)
-        .map_err(|error| Failure::error(format!("the answer was not understood: {error}")))?;
+    let reply = client.post_empty(&path).await?;
+    let mut nodes: Vec<NodeReport> = serde_json::from_slice(&reply)
+        .map_err(|error| Failure::error(format!("cannot decode the response: {error}")))?;
     nodes.sort_by(|left, right| natural::compare(name(left), name(right)));
     match args.format {
-        Some(_) => context.print(&format!("{}\n", String::from_utf8_lossy(&answer).trim()))?,
+        Some(_) => context.print(&format!("{}\n", String::from_utf8_lossy(&reply).trim()))?,
         None => context.print(&screen(&nodes))?,
     }
     verdict(&nodes)
@@ -52,10 +52,10 @@ fn verdict(nodes: &[NodeReport]) -> Result<(), Failure> {
         return Ok(());
     }
     let failure = Failure::error(format!(
-        "{remaining} things are not as wanted; {unknown} of {} nodes were not examined whole",
+        "{remaining} items differ from the desired state; {unknown} of {} nodes could not be fully checked",
         nodes.len()
     ));
-    Err(failure.next("run swarmr network doctor without --dry-run, or look at swarmr status"))
+    Err(failure.next("run swarmr network doctor without --dry-run, or check swarmr status"))
 }
 
 fn screen(nodes: &[NodeReport]) -> String {
@@ -74,7 +74,7 @@ fn screen(nodes: &[NodeReport]) -> String {
         });
         for (number, (node, mended)) in mended.enumerate() {
             if number == 0 {
-                writeln!(text, "\nMended lately without being asked")?;
+                writeln!(text, "\nRecent automatic repairs")?;
             }
             let (at, drift) = (mended.at, &mended.drift);
             writeln!(
@@ -102,7 +102,7 @@ fn encrypting(nodes: &[NodeReport]) -> BTreeMap<&str, Vec<&str>> {
 }
 
 fn rows(nodes: &[NodeReport]) -> Vec<String> {
-    let mut rows = vec!["NODE\tPART\tSTATE\tTO BE DONE".to_owned()];
+    let mut rows = vec!["NODE\tPART\tSTATE\tACTION".to_owned()];
     for node in nodes {
         let (before, examination) = (rows.len(), &node.examination);
         let new = examination.remaining.iter();
@@ -110,7 +110,7 @@ fn rows(nodes: &[NodeReport]) -> Vec<String> {
         for drift in examination.found.iter().chain(new) {
             let state = match examination.remaining.contains(drift) {
                 true => "drifted",
-                false => "mended",
+                false => "repaired",
             };
             let (part, what) = (&drift.part, &drift.what);
             rows.push(format!("{}\t{part}\t{state}\t{what}", name(node)));
@@ -120,7 +120,7 @@ fn rows(nodes: &[NodeReport]) -> Vec<String> {
             rows.push(format!("{}\t-\tunknown\t{problem}", name(node)));
         }
         if before == rows.len() {
-            rows.push(format!("{}\t-\tas wanted\t", name(node)));
+            rows.push(format!("{}\t-\tok\t", name(node)));
         }
     }
     rows
@@ -155,9 +155,9 @@ mod tests {
         assert_eq!(
             rows(&nodes())[1..],
             [
-                "one\toverlay\tmended\tadd 10.0.1.2/32 to b",
+                "one\toverlay\trepaired\tadd 10.0.1.2/32 to b",
                 "one\tfirewall\tdrifted\tput back",
-                "two\t-\tas wanted\t",
+                "two\t-\tok\t",
                 "c\t-\tunknown\tthe node is down",
             ]
         );
@@ -190,6 +190,6 @@ mod tests {
         assert!(line.starts_with("  2026-11-24T10:00:00"), "{line}");
         assert!(line.ends_with("two  rules: restore backends"), "{line}");
         let columns: Vec<&str> = said.lines().nth(3).unwrap().split_whitespace().collect();
-        assert_eq!(columns, ["two", "-", "as", "wanted"]);
+        assert_eq!(columns, ["two", "-", "ok"]);
     }
 }

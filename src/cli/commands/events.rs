@@ -16,10 +16,10 @@ use crate::output::text;
 
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Shows what happens to services, tasks, nodes, networks, secrets and configs, alerts as they begin and \
-        end, the containers of tasks on every node, and all that this node's engine tells. Whoever begins again with \
-        --since and the time of the last event misses none that is still kept: the last 256 of each engine, 1,024 of \
-        the cluster's objects and 2,048 of tasks on each manager since it started."
+    after_help = "Shows events for services, tasks, nodes, networks, secrets, configs, alerts and the task containers \
+    on every node, and all events of this node's engine. To resume without gaps, pass the time of the last event to \
+    --since. Each engine retains its last 256 events; each manager retains the last 1,024 object events and 2,048 \
+    task events since it started."
 )]
 pub(crate) struct EventsArgs {
     /// Show events since a time (2026-11-23T02:30:00Z or Unix seconds) or a duration ago (10m)
@@ -71,10 +71,10 @@ pub(crate) async fn run(context: &Context, args: EventsArgs) -> Result<(), Failu
 
 impl Style {
     fn write(&self, line: &[u8]) -> Result<String, Failure> {
-        let unclear = |error| Failure::error(format!("an event was not understood: {error}"));
+        let unclear = |error| Failure::error(format!("cannot decode an event: {error}"));
         match self {
             Self::Text => serde_json::from_slice(line)
-                .map(|event| told(&event))
+                .map(|event| format_event(&event))
                 .map_err(unclear),
             Self::Json => Ok(String::from_utf8_lossy(line).into_owned()),
             Self::Template(template) => {
@@ -86,7 +86,7 @@ impl Style {
 }
 
 /// Formats an event as `TIME TYPE ACTION ID (key=value, …)`.
-fn told(event: &Event) -> String {
+fn format_event(event: &Event) -> String {
     text(|text| {
         let at = Timestamp(event.time_nano);
         let id = &event.actor.id;

@@ -149,7 +149,7 @@ struct FileSpec {
 /// The request body for a config or secret. It may hold secret data, so it is never printed.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct Sent {
+struct FileRequest {
     name: String,
     labels: BTreeMap<String, String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -173,7 +173,7 @@ pub(crate) async fn run(
 }
 
 async fn create(context: &Context, kind: Kind, args: CreateArgs) -> Result<(), Failure> {
-    let sent = Sent {
+    let sent = FileRequest {
         name: args.name,
         labels: args.label.into_iter().collect(),
         data: Some(read(context, kind, &args.file)?),
@@ -210,7 +210,7 @@ fn read(context: &Context, kind: Kind, file: &str) -> Result<String, Failure> {
 async fn update(context: &Context, kind: Kind, args: UpdateArgs) -> Result<(), Failure> {
     if args.file.is_none() && args.label_add.is_empty() && args.label_rm.is_empty() {
         return Err(Failure::usage(format!(
-            "nothing to change: give a file that replaces {}, --label-add or --label-rm",
+            "nothing to change: specify a file that replaces {}, --label-add or --label-rm",
             args.name
         )));
     }
@@ -223,7 +223,7 @@ async fn update(context: &Context, kind: Kind, args: UpdateArgs) -> Result<(), F
         .map(|file| read(context, kind, &file))
         .transpose()?;
     let is_renewal = data.is_some();
-    let sent = Sent {
+    let sent = FileRequest {
         name: known.spec.name,
         labels,
         data,
@@ -243,7 +243,7 @@ async fn update(context: &Context, kind: Kind, args: UpdateArgs) -> Result<(), F
     let renewed: Renewed = context.client.post(&target(&path, &query), &sent).await?;
     if !renewed.services.is_empty() {
         let services = renewed.services.join(", ");
-        context.say(&format!("Services that move to it: {services}"));
+        context.say(&format!("Updating the services that use it: {services}"));
     }
     context.print(&format!("{}\n", renewed.id))
 }

@@ -90,7 +90,7 @@ struct Progress {
 async fn load(context: &Context, args: &LoadArgs) -> Result<(), Failure> {
     let target = target(&["images", "load"], &[("quiet", "1")]);
     let client = &context.client;
-    let mut answer = if args.file == "-" {
+    let mut reply = if args.file == "-" {
         let tar = ReaderStream::with_capacity(tokio::io::stdin(), CHUNK_BYTES);
         client.send_tar(Method::POST, &target, tar).await?
     } else {
@@ -100,22 +100,22 @@ async fn load(context: &Context, args: &LoadArgs) -> Result<(), Failure> {
         client.send_tar(Method::POST, &target, tar).await?
     };
     let mut text = Vec::new();
-    while let Some(more) = answer.next().await? {
+    while let Some(more) = reply.next().await? {
         text.extend_from_slice(&more);
     }
-    let said = loaded(&text)?;
-    context.print(&said)
+    let summary = loaded(&text)?;
+    context.print(&summary)
 }
 
 /// Extracts the engine's messages about the loaded images, or the error that it reported.
-fn loaded(answer: &[u8]) -> Result<String, Failure> {
+fn loaded(reply: &[u8]) -> Result<String, Failure> {
     let mut text = String::new();
-    for progress in serde_json::Deserializer::from_slice(answer).into_iter::<Progress>() {
+    for progress in serde_json::Deserializer::from_slice(reply).into_iter::<Progress>() {
         let progress = progress
-            .map_err(|error| Failure::error(format!("the engine's answer is unclear: {error}")))?;
+            .map_err(|error| Failure::error(format!("cannot decode the engine's response: {error}")))?;
         if !progress.error.is_empty() {
             return Err(Failure::error(progress.error)
-                .next("The file must be one that \"docker save\" writes."));
+                .next("The file must be an archive from \"docker save\"."));
         }
         text.push_str(&progress.stream);
     }
@@ -132,7 +132,7 @@ async fn list(context: &Context, args: &ListArgs) -> Result<(), Failure> {
     context.print(&format::list(COLUMNS, &rows, wanted)?)?;
     for NodeError { hostname, error } in &list.errors {
         context.say(&format!(
-            "warning: the images of node {hostname} are not known: {error}"
+            "warning: cannot list the images on node {hostname}: {error}"
         ));
     }
     Ok(())
@@ -167,7 +167,7 @@ async fn remove(context: &Context, args: RemoveArgs) -> Result<(), Failure> {
     let mut failures = Vec::new();
     for image in &args.images {
         let path = target(&["swarmr", "v1", "images", image], &[]);
-        let removed: ImageRemoved = match context.client.delete_with_answer(&path).await {
+        let removed: ImageRemoved = match context.client.delete_json(&path).await {
             Ok(removed) => removed,
             Err(error) => {
                 failures.push(error.into());
@@ -180,17 +180,17 @@ async fn remove(context: &Context, args: RemoveArgs) -> Result<(), Failure> {
                 removed.nodes.join(", ")
             ))?;
         }
-        failures.extend(stays(image, &removed.errors));
+        failures.extend(removal_failure(image, &removed.errors));
     }
     Failure::join(failures)
 }
 
 /// Returns an error that lists the nodes on which the image could not be removed.
-fn stays(image: &str, errors: &[NodeError]) -> Option<Failure> {
+fn removal_failure(image: &str, errors: &[NodeError]) -> Option<Failure> {
     if errors.is_empty() {
         return None;
     }
-    let mut text = format!("{image} stays on some nodes:");
+    let mut text = format!("cannot remove {image} from some nodes:");
     for NodeError { hostname, error } in errors {
         let _ = write!(text, "\n  {hostname}: {error}");
     }

@@ -10,12 +10,12 @@ use crate::connect::context::Context;
 use crate::output::failure::{Exit, Failure};
 
 /// Poll interval while the operation is pending.
-const ASK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Ends with 0 if the change was made, with 1 if it was refused, with 3 if it was never taken, and with \
-        7 if it is too old to be known."
+    after_help = "Exits with 0 if the change was applied, 1 if it was rejected, 3 if it was never committed, and \
+    7 if it is too old to look up."
 )]
 pub(crate) struct OperationArgs {
     /// Operation ID that the failed command printed, or your own Idempotency-Key
@@ -30,10 +30,10 @@ pub(crate) async fn run(context: &Context, args: &OperationArgs) -> Result<(), F
     let path = ["swarmr", "v1", "operations", &args.id];
     let mut found: Operation = context.get(&path, &[]).await?;
     if found.outcome == Outcome::Pending {
-        context.say("It is not taken so far, and may be on its way: waiting.");
+        context.say("The operation is not committed yet and may still be in flight; waiting.");
     }
     while found.outcome == Outcome::Pending {
-        tokio::time::sleep(ASK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         found = context.get(&path, &[]).await?;
     }
     if args.format.is_some() {

@@ -1,4 +1,4 @@
-//! `swarmr registry …`: who the cluster is at registries.
+//! `swarmr registry …`: manages the cluster's registry credentials.
 
 use clap::{Args, Subcommand};
 use swarmr_api_types::format::age;
@@ -26,22 +26,22 @@ const COLUMNS: Columns = Columns {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum RegistryCommand {
-    /// Let all nodes pull from a registry, for services that brought no login of their own
+    /// Store registry credentials that all nodes use for services without their own
     Login(LoginArgs),
-    /// List registries that the cluster has a login for
+    /// List the registries that the cluster has credentials for
     #[command(visible_alias = "list")]
     Ls(ListArgs),
-    /// Forget logins
+    /// Remove the credentials for one or more registries
     #[command(visible_aliases = ["remove", "logout"])]
     Rm(RemoveArgs),
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct LoginArgs {
-    /// Its host as images name it, or docker.io
+    /// Registry host as it appears in image names, or docker.io
     #[arg(value_name = "HOST[:PORT]")]
     registry: String,
-    /// Who the cluster is there
+    /// User name for the registry
     #[arg(
         short,
         long,
@@ -52,7 +52,7 @@ pub(crate) struct LoginArgs {
     /// Read the password from standard input
     #[arg(long, requires = "username")]
     password_stdin: bool,
-    /// Have each node ask its own docker-credential-NAME whenever it pulls: for passwords that expire
+    /// Run docker-credential-NAME on the node for each pull; for passwords that expire
     #[arg(long, value_name = "NAME", conflicts_with = "username")]
     helper: Option<String>,
 }
@@ -77,7 +77,7 @@ async fn login(context: &Context, args: LoginArgs) -> Result<(), Failure> {
         password = input::stdin_password(context)
             .map_err(|error| Failure::error(format!("cannot read the password: {error}")))?;
         if password.is_empty() {
-            return Err(Failure::usage("standard input has no password"));
+            return Err(Failure::usage("no password on standard input"));
         }
     }
     let login = RegistryLogin {

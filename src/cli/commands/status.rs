@@ -50,7 +50,7 @@ fn write_screen(text: &mut String, report: &StatusReport) -> std::fmt::Result {
     if report.cluster.is_empty() {
         writeln!(
             text,
-            "This node is in no cluster. Use \"swarmr init\" to make one, or \"swarmr join\"."
+            "This node is not part of a cluster. Use \"swarmr init\" to create one, or \"swarmr join\"."
         )?;
         return Ok(());
     }
@@ -58,7 +58,7 @@ fn write_screen(text: &mut String, report: &StatusReport) -> std::fmt::Result {
     writeln!(text, "Node:     {} ({})", report.node, report.role)?;
     match report.locks_managers {
         Some(true) => writeln!(text, "Keys:     locked")?,
-        Some(false) => writeln!(text, "Keys:     on the managers' disks, beside the data")?,
+        Some(false) => writeln!(text, "Keys:     on the managers' disks, next to the data")?,
         None => {}
     }
     // Workers know neither the leader nor whether there is a quorum.
@@ -68,7 +68,7 @@ fn write_screen(text: &mut String, report: &StatusReport) -> std::fmt::Result {
         let quorum = if report.has_quorum {
             ""
         } else {
-            "   NO QUORUM: nothing can be changed"
+            "   NO QUORUM: the cluster cannot accept changes"
         };
         writeln!(text, "Leader:   {leader}{quorum}")?;
     }
@@ -93,7 +93,7 @@ fn write_screen(text: &mut String, report: &StatusReport) -> std::fmt::Result {
         && report.alerts.is_empty()
         && report.are_managers_ready();
     if is_manager && report.has_quorum && is_well {
-        writeln!(text, "\nAll is well.")?;
+        writeln!(text, "\nThe cluster is healthy.")?;
     }
     Ok(())
 }
@@ -188,7 +188,7 @@ mod tests {
             }],
         };
         let want = "Cluster:  abc\nNode:     h1 (manager)\n\
-            Keys:     on the managers' disks, beside the data\nLeader:   h2\n\
+            Keys:     on the managers' disks, next to the data\nLeader:   h2\n\
             Managers: wants 3 and has 2: no other ready node\n\n\
             Managers\n  HOSTNAME   ADDRESS         STATE     AVAILABILITY   TASKS\n  \
             h1         10.0.0.1:2377   ready     active         3\n  \
@@ -211,11 +211,11 @@ mod tests {
             managers: vec![node("h1", "ready")],
             ..StatusReport::default()
         };
-        assert!(screen(&healthy).contains("All is well"));
+        assert!(screen(&healthy).contains("The cluster is healthy"));
         for state in ["down", "unreachable", "shut down", "unknown"] {
             let mut report = healthy.clone();
             report.managers.push(node("h2", state));
-            assert!(!screen(&report).contains("All is well"), "{state}");
+            assert!(!screen(&report).contains("The cluster is healthy"), "{state}");
         }
         let mut report = healthy;
         report.alerts.push(Alert {
@@ -227,7 +227,7 @@ mod tests {
             what: String::new(),
             next: String::new(),
         });
-        assert!(!screen(&report).contains("All is well"));
+        assert!(!screen(&report).contains("The cluster is healthy"));
     }
 
     #[test]
@@ -239,10 +239,10 @@ mod tests {
         };
         assert!(screen(&report).contains("Leader:   none   NO QUORUM"));
         report.has_quorum = true;
-        assert!(screen(&report).ends_with("All is well.\n"));
+        assert!(screen(&report).ends_with("The cluster is healthy.\n"));
         report.role = "worker".into();
         report.has_quorum = false;
         assert_eq!(screen(&report), "Cluster:  abc\nNode:      (worker)\n");
-        assert!(screen(&StatusReport::default()).contains("in no cluster"));
+        assert!(screen(&StatusReport::default()).contains("not part of a cluster"));
     }
 }

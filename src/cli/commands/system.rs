@@ -88,7 +88,7 @@ fn write_swarm(text: &mut String, swarm: &SwarmInfo) -> std::fmt::Result {
         writeln!(text, " ClusterID: {}", cluster.id)?;
         writeln!(text, " Managers: {}", swarm.managers)?;
         if let Some(autopilot) = cluster.spec.autopilot() {
-            writeln!(text, " Managers Wanted: {}", autopilot.managers)?;
+            writeln!(text, " Desired Managers: {}", autopilot.managers)?;
         }
         writeln!(text, " Nodes: {}", swarm.nodes)?;
         let pools: Vec<String> = cluster

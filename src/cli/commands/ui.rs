@@ -1,4 +1,4 @@
-//! `swarmr page`: prints a login link for the web UI.
+//! `swarmr ui`: prints a login link for the web UI.
 
 use clap::Args;
 use swarmr_api_types::format::age;
@@ -22,12 +22,12 @@ pub(crate) struct PageArgs {
 }
 
 pub(crate) async fn run(context: &Context, args: PageArgs) -> Result<(), Failure> {
-    let asked = PageOpen {
+    let request = PageOpen {
         role: args.role.map(Into::into),
         lifetime: Some(args.expires),
     };
     let target = target(&["swarmr", "v1", "page"], &[]);
-    let opened: PageLinks = context.client.post(&target, &asked).await?;
+    let opened: PageLinks = context.client.post(&target, &request).await?;
     for link in &opened.links {
         context.print(&format!("{link}\n"))?;
     }
@@ -38,7 +38,7 @@ pub(crate) async fn run(context: &Context, args: PageArgs) -> Result<(), Failure
 fn advice(opened: &PageLinks) -> String {
     let lifetime = age::in_words(opened.lifetime).to_lowercase();
     let mut advice = format!(
-        "\nOpen it in a browser within 10 minutes. It lets one in, as {}, for {lifetime}.",
+        "\nOpen it in a browser within 10 minutes. It signs in one browser, as {}, for {lifetime}.",
         opened.role
     );
     let local = opened.links.iter().find_map(|link| {
@@ -47,13 +47,13 @@ fn advice(opened: &PageLinks) -> String {
     });
     if let Some(port) = local {
         advice.push_str(&format!(
-            "\nFrom another machine, first: ssh -L {port}:127.0.0.1:{port} THIS-MACHINE"
+            "\nFrom another host, first run: ssh -L {port}:127.0.0.1:{port} THIS-HOST"
         ));
     }
     if opened.links.iter().any(|link| link.starts_with("https:")) {
         advice.push_str(
-            "\nBrowsers do not know the cluster's root certificate and warn of the link with https, unless ca.pem of \
-             \"swarmr client create\" was given to them.",
+            "\nBrowsers show a certificate warning for the https link unless you import the cluster's root CA (ca.pem \
+             from \"swarmr client create\").",
         );
     }
     advice
@@ -77,12 +77,12 @@ mod tests {
         let here = advice(&["http://127.0.0.1:2374/page/login?code=1"]);
         assert!(here.contains("as viewer, for 8 hours."), "{here}");
         assert!(
-            here.ends_with("ssh -L 2374:127.0.0.1:2374 THIS-MACHINE"),
+            here.ends_with("ssh -L 2374:127.0.0.1:2374 THIS-HOST"),
             "{here}"
         );
         let there = advice(&["https://[fd00::1]:2376/page/login?code=1"]);
         assert!(
-            there.contains("root certificate") && !there.contains("ssh"),
+            there.contains("root CA") && !there.contains("ssh"),
             "{there}"
         );
     }

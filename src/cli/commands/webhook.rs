@@ -46,9 +46,9 @@ pub(crate) enum WebhookCommand {
 
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Each request has one event, as \"swarmr events --format json\" prints it. An event that is not taken \
-        is sent again for a day, under the same webhook-id: it may arrive twice. Signatures are those of \
-        standardwebhooks.com, for which most languages have a library."
+    after_help = "Each request contains one event, in the format of \"swarmr events --format json\". A failed delivery \
+    is retried for a day with the same webhook-id, so an event may arrive twice. Signatures follow \
+    standardwebhooks.com, which has libraries for most languages."
 )]
 pub(crate) struct CreateArgs {
     name: String,
@@ -158,11 +158,11 @@ async fn test(context: &Context, name: &str) -> Result<(), Failure> {
     let path = [&PATH[..], &[name, "test"]].concat();
     let sent = context.client.post_empty(&target(&path, &[])).await?;
     let tested: WebhookTested = serde_json::from_slice(&sent)
-        .map_err(|error| Failure::error(format!("the answer was not understood: {error}")))?;
+        .map_err(|error| Failure::error(format!("cannot decode the response: {error}")))?;
     match tested.trouble.as_str() {
-        "" => context.print(&format!("{name} has taken it\n")),
+        "" => context.print(&format!("test event delivered to {name}\n")),
         trouble => Err(Failure::error(format!(
-            "{name} has not taken it: {trouble}"
+            "cannot deliver the test event to {name}: {trouble}"
         ))),
     }
 }

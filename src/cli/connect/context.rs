@@ -171,7 +171,7 @@ pub(crate) fn filter(text: &str) -> Result<(String, String), String> {
         Some((key, value)) if !key.trim().is_empty() => {
             Ok((key.trim().to_lowercase(), value.trim().to_owned()))
         }
-        _ => Err("want KEY=VALUE, such as name=web".to_owned()),
+        _ => Err("expected KEY=VALUE, such as name=web".to_owned()),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Which daemon a command talks to: one on this machine, or a manager elsewhere.
+//! Selects the daemon that a command connects to: the local one, or a remote manager.
 
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
@@ -11,11 +11,11 @@ use swarmr_client::{Client, Identity};
 use super::global::Global;
 use crate::output::failure::{Exit, Failure};
 
-/// What `-H` names.
+/// The value of `-H`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Host {
     Socket(PathBuf),
-    /// Always with TLS.
+    /// A remote manager, always reached over TLS.
     Manager {
         host: String,
         port: u16,
@@ -26,7 +26,7 @@ impl FromStr for Host {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let wrong = || "want unix://PATH or tcp://HOST:PORT".to_owned();
+        let wrong = || "expected unix://PATH or tcp://HOST:PORT".to_owned();
         if let Some(path) = text.strip_prefix("unix://").filter(|path| !path.is_empty()) {
             return Ok(Self::Socket(PathBuf::from(path)));
         }
@@ -44,7 +44,7 @@ impl FromStr for Host {
     }
 }
 
-/// The client for what the options of a command name.
+/// Creates a client for the endpoint that the global options select.
 pub(crate) fn client(global: &Global, request_id: &str) -> Result<Client, Failure> {
     let (host, files) = match (&global.context, &global.host) {
         (Some(name), _) => named(name)?,
@@ -59,8 +59,8 @@ pub(crate) fn client(global: &Global, request_id: &str) -> Result<Client, Failur
         let path = files.join(name);
         super::input::file_text(&path).map(String::into_bytes).map_err(|error| {
             Failure::new(Exit::Denied, format!("{}: {error}", path.display())).next(
-                "Managers elsewhere want a certificate: \"swarmr client create\" on a manager makes one; \
-                 DOCKER_CERT_PATH names its folder.",
+                "Remote managers require a client certificate. Create one with \"swarmr client create\" on a manager, \
+                 and set DOCKER_CERT_PATH to its directory.",
             )
         })
     };
@@ -72,13 +72,13 @@ pub(crate) fn client(global: &Global, request_id: &str) -> Result<Client, Failur
     Client::remote(&host, port, &identity, request_id).map_err(Failure::error)
 }
 
-/// Where Docker's client looks for them too.
+/// Returns the certificate directory, which is the same as for Docker's client.
 fn certificates() -> PathBuf {
-    env::var_os("DOCKER_CERT_PATH").map_or_else(docker_folder, PathBuf::from)
+    env::var_os("DOCKER_CERT_PATH").map_or_else(docker_config_dir, PathBuf::from)
 }
 
-/// Docker's folder of whoever runs this.
-pub(crate) fn docker_folder() -> PathBuf {
+/// Returns the current user's Docker configuration directory.
+pub(crate) fn docker_config_dir() -> PathBuf {
     let folder = env::var_os("DOCKER_CONFIG").map(PathBuf::from);
     let home = || env::var_os("HOME").map(|home| Path::new(&home).join(".docker"));
     folder.or_else(home).unwrap_or_default()
@@ -107,17 +107,17 @@ pub(crate) fn context_id(name: &str) -> String {
     digest.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// A context of Docker's client: where it leads, and the folder of its certificate.
+/// Reads a Docker context. Returns its endpoint and its certificate directory.
 fn named(name: &str) -> Result<(Host, PathBuf), Failure> {
     let id = context_id(name);
-    let contexts = docker_folder().join("contexts");
+    let contexts = docker_config_dir().join("contexts");
     let path = contexts.join("meta").join(&id).join("meta.json");
     let text = fs::read(&path).map_err(|error| {
         Failure::new(
             Exit::NotFound,
             format!("context {name}: {}: {error}", path.display()),
         )
-        .next("\"docker context ls\" lists those that there are.")
+        .next("\"docker context ls\" lists the available contexts.")
     })?;
     let unusable = |why: String| Failure::error(format!("context {name}: {why}"));
     let meta: Meta = serde_json::from_slice(&text).map_err(|error| unusable(error.to_string()))?;

@@ -15,7 +15,7 @@ pub(crate) fn bytes(source: impl Read) -> io::Result<Vec<u8>> {
     let (mut bytes, limit) = (Vec::new(), SIZE_LIMIT_MIB << 20);
     if source.take(limit + 1).read_to_end(&mut bytes)? as u64 > limit {
         return Err(io::Error::other(format!(
-            "it has more than {SIZE_LIMIT_MIB} MiB"
+            "input is larger than {SIZE_LIMIT_MIB} MiB"
         )));
     }
     Ok(bytes)

@@ -11,7 +11,7 @@ use serde::Deserialize;
 use swarmr_io::credential::{AuthConfig, ask_helper, server};
 use swarmr_spec::image::registry;
 
-use super::endpoint::docker_folder;
+use super::endpoint::docker_config_dir;
 use super::input;
 use crate::output::failure::Failure;
 
@@ -58,15 +58,15 @@ impl std::fmt::Debug for Entry {
 pub(crate) async fn for_image(image: &str) -> Result<String, Failure> {
     known_for_image(image).await?.ok_or_else(|| {
         let host = registry(image);
-        Failure::error(format!("{} has no login at {host}", path().display())).next(format!(
-            "Run \"docker login {host}\", or leave --with-registry-auth out."
+        Failure::error(format!("{} has no credentials for {host}", path().display())).next(format!(
+            "Run \"docker login {host}\", or omit --with-registry-auth."
         ))
     })
 }
 
 /// Returns the path of the current user's Docker configuration.
 fn path() -> PathBuf {
-    docker_folder().join("config.json")
+    docker_config_dir().join("config.json")
 }
 
 /// Like `for_image`, but returns `None` if there are no credentials.
@@ -81,11 +81,11 @@ pub(crate) async fn known_for_image(image: &str) -> Result<Option<String>, Failu
     let auth = if helper.is_empty() {
         config
             .entry(server)
-            .and_then(|entry| written(entry, server))
+            .and_then(|entry| stored_credentials(entry, server))
     } else {
         ask_helper(helper, server).await.map_err(|error| {
             Failure::error(format!(
-                "docker-credential-{helper} gives no login at {host}: {error}"
+                "docker-credential-{helper} returned no credentials for {host}: {error}"
             ))
         })?
     };
@@ -110,7 +110,7 @@ fn read(path: &Path) -> Result<Config, Failure> {
 }
 
 /// Returns the credentials stored in `config.json` itself.
-fn written(entry: &Entry, server: &str) -> Option<AuthConfig> {
+fn stored_credentials(entry: &Entry, server: &str) -> Option<AuthConfig> {
     if !entry.identitytoken.is_empty() {
         return Some(AuthConfig::of_token(entry.identitytoken.clone(), server));
     }
@@ -140,7 +140,7 @@ mod tests {
         std::fs::write(&file, format!("\u{feff}{text}")).unwrap();
         let config = read(file.path()).unwrap();
         assert!(config.entry("host").is_none());
-        let login = written(config.entry("host:5000").unwrap(), "host:5000");
+        let login = stored_credentials(config.entry("host:5000").unwrap(), "host:5000");
         assert_eq!(
             serde_json::to_string(&login).unwrap(),
             r#"{"username":"a","password":"b","serveraddress":"host:5000"}"#
@@ -155,7 +155,7 @@ mod tests {
         )
         .unwrap();
         let login = |server: &str| {
-            let auth = written(&config.auths[server], server)?;
+            let auth = stored_credentials(&config.auths[server], server)?;
             Some(serde_json::to_string(&auth).unwrap())
         };
         assert_eq!(

@@ -1,4 +1,4 @@
-//! Where things are on this machine: state, socket, engine. Shared by the daemon and by the
+//! Host-specific options: the state directory, the socket and the engine. Shared by the daemon and by the
 //! commands that start, check or remove it.
 
 use std::net::{Ipv4Addr, SocketAddr};
@@ -18,12 +18,12 @@ use super::global::Global;
 pub(crate) const DEFAULT_SOCKET: &str = "/run/swarmr/docker.sock";
 pub(crate) const DEFAULT_STATE_DIR: &str = "/var/lib/swarmr";
 pub(crate) const DEFAULT_ENGINE: &str = "unix:///var/run/docker.sock";
-/// For overlay traffic where Docker's Swarm has 4789.
+/// Data path port with `--alongside-swarm`, because Docker Swarm uses 4789.
 const PORT_ALONGSIDE: u16 = 14_789;
-/// Where Docker's Swarm gets after 16,384 networks, and where few have machines.
+/// Address pool with `--alongside-swarm`. Docker Swarm reaches it only after 16,384 networks, and few hosts use it.
 const POOL_ALONGSIDE: (Ipv4Addr, u8) = (Ipv4Addr::new(10, 64, 0, 0), 11);
 
-/// What the daemon is started with.
+/// The daemon's startup options.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DaemonArgs {
     pub state_dir: PathBuf,
@@ -38,25 +38,25 @@ pub struct DaemonArgs {
     pub traces: Option<Target>,
     pub log_level: String,
     pub log_json: bool,
-    /// Started by `init` or `join`: it leaves their session.
+    /// Set by `init` and `join`, so that the daemon detaches from their session.
     pub detached: bool,
-    /// How long certificates are valid in clusters that it makes, for tests: below what the API takes.
+    /// Certificate lifetime in new clusters, for tests. May be shorter than the API allows.
     pub certificate_life: Option<Nanos>,
 }
 
-/// What the process of the data plane is started with.
+/// The startup options of the data plane process.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DataplaneArgs {
-    /// Where its socket is.
+    /// The directory of its socket.
     pub folder: PathBuf,
     pub log_level: String,
     pub log_json: bool,
 }
 
-/// Options of the daemon and of those who start it.
+/// Options of the daemon and of the commands that start it.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct MachineFlags {
-    /// Where the daemon keeps what must survive a restart
+    /// Directory for the daemon's persistent state
     #[arg(
         long,
         env = "SWARMR_STATE_DIR",
@@ -64,7 +64,7 @@ pub(crate) struct MachineFlags {
         default_value = DEFAULT_STATE_DIR
     )]
     pub(crate) state_dir: PathBuf,
-    /// The Docker engine that runs containers, or "fake" to run none
+    /// Docker engine that runs containers, or "fake" to run none
     #[arg(
         long,
         env = "SWARMR_ENGINE",
@@ -73,27 +73,27 @@ pub(crate) struct MachineFlags {
         value_parser = EngineAddress::from_str
     )]
     pub(crate) engine: EngineAddress,
-    /// Run beside Docker's own swarm mode on the same engine: overlay traffic on port 14789, subnets from
-    /// 10.64.0.0/11, and tasks that mount docker.sock get the bare engine
+    /// Run alongside Docker Swarm on the same engine: overlay traffic uses port 14789, subnets come from
+    /// 10.64.0.0/11, and tasks that mount docker.sock get the engine's own socket
     #[arg(long)]
     pub(crate) alongside_swarm: bool,
-    /// Encrypt networks without the kernel's WireGuard, also where it has it
+    /// Encrypt networks in user space, even if the kernel supports WireGuard
     #[arg(long)]
     pub(crate) encrypt_in_user_space: bool,
-    /// What this node has that services can reserve: ssd=3, or gpu=UUID1 once for each
+    /// Advertise a resource that services can reserve, such as ssd=3 or gpu=UUID1; may be repeated
     #[arg(long, value_name = "KIND=COUNT|NAME", value_parser = parse::node_resource)]
     pub(crate) node_generic_resource: Vec<GenericResource>,
-    /// Device nodes that services can ask for, beside those that are known: gpu=/dev/fake*
+    /// Advertise devices that services can request, in addition to the built-in kinds, such as gpu=/dev/fake*
     #[arg(
         long,
         value_name = "KIND=PATTERN[,driver=NAME][,shared]",
         value_parser = parse::device_kind
     )]
     pub(crate) node_device: Vec<DeviceKind>,
-    /// Answer /metrics at this address to anybody who reaches it: for Prometheus
+    /// Serve Prometheus metrics at /metrics on this address, without authentication
     #[arg(long, env = "SWARMR_METRICS", value_name = "ADDRESS:PORT")]
     pub(crate) metrics: Option<SocketAddr>,
-    /// Tell a collector there how long changes take until their containers run, by OTLP over HTTP
+    /// Export traces, from each change until its containers run, to this OTLP/HTTP collector
     #[arg(long, env = "SWARMR_TRACES", value_name = "http://HOST:PORT")]
     pub(crate) traces: Option<Target>,
 }
@@ -107,28 +107,28 @@ impl MachineFlags {
         }
     }
 
-    /// The port of overlay traffic for one that was asked for, 0 for none. Docker's own swarm mode has
-    /// the usual one, and numbers its networks as we do.
-    pub(crate) const fn data_path_port(&self, asked: u16) -> u16 {
-        match asked {
+    /// Returns the data path port to use; 0 selects the default. Docker Swarm uses the default port and
+    /// the same VXLAN IDs, so running alongside it needs another port.
+    pub(crate) const fn data_path_port(&self, requested: u16) -> u16 {
+        match requested {
             0 if self.alongside_swarm => PORT_ALONGSIDE,
-            asked => asked,
+            requested => requested,
         }
     }
 
-    /// The pools of subnets for those that were asked for; none are the usual one. An engine refuses a
-    /// task whose network has addresses of another, be it Docker's or ours.
-    pub(crate) fn address_pools(&self, asked: &[Subnet]) -> Vec<Subnet> {
-        match asked {
+    /// Returns the address pools to use; an empty list selects the default. The engine rejects a task
+    /// whose network overlaps another one, whether Docker's or swarmr's.
+    pub(crate) fn address_pools(&self, requested: &[Subnet]) -> Vec<Subnet> {
+        match requested {
             [] if self.alongside_swarm => {
                 let (address, length) = POOL_ALONGSIDE;
                 Subnet::new(address, length).into_iter().collect()
             }
-            asked => asked.to_vec(),
+            requested => requested.to_vec(),
         }
     }
 
-    pub(crate) fn is_default_place(&self) -> bool {
+    pub(crate) fn is_default_state_dir(&self) -> bool {
         self.state_dir.as_os_str() == DEFAULT_STATE_DIR
     }
 }
@@ -137,20 +137,20 @@ impl MachineFlags {
 pub(crate) struct DaemonFlags {
     #[command(flatten)]
     machine: MachineFlags,
-    /// Group that may use the socket beside root
+    /// Group that may use the socket, in addition to root
     #[arg(long, value_name = "NAME", default_value = "swarmr")]
     group: String,
-    /// Leave the session of whoever started it
+    /// Detach from the parent's session
     #[arg(long, hide = true)]
     detached: bool,
-    /// How long certificates are valid in clusters that it makes, for tests
+    /// Certificate lifetime in new clusters, for tests
     #[arg(long, hide = true, value_name = "DURATION", value_parser = parse::duration)]
     certificate_life: Option<Nanos>,
 }
 
 #[derive(Debug, Clone, Args)]
 pub(crate) struct DataplaneFlags {
-    /// Where it is spoken to
+    /// Directory for the control socket
     #[arg(value_name = "DIR")]
     folder: PathBuf,
 }
@@ -182,11 +182,11 @@ pub(crate) fn daemon_args(global: &Global, flags: DaemonFlags) -> DaemonArgs {
     }
 }
 
-/// A path, with or without `unix://` before it.
+/// Parses a socket path with an optional `unix://` prefix.
 pub(crate) fn socket_path(text: &str) -> Result<PathBuf, String> {
     let path = text.strip_prefix("unix://").unwrap_or(text);
     if path.is_empty() || path.contains("://") {
-        return Err("want the path of a unix socket".to_owned());
+        return Err("expected the path of a unix socket".to_owned());
     }
     Ok(PathBuf::from(path))
 }

@@ -1,17 +1,17 @@
-//! What is done to a stack, told while it is done or instead of doing it.
+//! Reports the changes to a stack, either as they are applied or as a dry run.
 
 use std::{fmt, io};
 
-/// Who hears of it.
+/// Receives the progress of a deployment.
 pub trait Audience: fmt::Debug + Send + Sync {
-    /// A change, before it is made. An error ends the work.
+    /// Reports a change before it is applied. An error aborts the deployment.
     fn hear(&self, line: &str) -> io::Result<()>;
 
-    /// What is worth knowing besides.
+    /// Reports a warning or a notice.
     fn say(&self, text: &str);
 }
 
-/// Whether changes are made or only told.
+/// Whether changes are applied or only reported.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Doing {
     Make,
@@ -25,42 +25,42 @@ pub enum Verb {
     Remove,
 }
 
-/// Tells of each change, and remembers whether there was one.
+/// Reports and counts changes.
 #[derive(Debug)]
 pub struct Journal<'a> {
-    audience: &'a dyn Audience,
-    pub doing: Doing,
+    reporter: &'a dyn Audience,
+    pub mode: Doing,
     quiet: bool,
     pub changes: usize,
 }
 
 impl<'a> Journal<'a> {
-    pub const fn new(audience: &'a dyn Audience, doing: Doing, quiet: bool) -> Self {
+    pub const fn new(reporter: &'a dyn Audience, mode: Doing, quiet: bool) -> Self {
         Self {
-            audience,
-            doing,
+            reporter,
+            mode,
             quiet,
             changes: 0,
         }
     }
 
-    /// Says what comes next; whether it is to be done.
+    /// Reports the next change. Returns whether the caller should apply it.
     pub fn begin(&mut self, verb: Verb, what: &str, detail: &str) -> io::Result<bool> {
         self.changes += 1;
         if !self.quiet {
-            self.audience.hear(&line(self.doing, verb, what, detail))?;
+            self.reporter.hear(&line(self.mode, verb, what, detail))?;
         }
-        Ok(self.doing == Doing::Make)
+        Ok(self.mode == Doing::Make)
     }
 
     pub fn say(&self, text: &str) {
-        self.audience.say(text);
+        self.reporter.say(text);
     }
 }
 
-/// `Creating service s_web` as Docker says it, or `+ service s_web`.
-fn line(doing: Doing, verb: Verb, what: &str, detail: &str) -> String {
-    let verb = match (doing, verb) {
+/// Formats a change as Docker does (`Creating service s_web`), or as `+ service s_web` in a dry run.
+fn line(mode: Doing, verb: Verb, what: &str, detail: &str) -> String {
+    let verb = match (mode, verb) {
         (Doing::Make, Verb::Create) => "Creating",
         (Doing::Make, Verb::Update) => "Updating",
         (Doing::Make, Verb::Remove) => "Removing",

@@ -1,4 +1,4 @@
-//! Why a stack is not what its files say.
+//! Errors of a stack deployment.
 
 use std::io;
 
@@ -8,11 +8,11 @@ use crate::ClientError;
 pub enum DeployError {
     #[error(transparent)]
     Asked(#[from] ClientError),
-    #[error("{noun} {name} is external, and there is no such {noun} in the cluster")]
+    #[error("{noun} {name} is declared as external, but the cluster has no such {noun}")]
     Missing { noun: &'static str, name: String },
     #[error("timed out: {left} tasks of removed services have not stopped")]
     Slow { left: usize },
-    /// Nobody hears any more what is done.
+    /// Progress could not be reported, for example because standard output is closed.
     #[error(transparent)]
     Unheard(#[from] io::Error),
 }

@@ -1,5 +1,5 @@
-//! Secrets and configs of a stack. Their content cannot be changed, so another content is another
-//! object: `s_key`, then `s_key.2`, …; services are given the newest.
+//! Secrets and configs of a stack. Their content is immutable, so new content creates a new
+//! object: `s_key`, then `s_key.2`, and so on. Services use the newest.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// In the API's paths.
+    /// Returns the segment used in API paths.
     pub const fn path(self) -> &'static str {
         match self {
             Self::Secret => "secrets",
@@ -30,7 +30,7 @@ impl Kind {
         }
     }
 
-    /// As the API's keys begin.
+    /// Returns the prefix of API keys such as `SecretName`.
     const fn word(self) -> &'static str {
         match self {
             Self::Secret => "Secret",
@@ -46,19 +46,19 @@ impl Kind {
     }
 }
 
-/// A secret or a config as lists show it; a secret's data is never shown.
+/// A secret or config as the API lists it. A secret's data is never returned.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub struct Held {
+pub struct ListedFile {
     #[serde(rename = "ID")]
     pub id: String,
     version: Version,
-    pub spec: HeldSpec,
+    pub spec: ListedFileSpec,
 }
 
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub struct HeldSpec {
+pub struct ListedFileSpec {
     pub name: String,
     #[serde(default, deserialize_with = "nullable")]
     labels: Labels,
@@ -66,34 +66,35 @@ pub struct HeldSpec {
     data: Payload,
 }
 
-/// Which object a service is given.
+/// The object that a service will reference.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Placed {
+pub(super) struct FileRef {
     pub(super) name: String,
     id: String,
 }
 
-/// Makes what is missing or has other content, by the names that the file gives.
-pub(super) async fn place(
+/// Creates the objects that are missing or whose content changed. Returns all of them, keyed by their
+/// names in the Compose file.
+pub(super) async fn ensure(
     client: &Client,
     kind: Kind,
     files: &[StackFile],
     journal: &mut Journal<'_>,
-) -> Result<BTreeMap<String, Placed>, DeployError> {
+) -> Result<BTreeMap<String, FileRef>, DeployError> {
     let mut placed = BTreeMap::new();
     for file in files {
         let named = filters(&[("name".to_owned(), file.name.clone())]).unwrap_or_default();
-        let held: Vec<Held> = client
+        let listed: Vec<ListedFile> = client
             .get(&target(&[kind.path()], &[("filters", &named)]))
             .await?;
-        let newest = held
+        let newest = listed
             .into_iter()
-            .filter_map(|held| Some((generation(&held.spec.name, &file.name)?, held)))
+            .filter_map(|listed| Some((generation(&listed.spec.name, &file.name)?, listed)))
             .max_by_key(|(generation, _)| *generation);
         let object = match newest {
-            Some((_, held)) if file.external => Placed {
-                name: held.spec.name,
-                id: held.id,
+            Some((_, listed)) if file.external => FileRef {
+                name: listed.spec.name,
+                id: listed.id,
             },
             None if file.external => {
                 return Err(DeployError::Missing {
@@ -102,8 +103,8 @@ pub(super) async fn place(
                 });
             }
             None => create(client, kind, file, &file.name, journal).await?,
-            Some((generation, held)) => {
-                renew(client, kind, file, generation, held, journal).await?
+            Some((generation, listed)) => {
+                renew(client, kind, file, generation, listed, journal).await?
             }
         };
         placed.insert(file.name.clone(), object);
@@ -143,44 +144,44 @@ async fn create(
     file: &StackFile,
     name: &str,
     journal: &mut Journal<'_>,
-) -> Result<Placed, DeployError> {
+) -> Result<FileRef, DeployError> {
     let mut id = String::new();
     if journal.begin(Verb::Create, &format!("{} {name}", kind.noun()), "")? {
         let target = target(&[kind.path(), "create"], &[]);
         let created: Created = client.post(&target, &body(file, name)).await?;
         id = created.id;
     }
-    Ok(Placed {
+    Ok(FileRef {
         name: name.to_owned(),
         id,
     })
 }
 
-/// Keeps an object whose content is the same, and makes the next one otherwise.
+/// Keeps the object if its content is unchanged, and otherwise creates the next generation.
 async fn renew(
     client: &Client,
     kind: Kind,
     file: &StackFile,
     generation: u64,
-    held: Held,
+    listed: ListedFile,
     journal: &mut Journal<'_>,
-) -> Result<Placed, DeployError> {
+) -> Result<FileRef, DeployError> {
     let next = format!("{}.{}", file.name, generation + 1);
-    let (id, name) = (held.id, held.spec.name);
+    let (id, name) = (listed.id, listed.spec.name);
     let is_same = match kind {
-        Kind::Config => file.data.as_ref() == Some(&held.spec.data),
-        // Nobody is shown a secret. The daemon takes new labels for one, and refuses other content.
-        Kind::Secret if journal.doing == Doing::Tell => {
+        Kind::Config => file.data.as_ref() == Some(&listed.spec.data),
+        // Secrets cannot be read back. The daemon accepts an update of the labels, and rejects changed content.
+        Kind::Secret if journal.mode == Doing::Tell => {
             journal.say(&format!(
-                "secret {name}: whether its content changed is only seen by deploying"
+                "secret {name}: a dry run cannot detect whether its content changed"
             ));
             true
         }
         Kind::Secret => {
-            let version = held.version.index.to_string();
+            let version = listed.version.index.to_string();
             let target = target(&["secrets", &id, "update"], &[("version", &version)]);
             match client.post_bytes(&target, &body(file, &name)).await {
-                Ok(_) => return Ok(Placed { name, id }),
+                Ok(_) => return Ok(FileRef { name, id }),
                 Err(ClientError::Refused { message, .. })
                     if message.contains("only updates to Labels") =>
                 {
@@ -193,18 +194,18 @@ async fn renew(
     if !is_same {
         return create(client, kind, file, &next, journal).await;
     }
-    if file.labels != held.spec.labels
+    if file.labels != listed.spec.labels
         && journal.begin(Verb::Update, &format!("{} {name}", kind.noun()), "labels")?
     {
-        let version = held.version.index.to_string();
+        let version = listed.version.index.to_string();
         let target = target(&[kind.path(), &id, "update"], &[("version", &version)]);
         client.post_bytes(&target, &body(file, &name)).await?;
     }
-    Ok(Placed { name, id })
+    Ok(FileRef { name, id })
 }
 
-/// Puts the objects' names and ids where a service refers to them by the names in the file.
-pub(super) fn refer(references: &mut [Value], kind: Kind, placed: &BTreeMap<String, Placed>) {
+/// Rewrites a service's references from the names in the Compose file to the objects' names and IDs.
+pub(super) fn resolve_references(references: &mut [Value], kind: Kind, placed: &BTreeMap<String, FileRef>) {
     let (name, id) = (format!("{}Name", kind.word()), format!("{}ID", kind.word()));
     for reference in references {
         if let Some(object) = reference[&name].as_str().and_then(|name| placed.get(name)) {
@@ -215,7 +216,7 @@ pub(super) fn refer(references: &mut [Value], kind: Kind, placed: &BTreeMap<Stri
 }
 
 /// The names of the secrets or configs that a service refers to.
-pub fn referred(references: &[Value], kind: Kind) -> impl Iterator<Item = &str> {
+pub fn referenced_names(references: &[Value], kind: Kind) -> impl Iterator<Item = &str> {
     let name = match kind {
         Kind::Secret => "SecretName",
         Kind::Config => "ConfigName",
@@ -247,11 +248,11 @@ mod tests {
     #[test]
     fn references_follow_the_newest_object() {
         let mut references = [json!({"ConfigID": "", "ConfigName": "s_a", "File": {"Name": "/a"}})];
-        let placed = Placed {
+        let placed = FileRef {
             name: "s_a.2".to_owned(),
             id: "x".to_owned(),
         };
-        refer(
+        resolve_references(
             &mut references,
             Kind::Config,
             &[("s_a".to_owned(), placed)].into(),

@@ -1,4 +1,4 @@
-//! Which images the names in a stack's files mean.
+//! Resolves the image tags of a stack to digests.
 
 use std::time::Duration;
 
@@ -12,11 +12,11 @@ use tokio::time::timeout;
 use super::{Journal, Order};
 use crate::{Client, target};
 
-/// Which names of images are looked up.
+/// The policy for resolving image tags.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum When {
     Always,
-    /// Where a file names another one than before.
+    /// Only if the image in the Compose file has changed.
     Changed,
     Never,
 }
@@ -25,7 +25,7 @@ pub enum When {
 pub const RESOLVE_DEADLINE: Duration = Duration::from_secs(240);
 /// For an image that has a digest already, of which only the platforms are missing.
 const PLATFORMS_DEADLINE: Duration = Duration::from_secs(5);
-/// After this time the user is told what the command waits for.
+/// Delay before the command reports that it is waiting for a registry.
 const NOTICE_AFTER: Duration = Duration::from_secs(5);
 
 /// Pins the image of `spec` to its digest and records its platforms. Warnings go to `say`. The error
@@ -39,7 +39,7 @@ pub async fn pin(
     let target = target(&["distribution", &name, "json"], &[("warnings", "true")]);
     if name.contains('@') {
         let client = client.with_deadline(PLATFORMS_DEADLINE);
-        // The image is certain without the registry.
+        // The digest already identifies the image, so a registry error is harmless.
         if let Ok(resolved) = client.get::<ResolvedImage>(&target).await {
             resolved.pin(spec);
         }
@@ -47,8 +47,8 @@ pub async fn pin(
     }
     let client = client.with_deadline(RESOLVE_DEADLINE);
     let mut request = std::pin::pin!(client.get::<ResolvedImage>(&target));
-    let answer = match timeout(NOTICE_AFTER, &mut request).await {
-        Ok(answer) => answer,
+    let reply = match timeout(NOTICE_AFTER, &mut request).await {
+        Ok(reply) => reply,
         Err(_) => {
             let registry = image::registry(&name);
             say(&format!(
@@ -57,7 +57,7 @@ pub async fn pin(
             request.await
         }
     };
-    let resolved = answer.map_err(|error| format!("cannot resolve image {name}: {error}"))?;
+    let resolved = reply.map_err(|error| format!("cannot resolve image {name}: {error}"))?;
     for warning in &resolved.warnings {
         say(&format!("warning: {warning}"));
     }
@@ -70,23 +70,23 @@ pub fn unpinned_warning(why: &str) -> String {
     format!("warning: {why}; each node resolves the tag itself, so nodes may run different images")
 }
 
-/// Writes down which images `services` run from now on, all at once. Gives for each the client whose requests
-/// carry its login. `there` are the stack's services as they are.
-pub(super) async fn settle(
+/// Pins the images of `services` concurrently. Returns one client per service, which sends that service's
+/// registry credentials. `existing` holds the stack's deployed services.
+pub(super) async fn pin_all(
     order: &Order<'_>,
     services: &mut [ServiceSpec],
-    there: &[Service],
+    existing: &[Service],
     journal: &Journal<'_>,
 ) -> Vec<Client> {
     let each = services.iter_mut().enumerate();
     let each = each.map(|(place, spec)| async move {
-        let former = there.iter().find(|service| service.spec.name == spec.name);
+        let previous = existing.iter().find(|service| service.spec.name == spec.name);
         let client = match order.logins.get(place).and_then(Option::as_ref) {
             Some(login) => order.client.with_login(login),
             None => order.client.clone(),
         };
-        if order.resolve.asks_for(spec, former) {
-            pin_member(&client, spec, former, journal).await;
+        if order.resolve.should_resolve(spec, previous) {
+            pin_member(&client, spec, previous, journal).await;
         }
         client
     });
@@ -94,28 +94,28 @@ pub(super) async fn settle(
 }
 
 impl When {
-    fn asks_for(self, spec: &ServiceSpec, former: Option<&Service>) -> bool {
+    fn should_resolve(self, spec: &ServiceSpec, previous: Option<&Service>) -> bool {
         let written = |spec: &ServiceSpec| spec.labels.get(IMAGE).cloned();
         match self {
             Self::Always => true,
-            Self::Changed => former.is_none_or(|former| written(&former.spec) != written(spec)),
+            Self::Changed => previous.is_none_or(|previous| written(&previous.spec) != written(spec)),
             Self::Never => false,
         }
     }
 }
 
-/// Pins one service of a stack. `former` is the service as it is deployed.
+/// Pins one service of a stack. `previous` is the service as it is deployed.
 async fn pin_member(
     client: &Client,
     spec: &mut ServiceSpec,
-    former: Option<&Service>,
+    previous: Option<&Service>,
     journal: &Journal<'_>,
 ) {
     let name = spec.task_template.container_spec.image.clone();
     let written = spec.task_template.placement.clone();
-    let former = former.map(|former| &former.spec.task_template);
+    let previous = previous.map(|previous| &previous.spec.task_template);
     if let Err(why) = pin(client, spec, |text| journal.say(text)).await {
-        let running = former.map(|former| former.container_spec.image.as_str());
+        let running = previous.map(|previous| previous.container_spec.image.as_str());
         let is_pinned = |image: &&str| image.starts_with(&format!("{name}@"));
         journal.say(&match running.filter(is_pinned) {
             Some(image) => format!("warning: {why}; service {} keeps {image}", spec.name),
@@ -125,9 +125,9 @@ async fn pin_member(
     }
     let is_explicit = written.as_ref().is_some_and(|it| !it.platforms.is_empty());
     // Adding platforms alone would count as an update, and so run a job again.
-    let is_unchanged = former.is_some_and(|former| {
-        former.container_spec.image == spec.task_template.container_spec.image
-            && former.placement().platforms.is_empty()
+    let is_unchanged = previous.is_some_and(|previous| {
+        previous.container_spec.image == spec.task_template.container_spec.image
+            && previous.placement().platforms.is_empty()
     });
     if is_explicit || is_unchanged {
         spec.task_template.placement = written;

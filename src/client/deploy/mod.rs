@@ -1,7 +1,7 @@
-//! Brings a stack to what its files say, by requests of the API: for the command line and for the page. Layer: shell.
+//! Deploys a stack through the API. Used by the CLI and the web UI.
 //!
-//! Networks come first, then secrets and configs, then services. What there is already and means the same stays as it
-//! is, so whoever does it again does nothing.
+//! Networks come first, then secrets and configs, then services. Objects that already match are left
+//! unchanged, so deploying is idempotent.
 
 mod change;
 mod error;
@@ -16,82 +16,82 @@ use std::collections::BTreeSet;
 
 pub use self::change::{Audience, Doing, Journal};
 pub use self::error::DeployError;
-pub use self::files::{Held, Kind, referred};
+pub use self::files::{ListedFile, Kind, referenced_names};
 pub use self::images::{RESOLVE_DEADLINE, When, pin, unpinned_warning};
 pub use self::remove::{remove_object, remove_services};
-pub use self::services::{Settled, place as place_service};
+pub use self::services::{DeployedService, place as deploy_service};
 use swarmr_api_types::Service;
 use swarmr_compose::{NAMESPACE, Stack};
 
 use crate::{Client, ClientError, filters, target};
 
-/// How a stack is brought there.
+/// The options of a deployment.
 #[derive(Debug)]
 pub struct Order<'a> {
     pub client: &'a Client,
-    /// Which of the names of its images are looked up.
+    /// When to resolve image tags.
     pub resolve: When,
-    /// For each service the login at its image's registry, if there is one.
+    /// The registry credentials for each service's image, if any.
     pub logins: Vec<Option<String>>,
-    /// Whether services go that the files do not have any more.
+    /// Whether to remove services that are no longer in the Compose files.
     pub prunes: bool,
 }
 
-/// What is there now as the files say.
+/// The result of a deployment.
 #[derive(Debug)]
-pub struct Placed {
-    pub services: Vec<Settled>,
+pub struct Deployment {
+    pub services: Vec<DeployedService>,
     /// The names of secrets and configs.
     pub files: BTreeSet<String>,
     /// The services as they were before.
-    pub former: Vec<Service>,
+    pub previous: Vec<Service>,
 }
 
-/// The filter that finds what belongs to a stack.
+/// Returns the filter that matches a stack's objects.
 pub fn label_of(stack: &str) -> (String, String) {
     ("label".to_owned(), format!("{NAMESPACE}={stack}"))
 }
 
 /// The services of a stack.
-pub async fn members(client: &Client, stack: &str) -> Result<Vec<Service>, ClientError> {
+pub async fn stack_services(client: &Client, stack: &str) -> Result<Vec<Service>, ClientError> {
     let filters = filters(&[label_of(stack)]).unwrap_or_default();
     let query = [("status", "true"), ("filters", filters.as_str())];
     client.get(&target(&["services"], &query)).await
 }
 
-/// Does all of it, or tells of it.
+/// Deploys the stack. In a dry run, only reports the changes.
 pub async fn place(
     order: &Order<'_>,
     mut stack: Stack,
     journal: &mut Journal<'_>,
-) -> Result<Placed, DeployError> {
+) -> Result<Deployment, DeployError> {
     let client = order.client;
-    let there = members(client, &stack.name).await?;
-    let clients = images::settle(order, &mut stack.services, &there, journal).await;
-    let networks = networks::place(client, &stack.networks, journal).await?;
-    let secrets = files::place(client, Kind::Secret, &stack.secrets, journal).await?;
-    let configs = files::place(client, Kind::Config, &stack.configs, journal).await?;
+    let existing = stack_services(client, &stack.name).await?;
+    let clients = images::pin_all(order, &mut stack.services, &existing, journal).await;
+    let networks = networks::ensure(client, &stack.networks, journal).await?;
+    let secrets = files::ensure(client, Kind::Secret, &stack.secrets, journal).await?;
+    let configs = files::ensure(client, Kind::Config, &stack.configs, journal).await?;
     order::volume_owners_first(&mut stack.services);
-    let mut settled = Vec::new();
+    let mut deployed = Vec::new();
     let mut names = BTreeSet::new();
     for (mut spec, client) in stack.services.into_iter().zip(&clients) {
         let container = &mut spec.task_template.container_spec;
-        files::refer(&mut container.secrets, Kind::Secret, &secrets);
-        files::refer(&mut container.configs, Kind::Config, &configs);
+        files::resolve_references(&mut container.secrets, Kind::Secret, &secrets);
+        files::resolve_references(&mut container.configs, Kind::Config, &configs);
         names.insert(spec.name.clone());
-        let former = there.iter().find(|service| service.spec.name == spec.name);
-        settled.push(place_service(client, spec, former, &networks, journal).await?);
+        let previous = existing.iter().find(|service| service.spec.name == spec.name);
+        deployed.push(deploy_service(client, spec, previous, &networks, journal).await?);
     }
     if order.prunes {
-        let gone = there
+        let gone = existing
             .iter()
             .filter(|service| !names.contains(&service.spec.name));
         remove_services(client, gone.cloned().collect(), None, journal).await?;
     }
     let files = secrets.into_values().chain(configs.into_values());
-    Ok(Placed {
-        services: settled,
+    Ok(Deployment {
+        services: deployed,
         files: files.map(|file| file.name).collect(),
-        former: there,
+        previous: existing,
     })
 }

@@ -1,4 +1,4 @@
-//! The networks of a stack: made where they are missing, never changed.
+//! The networks of a stack. Missing ones are created; existing ones are never updated.
 
 use std::collections::BTreeMap;
 
@@ -11,8 +11,8 @@ use super::DeployError;
 use super::change::{Journal, Verb};
 use crate::{Client, target};
 
-/// Makes what is missing. Gives the names of all networks by their ids.
-pub(super) async fn place(
+/// Creates the missing networks. Returns the names of all networks by ID.
+pub(super) async fn ensure(
     client: &Client,
     networks: &[StackNetwork],
     journal: &mut Journal<'_>,
@@ -24,15 +24,15 @@ pub(super) async fn place(
         .collect();
     for network in networks.iter().filter(|it| !is_nodes_own(&it.spec.name)) {
         let name = &network.spec.name;
-        let there = known
+        let existing = known
             .iter()
             .find(|it| it.name == *name && it.scope == "swarm");
-        match there {
-            Some(there) => {
-                if let (false, Some(what)) = (network.external, difference(network, there)) {
+        match existing {
+            Some(existing) => {
+                if let (false, Some(what)) = (network.external, difference(network, existing)) {
                     journal.say(&format!(
-                        "warning: network {name} is there and stays as it is, though the file says otherwise \
-                         of {what}: remove the stack to make it anew"
+                        "warning: network {name} already exists and is not updated, although its {what} setting \
+                         differs from the Compose file; remove the stack to recreate it"
                     ));
                 }
             }
@@ -83,18 +83,18 @@ fn body(network: &StackNetwork) -> NetworkCreate {
     }
 }
 
-/// What the file says otherwise, if anything.
-fn difference(wanted: &StackNetwork, there: &Network) -> Option<&'static str> {
-    let options = |key: &String| wanted.spec.options.get(key) != there.options.get(key);
-    let subnets = wanted.spec.ipam.config.iter().any(|config| {
+/// Returns the first setting in which the Compose file differs from the existing network.
+fn difference(desired: &StackNetwork, existing: &Network) -> Option<&'static str> {
+    let options = |key: &String| desired.spec.options.get(key) != existing.options.get(key);
+    let subnets = desired.spec.ipam.config.iter().any(|config| {
         let same = |it: &IpamConfig| it.subnet == config.subnet;
-        !config.subnet.is_empty() && !there.ipam.config.iter().any(same)
+        !config.subnet.is_empty() && !existing.ipam.config.iter().any(same)
     });
     [
-        ("internal", wanted.spec.internal != there.internal),
-        ("attachable", wanted.spec.attachable != there.attachable),
-        ("enable_ipv6", wanted.spec.enable_ipv6 != there.enable_ipv6),
-        ("driver_opts", wanted.spec.options.keys().any(options)),
+        ("internal", desired.spec.internal != existing.internal),
+        ("attachable", desired.spec.attachable != existing.attachable),
+        ("enable_ipv6", desired.spec.enable_ipv6 != existing.enable_ipv6),
+        ("driver_opts", desired.spec.options.keys().any(options)),
         ("ipam", subnets),
     ]
     .into_iter()

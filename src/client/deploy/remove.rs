@@ -1,4 +1,4 @@
-//! Takes away what a stack has no more: whoever depends on others goes first.
+//! Removes a stack's objects. Dependent services are removed before their dependencies.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::{Client, ClientError, target};
 
 const POLL_PERIOD: Duration = Duration::from_millis(200);
 
-/// Removes one secret, config or network; one that is gone already is no failure.
+/// Removes one secret, config or network. Succeeds if it no longer exists.
 pub async fn remove_object(
     client: &Client,
     kind: &str,
@@ -24,46 +24,46 @@ pub async fn remove_object(
         &format!("{} {name}", kind.trim_end_matches('s')),
         "",
     )? {
-        gone(client.delete(&target(&[kind, id], &[])).await)?;
+        ignore_not_found(client.delete(&target(&[kind, id], &[])).await)?;
     }
     Ok(())
 }
 
-fn gone(answer: Result<(), ClientError>) -> Result<(), DeployError> {
-    match answer {
+fn ignore_not_found(reply: Result<(), ClientError>) -> Result<(), DeployError> {
+    match reply {
         Err(ClientError::Refused { status, .. }) if status.as_u16() == 404 => Ok(()),
-        answer => Ok(answer?),
+        reply => Ok(reply?),
     }
 }
 
-/// Removes services, those that others depend on last, and waits in between and at the end until their
-/// tasks are gone; with no `patience` it does not wait.
+/// Removes services in reverse dependency order. After each group, waits up to `timeout` for its tasks
+/// to be removed. Does not wait if `timeout` is `None`.
 pub async fn remove_services(
     client: &Client,
     mut services: Vec<Service>,
-    patience: Option<Duration>,
+    timeout: Option<Duration>,
     journal: &mut Journal<'_>,
 ) -> Result<(), DeployError> {
     while !services.is_empty() {
-        let (now, later) = first_to_go(services);
+        let (now, later) = split_removable(services);
         services = later;
         let mut removed = BTreeSet::new();
         for service in now {
             let id = service.id.to_string();
             if journal.begin(Verb::Remove, &format!("service {}", service.spec.name), "")? {
-                gone(client.delete(&target(&["services", &id], &[])).await)?;
+                ignore_not_found(client.delete(&target(&["services", &id], &[])).await)?;
                 removed.insert(id);
             }
         }
-        if let Some(patience) = patience {
-            wait_for_tasks(client, &removed, patience).await?;
+        if let Some(timeout) = timeout {
+            wait_for_tasks(client, &removed, timeout).await?;
         }
     }
     Ok(())
 }
 
-/// Those on which none of the others depends, and the others.
-fn first_to_go(services: Vec<Service>) -> (Vec<Service>, Vec<Service>) {
+/// Splits services into those that no other service depends on, and the rest.
+fn split_removable(services: Vec<Service>) -> (Vec<Service>, Vec<Service>) {
     let needed: BTreeSet<String> = services
         .iter()
         .filter_map(|service| service.spec.swarmr.as_ref())
@@ -71,7 +71,7 @@ fn first_to_go(services: Vec<Service>) -> (Vec<Service>, Vec<Service>) {
         .collect();
     let is_needed = |service: &Service| needed.contains(&service.spec.name);
     if services.iter().all(is_needed) {
-        // The daemon refuses circles; were there one, nobody would ever go.
+        // The daemon rejects dependency cycles. If one exists anyway, remove all services to avoid looping forever.
         return (services, Vec::new());
     }
     services
@@ -82,11 +82,11 @@ fn first_to_go(services: Vec<Service>) -> (Vec<Service>, Vec<Service>) {
 async fn wait_for_tasks(
     client: &Client,
     services: &BTreeSet<String>,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<(), DeployError> {
     let started = tokio::time::Instant::now();
     while !services.is_empty() {
-        // There is no filter for services that are gone.
+        // The API cannot filter by a removed service.
         let tasks: Vec<Task> = client.get(&target(&["tasks"], &[])).await?;
         // A node that is down removes its containers when it returns, which may be never.
         let nodes: Vec<Node> = client.get(&target(&["nodes"], &[])).await?;
@@ -100,7 +100,7 @@ async fn wait_for_tasks(
         if left == 0 {
             break;
         }
-        if started.elapsed() >= patience {
+        if started.elapsed() >= timeout {
             return Err(DeployError::Slow { left });
         }
         tokio::time::sleep(POLL_PERIOD).await;
@@ -133,12 +133,12 @@ mod tests {
         ];
         let mut order = Vec::new();
         while !left.is_empty() {
-            let (now, later) = first_to_go(left);
+            let (now, later) = split_removable(left);
             order.extend(now.iter().map(|service| service.spec.name.clone()));
             left = later;
         }
         assert_eq!(order, ["web", "api", "db"]);
         let circle = vec![service("a", &["b"]), service("b", &["a"])];
-        assert_eq!(first_to_go(circle).0.len(), 2);
+        assert_eq!(split_removable(circle).0.len(), 2);
     }
 }

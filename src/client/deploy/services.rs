@@ -1,4 +1,4 @@
-//! The services of a stack: made, or changed where they are not what the files say.
+//! Creates the services of a stack, or updates those that differ from the Compose files.
 
 use std::collections::BTreeMap;
 
@@ -13,31 +13,31 @@ use super::DeployError;
 use super::change::{Journal, Verb};
 use crate::{Client, target};
 
-/// A change is made anew when somebody else's comes between.
+/// Maximum attempts at an update that conflicts with concurrent updates.
 const ATTEMPTS: usize = 8;
 
-/// A service that was to be as the files say, to be waited for.
+/// A deployed service whose convergence the caller can wait for.
 #[derive(Debug)]
-pub struct Settled {
+pub struct DeployedService {
     pub id: String,
     pub name: String,
-    /// The update status that says nothing of what is waited for; `None` where every one does.
+    /// The update status from before the deployment, to be ignored while waiting. `None` if every status counts.
     pub before: Option<Option<UpdateStatus>>,
-    /// It was as it should be, and so it stays: there is nothing to wait for.
-    pub rests: bool,
+    /// The service had already converged and was not changed, so there is nothing to wait for.
+    pub is_converged: bool,
 }
 
-/// Makes or changes one service; `networks` are the names of networks by their ids.
+/// Creates or updates one service. `networks` maps network IDs to names.
 pub async fn place(
     client: &Client,
     spec: ServiceSpec,
-    there: Option<&Service>,
+    existing: Option<&Service>,
     networks: &BTreeMap<String, String>,
     journal: &mut Journal<'_>,
-) -> Result<Settled, DeployError> {
+) -> Result<DeployedService, DeployError> {
     let name = spec.name.clone();
     let what = format!("service {name}");
-    let Some(there) = there else {
+    let Some(existing) = existing else {
         let mut id = String::new();
         if journal.begin(Verb::Create, &what, "")? {
             let target = target(&["services", "create"], &[]);
@@ -45,34 +45,34 @@ pub async fn place(
             warn(journal, &spec, &created.warnings);
             id = created.id;
         }
-        return Ok(Settled {
+        return Ok(DeployedService {
             id,
             name,
             before: None,
-            rests: false,
+            is_converged: false,
         });
     };
-    let mut settled = Settled {
-        id: there.id.to_string(),
+    let mut deployed = DeployedService {
+        id: existing.id.to_string(),
         name: name.clone(),
-        before: Some(there.update_status.clone()),
-        rests: false,
+        before: Some(existing.update_status.clone()),
+        is_converged: false,
     };
-    let mut service = there.clone();
+    let mut service = existing.clone();
     for attempt in 1.. {
         let (old, new) = comparable(&spec, &service, networks);
         if same(&old, &new) {
-            // What goes on is somebody else's doing, and its end counts.
-            settled.before = settled.before.filter(|before| !goes_on(before.as_ref()));
-            settled.rests = rests(there);
-            return Ok(settled);
+            // An update in progress was started by another client. Its outcome still counts.
+            deployed.before = deployed.before.filter(|before| !is_in_progress(before.as_ref()));
+            deployed.is_converged = is_converged(existing);
+            return Ok(deployed);
         }
-        if attempt == 1 && !journal.begin(Verb::Update, &what, &told(&old, &new))? {
+        if attempt == 1 && !journal.begin(Verb::Update, &what, &summarize_changes(&old, &new))? {
             break;
         }
         let version = service.meta.version.index.to_string();
         let update = target(
-            &["services", &settled.id, "update"],
+            &["services", &deployed.id, "update"],
             &[("version", &version)],
         );
         match client.post::<_, ServiceUpdated>(&update, &new).await {
@@ -81,30 +81,30 @@ pub async fn place(
                 break;
             }
             Err(error) if error.is_stale() && attempt < ATTEMPTS => {
-                let again = target(&["services", &settled.id], &[]);
+                let again = target(&["services", &deployed.id], &[]);
                 service = client.get(&again).await?;
             }
             Err(error) => return Err(error.into()),
         }
     }
-    Ok(settled)
+    Ok(deployed)
 }
 
-fn goes_on(update: Option<&UpdateStatus>) -> bool {
+fn is_in_progress(update: Option<&UpdateStatus>) -> bool {
     update.is_some_and(|update| !word(&update.state).ends_with("completed"))
 }
 
-/// Whether all its tasks run; a job that is not changed is not run again.
-fn rests(service: &Service) -> bool {
+/// Returns whether the service has converged. An unchanged job has, because it does not run again.
+fn is_converged(service: &Service) -> bool {
     let status = service.service_status.unwrap_or_default();
     let all_run = status.running_tasks >= status.desired_tasks;
-    service.spec.mode.is_job() || (all_run && !goes_on(service.update_status.as_ref()))
+    service.spec.mode.is_job() || (all_run && !is_in_progress(service.update_status.as_ref()))
 }
 
-/// What changes, in a few words.
-fn told(old: &ServiceSpec, new: &ServiceSpec) -> String {
+/// Summarizes the differences between two specs.
+fn summarize_changes(old: &ServiceSpec, new: &ServiceSpec) -> String {
     let (mut old, new) = (filled(old), filled(new));
-    // The label says again what the image does.
+    // The label duplicates the image, so do not report it as a separate change.
     if let Some(image) = new.labels.get(IMAGE) {
         old.labels.insert(IMAGE.to_owned(), image.clone());
     }
@@ -122,13 +122,14 @@ fn warn(journal: &Journal<'_>, spec: &ServiceSpec, warnings: &[String]) {
     }
 }
 
-/// What there is, with networks by name, and what is wanted, with what the files leave open as it is.
+/// Returns the current spec, with networks by name, and the desired spec, in which fields that the Compose
+/// files leave unset keep their current values.
 fn comparable(
-    wanted: &ServiceSpec,
-    there: &Service,
+    desired: &ServiceSpec,
+    existing: &Service,
     networks: &BTreeMap<String, String>,
 ) -> (ServiceSpec, ServiceSpec) {
-    let (mut old, mut new) = (ServiceSpec::clone(&there.spec), wanted.clone());
+    let (mut old, mut new) = (ServiceSpec::clone(&existing.spec), desired.clone());
     for network in &mut old.task_template.networks {
         if let Some(name) = networks.get(&network.target) {
             network.target.clone_from(name);
@@ -138,7 +139,7 @@ fn comparable(
         .networks
         .sort_by(|left, right| left.target.cmp(&right.target));
     new.task_template.force_update = old.task_template.force_update;
-    // Scaling by hand holds where the file names no number. A service that scales by itself has only begun with it.
+    // Keep the current replica count if the file sets none. With autoscaling, the file's count is only the initial one.
     let scales = old.autoscale().is_some() && new.autoscale().is_some();
     if let (Mode::Replicated(old), Mode::Replicated(new)) = (&old.mode, &mut new.mode) {
         new.replicas = new.replicas.filter(|_| !scales).or(old.replicas);

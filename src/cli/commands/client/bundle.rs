@@ -29,7 +29,7 @@ impl Bundle {
             .map_err(failed)?;
         if fs::read_dir(&folder).map_err(failed)?.next().is_some() {
             return Err(Failure::usage(format!("{} is not empty", folder.display()))
-                .next("Give another folder with --output."));
+                .next("Choose another directory with --output."));
         }
         Ok(Self { folder })
     }
@@ -71,7 +71,7 @@ impl Bundle {
 }
 
 fn cannot_write(path: &Path, error: &io::Error) -> Failure {
-    Failure::error(format!("{} cannot be written: {error}", path.display()))
+    Failure::error(format!("cannot write {}: {error}", path.display()))
 }
 
 /// Builds an archive in the format of `docker context export`.

@@ -101,10 +101,10 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
     let Some(remote) = swarm.spec.remote_api() else {
         return Err(Failure::new(
             Exit::Conflict,
-            "managers do not answer clients from elsewhere yet",
+            "the remote API is not enabled on the managers",
         )
         .next(format!(
-            "Let them with \"swarmr swarm update --api-port {}\", then repeat this.",
+            "Enable it with \"swarmr swarm update --api-port {}\", then try again.",
             RemoteApi::USUAL_PORT
         )));
     };
@@ -112,24 +112,24 @@ async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
     // Prepare the directory first, because the daemon returns the private key only once.
     let folder = args.output.unwrap_or_else(|| PathBuf::from(&args.name));
     let bundle = Bundle::prepare(folder)?;
-    let asked = ClientCreate {
+    let request = ClientCreate {
         name: args.name,
         role: args.role.into(),
         lifetime: args.expires,
     };
-    let created: ClientCreated = context.client.post(&target(&PATH, &[]), &asked).await?;
+    let created: ClientCreated = context.client.post(&target(&PATH, &[]), &request).await?;
     let address = match args.address {
         Some(address) => Some(with_port(&address, port)),
         None => created.address.clone(),
     };
     let address = address.ok_or_else(|| {
-        Failure::error("the daemon does not say where managers are").next("Give --address.")
+        Failure::error("the daemon did not return a manager address").next("Specify one with --address.")
     })?;
     bundle.write(&created, &address)?;
     let Client { name, role, .. } = &created.client;
-    let lifetime = age::in_words(asked.lifetime).to_lowercase();
+    let lifetime = age::in_words(request.lifetime).to_lowercase();
     context.print(&format!(
-        "{}\n{name} is let in as {role} for {lifetime}. Whoever has these files is {name}.\n",
+        "{}\n{name} has the {role} role for {lifetime}. Anyone with these files can authenticate as {name}.\n",
         bundle.instructions(name, &address),
     ))
 }
@@ -180,7 +180,7 @@ pub(crate) fn lifetime(text: &str) -> Result<Nanos, String> {
     };
     match length > Nanos::ZERO {
         true => Ok(length),
-        false => Err("want more than 0, such as 90d".to_owned()),
+        false => Err("expected a positive duration, such as 90d".to_owned()),
     }
 }
 

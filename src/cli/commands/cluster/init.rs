@@ -7,7 +7,7 @@ use swarmr_client::target;
 use swarmr_spec::network::{Subnet, TUNNEL_PORT};
 use swarmr_spec::{Availability, ClusterSpec, Nanos, Role, parse};
 
-use super::token::{self, Joining};
+use super::token::{self, JoinInfo};
 use super::{LIFECYCLE_DEADLINE, get_swarm, lock};
 use crate::commands::values;
 use crate::connect::context::Context;
@@ -18,20 +18,20 @@ use crate::host::check::Expected;
 use crate::host::launch;
 use crate::output::failure::Failure;
 
-/// Of subnets in a pool that no user named.
-const USUAL_LENGTH: u8 = 20;
+/// Prefix length of the subnets in a default pool.
+const DEFAULT_PREFIX_LENGTH: u8 = 20;
 
 #[derive(Debug, Args)]
 pub(crate) struct InitArgs {
     #[command(flatten)]
     pub(crate) addresses: AddressFlags,
-    /// UDP port of overlay traffic, 1024 to 49151; 0 is 4789, or 14789 with --alongside-swarm
+    /// UDP port for overlay traffic, 1024 to 49151; 0 selects 4789, or 14789 with --alongside-swarm
     #[arg(long, value_name = "PORT", default_value_t = 0)]
     data_path_port: u16,
-    /// Pool that overlay networks get their subnets from; may be repeated
+    /// Address pool for the subnets of overlay networks; may be repeated
     #[arg(long, value_name = "SUBNET", value_delimiter = ',')]
     default_addr_pool: Vec<Subnet>,
-    /// Length of the subnets cut from the pools; 0 is 20, and 24 in pools that are named
+    /// Prefix length of subnets allocated from the pools; 0 selects 20, or 24 with --default-addr-pool
     #[arg(long, value_name = "LENGTH", default_value_t = 0)]
     default_addr_pool_mask_length: u8,
     /// Require a key to start a manager; "swarmr unlock-key" shows it
@@ -42,7 +42,7 @@ pub(crate) struct InitArgs {
     force_new_cluster: bool,
     #[command(flatten)]
     settings: SettingFlags,
-    /// Print the node's id only
+    /// Only print the node ID
     #[arg(short, long)]
     quiet: bool,
     #[command(flatten)]
@@ -56,7 +56,7 @@ impl InitArgs {
     }
 }
 
-/// Where this node is reached; of `init` and `join`.
+/// The address options of `init` and `join`.
 #[derive(Debug, Args)]
 pub(crate) struct AddressFlags {
     /// Address that other nodes use to reach this node
@@ -74,7 +74,7 @@ pub(crate) struct AddressFlags {
         default_value = "0.0.0.0:2377"
     )]
     pub(crate) listen_addr: String,
-    /// Where other nodes send overlay traffic, if not to the advertised address
+    /// Address or interface for overlay traffic [default: the advertised address]
     #[arg(
         long,
         value_name = "ADDRESS|INTERFACE",
@@ -82,24 +82,24 @@ pub(crate) struct AddressFlags {
         hide_default_value = true
     )]
     pub(crate) data_path_addr: String,
-    /// Whether this node takes tasks
+    /// Availability of the node
     #[arg(long, value_parser = values::availability(), default_value = "active")]
     pub(crate) availability: Availability,
 }
 
-/// Settings of the cluster; of `init` and `swarm update`.
+/// The cluster settings of `init` and `swarm update`.
 #[derive(Debug, Default, Args)]
 pub(crate) struct SettingFlags {
-    /// Ended tasks that are kept for each replica; negative keeps all [default: 5]
+    /// Number of terminated tasks to keep per replica; a negative value keeps all [default: 5]
     #[arg(long, value_name = "COUNT", allow_negative_numbers = true)]
     task_history_limit: Option<i64>,
-    /// Above 5s: a silent node keeps its tasks for this long, for slow or paused machines [default: 5s]
+    /// If above 5s, how long an unresponsive node keeps its tasks; for slow or paused hosts [default: 5s]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     dispatcher_heartbeat: Option<Nanos>,
     /// How long a node keeps its tasks while its host runs but its daemon does not [default: 1m]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     daemon_timeout: Option<Nanos>,
-    /// How long certificates of nodes are valid [default: 2160h]
+    /// Validity period of node certificates [default: 2160h]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     cert_expiry: Option<Nanos>,
     /// External certificate authority (not supported)
@@ -111,25 +111,25 @@ pub(crate) struct SettingFlags {
     /// Has no effect; accepted for compatibility with Docker
     #[arg(long, value_name = "COUNT")]
     snapshot_interval: Option<u64>,
-    /// Let the cluster choose, promote and replace its managers, so many of them; 0 leaves that to you
+    /// Number of managers that autopilot maintains by promoting and replacing nodes; 0 disables autopilot
     #[arg(long, value_name = "COUNT", value_parser = values::manager_count())]
     managers: Option<u8>,
-    /// How long a manager may be silent before --managers gives its place to another node [default: 30s]
+    /// How long a manager may be unreachable before autopilot (--managers) replaces it [default: 30s]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     replace_manager_after: Option<Nanos>,
-    /// TCP port on which managers answer clients from elsewhere, usually 2376; 0 closes it
+    /// TCP port on which managers serve remote clients, usually 2376; 0 disables the remote API
     #[arg(long, value_name = "PORT")]
     api_port: Option<u16>,
-    /// Address that clients dial and no manager has itself, as behind a NAT; may be repeated
+    /// Additional name or address at which clients reach the managers, such as a NAT address; may be repeated
     #[arg(long, value_name = "ADDRESS|NAME")]
     api_name: Vec<String>,
-    /// Folder of nodes that clients with the role operator may mount; may be repeated
+    /// Host directory that clients with the role operator may mount; may be repeated
     #[arg(long, value_name = "PATH")]
     operator_mount: Vec<String>,
 }
 
 impl SettingFlags {
-    /// Whether any was given.
+    /// Returns whether any setting was given.
     pub(crate) const fn any(&self) -> bool {
         self.task_history_limit.is_some()
             || self.dispatcher_heartbeat.is_some()
@@ -145,12 +145,12 @@ impl SettingFlags {
             || !self.external_ca.is_empty()
     }
 
-    /// Puts what was given into a spec, and leaves the rest.
+    /// Applies the given settings to `spec`, and leaves the others unchanged.
     pub(crate) fn apply(&self, spec: &mut ClusterSpec) -> Result<(), Failure> {
         if !self.external_ca.is_empty() {
             return Err(
-                Failure::error("external certificate authorities are not built yet")
-                    .next("Leave --external-ca out: the cluster has an authority of its own."),
+                Failure::error("external certificate authorities are not supported")
+                    .next("Omit --external-ca: the cluster has a built-in CA."),
             );
         }
         if let Some(limit) = self.task_history_limit {
@@ -165,7 +165,7 @@ impl SettingFlags {
         if let Some(expiry) = self.cert_expiry {
             if expiry < Nanos::from_secs(3600) {
                 return Err(Failure::usage(
-                    "--cert-expiry is too short: want at least 1h",
+                    "--cert-expiry is too short: expected at least 1h",
                 ));
             }
             spec.ca_config.node_cert_expiry = Some(expiry);
@@ -199,16 +199,16 @@ impl SettingFlags {
         if let Some(length) = self.replace_manager_after {
             let autopilot = own.autopilot.as_mut().ok_or_else(|| {
                 Failure::usage(
-                    "--replace-manager-after means nothing while you choose the managers yourself",
+                    "--replace-manager-after requires autopilot, which is disabled",
                 )
-                .next("Give --managers as well.")
+                .next("Enable it with --managers.")
             })?;
             autopilot.replace_after = Some(length);
         }
         Ok(())
     }
 
-    /// What clients from elsewhere find. Lists take the place of those that were there.
+    /// Applies the settings for remote clients. A given list replaces the existing one.
     fn apply_access(&self, spec: &mut ClusterSpec) -> Result<(), Failure> {
         if self.api_port.is_none() && self.api_name.is_empty() && self.operator_mount.is_empty() {
             return Ok(());
@@ -221,8 +221,8 @@ impl SettingFlags {
         }
         if !self.api_name.is_empty() {
             let remote = own.remote_api.as_mut().ok_or_else(|| {
-                Failure::usage("--api-name means nothing while managers do not answer")
-                    .next("Give --api-port as well.")
+                Failure::usage("--api-name requires the remote API, which is disabled")
+                    .next("Enable it with --api-port.")
             })?;
             remote.names.clone_from(&self.api_name);
         }
@@ -263,15 +263,15 @@ async fn print_welcome(context: &Context, node: &str) -> Result<(), Failure> {
         return context.print(&format!("\n{}", lock::instructions(&key)));
     }
     context.print(
-        "\nThe key to this manager's data lies beside it on the disk; \"swarmr update --autolock\" locks it.\n",
+        "\nThis manager's encryption key is stored on disk next to its data; \"swarmr update --autolock\" protects it.\n",
     )
 }
 
-/// What `POST /swarm/init` is to be told.
+/// Builds the body of `POST /swarm/init`.
 fn request(args: &InitArgs) -> Result<SwarmInit, Failure> {
     if args.data_path_port != 0 && !(1024..=49151).contains(&args.data_path_port) {
         return Err(Failure::usage(format!(
-            "--data-path-port {} is not valid: want 1024 to 49151, or 0 for 4789",
+            "--data-path-port {} is not valid: expected 1024 to 49151, or 0 for 4789",
             args.data_path_port
         )));
     }
@@ -293,7 +293,7 @@ fn request(args: &InitArgs) -> Result<SwarmInit, Failure> {
         data_path_port: args.machine.data_path_port(args.data_path_port),
         default_addr_pool: pools.iter().map(ToString::to_string).collect(),
         subnet_size: match args.default_addr_pool_mask_length {
-            0 if args.default_addr_pool.is_empty() && !pools.is_empty() => USUAL_LENGTH,
+            0 if args.default_addr_pool.is_empty() && !pools.is_empty() => DEFAULT_PREFIX_LENGTH,
             length => length,
         },
         force_new_cluster: args.force_new_cluster,
@@ -303,7 +303,7 @@ fn request(args: &InitArgs) -> Result<SwarmInit, Failure> {
     })
 }
 
-fn welcome(node: &str, joining: &Joining, swarm: &Swarm) -> String {
+fn welcome(node: &str, joining: &JoinInfo, swarm: &Swarm) -> String {
     let port = joining
         .addr
         .rsplit_once(':')
@@ -314,7 +314,7 @@ fn welcome(node: &str, joining: &Joining, swarm: &Swarm) -> String {
     };
     let managers = match swarm.spec.autopilot() {
         Some(autopilot) => format!(
-            "The swarm makes managers of its nodes by itself, {} in all.",
+            "Autopilot promotes nodes automatically to maintain a manager count of {}.",
             autopilot.managers
         ),
         None => "To add a manager to this swarm, run \"swarmr join-token manager\" and follow the \

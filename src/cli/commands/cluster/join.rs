@@ -18,18 +18,18 @@ use crate::output::failure::Failure;
 
 #[derive(Debug, Args)]
 pub(crate) struct JoinArgs {
-    /// Any manager of the cluster
+    /// Address of any manager in the cluster
     #[arg(value_name = "HOST[:PORT]", required = true)]
     remotes: Vec<String>,
-    /// The token that "swarmr join-token" shows; "-" reads it from standard input
+    /// Join token from "swarmr join-token"; "-" reads it from standard input
     #[arg(long, value_name = "TOKEN", required_unless_present = "token_file")]
     token: Option<String>,
-    /// A file that holds the token
+    /// Read the join token from a file
     #[arg(long, value_name = "FILE", conflicts_with = "token")]
     token_file: Option<PathBuf>,
     #[command(flatten)]
     addresses: AddressFlags,
-    /// Print the node's id only
+    /// Only print the node ID
     #[arg(short, long)]
     quiet: bool,
     #[command(flatten)]
@@ -90,7 +90,7 @@ fn token(args: &JoinArgs) -> Result<String, Failure> {
     Ok(token.to_owned())
 }
 
-/// The address of a manager with Docker's port where it has none.
+/// Appends the default port to a manager address that has none.
 fn with_port(remote: &str) -> String {
     let has_port = match remote.strip_prefix('[') {
         Some(bracketed) => bracketed.contains("]:"),

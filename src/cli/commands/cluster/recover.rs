@@ -28,7 +28,7 @@ pub(crate) async fn run(context: &Context, args: &RecoverArgs) -> Result<(), Fai
         })
         .collect();
     if !args.yes && !others.is_empty() {
-        return Err(unasked(report.has_quorum, &others));
+        return Err(unconfirmed_error(report.has_quorum, &others));
     }
     let request = SwarmInit {
         force_new_cluster: true,
@@ -40,27 +40,27 @@ pub(crate) async fn run(context: &Context, args: &RecoverArgs) -> Result<(), Fai
         .post(&target(&["swarm", "init"], &[]), &request)
         .await?;
     context.print(&format!(
-        "Node {node} is the only manager now; services, tasks and networks go on as they were.\n\
-         Managers that come back join it again by themselves. Remove those that will not \
-         (swarmr node rm --force),\nand make others managers (swarmr node promote): three can lose one.\n"
+        "Node {node} is now the only manager; services, tasks and networks are unchanged.\n\
+         Managers that come back rejoin automatically. Remove those that are permanently lost \
+         (swarmr node rm --force),\nand promote other nodes (swarmr node promote): three managers tolerate one failure.\n"
     ))
 }
 
 /// Returns the error for a run without `--yes`. The daemon checks the quorum again before it
 /// recovers.
-fn unasked(has_quorum: bool, others: &[String]) -> Failure {
+fn unconfirmed_error(has_quorum: bool, others: &[String]) -> Failure {
     if has_quorum {
         return Failure::new(
             Exit::Denied,
             "the managers have a quorum: there is nothing to recover from",
         )
-        .next("Take managers that are gone for good out with swarmr node demote and swarmr node rm --force");
+        .next("Remove permanently lost managers with swarmr node demote and swarmr node rm --force");
     }
     let message = format!(
-        "this manager would go on without {}: what they know and it does not would be lost",
+        "this manager would continue without {}: changes that only they have would be lost",
         others.join(", ")
     );
     Failure::new(Exit::Unreachable, message).next(
-        "Start them again if that can be done. If they are gone for good: swarmr recover --yes",
+        "Restart them if possible. If they are permanently lost, run: swarmr recover --yes",
     )
 }

@@ -24,14 +24,14 @@ pub(crate) struct TokenArgs {
 }
 
 /// The token and address that a new node needs to join.
-pub(super) struct Joining {
+pub(super) struct JoinInfo {
     role: Role,
     token: String,
     /// The address of a manager.
     pub(super) addr: String,
 }
 
-impl Joining {
+impl JoinInfo {
     /// Returns the command to run on the new node.
     pub(super) fn command(&self) -> String {
         command(&self.token, &self.addr)
@@ -86,14 +86,14 @@ pub(super) async fn joining(
     context: &Context,
     swarm: &Swarm,
     role: Role,
-) -> Result<Joining, Failure> {
+) -> Result<JoinInfo, Failure> {
     let info = context.swarm_info().await?;
     let node: Node = context.get(&["nodes", &info.node_id], &[]).await?;
     let addr = node
         .manager_status
         .map(|status| status.addr)
         .unwrap_or(info.node_addr);
-    Ok(Joining {
+    Ok(JoinInfo {
         role,
         token: token(swarm, role)?,
         addr,
@@ -104,7 +104,7 @@ fn token(swarm: &Swarm, role: Role) -> Result<String, Failure> {
     let tokens = swarm
         .join_tokens
         .as_ref()
-        .ok_or_else(|| Failure::error("the daemon did not show the join tokens"))?;
+        .ok_or_else(|| Failure::error("permission denied: join tokens require the admin role"))?;
     Ok(match role {
         Role::Worker => tokens.worker.clone(),
         Role::Manager => tokens.manager.clone(),

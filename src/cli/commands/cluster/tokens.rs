@@ -83,13 +83,13 @@ pub(crate) async fn run(context: &Context, command: TokenCommand) -> Result<(), 
 }
 
 async fn create(context: &Context, args: CreateArgs) -> Result<(), Failure> {
-    let asked = TokenCreate {
+    let request = TokenCreate {
         role: args.role,
         label: args.label,
         lifetime: (args.expires > Nanos::ZERO).then_some(args.expires),
         uses: args.uses,
     };
-    let made: Token = context.client.post(&target(&PATH, &[]), &asked).await?;
+    let made: Token = context.client.post(&target(&PATH, &[]), &request).await?;
     if args.quiet {
         return context.print(&format!("{}\n", made.token));
     }

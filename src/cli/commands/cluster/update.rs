@@ -27,7 +27,7 @@ pub(crate) async fn run(context: &Context, args: UpdateArgs) -> Result<(), Failu
     let switches = [args.autolock, args.hold_level, args.task_host_access];
     if switches.iter().all(Option::is_none) && !args.settings.any() {
         return Err(
-            Failure::usage("nothing to change: give at least one option")
+            Failure::usage("nothing to change: specify at least one option")
                 .next("\"swarmr update --help\" lists them."),
         );
     }

@@ -33,7 +33,7 @@ impl Contents {
         }
         for (name, file) in named {
             if !known.contains(name) {
-                let message = format!("Docker's Swarm has no secret {name}");
+                let message = format!("Docker Swarm has no secret {name}");
                 return Err(Failure::new(Exit::NotFound, message));
             }
             files.insert(name, PathBuf::from(file));
@@ -72,9 +72,9 @@ impl Contents {
         let before = self.0.len();
         for name in missing {
             context.say(&format!(
-                "What is in the secret {name}? One line, which is not shown; an empty one leaves it out."
+                "Enter the content of secret {name} (one line, not echoed; leave empty to skip):"
             ));
-            let line = unseen_line().await?;
+            let line = read_hidden_line().await?;
             if !line.is_empty() {
                 self.0.insert((*name).to_owned(), SecretPayload::new(line));
             }
@@ -84,7 +84,7 @@ impl Contents {
 }
 
 /// Reads a line from the terminal with echo off. Restores echo even after an interrupt.
-async fn unseen_line() -> Result<String, Failure> {
+async fn read_hidden_line() -> Result<String, Failure> {
     let shows = |word: &str| {
         let mut stty = Command::new("stty");
         let status = stty.arg(word).stdin(Stdio::inherit()).status();
@@ -92,8 +92,8 @@ async fn unseen_line() -> Result<String, Failure> {
     };
     if !shows("-echo") {
         return Err(
-            Failure::error("the terminal cannot be told to show nothing")
-                .next("Give the content with --secret NAME=FILE."),
+            Failure::error("cannot disable terminal echo")
+                .next("Provide the content with --secret NAME=FILE."),
         );
     }
     let (sender, line) = oneshot::channel();

@@ -1,10 +1,10 @@
 //! `swarmr import`: migrates services from Docker Swarm.
 //!
-//! `crate::import` computes the plan. This module reads the input, prompts for secrets and executes
+//! `swarmr_compose::import` computes the plan. This module reads the input, prompts for secrets and executes
 //! the plan.
 
 mod contents;
-mod making;
+mod create;
 mod moving;
 mod source;
 mod volumes;
@@ -84,7 +84,7 @@ pub(crate) async fn run(context: &Context, args: ImportArgs) -> Result<(), Failu
     let here = match source::cluster(context).await {
         Err(ClientError::NotRunning { .. }) if args.dry_run => {
             context
-                .say("no swarmr runs here: this is what an import into an empty cluster would do");
+                .say("swarmr is not running: showing the plan for an import into an empty cluster");
             Swarm::default()
         }
         here => here?,
@@ -104,7 +104,7 @@ pub(crate) async fn run(context: &Context, args: ImportArgs) -> Result<(), Failu
     context.print(&plan.to_string())?;
     if let Some(overlap) = plan.overlap {
         return Err(Failure::new(Exit::Conflict, overlap).next(
-            "Make the cluster anew with \"swarmr init --alongside-swarm\", or with a --default-addr-pool that \
+            "Recreate the cluster with \"swarmr init --alongside-swarm\", or with a --default-addr-pool that \
              Docker does not use.",
         ));
     }
@@ -119,7 +119,7 @@ pub(crate) async fn run(context: &Context, args: ImportArgs) -> Result<(), Failu
     if plan.changes() == 0 && moves.is_empty() {
         context.say("nothing to change");
     } else if !args.dry_run {
-        let job = making::Job {
+        let job = create::Importer {
             context,
             contents: &contents,
             timeout: args.timeout,
@@ -127,7 +127,7 @@ pub(crate) async fn run(context: &Context, args: ImportArgs) -> Result<(), Failu
         let moved: BTreeSet<&str> = moves.iter().map(|it| it.service.as_str()).collect();
         job.make(&plan, |service| !moved.contains(service)).await?;
         if !moves.is_empty() {
-            moving::go(&job, source.live("--move")?, &plan, &moves).await?;
+            moving::move_all(&job, source.live("--move")?, &plan, &moves).await?;
         }
     }
     lacking(&plan)
@@ -155,11 +155,11 @@ fn lacking(plan: &Plan) -> Result<(), Failure> {
     Err(Failure::new(
         Exit::NotFound,
         format!(
-            "services are left out, for nobody said what is in the secrets {}",
+            "services were skipped because no content was provided for the secrets {}",
             lacking.join(", ")
         ),
     )
     .next(format!(
-        "Import again with --secret {first}=FILE or --secrets-dir DIR; what is there stays as it is."
+        "Import again with --secret {first}=FILE or --secrets-dir DIR; existing objects are not changed."
     )))
 }

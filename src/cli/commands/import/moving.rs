@@ -12,15 +12,15 @@ use swarmr_compose::import::{
 use swarmr_spec::Nanos;
 use tokio::time::Instant;
 
-use super::making::Job;
+use super::create::Importer;
 use crate::connect::context::Context;
 use crate::output::failure::{Exit, Failure};
 
 const POLL_PERIOD: Duration = Duration::from_millis(200);
 /// Default timeout for a service's tasks to stop or start. It exceeds any common grace period.
-const PATIENCE: Duration = Duration::from_secs(10 * 60);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 /// Timeout for all nodes to bind a port that Docker has released.
-const PORT_PATIENCE: Duration = Duration::from_secs(30);
+const PORT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Deadline for all nodes to check and repair their networks.
 const DOCTOR_DEADLINE: Duration = Duration::from_secs(90);
 /// Maximum attempts at an update that conflicts with concurrent updates.
@@ -28,20 +28,20 @@ const ATTEMPTS: usize = 8;
 
 /// Moves the services in order and stops at the first failure. The rest keep running in Docker
 /// Swarm.
-pub(super) async fn go(
-    job: &Job<'_>,
+pub(super) async fn move_all(
+    job: &Importer<'_>,
     old: &Context,
     plan: &Plan,
     moves: &[Move],
 ) -> Result<(), Failure> {
     for step in moves {
         let name = &step.service;
-        one(job, old, plan, step).await.map_err(|failure| {
+        move_one(job, old, plan, step).await.map_err(|failure| {
             let former = failure.next.iter().map(|next| format!("{next}\n"));
             let former: String = former.collect();
             failure.next(format!(
-                "{former}\"--undo {name}\" instead of \"--move {name}\" takes it back; the same command again \
-                 goes on."
+                "{former}Use \"--undo {name}\" instead of \"--move {name}\" to revert the move, or repeat the command \
+                 to resume it."
             ))
         })?;
         job.context.say(&format!("service {name} was moved"));
@@ -49,14 +49,14 @@ pub(super) async fn go(
     Ok(())
 }
 
-async fn one(job: &Job<'_>, old: &Context, plan: &Plan, step: &Move) -> Result<(), Failure> {
-    let patience = job.timeout.map_or(PATIENCE, Nanos::to_std);
+async fn move_one(job: &Importer<'_>, old: &Context, plan: &Plan, step: &Move) -> Result<(), Failure> {
+    let time_limit = job.timeout.map_or(DEFAULT_TIMEOUT, Nanos::to_std);
     if step.stops_first.is_some() {
-        stop(old, &step.service, patience).await?;
+        stop(old, &step.service, time_limit).await?;
     }
     start(job, plan, &step.service).await?;
     if step.stops_first.is_none() {
-        stop(old, &step.service, patience).await?;
+        stop(old, &step.service, time_limit).await?;
     }
     match step.ports.is_empty() {
         true => Ok(()),
@@ -65,7 +65,7 @@ async fn one(job: &Job<'_>, old: &Context, plan: &Plan, step: &Move) -> Result<(
 }
 
 /// Creates the service in swarmr, unless an earlier import did, and waits until it runs.
-async fn start(job: &Job<'_>, plan: &Plan, name: &str) -> Result<(), Failure> {
+async fn start(job: &Importer<'_>, plan: &Plan, name: &str) -> Result<(), Failure> {
     let mut items = plan.items.iter();
     let item = items.find(|it| it.kind == Kind::Service && it.name == name);
     let id = match item.map(|it| (it, &it.fate)) {
@@ -79,9 +79,9 @@ async fn start(job: &Job<'_>, plan: &Plan, name: &str) -> Result<(), Failure> {
 }
 
 /// Stops all tasks of a Docker Swarm service and waits for them to exit.
-async fn stop(old: &Context, name: &str, patience: Duration) -> Result<(), Failure> {
+async fn stop(old: &Context, name: &str, time_limit: Duration) -> Result<(), Failure> {
     let id = change(old, name, parked).await?;
-    until(old, &id, patience, "have not stopped", |tasks| {
+    until(old, &id, time_limit, "have not stopped", |tasks| {
         !tasks.iter().any(Task::is_there)
     })
     .await
@@ -108,7 +108,7 @@ async fn change(
             Err(error) => return Err(error.into()),
         }
     }
-    Err(Failure::error(format!("{name} changes all the time")))
+    Err(Failure::error(format!("cannot update {name}: too many concurrent updates")))
 }
 
 fn id_of(service: &Value) -> &str {
@@ -119,7 +119,7 @@ fn id_of(service: &Value) -> &str {
 async fn until(
     context: &Context,
     service: &str,
-    patience: Duration,
+    time_limit: Duration,
     otherwise: &str,
     fit: impl Fn(&[Task]) -> bool,
 ) -> Result<(), Failure> {
@@ -131,7 +131,7 @@ async fn until(
         if fit(&tasks) {
             return Ok(());
         }
-        if started.elapsed() >= patience {
+        if started.elapsed() >= time_limit {
             let message = format!("timed out: tasks of the service {otherwise}");
             return Err(Failure::new(Exit::TimedOut, message));
         }
@@ -146,7 +146,7 @@ async fn take_ports(context: &Context, ports: &[u16]) -> Result<(), Failure> {
     let started = Instant::now();
     loop {
         let nodes: Vec<NodeReport> = serde_json::from_slice(&client.post_empty(&path).await?)
-            .map_err(|error| Failure::error(format!("the answer was not understood: {error}")))?;
+            .map_err(|error| Failure::error(format!("cannot decode the response: {error}")))?;
         let mut left = nodes.iter().flat_map(|it| &it.examination.remaining);
         let is_ours = |what: &str| {
             let mut ports = ports.iter();
@@ -155,7 +155,7 @@ async fn take_ports(context: &Context, ports: &[u16]) -> Result<(), Failure> {
         let Some(drift) = left.find(|it| it.part == "port" && is_ours(&it.what)) else {
             return Ok(());
         };
-        if started.elapsed() >= PORT_PATIENCE {
+        if started.elapsed() >= PORT_TIMEOUT {
             return Err(Failure::new(
                 Exit::Conflict,
                 format!("a node cannot publish a port yet: {}", drift.what),
@@ -173,7 +173,7 @@ pub(super) async fn undo(
     dry_run: bool,
     timeout: Option<Nanos>,
 ) -> Result<(), Failure> {
-    let patience = timeout.map_or(PATIENCE, Nanos::to_std);
+    let time_limit = timeout.map_or(DEFAULT_TIMEOUT, Nanos::to_std);
     for name in services {
         let service: Value = old.get(&["services", name], &[]).await?;
         if unparked(&service["Spec"]).is_none() {
@@ -181,7 +181,7 @@ pub(super) async fn undo(
             continue;
         }
         context.print(&format!(
-            "< service {name}: is removed here, then starts in Docker's Swarm\n"
+            "< service {name}: is removed from swarmr, then starts in Docker Swarm\n"
         ))?;
         let node = super::volumes::bound_node(context, name).await?;
         if let Some(node) = &node {
@@ -204,7 +204,7 @@ pub(super) async fn undo(
                     .client
                     .delete(&target(&["services", id], &[]))
                     .await?;
-                until(context, id, patience, "have not stopped", |tasks| {
+                until(context, id, time_limit, "have not stopped", |tasks| {
                     !tasks.iter().any(Task::is_there)
                 })
                 .await?;
@@ -216,12 +216,12 @@ pub(super) async fn undo(
         let service: Value = old.get(&["services", &id], &[]).await?;
         let replicas = service["Spec"]["Mode"]["Replicated"]["Replicas"].as_u64();
         let wanted = usize::try_from(replicas.unwrap_or(1)).unwrap_or(usize::MAX);
-        until(old, &id, patience, "do not run", |tasks| {
+        until(old, &id, time_limit, "are not running", |tasks| {
             let running = tasks.iter().filter(|it| it.status.state == "running");
             running.count() >= wanted
         })
         .await?;
-        context.say(&format!("service {name} is back"));
+        context.say(&format!("service {name} was moved back"));
     }
     Ok(())
 }
@@ -239,7 +239,7 @@ pub(super) async fn finish(
         .partition(|service| swarmr_compose::import::is_parked(&service.spec));
     for service in &moved {
         context.print(&format!(
-            "- service {} of Docker's Swarm\n",
+            "- service {} in Docker Swarm\n",
             service.spec.name
         ))?;
         if !dry_run {
@@ -249,9 +249,9 @@ pub(super) async fn finish(
         }
     }
     context.say(&match left.len() {
-        0 => "Docker's Swarm has no other services: \"docker swarm leave --force\" on each node ends it"
+        0 => "Docker Swarm has no other services: run \"docker swarm leave --force\" on each node to shut it down"
             .to_owned(),
-        left => format!("{left} services were not moved and stay in Docker's Swarm"),
+        left => format!("{left} services were not moved and remain in Docker Swarm"),
     });
     Ok(())
 }

@@ -47,7 +47,7 @@ impl SourceFlags {
             })),
             (None, Some(file)) => Ok(Source::File(file.clone())),
             (None, None) => Err(Failure::usage(
-                "say what is imported, with --from-docker-swarm",
+                "no source: specify --from-docker-swarm or --from-file",
             )),
         }
     }
@@ -62,7 +62,7 @@ impl Source {
                 let bytes = fs::read(file).map_err(|error| wrong(error.to_string()))?;
                 serde_json::from_slice(&bytes).map_err(|error| {
                     wrong(format!(
-                        "is no swarm that \"swarmr import --save\" wrote: {error}"
+                        "not a file written by \"swarmr import --save\": {error}"
                     ))
                 })
             }
@@ -74,7 +74,7 @@ impl Source {
         match self {
             Self::Live(old) => Ok(old),
             Self::File(_) => Err(Failure::usage(format!(
-                "{flag} changes Docker's Swarm, and a file is none: name its socket with \
+                "{flag} modifies Docker Swarm and cannot be used with --from-file: specify its socket with \
                  --from-docker-swarm"
             ))),
         }
@@ -85,10 +85,10 @@ async fn docker(old: &Context) -> Result<Swarm, Failure> {
     let info: Value = old.client.get("/info").await.map_err(|error| match error {
         ClientError::NotRunning { socket } => Failure::new(
             Exit::Unreachable,
-            format!("nothing listens on {}", socket.display()),
+            format!("nothing is listening on {}", socket.display()),
         )
         .next(
-            "Name the socket of the Docker engine: --from-docker-swarm unix:///var/run/docker.sock",
+            "Specify the socket of the Docker engine: --from-docker-swarm unix:///var/run/docker.sock",
         ),
         error => error.into(),
     })?;
@@ -99,9 +99,9 @@ async fn docker(old: &Context) -> Result<Swarm, Failure> {
         let socket = old.client.socket().display();
         return Err(Failure::new(
             Exit::Conflict,
-            format!("the engine on {socket} is no manager of Docker's Swarm"),
+            format!("the engine on {socket} is not a Docker Swarm manager"),
         )
-        .next("Run this on a manager: \"docker node ls\" there names them all."));
+        .next("Run this on a manager: \"docker node ls\" lists the managers."));
     }
     let mut swarm = read(old).await?;
     swarm.pools = old.client.get("/swarm").await?;

@@ -14,7 +14,7 @@ pub(crate) use self::stats::{NodeStatsArgs, ServiceStatsArgs, of_node, of_servic
 use swarmr_api_types::format::load::{IDLE_CORES, most};
 use swarmr_api_types::load::LoadReport;
 
-use self::table::{Figure, Kind, Row, aligned, rows};
+use self::table::{SortMetric, Kind, Row, aligned, rows};
 use crate::connect::context::Context;
 use crate::output::data::Data;
 use crate::output::failure::Failure;
@@ -22,13 +22,13 @@ use crate::output::{harmless, terminal};
 
 const PATH: [&str; 3] = ["swarmr", "v1", "load"];
 /// Refresh interval. Nodes take a sample every 5 s, and are not synchronized with each other.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 /// Number of samples kept for the sparklines.
-const LOOKS: usize = 20;
+const MAX_SAMPLES: usize = 20;
 
 #[derive(Debug, Args)]
 #[command(
-    after_help = "On a terminal it goes on until it is interrupted; elsewhere it prints one table."
+    after_help = "On a terminal, refreshes until interrupted. Otherwise, prints the table once."
 )]
 pub(crate) struct TopArgs {
     /// Show tasks (the default)
@@ -41,8 +41,8 @@ pub(crate) struct TopArgs {
     #[arg(long, group = "kind")]
     nodes: bool,
     /// Metric to sort by, highest first
-    #[arg(long, value_name = "FIGURE", value_enum, default_value = "cpu")]
-    sort: Figure,
+    #[arg(long, value_name = "METRIC", value_enum, default_value = "cpu")]
+    sort: SortMetric,
     /// Print all metrics once, as JSON
     #[arg(long)]
     json: bool,
@@ -72,7 +72,7 @@ pub(crate) async fn top(context: &Context, args: &TopArgs) -> Result<(), Failure
     }
     let rows = rows(&report, args.kind(), args.sort);
     context.print(&aligned(args.kind(), &rows, &[]))?;
-    say_missing(context, &report);
+    warn_missing(context, &report);
     Ok(())
 }
 
@@ -81,7 +81,7 @@ async fn print_json(context: &Context, query: &[(&str, &str)]) -> Result<(), Fai
     context.print(&format!("{}\n", report.to_pretty_json()))
 }
 
-fn say_missing(context: &Context, report: &LoadReport) {
+fn warn_missing(context: &Context, report: &LoadReport) {
     for missing in missing(report) {
         context.say(&missing);
     }
@@ -91,7 +91,7 @@ fn missing(report: &LoadReport) -> impl Iterator<Item = String> {
     let errors = report.errors.iter();
     errors.map(|it| {
         let (hostname, error) = (&it.hostname, &it.error);
-        format!("warning: what node {hostname} and its tasks use is not known: {error}")
+        format!("warning: cannot get the resource usage of node {hostname} and its tasks: {error}")
     })
 }
 
@@ -99,9 +99,9 @@ fn missing(report: &LoadReport) -> impl Iterator<Item = String> {
 async fn watch(context: &Context, args: &TopArgs, mut report: LoadReport) -> Result<(), Failure> {
     let (mut history, mut trouble) = (History::default(), None);
     loop {
-        let text = picture(args, &report, trouble.take(), &mut history);
+        let text = render(args, &report, trouble.take(), &mut history);
         context.print(&frame(&text, terminal::size()))?;
-        sleep(LOOK_EVERY).await;
+        sleep(REFRESH_INTERVAL).await;
         match context.get(&PATH, &[]).await {
             Ok(newer) => report = newer,
             Err(failure) => trouble = Some(failure.message),
@@ -110,7 +110,7 @@ async fn watch(context: &Context, args: &TopArgs, mut report: LoadReport) -> Res
 }
 
 /// Renders the table, with any errors above it.
-fn picture(
+fn render(
     args: &TopArgs,
     report: &LoadReport,
     trouble: Option<String>,
@@ -140,25 +140,25 @@ impl History {
     fn note(&mut self, rows: &[Row<'_>]) {
         let mut before = std::mem::take(&mut self.0);
         for row in rows {
-            let mut looks = before.remove(row.name).unwrap_or_default();
-            if looks.len() == LOOKS {
-                looks.pop_front();
+            let mut samples = before.remove(row.name).unwrap_or_default();
+            if samples.len() == MAX_SAMPLES {
+                samples.pop_front();
             }
-            looks.push_back(row.usage.cores);
-            self.0.insert(row.name.to_owned(), looks);
+            samples.push_back(row.usage.cores);
+            self.0.insert(row.name.to_owned(), samples);
         }
     }
 
     fn bars(&self, name: &str) -> String {
-        let looks: Vec<Option<f64>> = self.0.get(name).into_iter().flatten().copied().collect();
-        bars(&looks, IDLE_CORES)
+        let samples: Vec<Option<f64>> = self.0.get(name).into_iter().flatten().copied().collect();
+        bars(&samples, IDLE_CORES)
     }
 }
 
 /// Renders a sparkline scaled to the largest value, or to `least` if that is greater.
-fn bars(figures: &[Option<f64>], least: f64) -> String {
-    let highest = most(figures).unwrap_or(0.0);
-    spark::bars(figures, highest.max(least))
+fn bars(values: &[Option<f64>], least: f64) -> String {
+    let highest = most(values).unwrap_or(0.0);
+    spark::bars(values, highest.max(least))
 }
 
 /// A guard that keeps the terminal on its alternate screen until it is dropped.
@@ -225,12 +225,12 @@ mod tests {
     #[test]
     fn looks_are_remembered_for_those_who_are_still_there() {
         let report = report();
-        let all = rows(&report, Kind::Tasks, Figure::Cpu);
+        let all = rows(&report, Kind::Tasks, SortMetric::Cpu);
         let mut history = History::default();
-        for _ in 0..LOOKS + 3 {
+        for _ in 0..MAX_SAMPLES + 3 {
             history.note(&all);
         }
-        assert_eq!(history.0["web.1"], [Some(0.5); LOOKS]);
+        assert_eq!(history.0["web.1"], [Some(0.5); MAX_SAMPLES]);
         history.note(&all[1..]);
         assert!(!history.0.contains_key("web.1"));
     }

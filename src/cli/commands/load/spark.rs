@@ -1,4 +1,4 @@
-//! Sparklines. Pure.
+//! Sparklines.
 
 use swarmr_api_types::format::load::mean;
 
@@ -7,9 +7,9 @@ const WIDTH: usize = 40;
 
 /// Renders values as at most 40 bars, where `full` is the value of a full bar. Values that share a
 /// bar are averaged, and missing values leave a blank.
-pub(super) fn bars(figures: &[Option<f64>], full: f64) -> String {
-    let together = figures.len().div_ceil(WIDTH).max(1);
-    let bar = |figures: &[Option<f64>]| match mean(figures) {
+pub(super) fn bars(values: &[Option<f64>], full: f64) -> String {
+    let together = values.len().div_ceil(WIDTH).max(1);
+    let bar = |values: &[Option<f64>]| match mean(values) {
         None => ' ',
         Some(figure) => {
             let share = (figure / full).clamp(0.0, 1.0);
@@ -18,7 +18,7 @@ pub(super) fn bars(figures: &[Option<f64>], full: f64) -> String {
             BARS[((share * highest as f64).round() as usize).min(highest)]
         }
     };
-    figures.chunks(together).map(bar).collect()
+    values.chunks(together).map(bar).collect()
 }
 
 #[cfg(test)]
@@ -27,18 +27,18 @@ mod tests {
 
     #[test]
     fn bars_stand_for_shares_and_gaps_for_what_is_missing() {
-        let figures = [Some(0.0), Some(1.0), None, Some(2.0), Some(9.0)];
-        assert_eq!(bars(&figures, 2.0), "▁▅ ██");
+        let values = [Some(0.0), Some(1.0), None, Some(2.0), Some(9.0)];
+        assert_eq!(bars(&values, 2.0), "▁▅ ██");
         assert_eq!(bars(&[Some(0.0)], 0.0), "▁");
         assert_eq!(bars(&[], 1.0), "");
     }
 
     #[test]
     fn many_figures_share_places() {
-        let figures: Vec<_> = (0..100)
+        let values: Vec<_> = (0..100)
             .map(|number| Some(f64::from(number / 50)))
             .collect();
-        let bars = bars(&figures, 1.0);
+        let bars = bars(&values, 1.0);
         assert_eq!(bars.chars().count(), 34);
         assert!(bars.starts_with('▁') && bars.ends_with('█'), "{bars}");
     }

@@ -4,8 +4,8 @@ use clap::Args;
 use swarmr_api_types::format::load::{REMEMBERED, mean, most};
 use swarmr_api_types::load::LoadReport;
 
-use super::table::{Figure, Kind, aligned, rows};
-use super::{PATH, bars, print_json, say_missing};
+use super::table::{SortMetric, Kind, aligned, rows};
+use super::{PATH, bars, print_json, warn_missing};
 use crate::connect::context::Context;
 use crate::output::failure::Failure;
 use crate::output::{table, terminal};
@@ -54,7 +54,7 @@ async fn show(context: &Context, subject: (&str, &str), args: &StatsArgs) -> Res
     }
     let report: LoadReport = context.get(&PATH, &query).await?;
     context.print(&screen(&report, terminal::shows_bars()))?;
-    say_missing(context, &report);
+    warn_missing(context, &report);
     Ok(())
 }
 
@@ -63,19 +63,19 @@ fn screen(report: &LoadReport, with_bars: bool) -> String {
     let node = report.nodes.first().map(|node| &node.load.usage);
     let now = node.or_else(|| report.services.first().map(|service| &service.usage));
     let steps = report.history.as_ref().map(|history| &history.steps[..]);
-    let mut lines = vec!["\tNOW\tAVERAGE\tMOST\t".to_owned()];
+    let mut lines = vec!["\tNOW\tAVERAGE\tPEAK\t".to_owned()];
     lines.extend(REMEMBERED.iter().map(|line| {
         let steps = steps.unwrap_or_default().iter();
-        let figures: Vec<Option<f64>> = steps.map(line.read).collect();
-        let shown = [now.and_then(line.read), mean(&figures), most(&figures)];
+        let values: Vec<Option<f64>> = steps.map(line.read).collect();
+        let shown = [now.and_then(line.read), mean(&values), most(&values)];
         let shown = shown.map(line.write).join("\t");
         let bars = match with_bars {
-            true => bars(&figures, line.least),
+            true => bars(&values, line.least),
             false => String::new(),
         };
         format!("{}\t{shown}\t{bars}", line.name)
     }));
-    let tasks = rows(report, Kind::Tasks, Figure::Cpu);
+    let tasks = rows(report, Kind::Tasks, SortMetric::Cpu);
     let tasks = aligned(Kind::Tasks, &tasks, &[]);
     format!("{}\n{tasks}", table::align(&lines))
 }
@@ -105,7 +105,7 @@ mod tests {
         assert_eq!(
             lines[..7],
             [
-                "            NOW       AVERAGE   MOST",
+                "            NOW       AVERAGE   PEAK",
                 "Cores       0.75      0.75      1",
                 "Memory      120MiB    2MiB      3MiB",
                 "Net in/s    1.5KiB    -         -",

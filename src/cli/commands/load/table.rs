@@ -1,4 +1,4 @@
-//! Tables of resource usage. Pure.
+//! Tables of resource usage.
 
 use clap::ValueEnum;
 use swarmr_api_types::format::load::{bytes, number, unknown};
@@ -17,7 +17,7 @@ pub(super) enum Kind {
 
 /// The metric that rows are sorted by, highest first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Figure {
+pub(crate) enum SortMetric {
     Cpu,
     Memory,
     Network,
@@ -32,12 +32,12 @@ pub(super) struct Row<'a> {
     about: String,
     pub(super) usage: &'a Usage,
     /// A node's capacity, or a task's limit.
-    cores_most: Option<f64>,
-    memory_most_bytes: Option<u64>,
+    max_cores: Option<f64>,
+    max_memory_bytes: Option<u64>,
 }
 
 /// Returns the rows of a table, sorted by the given metric.
-pub(super) fn rows(report: &LoadReport, kind: Kind, by: Figure) -> Vec<Row<'_>> {
+pub(super) fn rows(report: &LoadReport, kind: Kind, by: SortMetric) -> Vec<Row<'_>> {
     let mut rows: Vec<Row<'_>> = match kind {
         Kind::Nodes => report.nodes.iter().map(of_node).collect(),
         Kind::Services => report.services.iter().map(of_service).collect(),
@@ -79,11 +79,11 @@ fn line(row: &Row<'_>) -> String {
         row.about.clone(),
         of(
             number(usage.cores),
-            row.cores_most.map(|it| number(Some(it))),
+            row.max_cores.map(|it| number(Some(it))),
         ),
         of(
             bytes(usage.memory_bytes),
-            row.memory_most_bytes.map(|it| bytes(Some(it))),
+            row.max_memory_bytes.map(|it| bytes(Some(it))),
         ),
         bytes(usage.received_bytes_per_s),
         bytes(usage.sent_bytes_per_s),
@@ -105,8 +105,8 @@ fn of_node(node: &NodeUsage) -> Row<'_> {
             format!("{used} / {there}")
         }),
         usage: &load.usage,
-        cores_most: load.cores_total.map(|cores| cores as f64),
-        memory_most_bytes: load.memory_total_bytes,
+        max_cores: load.cores_total.map(|cores| cores as f64),
+        max_memory_bytes: load.memory_total_bytes,
     }
 }
 
@@ -115,8 +115,8 @@ fn of_service(service: &ServiceUsage) -> Row<'_> {
         name: &service.name,
         about: service.tasks.to_string(),
         usage: &service.usage,
-        cores_most: None,
-        memory_most_bytes: None,
+        max_cores: None,
+        max_memory_bytes: None,
     }
 }
 
@@ -125,12 +125,12 @@ fn of_task(task: &TaskUsage) -> Row<'_> {
         name: &task.name,
         about: task.node.clone(),
         usage: &task.usage,
-        cores_most: task.cores_limit,
-        memory_most_bytes: task.memory_limit_bytes,
+        max_cores: task.cores_limit,
+        max_memory_bytes: task.memory_limit_bytes,
     }
 }
 
-impl Figure {
+impl SortMetric {
     fn of(self, usage: &Usage) -> Option<f64> {
         let whole = |figure: Option<u64>| figure.map(|figure| figure as f64);
         match self {
@@ -209,7 +209,7 @@ pub(super) mod tests {
         }
     }
 
-    fn shown(kind: Kind, by: Figure) -> String {
+    fn shown(kind: Kind, by: SortMetric) -> String {
         let report = report();
         aligned(kind, &rows(&report, kind, by), &[])
     }
@@ -217,7 +217,7 @@ pub(super) mod tests {
     #[test]
     fn tasks_are_listed_with_their_limits_the_busiest_first() {
         assert_eq!(
-            shown(Kind::Tasks, Figure::Cpu),
+            shown(Kind::Tasks, SortMetric::Cpu),
             "\
 TASK      NODE      CORES       MEMORY          NET IN/S   NET OUT/S   CONN/S    CONNS
 web.1     h1        0.5 / 0.5   120MiB / 1GiB   1.5KiB     0B          2.5       0
@@ -226,7 +226,7 @@ web.10    h1        0.25        120MiB          1.5KiB     0B          2.5      
 web.3     h1        -           -               -          -           -         -
 "
         );
-        let by_connections = shown(Kind::Tasks, Figure::Connections);
+        let by_connections = shown(Kind::Tasks, SortMetric::Connections);
         let first = by_connections.lines().nth(1).unwrap();
         assert!(first.starts_with("web.10"), "{by_connections}");
     }
@@ -234,14 +234,14 @@ web.3     h1        -           -               -          -           -        
     #[test]
     fn nodes_and_services_are_listed_alike() {
         assert_eq!(
-            shown(Kind::Nodes, Figure::Memory),
+            shown(Kind::Nodes, SortMetric::Memory),
             "\
 NODE      DISK             CORES      MEMORY           NET IN/S   NET OUT/S   CONN/S    CONNS
 h1        80GiB / 100GiB   1.25 / 4   120MiB / 16GiB   1.5KiB     0B          2.5       7
 "
         );
         assert_eq!(
-            shown(Kind::Services, Figure::Network),
+            shown(Kind::Services, SortMetric::Network),
             "\
 SERVICE   TASKS     CORES     MEMORY    NET IN/S   NET OUT/S   CONN/S    CONNS
 web       3         0.75      120MiB    1.5KiB     0B          2.5       7

@@ -116,7 +116,7 @@ fn ipam(args: &CreateArgs) -> Result<NetworkIpam, Failure> {
         match config.len() {
             0 => Err(Failure::usage(format!("{what} {address} needs a --subnet"))),
             _ => Err(Failure::usage(format!(
-                "{what} {address} lies in no --subnet: want one inside {}",
+                "{what} {address} is not in any --subnet: expected an address in {}",
                 args.subnet.join(", ")
             ))),
         }
@@ -207,7 +207,7 @@ mod tests {
         let failure = requested("--subnet 10.9.0.0/24 --gateway 10.8.0.1 app").unwrap_err();
         assert_eq!(
             failure.message,
-            "--gateway 10.8.0.1 lies in no --subnet: want one inside 10.9.0.0/24"
+            "--gateway 10.8.0.1 is not in any --subnet: expected an address in 10.9.0.0/24"
         );
     }
 }

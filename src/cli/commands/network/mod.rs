@@ -191,7 +191,7 @@ async fn prune(context: &Context, args: PruneArgs) -> Result<(), Failure> {
         .post_empty(&target(&["networks", "prune"], &query))
         .await?;
     let pruned: Pruned = serde_json::from_slice(&answer)
-        .map_err(|error| Failure::error(format!("the answer was not understood: {error}")))?;
+        .map_err(|error| Failure::error(format!("cannot decode the response: {error}")))?;
     let removed = pruned.networks_deleted.unwrap_or_default();
     if removed.is_empty() {
         return Ok(());

@@ -60,7 +60,7 @@ pub(super) async fn update(context: &Context, args: UpdateArgs) -> Result<(), Fa
     if args.force && !drains {
         return Err(Failure::new(
             Exit::Usage,
-            "--force goes with --availability drain only",
+            "--force requires --availability drain",
         ));
     }
     let query: &[(&str, &str)] = if args.force { &[("force", "1")] } else { &[] };
@@ -94,7 +94,7 @@ async fn set_role(
     context: &Context,
     nodes: &[String],
     role: Role,
-    told: fn(&str, bool) -> String,
+    describe: fn(&str, bool) -> String,
 ) -> Result<(), Failure> {
     let mut failures = Vec::new();
     for node in nodes {
@@ -104,7 +104,7 @@ async fn set_role(
         })
         .await;
         match changed {
-            Ok(changed) => context.print(&told(node, changed))?,
+            Ok(changed) => context.print(&describe(node, changed))?,
             Err(failure) => failures.push(failure),
         }
     }

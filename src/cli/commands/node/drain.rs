@@ -16,13 +16,13 @@ use crate::progress::{Line, Painter};
 
 const POLL_PERIOD: Duration = Duration::from_millis(500);
 /// Consecutive failed polls that are tolerated. A leader election takes far less time.
-const PATIENCE: u32 = 60;
+const MAX_FAILED_POLLS: u32 = 60;
 
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Tasks leave the node as an update would replace them: in their service's \
-    order, as many at a time as it allows. What can run nowhere else stays and says why, until \
-    there is room, the timeout ends, or --force. A task that is bound to a volume stays, unless you give \
+    after_help = "Tasks are replaced as in a rolling update, with their service's update order and parallelism. \
+    A task that cannot be rescheduled keeps running and reports why, until capacity becomes available, the timeout \
+    expires or you use --force. A task that is bound to a volume stays, unless you use \
     --move-volumes."
 )]
 pub(crate) struct DrainArgs {
@@ -148,16 +148,16 @@ async fn wait(context: &Context, name: &str, quiet: bool) -> Result<(), Failure>
     // From here on, SIGINT produces a message instead of killing the process.
     let mut interrupt = signal(SignalKind::interrupt())
         .map_err(|error| Failure::error(format!("cannot listen for signals: {error}")))?;
-    let mut silent = 0;
+    let mut failed_polls = 0;
     loop {
         match context.get::<Node>(&["nodes", &name], &[]).await {
             Ok(node) => {
-                silent = 0;
+                failed_polls = 0;
                 let Some(drain) = node.swarmr.as_ref().and_then(|it| it.drain.as_ref()) else {
                     return Err(Failure::new(
                         Exit::Conflict,
                         format!(
-                            "node {name} is no longer drained: somebody made it {}",
+                            "node {name} is no longer being drained: its availability was changed to {}",
                             node.spec.availability
                         ),
                     ));
@@ -173,9 +173,9 @@ async fn wait(context: &Context, name: &str, quiet: bool) -> Result<(), Failure>
             // A leader election may be in progress. The poll is read-only, so retrying is safe.
             Err(failure)
                 if matches!(failure.exit, Exit::Unreachable | Exit::TimedOut)
-                    && silent < PATIENCE =>
+                    && failed_polls < MAX_FAILED_POLLS =>
             {
-                silent += 1;
+                failed_polls += 1;
             }
             Err(failure) => return Err(failure),
         }
@@ -184,11 +184,11 @@ async fn wait(context: &Context, name: &str, quiet: bool) -> Result<(), Failure>
             _ = interrupt.recv() => {
                 return Err(Failure::new(
                     Exit::Interrupted,
-                    "interrupted: the drain goes on in the background",
+                    "interrupted: the drain continues in the background",
                 )
                 .next(format!(
-                    "\"swarmr node inspect --pretty {name}\" shows how far it is; \
-                     \"swarmr node activate {name}\" ends it."
+                    "\"swarmr node inspect --pretty {name}\" shows its progress; \
+                     \"swarmr node activate {name}\" cancels it."
                 )));
             }
         }

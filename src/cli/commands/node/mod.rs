@@ -144,7 +144,7 @@ async fn lead(context: &Context, args: &LeadArgs) -> Result<(), Failure> {
     let node = context.node_name(&args.node).await?;
     let target = target(&["swarmr", "v1", "nodes", &node, "lead"], &[]);
     context.client.post_empty(&target).await?;
-    context.print(&format!("{} leads\n", args.node))
+    context.print(&format!("{} is now the leader\n", args.node))
 }
 
 async fn remove(context: &Context, args: RemoveArgs) -> Result<(), Failure> {

@@ -6,9 +6,7 @@ use clap::Args;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use swarmr_api_types::Service;
-use swarmr_client::deploy::{
-    Doing, Held, Journal, Kind, Order, Placed, Settled, label_of, referred, remove_object,
-};
+use swarmr_client::deploy::{Doing, ListedFile, Journal, Kind, Order, Deployment, DeployedService, label_of, referenced_names, remove_object};
 use swarmr_compose::{Stack, stack_name};
 use swarmr_spec::{Nanos, parse};
 
@@ -25,25 +23,25 @@ pub(crate) struct DeployArgs {
     stack: String,
     #[command(flatten)]
     source: SourceFlags,
-    /// Remove services that the files do not have any more, and secrets and configs that nothing uses
+    /// Remove services that are no longer in the Compose files, and unused secrets and configs
     #[arg(long)]
     prune: bool,
-    /// Show what would be done, without doing it
+    /// Show the changes without applying them
     #[arg(long)]
     dry_run: bool,
-    /// Return at once, without waiting until all services are what they should be
+    /// Exit immediately instead of waiting for the services to converge
     #[arg(short, long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     detach: Option<bool>,
-    /// Wait until all services are what they should be, which is the default
+    /// Wait for the services to converge (the default)
     #[arg(long, conflicts_with = "detach")]
     wait: bool,
-    /// Wait for so long at most
+    /// Maximum time to wait
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     timeout: Option<Nanos>,
-    /// When a service fails, bring the whole stack back to what it was
+    /// Roll back the whole stack if a service fails
     #[arg(long, conflicts_with = "detach")]
     rollback: bool,
-    /// Say only what is wrong
+    /// Only print warnings and errors
     #[arg(short, long)]
     quiet: bool,
     #[command(flatten)]
@@ -56,7 +54,7 @@ pub(crate) struct DiffArgs {
     stack: String,
     #[command(flatten)]
     source: SourceFlags,
-    /// Show what --prune would remove, too
+    /// Also show what --prune would remove
     #[arg(long)]
     prune: bool,
     #[command(flatten)]
@@ -65,13 +63,13 @@ pub(crate) struct DiffArgs {
 
 pub(super) async fn run(context: &Context, args: DeployArgs) -> Result<(), Failure> {
     let stack = args.source.stack(context, &args.stack)?;
-    let doing = if args.dry_run {
+    let mode = if args.dry_run {
         Doing::Tell
     } else {
         Doing::Make
     };
-    let mut journal = Journal::new(context, doing, args.quiet);
-    let placed = place(context, stack, &args.images, args.prune, &mut journal).await?;
+    let mut journal = Journal::new(context, mode, args.quiet);
+    let placed = deploy(context, stack, &args.images, args.prune, &mut journal).await?;
     if journal.changes == 0 && !args.quiet {
         context.say("nothing to change");
     }
@@ -82,10 +80,10 @@ pub(super) async fn run(context: &Context, args: DeployArgs) -> Result<(), Failu
         if !args.rollback || failure.exit == Exit::Interrupted {
             return Err(failure);
         }
-        context.say(&format!("{failure}: bringing {} back", args.stack));
-        let settled = undo(context, &args.stack, &placed.former, &mut journal).await?;
-        wait(context, &args, settled).await?;
-        return Err(failure.next("The stack is what it was before."));
+        context.say(&format!("{failure}: rolling back {}", args.stack));
+        let deployed = undo(context, &args.stack, &placed.previous, &mut journal).await?;
+        wait(context, &args, deployed).await?;
+        return Err(failure.next("The stack was rolled back."));
     }
     if args.prune {
         prune_files(context, &args.stack, &placed.files, &mut journal).await?;
@@ -96,21 +94,21 @@ pub(super) async fn run(context: &Context, args: DeployArgs) -> Result<(), Failu
 pub(super) async fn diff(context: &Context, args: DiffArgs) -> Result<(), Failure> {
     let stack = args.source.stack(context, &args.stack)?;
     let mut journal = Journal::new(context, Doing::Tell, false);
-    place(context, stack, &args.images, args.prune, &mut journal).await?;
+    deploy(context, stack, &args.images, args.prune, &mut journal).await?;
     if journal.changes == 0 {
         context.say("nothing to change");
     }
     Ok(())
 }
 
-/// Does all of it, or tells of it.
-async fn place(
+/// Deploys the stack. In a dry run, only reports the changes.
+async fn deploy(
     context: &Context,
     stack: Stack,
     images: &ImageFlags,
     prunes: bool,
     journal: &mut Journal<'_>,
-) -> Result<Placed, Failure> {
+) -> Result<Deployment, Failure> {
     let order = Order {
         client: &context.client,
         resolve: images.resolve_image,
@@ -120,10 +118,10 @@ async fn place(
     Ok(swarmr_client::deploy::place(&order, stack, journal).await?)
 }
 
-/// Waits for all services at once, and tells of each as it is done.
-async fn wait(context: &Context, args: &DeployArgs, services: Vec<Settled>) -> Result<(), Failure> {
+/// Waits for all services concurrently, and reports each one as it converges.
+async fn wait(context: &Context, args: &DeployArgs, services: Vec<DeployedService>) -> Result<(), Failure> {
     let flags = &ProgressFlags::unseen(args.timeout);
-    let services = services.into_iter().filter(|service| !service.rests);
+    let services = services.into_iter().filter(|service| !service.is_converged);
     let mut waits: FuturesUnordered<_> = services
         .map(|service| async move {
             let operation = match service.before {
@@ -142,13 +140,13 @@ async fn wait(context: &Context, args: &DeployArgs, services: Vec<Settled>) -> R
                 done += 1;
                 if !args.quiet {
                     context.say(&format!(
-                        "service {name} is as it should be ({done} of {all})"
+                        "service {name} converged ({done} of {all})"
                     ));
                 }
             }
             Err(failure) if failure.exit == Exit::Interrupted => {
                 let next = format!(
-                    "Use \"swarmr stack ps {}\" to see how far it is.",
+                    "Use \"swarmr stack ps {}\" to check its progress.",
                     args.stack
                 );
                 return Err(failure.next(next));
@@ -162,8 +160,8 @@ async fn wait(context: &Context, args: &DeployArgs, services: Vec<Settled>) -> R
     Failure::join(failures)
 }
 
-/// Removes secrets and configs of the stack that are not in its files, that no service has, and that
-/// none would have after a rollback.
+/// Removes the stack's secrets and configs that are not in its Compose files and that no service
+/// references, in either its current or its previous spec.
 async fn prune_files(
     context: &Context,
     stack: &str,
@@ -175,16 +173,16 @@ async fn prune_files(
     for service in &services {
         for spec in std::iter::once(&service.spec).chain(&service.previous_spec) {
             let container = &spec.task_template.container_spec;
-            used.extend(referred(&container.secrets, Kind::Secret));
-            used.extend(referred(&container.configs, Kind::Config));
+            used.extend(referenced_names(&container.secrets, Kind::Secret));
+            used.extend(referenced_names(&container.configs, Kind::Config));
         }
     }
     for kind in [Kind::Secret, Kind::Config] {
         let filters = filters(&[label_of(stack)]).unwrap_or_default();
-        let held: Vec<Held> = context
+        let listed: Vec<ListedFile> = context
             .get(&[kind.path()], &[("filters", &filters)])
             .await?;
-        for file in held
+        for file in listed
             .iter()
             .filter(|file| !used.contains(file.spec.name.as_str()))
         {

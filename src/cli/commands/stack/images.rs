@@ -1,4 +1,4 @@
-//! Which images the names in a stack's files mean, and the logins at their registries.
+//! Options for resolving a stack's images and for sending registry credentials.
 
 use clap::Args;
 use futures::future::try_join_all;
@@ -10,11 +10,11 @@ use crate::output::failure::Failure;
 
 #[derive(Debug, Args)]
 pub(super) struct ImageFlags {
-    /// When to look which image a name means now: always, only where a file names another (changed), or
-    /// never
+    /// When to resolve image tags to digests: always, changed (only if the Compose file's image
+    /// changed) or never
     #[arg(long, value_name = "WHEN", default_value = "always", value_parser = when)]
     pub(super) resolve_image: When,
-    /// Send your logins at the registries of the images along
+    /// Send your registry credentials to the nodes
     #[arg(long)]
     with_registry_auth: bool,
 }
@@ -24,12 +24,12 @@ fn when(text: &str) -> Result<When, String> {
         "always" => Ok(When::Always),
         "changed" => Ok(When::Changed),
         "never" => Ok(When::Never),
-        _ => Err("want always, changed or never".to_owned()),
+        _ => Err("expected always, changed or never".to_owned()),
     }
 }
 
 impl ImageFlags {
-    /// For each service the login at its image's registry, if that is wanted and there is one.
+    /// Returns each service's registry credentials, if any. Empty without `--with-registry-auth`.
     pub(super) async fn logins(
         &self,
         services: &[ServiceSpec],

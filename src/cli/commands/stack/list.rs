@@ -20,10 +20,10 @@ const COLUMNS: Columns = Columns {
 
 #[derive(Debug, Args)]
 pub(crate) struct StackListArgs {
-    /// table, "table TEMPLATE", json, or a Go template
+    /// Output format: table, "table TEMPLATE", json, or a Go template
     #[arg(long, value_name = "FORMAT")]
     format: Option<String>,
-    /// Show only names
+    /// Only print names
     #[arg(short, long)]
     quiet: bool,
 }

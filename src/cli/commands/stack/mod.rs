@@ -9,7 +9,7 @@ mod undo;
 
 use clap::{Args, Subcommand};
 use swarmr_api_types::Service;
-use swarmr_client::deploy::{label_of, members};
+use swarmr_client::deploy::{label_of, stack_services};
 
 use super::service;
 use super::task_table::{self, TaskListArgs};
@@ -18,21 +18,21 @@ use crate::output::failure::{Exit, Failure};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum StackCommand {
-    /// Bring a stack to what its Compose files say
+    /// Deploy a new stack or update an existing one from Compose files
     #[command(visible_alias = "up")]
     Deploy(Box<deploy::DeployArgs>),
-    /// Show what deploy would do, without doing it
+    /// Show the changes that deploy would make
     Diff(deploy::DiffArgs),
-    /// Check Compose files and print them as one
+    /// Validate Compose files and print the merged result
     Config(source::ConfigArgs),
-    /// List the stacks
+    /// List stacks
     #[command(visible_alias = "list")]
     Ls(list::StackListArgs),
     /// List the services of a stack
     Services(ServicesArgs),
     /// List the tasks of a stack
     Ps(PsArgs),
-    /// Remove stacks: services that others depend on last, then what they used
+    /// Remove one or more stacks: services in reverse dependency order, then secrets, configs and networks
     #[command(visible_aliases = ["remove", "down"])]
     Rm(remove::RemoveArgs),
 }
@@ -77,14 +77,14 @@ async fn services_of(context: &Context, args: ServicesArgs) -> Result<(), Failur
 }
 
 async fn tasks_of(context: &Context, args: PsArgs) -> Result<(), Failure> {
-    if members(&context.client, &args.stack).await?.is_empty() {
+    if stack_services(&context.client, &args.stack).await?.is_empty() {
         return Err(Failure::new(Exit::NotFound, nothing(&args.stack))
             .next("\"swarmr stack ls\" lists the stacks."));
     }
     task_table::show(context, vec![label_of(&args.stack)], &args.list).await
 }
 
-/// Docker's words.
+/// Returns Docker's message for an empty stack.
 fn nothing(stack: &str) -> String {
     format!("Nothing found in stack: {stack}")
 }

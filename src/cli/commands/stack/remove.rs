@@ -1,12 +1,10 @@
-//! `swarmr stack rm`: services first, and what they used once their tasks have stopped.
+//! `swarmr stack rm`: removes the services, then their secrets, configs and networks once the tasks have stopped.
 
 use std::time::Duration;
 
 use clap::Args;
 use swarmr_api_types::Network;
-use swarmr_client::deploy::{
-    Doing, Held, Journal, Kind, label_of, members, remove_object, remove_services,
-};
+use swarmr_client::deploy::{Doing, ListedFile, Journal, Kind, label_of, stack_services, remove_object, remove_services};
 use swarmr_compose::stack_name;
 use swarmr_spec::{Nanos, parse};
 
@@ -14,45 +12,45 @@ use super::nothing;
 use crate::connect::context::{Context, filters};
 use crate::output::failure::Failure;
 
-/// Longer than any usual grace period.
-const PATIENCE: Duration = Duration::from_secs(10 * 60);
+/// Default timeout for tasks to stop. It exceeds any common grace period.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 
 #[derive(Debug, Args)]
 pub(crate) struct RemoveArgs {
     #[arg(value_name = "STACK", required = true, value_parser = stack_name)]
     stacks: Vec<String>,
-    /// Do not wait between services that depend on each other, nor for the last tasks
+    /// Do not wait for tasks to stop, either between dependent services or at the end
     #[arg(short, long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     detach: Option<bool>,
-    /// Wait for so long at most [default: 10m]
+    /// Maximum time to wait [default: 10m]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     timeout: Option<Nanos>,
 }
 
 pub(super) async fn run(context: &Context, args: RemoveArgs) -> Result<(), Failure> {
     let mut failures = Vec::new();
-    let patience = match args.detach {
+    let timeout = match args.detach {
         Some(true) => None,
-        _ => Some(args.timeout.map_or(PATIENCE, Nanos::to_std)),
+        _ => Some(args.timeout.map_or(DEFAULT_TIMEOUT, Nanos::to_std)),
     };
     for stack in &args.stacks {
-        if let Err(failure) = remove(context, stack, patience).await {
+        if let Err(failure) = remove(context, stack, timeout).await {
             failures.push(failure);
         }
     }
     Failure::join(failures)
 }
 
-async fn remove(context: &Context, stack: &str, patience: Option<Duration>) -> Result<(), Failure> {
+async fn remove(context: &Context, stack: &str, timeout: Option<Duration>) -> Result<(), Failure> {
     let client = &context.client;
-    let services = members(client, stack).await?;
+    let services = stack_services(client, stack).await?;
     let filters = filters(&[label_of(stack)]).unwrap_or_default();
     let query = [("filters", filters.as_str())];
     let networks: Vec<Network> = context.get(&["networks"], &query).await?;
-    let secrets: Vec<Held> = context.get(&["secrets"], &query).await?;
-    let configs: Vec<Held> = context.get(&["configs"], &query).await?;
+    let secrets: Vec<ListedFile> = context.get(&["secrets"], &query).await?;
+    let configs: Vec<ListedFile> = context.get(&["configs"], &query).await?;
     let mut journal = Journal::new(context, Doing::Make, false);
-    remove_services(client, services, patience, &mut journal).await?;
+    remove_services(client, services, timeout, &mut journal).await?;
     let mut failures = Vec::new();
     let networks = networks
         .into_iter()

@@ -1,4 +1,4 @@
-//! Reads the files that a stack is made of, and says what is wrong with them.
+//! Reads a stack's Compose files, and reports their errors and warnings.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -10,14 +10,14 @@ use crate::connect::context::Context;
 use crate::connect::input;
 use crate::output::failure::Failure;
 
-/// Looked for, in this order, where no file is named.
-const USUAL_FILES: [&str; 4] = [
+/// The default Compose files, in order of precedence.
+const DEFAULT_FILES: [&str; 4] = [
     "compose.yaml",
     "compose.yml",
     "docker-compose.yml",
     "docker-compose.yaml",
 ];
-/// Docker Compose loads these by itself. They usually hold settings for development.
+/// Docker Compose loads these automatically. They usually hold settings for development.
 const OVERRIDE_FILES: [&str; 4] = [
     "compose.override.yaml",
     "compose.override.yml",
@@ -28,13 +28,13 @@ const STANDARD_INPUT: &str = "-";
 
 #[derive(Debug, Clone, Args)]
 pub(super) struct SourceFlags {
-    /// Compose file; later ones go over earlier ones, "-" reads standard input [default: $COMPOSE_FILE, or compose.yaml]
+    /// Compose file; later files override earlier ones, "-" reads standard input [default: $COMPOSE_FILE, or compose.yaml]
     #[arg(short, long, value_name = "FILE")]
     compose_file: Vec<String>,
-    /// File of variables for the Compose files [default: .env beside the first one]
+    /// File with variables for interpolation [default: .env next to the first Compose file]
     #[arg(long, value_name = "FILE")]
     env_file: Vec<String>,
-    /// Take the services of this profile too; "*" is all
+    /// Enable the services of a profile; "*" enables all profiles
     #[arg(long, value_name = "NAME")]
     profile: Vec<String>,
 }
@@ -43,10 +43,10 @@ pub(super) struct SourceFlags {
 pub(crate) struct ConfigArgs {
     #[command(flatten)]
     source: SourceFlags,
-    /// Leave variables as they are
+    /// Do not interpolate variables
     #[arg(long)]
     skip_interpolation: bool,
-    /// Only check
+    /// Only validate; do not print the result
     #[arg(short, long)]
     quiet: bool,
 }
@@ -56,14 +56,14 @@ pub(super) fn print(context: &Context, args: &ConfigArgs) -> Result<(), Failure>
     let mut source = args.source.open(context, "stack")?;
     let file = if args.skip_interpolation {
         source.request.expands = false;
-        source.settle(context, swarmr_compose::compose)?
+        source.load_with(context, swarmr_compose::compose)?
     } else {
-        // Says what is wrong beyond what one file can show.
-        source.settle(context, swarmr_compose::convert)?;
+        // The full conversion finds errors that merging the files does not.
+        source.load_with(context, swarmr_compose::convert)?;
         if args.quiet {
             return Ok(());
         }
-        source.settle(&Silent, swarmr_compose::compose)?
+        source.load_with(&IgnoreWarnings, swarmr_compose::compose)?
     };
     if args.quiet {
         return Ok(());
@@ -75,13 +75,13 @@ impl SourceFlags {
     /// Loads the stack, and prints its warnings.
     pub(super) fn stack(&self, context: &Context, name: &str) -> Result<Stack, Failure> {
         self.open(context, name)?
-            .settle(context, swarmr_compose::convert)
+            .load_with(context, swarmr_compose::convert)
     }
 
-    /// Selects the files. Their relative paths begin where the first one lies.
+    /// Selects the files. Relative paths in them are resolved against the first file's directory.
     fn open(&self, context: &Context, name: &str) -> Result<Source, Failure> {
         let here = std::env::current_dir()
-            .map_err(|error| Failure::error(format!("the working directory: {error}")))?;
+            .map_err(|error| Failure::error(format!("cannot get the working directory: {error}")))?;
         let environment = std::env::vars_os().filter_map(|(name, value)| {
             Some((name.into_string().ok()?, value.into_string().ok()?))
         });
@@ -109,7 +109,7 @@ impl SourceFlags {
         };
         if self.compose_file.is_empty() {
             // An env file can set COMPOSE_FILE too.
-            let variables = source.settle(&Silent, swarmr_compose::variables)?;
+            let variables = source.load_with(&IgnoreWarnings, swarmr_compose::variables)?;
             let request = &mut source.request;
             let separator = variables
                 .get("COMPOSE_PATH_SEPARATOR")
@@ -133,9 +133,9 @@ impl SourceFlags {
 
 fn default_file(context: &Context) -> Result<String, Failure> {
     let exists = |name: &&str| Path::new(name).is_file();
-    let file = USUAL_FILES.into_iter().find(exists).ok_or_else(|| {
-        Failure::usage(format!("there is no {} here", USUAL_FILES.join(", ")))
-            .next("Name the file with --compose-file.")
+    let file = DEFAULT_FILES.into_iter().find(exists).ok_or_else(|| {
+        Failure::usage(format!("no Compose file in the current directory (tried {})", DEFAULT_FILES.join(", ")))
+            .next("Specify the file with --compose-file.")
     })?;
     if let Some(other) = OVERRIDE_FILES.into_iter().find(exists) {
         context.say(&format!(
@@ -145,22 +145,22 @@ fn default_file(context: &Context) -> Result<String, Failure> {
     Ok(file.to_owned())
 }
 
-/// Who hears of warnings.
-trait Hears {
-    fn hear(&self, warning: &Finding);
+/// Receives warnings.
+trait WarningSink {
+    fn warn(&self, warning: &Finding);
 }
 
-impl Hears for Context {
-    fn hear(&self, warning: &Finding) {
+impl WarningSink for Context {
+    fn warn(&self, warning: &Finding) {
         self.say(&format!("warning: {warning}"));
     }
 }
 
-/// For what was told already.
-struct Silent;
+/// Discards warnings that were already reported.
+struct IgnoreWarnings;
 
-impl Hears for Silent {
-    fn hear(&self, _: &Finding) {}
+impl WarningSink for IgnoreWarnings {
+    fn warn(&self, _: &Finding) {}
 }
 
 /// A request, and the files that were read for it. Each is read once, because it may be a pipe.
@@ -170,23 +170,23 @@ struct Source {
 }
 
 impl Source {
-    /// Asks, reading what is wanted, until there is an answer.
-    fn settle<T>(
+    /// Calls `load` repeatedly, reading the files that it requests, until it succeeds or fails.
+    fn load_with<T>(
         &mut self,
-        hears: &impl Hears,
-        ask: impl Fn(&Request, &Files) -> Outcome<T>,
+        sink: &impl WarningSink,
+        load: impl Fn(&Request, &Files) -> Outcome<T>,
     ) -> Result<T, Failure> {
         loop {
-            match ask(&self.request, &self.files) {
+            match load(&self.request, &self.files) {
                 Outcome::Wants(wanted) => read_all(wanted, &mut self.files),
                 Outcome::Made(made, warnings) => {
-                    warnings.iter().for_each(|warning| hears.hear(warning));
+                    warnings.iter().for_each(|warning| sink.warn(warning));
                     return Ok(made);
                 }
                 Outcome::Refused(findings) => {
                     let (errors, warnings): (Vec<_>, Vec<_>) =
                         findings.into_iter().partition(|it| it.is_error);
-                    warnings.iter().for_each(|warning| hears.hear(warning));
+                    warnings.iter().for_each(|warning| sink.warn(warning));
                     let errors: Vec<String> = errors.iter().map(ToString::to_string).collect();
                     return Err(Failure::usage(errors.join("\n")));
                 }
@@ -195,7 +195,7 @@ impl Source {
     }
 }
 
-/// Each is there afterwards, if only to say that it could not be read: so every round ends sooner.
+/// Adds an entry for every path, even an unreadable one, so that each round makes progress.
 fn read_all(wanted: BTreeSet<String>, files: &mut Files) {
     for path in wanted {
         let content = read(&path);

@@ -28,7 +28,7 @@ fn tables() -> Result<String, Failure> {
     Ok(if families.is_empty() {
         String::new()
     } else {
-        format!("Removed the packet rules of {}", families.join(", "))
+        format!("Removed the nftables rules for {}", families.join(", "))
     })
 }
 

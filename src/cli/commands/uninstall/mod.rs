@@ -1,4 +1,4 @@
-//! `swarmr uninstall`: takes away everything that swarmr made on this machine, and nothing else.
+//! `swarmr uninstall`: removes everything that swarmr created on this host, and nothing else.
 
 mod kernel;
 
@@ -19,19 +19,19 @@ use crate::connect::options::MachineFlags;
 use crate::host::launch::unit::{self, UNIT, Units};
 use crate::output::failure::{Exit, Failure};
 
-/// Containers and engine networks of ours carry it.
+/// Filter that matches swarmr's containers and engine networks.
 const LABEL: &str = r#"{"label":{"io.swarmr.cluster":true}}"#;
 const STOP_DEADLINE: Duration = Duration::from_secs(30);
-/// Removing a container waits for its end.
+/// Deadline for engine requests. Removing a container waits for it to exit.
 const ENGINE_DEADLINE: Duration = Duration::from_secs(60);
-/// What the daemon keeps in its state directory: a directory with none of it is not ours.
+/// Entries of a state directory. A directory with none of them is not swarmr's.
 const STATE_ENTRIES: [&str; 5] = ["node", "tls", "raft", "agent", "daemon.log"];
-/// What it keeps as long as the node is in a cluster.
+/// Exists while the node is in a cluster.
 const MEMBER_FILE: &str = "node/settings.json";
 
 #[derive(Debug, Args)]
 pub(crate) struct UninstallArgs {
-    /// Go on although this node is in a cluster
+    /// Uninstall even if this node is in a cluster
     #[arg(short, long)]
     force: bool,
     #[command(flatten)]
@@ -45,12 +45,12 @@ pub(crate) async fn run(
 ) -> Result<(), Failure> {
     let state_dir = &args.machine.state_dir;
     if !args.force {
-        refuse_member(context, state_dir).await?;
+        ensure_not_in_cluster(context, state_dir).await?;
     }
     let mut failures = Vec::new();
     let mut done = |outcome: Result<String, Failure>| match outcome {
-        Ok(said) if said.is_empty() => {}
-        Ok(said) => context.say(&said),
+        Ok(summary) if summary.is_empty() => {}
+        Ok(summary) => context.say(&summary),
         Err(failure) => failures.push(failure),
     };
     if unit::applies(global, &args.machine) {
@@ -68,11 +68,11 @@ pub(crate) async fn run(
     done(remove_socket(context.client.socket()));
     done(docker_context::remove(context.client.socket()));
     Failure::join(failures).map_err(|failure| {
-        failure.next("What could be removed was. Mend what is named above and run it again.")
+        failure.next("Everything else was removed. Fix the errors above and run the command again.")
     })
 }
 
-async fn refuse_member(context: &Context, state_dir: &Path) -> Result<(), Failure> {
+async fn ensure_not_in_cluster(context: &Context, state_dir: &Path) -> Result<(), Failure> {
     match context.client.ping().await {
         Ok(()) => {
             let info = context.swarm_info().await?;
@@ -89,7 +89,7 @@ async fn refuse_member(context: &Context, state_dir: &Path) -> Result<(), Failur
         Err(ClientError::NotRunning { .. }) => Err(Failure::new(
             Exit::Conflict,
             format!(
-                "{} belongs to a member of a cluster, and no daemon runs that could leave it",
+                "{} belongs to a cluster member, and the daemon is not running, so it cannot leave the cluster",
                 state_dir.display()
             ),
         )
@@ -112,7 +112,7 @@ fn disable_unit() -> Result<String, Failure> {
     Ok(lines.join("\n"))
 }
 
-/// Stops the process that listens where `client` would ask.
+/// Stops the process that listens on `client`'s socket.
 async fn stop_server(client: &Client, what: &str) -> Result<String, Failure> {
     use nix::sys::signal::{Signal, kill};
     use nix::unistd::Pid;
@@ -125,7 +125,7 @@ async fn stop_server(client: &Client, what: &str) -> Result<String, Failure> {
     while Path::new("/proc").join(pid.to_string()).exists() {
         if Instant::now() > deadline {
             return Err(Failure::error(format!(
-                "{what} (process {pid}) did not end within {} s",
+                "{what} (process {pid}) did not exit within {} s",
                 STOP_DEADLINE.as_secs()
             )));
         }
@@ -134,16 +134,16 @@ async fn stop_server(client: &Client, what: &str) -> Result<String, Failure> {
     Ok(format!("Stopped {what} (process {pid})"))
 }
 
-/// What outlives daemons ends too: each listens on a socket of its own.
+/// Stops the data plane processes, which outlive the daemon. Each listens on its own socket.
 async fn stop_dataplane(context: &Context, state_dir: &Path) -> Result<String, Failure> {
     let folder = std::fs::read_dir(state_dir.join("dataplane"));
-    let mut said = Vec::new();
+    let mut summary = Vec::new();
     for entry in folder.into_iter().flatten().flatten() {
         let client = Client::new(&entry.path(), context.client.request_id());
-        said.push(stop_server(&client, "the data plane").await?);
+        summary.push(stop_server(&client, "the data plane").await?);
     }
-    said.retain(|said| !said.is_empty());
-    Ok(said.join("\n"))
+    summary.retain(|summary| !summary.is_empty());
+    Ok(summary.join("\n"))
 }
 
 async fn empty_engine(context: &Context, socket: &Path) -> Result<String, Failure> {
@@ -190,13 +190,13 @@ fn remove_state(state_dir: &Path) -> Result<String, Failure> {
         .any(|entry| state_dir.join(entry).exists());
     if !is_ours {
         return Err(Failure::error(format!(
-            "{} does not look like a state directory: it was left alone",
+            "{} does not look like a state directory: it was not removed",
             state_dir.display()
         )));
     }
     let memory = state_dir.join("memory");
     if memory.exists() {
-        // Secrets and configs of containers; it may be no mount any more, which is as good.
+        // Holds the containers' secrets and configs. Ignore errors, because it may already be unmounted.
         drop(Command::new("umount").arg("--lazy").arg(&memory).output());
     }
     std::fs::remove_dir_all(state_dir)
@@ -215,7 +215,7 @@ fn remove_socket(socket: &Path) -> Result<String, Failure> {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(String::new()),
         Err(error) => return Err(Failure::error(format!("{}: {error}", socket.display()))),
     }
-    // The directory is ours when nothing else is in it.
+    // Remove the directory only if it is empty.
     if let Some(dir) = socket.parent().filter(|dir| dir.ends_with("swarmr")) {
         drop(std::fs::remove_dir(dir));
     }

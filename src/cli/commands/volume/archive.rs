@@ -140,11 +140,11 @@ pub(super) async fn restore(context: &Context, args: RestoreArgs) -> Result<(), 
     let sent = context
         .client
         .send_tar(Method::POST, &path, chunks(input, read_error.clone()));
-    let answer = sent.await.map_err(|error| match read_error.get() {
+    let reply = sent.await.map_err(|error| match read_error.get() {
         Some(error) => failed("read", shown, error),
         None => error.into(),
     })?;
-    let restored = decode(answer).await?;
+    let restored = decode(reply).await?;
     for warning in &restored.warnings {
         context.say(&format!("warning: {warning}"));
     }
@@ -171,7 +171,7 @@ async fn request(
     Ok(target(&["swarmr", "v1", "volumes", name, verb], &query))
 }
 
-/// Reads on a thread that the runtime does not wait for, because a pipe may stay silent after a refusal.
+/// Reads on a thread that the runtime does not wait for, because a pipe may block after the request is rejected.
 fn chunks(
     mut input: Box<dyn Read + Send>,
     read_error: Arc<OnceLock<io::Error>>,
@@ -194,13 +194,13 @@ fn chunks(
     stream::poll_fn(move |context| receiver.poll_recv(context))
 }
 
-async fn decode(mut answer: Streamed) -> Result<VolumeRestored, Failure> {
+async fn decode(mut reply: Streamed) -> Result<VolumeRestored, Failure> {
     let mut json = Vec::new();
-    while let Some(chunk) = answer.next().await? {
+    while let Some(chunk) = reply.next().await? {
         json.extend_from_slice(&chunk);
     }
     serde_json::from_slice(&json)
-        .map_err(|error| Failure::error(format!("cannot read the daemon's answer: {error}")))
+        .map_err(|error| Failure::error(format!("cannot decode the response: {error}")))
 }
 
 /// The destination of a backup.

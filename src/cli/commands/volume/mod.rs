@@ -43,7 +43,7 @@ pub(crate) enum VolumeCommand {
 pub(crate) struct InspectArgs {
     #[arg(value_name = "VOLUME", required = true)]
     volumes: Vec<String>,
-    /// json, or a Go template
+    /// Output format: json, or a Go template
     #[arg(short, long, value_name = "FORMAT")]
     format: Option<String>,
 }
@@ -60,7 +60,7 @@ pub(crate) struct RemoveArgs {
 #[derive(Debug, Args)]
 pub(crate) struct BindArgs {
     volume: String,
-    /// ID, name, or "self". Running tasks restart there
+    /// Node ID, name, or "self". Running tasks restart there
     node: String,
     /// Bind it even if that node has no copy, so that tasks start on an empty volume
     #[arg(short, long)]

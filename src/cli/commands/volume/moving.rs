@@ -14,7 +14,7 @@ use crate::output::failure::{Exit, Failure};
 use crate::progress::{self, Line, Operation, Painter, ProgressFlags};
 
 const POLL_PERIOD: Duration = Duration::from_millis(100);
-/// How long the daemon may fail to answer, which covers an election or a restart.
+/// How long the daemon may be unresponsive, which covers an election or a restart.
 const OUTAGE_MAX: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Args)]
@@ -25,7 +25,7 @@ const OUTAGE_MAX: Duration = Duration::from_secs(30);
 )]
 pub(crate) struct MoveArgs {
     volume: String,
-    /// ID, name, or "self" [default: the eligible node with the fewest volumes]
+    /// Node ID, name, or "self" [default: the eligible node with the fewest volumes]
     node: Option<String>,
     /// Cancel the move that is in progress
     #[arg(long, conflicts_with_all = ["node", "detach"])]

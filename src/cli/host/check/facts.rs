@@ -61,18 +61,18 @@ pub(super) enum Module {
 pub(super) enum Engine {
     /// The fake runtime needs no engine.
     #[default]
-    NotWanted,
+    NotNeeded,
     Absent {
         socket: PathBuf,
     },
     NoPermission {
         socket: PathBuf,
     },
-    Silent {
+    Unresponsive {
         socket: PathBuf,
         error: String,
     },
-    Answers(EngineInfo),
+    Responding(EngineInfo),
 }
 
 /// The relevant fields of the engine's response to `GET /info`.

@@ -1,16 +1,16 @@
-//! Checks whether the host's firewall blocks traffic from other nodes. Pure.
+//! Checks whether the host's firewall blocks traffic from other nodes.
 //!
 //! This is a heuristic that does not interpret rules. A filter that drops by default and never
 //! mentions a port is assumed to block that port.
 
 use super::facts::Filters;
-use super::judge::Finding;
+use super::evaluate::Finding;
 
 const CHECK: &str = "firewall";
 
 /// A packet filter that drops unmatched packets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Closed<'a> {
+enum DroppingFilter<'a> {
     /// The iptables chains, which ufw also uses.
     Iptables {
         ufw: bool,
@@ -34,29 +34,29 @@ pub(super) fn firewall(filters: &Filters) -> Vec<Finding> {
     let mut closed = Vec::new();
     if iptables.lines().any(drops) {
         let ufw = iptables.contains("ufw-");
-        closed.push((Closed::Iptables { ufw }, iptables.as_str()));
+        closed.push((DroppingFilter::Iptables { ufw }, iptables.as_str()));
     }
     for table in nftables.split("\ntable ") {
-        closed.extend(judge_table(table.trim_start_matches("table ")));
+        closed.extend(check_table(table.trim_start_matches("table ")));
     }
     let mut findings: Vec<Finding> = closed
         .into_iter()
         .filter_map(|(closed, rules)| {
-            let shut = ports.iter().filter(|port| !speaks_of(rules, **port));
+            let shut = ports.iter().filter(|port| !mentions_port(rules, **port));
             let shut: Vec<String> = shut.map(u16::to_string).collect();
-            (!shut.is_empty()).then(|| told(closed, &shut))
+            (!shut.is_empty()).then(|| blocked_ports_finding(closed, &shut))
         })
         .collect();
     if findings.is_empty() {
-        findings.push(Finding::good(CHECK, "does not keep other nodes out"));
+        findings.push(Finding::good(CHECK, "does not block other nodes"));
     }
     findings
 }
 
-fn judge_table(text: &str) -> Option<(Closed<'_>, &str)> {
+fn check_table(text: &str) -> Option<(DroppingFilter<'_>, &str)> {
     let table = text.lines().next()?.strip_suffix(" {")?;
     if table == "inet firewalld" {
-        return Some((Closed::Firewalld, text));
+        return Some((DroppingFilter::Firewalld, text));
     }
     // These tables are already covered by `iptables -S`.
     if table.ends_with(" filter") && !table.starts_with("inet ") {
@@ -68,14 +68,14 @@ fn judge_table(text: &str) -> Option<(Closed<'_>, &str)> {
             chain = name.trim_end_matches(" {");
         }
         if line.contains(" hook input ") && line.ends_with("policy drop;") {
-            return Some((Closed::Nftables { table, chain }, text));
+            return Some((DroppingFilter::Nftables { table, chain }, text));
         }
     }
     None
 }
 
 /// Returns whether the rules mention the port, as a number or within a range.
-fn speaks_of(rules: &str, port: u16) -> bool {
+fn mentions_port(rules: &str, port: u16) -> bool {
     let mut words = rules.split(|char: char| !char.is_ascii_digit() && !"-:".contains(char));
     words.any(|word| {
         let (first, last) = word.split_once(['-', ':']).unwrap_or((word, word));
@@ -84,21 +84,21 @@ fn speaks_of(rules: &str, port: u16) -> bool {
     })
 }
 
-fn told(closed: Closed<'_>, ports: &[String]) -> Finding {
+fn blocked_ports_finding(closed: DroppingFilter<'_>, ports: &[String]) -> Finding {
     let next = match closed {
-        Closed::Iptables { ufw: true } => format!("ufw allow {}/udp", ports.join(",")),
-        Closed::Iptables { ufw: false } => {
+        DroppingFilter::Iptables { ufw: true } => format!("ufw allow {}/udp", ports.join(",")),
+        DroppingFilter::Iptables { ufw: false } => {
             let rules = ports
                 .iter()
                 .map(|port| format!("iptables -I INPUT -p udp --dport {port} -j ACCEPT"));
             rules.collect::<Vec<_>>().join(" && ")
         }
-        Closed::Firewalld => {
+        DroppingFilter::Firewalld => {
             let ports = ports.iter().map(|port| format!("--add-port={port}/udp "));
             let ports: String = ports.collect();
             format!("firewall-cmd --permanent {ports}&& firewall-cmd --reload")
         }
-        Closed::Nftables { table, chain } => {
+        DroppingFilter::Nftables { table, chain } => {
             let ports = ports.join(", ");
             format!("nft insert rule {table} {chain} udp dport '{{ {ports} }}' accept")
         }
@@ -106,7 +106,7 @@ fn told(closed: Closed<'_>, ports: &[String]) -> Finding {
     Finding::warning(
         CHECK,
         format!("seems to drop UDP port {}", ports.join(", ")),
-        "ports that the other nodes reach",
+        "ports that other nodes can reach",
         &format!("open them: {next}"),
     )
 }

@@ -31,8 +31,8 @@ pub(super) async fn facts(
     let real = engine_socket.is_some();
     let mut ports = Vec::new();
     let filters = real.then(|| Filters {
-        iptables: said("iptables", &["-w", "5", "-S"]),
-        nftables: said("nft", &["list", "ruleset"]),
+        iptables: output_or_empty("iptables", &["-w", "5", "-S"]),
+        nftables: output_or_empty("nft", &["list", "ruleset"]),
         ports: vec![
             listen_number(&expected.listen_addr).1,
             TUNNEL_PORT,
@@ -47,11 +47,11 @@ pub(super) async fn facts(
         }
     }
     let engine = match engine_socket {
-        None => Engine::NotWanted,
+        None => Engine::NotNeeded,
         Some(socket) => engine(context, socket).await,
     };
-    let mut disks = vec![disk("daemon's state", &machine.state_dir)];
-    if let Engine::Answers(info) = &engine
+    let mut disks = vec![disk("daemon state", &machine.state_dir)];
+    if let Engine::Responding(info) = &engine
         && !info.docker_root_dir.is_empty()
     {
         disks.push(disk("engine", Path::new(&info.docker_root_dir)));
@@ -155,7 +155,7 @@ fn nft_version() -> Option<String> {
 }
 
 /// Returns a program's standard output, or an empty string if it cannot be run.
-fn said(program: &str, arguments: &[&str]) -> String {
+fn output_or_empty(program: &str, arguments: &[&str]) -> String {
     output(program, arguments).unwrap_or_default()
 }
 
@@ -172,10 +172,10 @@ async fn engine(context: &Context, socket: &Path) -> Engine {
     let client = Client::new(socket, context.client.request_id()).with_deadline(ENGINE_DEADLINE);
     let socket = socket.to_owned();
     match client.get("/info").await {
-        Ok(info) => Engine::Answers(info),
+        Ok(info) => Engine::Responding(info),
         Err(ClientError::NotRunning { .. }) => Engine::Absent { socket },
         Err(ClientError::NoPermission { .. }) => Engine::NoPermission { socket },
-        Err(error) => Engine::Silent {
+        Err(error) => Engine::Unresponsive {
             socket,
             error: error.to_string(),
         },

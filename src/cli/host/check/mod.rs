@@ -1,12 +1,12 @@
 //! `swarmr check`, and the preflight checks that `init` and `join` run before starting a daemon.
 //!
-//! `gather` collects [`facts::Facts`] from the host, and `judge` evaluates them without I/O.
+//! `gather` collects [`facts::Facts`] from the host, and `evaluate` checks them without I/O.
 
 mod disk;
 mod facts;
 mod firewall;
 mod gather;
-mod judge;
+mod evaluate;
 
 use clap::Args;
 use swarmr_spec::network::Subnet;
@@ -15,7 +15,7 @@ use crate::connect::context::Context;
 use crate::connect::global::Global;
 use crate::connect::options::MachineFlags;
 use crate::output::failure::Failure;
-use judge::{Finding, Level};
+use evaluate::{Finding, Level};
 
 #[derive(Debug, Args)]
 pub(crate) struct CheckArgs {
@@ -55,7 +55,7 @@ pub(crate) async fn run(
     };
     let running = context.client.ping().await.is_ok();
     let facts = gather::facts(context, &args.machine, &expected, running).await;
-    let findings = judge::judge(&facts, &expected, args.machine.alongside_swarm);
+    let findings = evaluate::evaluate(&facts, &expected, args.machine.alongside_swarm);
     if args.json {
         let text = serde_json::to_string_pretty(&findings)
             .map_err(|error| Failure::error(error.to_string()))?;
@@ -79,17 +79,17 @@ pub(crate) async fn run(
 }
 
 /// Runs the preflight checks and prints their warnings. The error lists every check that failed.
-pub(crate) async fn refuse_unfit(
+pub(crate) async fn preflight(
     context: &Context,
     machine: &MachineFlags,
     expected: &Expected,
 ) -> Result<(), Failure> {
     let facts = gather::facts(context, machine, expected, false).await;
-    let findings = judge::judge(&facts, expected, machine.alongside_swarm);
+    let findings = evaluate::evaluate(&facts, expected, machine.alongside_swarm);
     for finding in findings.iter().filter(|it| it.level == Level::Warning) {
         context.say(&finding.to_string());
     }
-    refuse(&findings)
+    ensure_passed(&findings)
 }
 
 /// Fails if the requested address pools overlap a route of the running daemon.
@@ -101,10 +101,10 @@ pub(crate) async fn pools_of_running_daemon(
         return Ok(());
     }
     let routes = gather::routes(context.client.server_pid().await);
-    refuse(&judge::pools(&routes, &expected.address_pools))
+    ensure_passed(&evaluate::pools(&routes, &expected.address_pools))
 }
 
-fn refuse(findings: &[Finding]) -> Result<(), Failure> {
+fn ensure_passed(findings: &[Finding]) -> Result<(), Failure> {
     let failed: Vec<Failure> = findings
         .iter()
         .filter(|finding| finding.level == Level::Failed)

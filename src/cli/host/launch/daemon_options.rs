@@ -24,12 +24,12 @@ impl DaemonOption {
         std::iter::once(self.flag.to_owned()).chain(self.value.clone())
     }
 
-    /// Whether every command takes it, so that it says nothing about a daemon that runs already.
+    /// Whether this is a global option, which implies nothing about a daemon that is already running.
     pub(super) fn is_also_for_clients(&self) -> bool {
         matches!(self.flag, "--socket" | "--log-level" | "--log-format")
     }
 
-    /// Whether a process has it. Both lists are separated by NUL, as in `/proc`.
+    /// Whether a process was started with this option. Both lists are separated by NUL, as in `/proc`.
     pub(super) fn is_set(&self, arguments: &str, environment: &str) -> bool {
         let has =
             |list: &str, entry: String| format!("\0{list}\0").contains(&format!("\0{entry}\0"));

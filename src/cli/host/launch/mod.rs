@@ -1,4 +1,4 @@
-//! Makes sure that a daemon answers: `init` and `join` start one where none does.
+//! Starts the daemon for `init` and `join` if it is not running.
 
 mod daemon_options;
 pub(crate) mod unit;
@@ -25,7 +25,7 @@ const START_DEADLINE: Duration = Duration::from_secs(30);
 const PING_PERIOD: Duration = Duration::from_millis(50);
 const LOG_TAIL_LINES: usize = 15;
 
-/// Returns when a daemon answers on the socket. Starts one if none does and the machine is fit.
+/// Returns once a daemon responds on the socket. If none is running, runs the preflight checks and starts one.
 pub(crate) async fn ensure_daemon(
     context: &Context,
     global: &Global,
@@ -40,23 +40,23 @@ pub(crate) async fn ensure_daemon(
         Err(ClientError::NotRunning { .. }) => {}
         Err(error) => return Err(error.into()),
     }
-    check::refuse_unfit(context, machine, expected).await?;
+    check::preflight(context, machine, expected).await?;
     if let Some(units) = Units::of_host() {
         if unit::applies(global, machine) {
             configure_unit(context, &units, global, machine)?;
-            // A member of a cluster is one again after a restart of its machine.
+            // Enable the unit, so that the node rejoins its cluster after a reboot.
             unit::systemctl(&["enable", "--now", UNIT])?;
             return wait_for(context, None).await;
         }
         context.say(&format!(
-            "Warning: with both its own --socket and --state-dir, this daemon runs outside {UNIT} and does not \
-             come back after a crash or a reboot."
+            "Warning: with both its own --socket and --state-dir, this daemon runs outside {UNIT} and is not \
+             restarted after a crash or a reboot."
         ));
     }
     let log = machine.state_dir.join("daemon.log");
     let mut started = start_detached(global, machine, log)?;
     context.say(&format!(
-        "Started the daemon (process {}), its log is {}",
+        "Started the daemon (process {}), logging to {}",
         started.process.id(),
         started.log.display()
     ));
@@ -127,8 +127,8 @@ async fn apply_to_running(
     }
     let flags: Vec<&str> = lacking.iter().map(|option| option.flag).collect();
     context.say(&format!(
-        "Warning: the running daemon (process {pid}) was not started with this {}. Restart it with the options that \
-         it should have.",
+        "Warning: the running daemon (process {pid}) was not started with this {}. Restart the daemon to \
+         apply the options.",
         flags.join(", ")
     ));
     Ok(())
@@ -138,7 +138,7 @@ async fn apply_to_running(
 struct Started {
     process: Child,
     log: PathBuf,
-    /// Where in the log it began.
+    /// The length of the log when the daemon was started.
     log_offset: usize,
 }
 
@@ -203,12 +203,12 @@ fn cannot_write(what: &str, path: &Path, error: &std::io::Error) -> Failure {
     };
     Failure::new(
         exit,
-        format!("{what}: {} cannot be written: {error}", path.display()),
+        format!("{what}: cannot write {}: {error}", path.display()),
     )
-    .next("Run the command as root, or choose another place with --state-dir.")
+    .next("Run the command as root, or choose another directory with --state-dir.")
 }
 
-/// Waits until the daemon answers, or says why it does not. `None` is systemd's daemon.
+/// Waits until the daemon responds, or fails with the reason. `started` is `None` if systemd started it.
 async fn wait_for(context: &Context, mut started: Option<&mut Started>) -> Result<(), Failure> {
     let client = context.client.with_deadline(Duration::from_secs(2));
     let deadline = Instant::now() + START_DEADLINE;
@@ -219,11 +219,11 @@ async fn wait_for(context: &Context, mut started: Option<&mut Started>) -> Resul
         if let Some(started) = &mut started
             && let Ok(Some(status)) = started.process.try_wait()
         {
-            let how = format!("it ended with {status}");
+            let how = format!("it terminated with {status}");
             return Err(did_not_start(&how, Some(started)));
         }
         if Instant::now() > deadline {
-            let how = format!("it did not answer within {} s", START_DEADLINE.as_secs());
+            let how = format!("it did not respond within {} s", START_DEADLINE.as_secs());
             return Err(did_not_start(&how, started.as_deref()));
         }
         tokio::time::sleep(PING_PERIOD).await;
@@ -240,7 +240,7 @@ fn did_not_start(how: &str, started: Option<&Started>) -> Failure {
     };
     let log = fs::read(&started.log).unwrap_or_default();
     failure.next(format!(
-        "What it wrote to {}:\n{}",
+        "Last lines of {}:\n{}",
         started.log.display(),
         tail(log.get(started.log_offset..).unwrap_or_default())
     ))

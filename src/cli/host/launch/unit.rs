@@ -23,7 +23,7 @@ const START: &str = "ExecStart=";
 /// Whether the unit runs this daemon. Only one with both its own socket and its own state directory
 /// can be a second daemon on the host.
 pub(crate) fn applies(global: &Global, machine: &MachineFlags) -> bool {
-    global.is_default_socket() || machine.is_default_place()
+    global.is_default_socket() || machine.is_default_state_dir()
 }
 
 /// systemd's unit directories.

@@ -22,17 +22,17 @@ use crate::progress::{Line, Painter};
 
 const POLL_PERIOD: Duration = Duration::from_millis(300);
 /// Consecutive failed polls that are tolerated. A leader election takes far less time.
-const PATIENCE: u32 = 60;
+const MAX_FAILED_POLLS: u32 = 60;
 /// Maximum number of nodes that the progress display lists by name.
-const MOST_NAMED: usize = 10;
+const MAX_LISTED_NODES: usize = 10;
 
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Without --rotate it shows the root certificate. While it is replaced, nodes with old and new \
-    certificates understand each other; nothing is restarted and no connection ends. A node that is down \
-    holds the end up until it is back or removed. Join tokens change at the end.\n\nWith --emergency nothing holds \
-    it up: the former root is worth nothing within 10 s. Nodes that do not answer then come back with one command \
-    each, clients from elsewhere need new certificates, and without --yes it is only said which."
+    after_help = "Without --rotate, prints the root certificate. During a rotation, nodes with old and new \
+    certificates trust each other; nothing restarts and no connection is closed. A node that is down blocks \
+    completion until it returns or is removed. The join tokens change on completion.\n\nWith --emergency, nothing \
+    blocks the rotation: the old root CA is distrusted within 10 s. Unreachable nodes must then rejoin with one \
+    command each, and remote clients need new certificates. Without --yes, the command only lists them."
 )]
 pub(crate) struct CaArgs {
     /// Rotate the root CA and the certificates of all nodes
@@ -84,7 +84,7 @@ pub(crate) async fn run(context: &Context, args: CaArgs) -> Result<(), Failure> 
     }
     if args.rotate {
         if args.emergency {
-            emergency::consider(context, args.yes).await?;
+            emergency::confirm(context, args.yes).await?;
         }
         begin(context, &swarm, &args).await?;
         if args.detach {
@@ -92,7 +92,7 @@ pub(crate) async fn run(context: &Context, args: CaArgs) -> Result<(), Failure> 
         }
         wait(context, args.quiet, args.emergency).await?;
         if args.emergency {
-            return emergency::tell_how_to_return(context).await;
+            return emergency::print_rejoin_instructions(context).await;
         }
     }
     let swarm = get_swarm(context).await?;
@@ -102,15 +102,15 @@ pub(crate) async fn run(context: &Context, args: CaArgs) -> Result<(), Failure> 
 async fn begin(context: &Context, swarm: &Swarm, args: &CaArgs) -> Result<(), Failure> {
     if !args.external_ca.is_empty() {
         return Err(
-            Failure::error("external certificate authorities are not built yet")
-                .next("Leave --external-ca out: the cluster has an authority of its own."),
+            Failure::error("external certificate authorities are not supported")
+                .next("Omit --external-ca: the cluster has a built-in CA."),
         );
     }
     let mut spec = swarm.spec.clone();
     if let Some(expiry) = args.cert_expiry {
         if expiry < Nanos::from_secs(3600) {
             return Err(Failure::usage(
-                "--cert-expiry is too short: want at least 1h",
+                "--cert-expiry is too short: expected at least 1h",
             ));
         }
         spec.ca_config.node_cert_expiry = Some(expiry);
@@ -144,7 +144,7 @@ async fn abort(context: &Context, swarm: &Swarm) -> Result<(), Failure> {
     let target = target(&["swarm", "update"], &query);
     context.client.post_bytes(&target, &swarm.spec).await?;
     context
-        .print("The cluster stays with its root certificate; nodes return to it by themselves.\n")
+        .print("Rotation aborted. The cluster keeps its root CA; nodes revert to it automatically.\n")
 }
 
 /// Shows the progress of the rotation until it completes.
@@ -153,11 +153,11 @@ async fn wait(context: &Context, quiet: bool, is_emergency: bool) -> Result<(), 
     // From here on, SIGINT produces a message instead of killing the process.
     let mut interrupt = signal(SignalKind::interrupt())
         .map_err(|error| Failure::error(format!("cannot listen for signals: {error}")))?;
-    let mut silent = 0;
+    let mut failed_polls = 0;
     loop {
-        match look(context).await {
+        match poll(context).await {
             Ok((swarm, nodes)) => {
-                silent = 0;
+                failed_polls = 0;
                 painter.paint(&lines(&swarm, &nodes, is_emergency));
                 // A node that is down drops the old root when it returns.
                 let settled = nodes
@@ -170,9 +170,9 @@ async fn wait(context: &Context, quiet: bool, is_emergency: bool) -> Result<(), 
             // A leader election may be in progress. The poll is read-only, so retrying is safe.
             Err(failure)
                 if matches!(failure.exit, Exit::Unreachable | Exit::TimedOut)
-                    && silent < PATIENCE =>
+                    && failed_polls < MAX_FAILED_POLLS =>
             {
-                silent += 1;
+                failed_polls += 1;
             }
             Err(failure) => return Err(failure),
         }
@@ -181,15 +181,15 @@ async fn wait(context: &Context, quiet: bool, is_emergency: bool) -> Result<(), 
             _ = interrupt.recv() => {
                 return Err(Failure::new(
                     Exit::Interrupted,
-                    "interrupted: the root is being replaced in the background",
+                    "interrupted: the root CA rotation continues in the background",
                 )
-                .next("\"swarmr status\" shows how far it is; \"swarmr ca --abort\" goes back."));
+                .next("\"swarmr status\" shows its progress; \"swarmr ca --abort\" aborts it."));
             }
         }
     }
 }
 
-async fn look(context: &Context) -> Result<(Swarm, Vec<Node>), Failure> {
+async fn poll(context: &Context) -> Result<(Swarm, Vec<Node>), Failure> {
     let nodes = context.get(&["nodes"], &[]).await?;
     Ok((get_swarm(context).await?, nodes))
 }
@@ -227,21 +227,21 @@ fn lines(swarm: &Swarm, nodes: &[Node], is_emergency: bool) -> Vec<Line> {
         false => count(is_settled),
     };
     let waiting = nodes.iter().filter(|node| !has_moved(swarm, node));
-    let named = waiting.take(MOST_NAMED).map(|node| {
+    let named = waiting.take(MAX_LISTED_NODES).map(|node| {
         let text = match certificate(node) {
-            _ if is_down(node) && is_emergency => "is down: it has to come back by a join token",
+            _ if is_down(node) && is_emergency => "is down: it must rejoin with a join token",
             _ if is_down(node) => "is down: start it, or remove it with swarmr node rm",
             None => {
-                "does not say which certificate it has: if its swarmr is an older one, upgrade it"
+                "does not report its certificate: upgrade it if it runs an older swarmr version"
             }
             Some(certificate) if !certificate.trouble.is_empty() => certificate.trouble.as_str(),
-            Some(_) => "waits for its certificate",
+            Some(_) => "is waiting for its certificate",
         };
         Line::plain(node.name(), text.to_owned())
     });
     [
         Line::plain("new certificates", count(has_moved)),
-        Line::plain("former root forgotten", trust),
+        Line::plain("old root CA removed", trust),
     ]
     .into_iter()
     .chain(named)

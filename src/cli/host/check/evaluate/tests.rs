@@ -10,7 +10,7 @@ fn fit() -> Facts {
         ],
         ip_forward: Some(true),
         nft: Some("nftables v1.0.6".to_owned()),
-        engine: Engine::Answers(EngineInfo {
+        engine: Engine::Responding(EngineInfo {
             server_version: "20.10.24+dfsg1".to_owned(),
             docker_root_dir: "/var/lib/docker".to_owned(),
             live_restore_enabled: true,
@@ -28,7 +28,7 @@ fn fit() -> Facts {
         clock_secs: EARLIEST_SECS + 1,
         memory_bytes: Some(8 << 30),
         disks: vec![Disk {
-            purpose: "daemon's state",
+            purpose: "daemon state",
             path: "/var/lib/swarmr".into(),
             free_bytes: 8 << 30,
             is_read_only: false,
@@ -40,7 +40,7 @@ fn fit() -> Facts {
 }
 
 fn failures(facts: &Facts, expected: &Expected, alongside: bool) -> Vec<String> {
-    judge(facts, expected, alongside)
+    evaluate(facts, expected, alongside)
         .into_iter()
         .filter(|finding| finding.level == Level::Failed)
         .map(|finding| finding.sentence())
@@ -49,7 +49,7 @@ fn failures(facts: &Facts, expected: &Expected, alongside: bool) -> Vec<String> 
 
 #[test]
 fn a_fit_machine_has_no_failures_and_no_warnings() {
-    let findings = judge(&fit(), &Expected::default(), false);
+    let findings = evaluate(&fit(), &Expected::default(), false);
     assert!(
         findings.iter().all(|finding| finding.level == Level::Good),
         "{findings:#?}"
@@ -59,12 +59,12 @@ fn a_fit_machine_has_no_failures_and_no_warnings() {
 #[test]
 fn each_lack_is_named_with_what_to_do() {
     let info = |change: fn(&mut EngineInfo)| {
-        let Engine::Answers(mut info) = fit().engine else {
+        let Engine::Responding(mut info) = fit().engine else {
             panic!("the fit machine has an engine");
         };
         change(&mut info);
         Facts {
-            engine: Engine::Answers(info),
+            engine: Engine::Responding(info),
             ..fit()
         }
     };
@@ -83,7 +83,7 @@ fn each_lack_is_named_with_what_to_do() {
                 },
                 ..fit()
             },
-            "engine: nothing listens on /x",
+            "engine: nothing is listening on /x",
         ),
         (
             Facts {
@@ -92,11 +92,11 @@ fn each_lack_is_named_with_what_to_do() {
                 },
                 ..fit()
             },
-            "engine: no permission to use /x",
+            "engine: permission denied on /x",
         ),
         (
             info(|info| info.server_version = "19.03.15".into()),
-            "engine version: 19.03.15; want 20.10 or newer",
+            "engine version: 19.03.15; expected 20.10 or newer",
         ),
         (
             info(|info| info.docker_root_dir = "/var/snap/docker/common".into()),
@@ -108,21 +108,21 @@ fn each_lack_is_named_with_what_to_do() {
         ),
         (
             info(|info| info.swarm.local_node_state = "active".into()),
-            "engine: is in Docker's own swarm mode (active)",
+            "engine: is in Docker Swarm mode (active)",
         ),
         (
             Facts {
                 engine_is_swarmr: true,
                 ..fit()
             },
-            "engine: --engine names swarmr's own socket",
+            "engine: --engine points to swarmr's own socket",
         ),
         (
             Facts {
                 modules: vec![("vxlan", Module::Missing)],
                 ..fit()
             },
-            "kernel module vxlan: not there",
+            "kernel module vxlan: missing",
         ),
         (Facts { nft: None, ..fit() }, "nft: not installed"),
         (
@@ -149,7 +149,7 @@ fn each_lack_is_named_with_what_to_do() {
                 }],
                 ..fit()
             },
-            "disk of the engine: /var/lib/docker can only be read",
+            "engine disk: /var/lib/docker is read-only",
         ),
         (
             Facts {
@@ -167,14 +167,14 @@ fn each_lack_is_named_with_what_to_do() {
         let got = failures(&facts, &Expected::default(), false);
         assert_eq!(got.len(), 1, "{want}: {got:?}");
         assert!(got[0].starts_with(want), "{got:?}");
-        assert!(got[0].contains("; want "), "{got:?}");
+        assert!(got[0].contains("; expected "), "{got:?}");
     }
 }
 
 #[test]
 fn docker_swarm_beside_us_is_a_choice() {
     let mut facts = fit();
-    facts.engine = Engine::Answers(EngineInfo {
+    facts.engine = Engine::Responding(EngineInfo {
         server_version: "28.0.0".into(),
         swarm: super::super::facts::EngineSwarm {
             local_node_state: "active".into(),
@@ -199,8 +199,8 @@ fn a_chosen_pool_must_not_overlap_a_route_and_the_default_one_may() {
     assert_eq!(
         failures(&facts, &chosen, false),
         [
-            "address pool: 10.20.0.0/16 overlaps the route to 10.20.0.0/24 on eth1; want a pool \
-          that nothing on this machine is routed to; choose another with --default-addr-pool"
+            "address pool: 10.20.0.0/16 overlaps the route to 10.20.0.0/24 on eth1; expected a pool \
+          that overlaps no route on this host; choose another with --default-addr-pool"
         ]
     );
     assert!(failures(&facts, &Expected::default(), false).is_empty());
@@ -223,12 +223,12 @@ fn what_the_daemon_puts_right_itself_prevents_nothing() {
         ip_forward: Some(false),
         ..fit()
     };
-    let found = judge(&facts, &Expected::default(), false);
+    let found = evaluate(&facts, &Expected::default(), false);
     let forward = found.iter().find(|it| it.level != Level::Good).unwrap();
     assert_eq!(forward.level, Level::Warning);
-    let said = forward.sentence();
+    let summary = forward.sentence();
     assert!(
-        said.starts_with("sysctl net.ipv4.ip_forward: 0; want 1"),
-        "{said}"
+        summary.starts_with("sysctl net.ipv4.ip_forward: 0; expected 1"),
+        "{summary}"
     );
 }

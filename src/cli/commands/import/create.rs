@@ -15,14 +15,14 @@ use crate::output::failure::Failure;
 use crate::progress::{self, Operation, ProgressFlags};
 
 /// The inputs for executing an import plan.
-pub(super) struct Job<'a> {
+pub(super) struct Importer<'a> {
     pub(super) context: &'a Context,
     pub(super) contents: &'a Contents,
     /// How long to wait for each service to converge.
     pub(super) timeout: Option<Nanos>,
 }
 
-impl Job<'_> {
+impl Importer<'_> {
     /// Creates the plan's objects, skipping services that are not `wanted`, and waits for the new
     /// services to converge.
     pub(super) async fn make(
@@ -87,7 +87,7 @@ impl Job<'_> {
         match progress::wait(self.context, id, Operation::create(), &flags).await {
             Ok(()) => {
                 self.context
-                    .say(&format!("service {name} is as it should be"));
+                    .say(&format!("service {name} converged"));
                 Ok(())
             }
             Err(failure) => Err(Failure {

@@ -1,4 +1,4 @@
-//! Evaluates the facts about a host and produces findings. Pure.
+//! Evaluates the facts about a host and produces findings.
 
 use std::fmt;
 
@@ -68,11 +68,11 @@ impl Finding {
         }
     }
 
-    /// Formats the finding as `check: got; want allowed; next`.
+    /// Formats the finding as `check: got; expected allowed; next`.
     pub(super) fn sentence(&self) -> String {
         let mut text = format!("{}: {}", self.check, self.got);
         if !self.allowed.is_empty() {
-            text.push_str("; want ");
+            text.push_str("; expected ");
             text.push_str(&self.allowed);
         }
         if !self.next.is_empty() {
@@ -95,9 +95,9 @@ impl fmt::Display for Finding {
 }
 
 /// Runs all checks and returns the findings in the order in which they should be fixed.
-pub(super) fn judge(facts: &Facts, expected: &Expected, alongside_swarm: bool) -> Vec<Finding> {
+pub(super) fn evaluate(facts: &Facts, expected: &Expected, alongside_swarm: bool) -> Vec<Finding> {
     let mut findings = Vec::new();
-    if facts.engine == Engine::NotWanted {
+    if facts.engine == Engine::NotNeeded {
         findings.push(Finding::good("engine", "fake: no container will run"));
     } else {
         findings.push(root(facts.is_root));
@@ -146,7 +146,7 @@ pub(super) fn pools(routes: &[Route], pools: &[Subnet]) -> Vec<Finding> {
                     "{pool} overlaps the route to {} on {}",
                     route.subnet, route.device
                 );
-                let allowed = "a pool that nothing on this machine is routed to";
+                let allowed = "a pool that overlaps no route on this host";
                 let next = "choose another with --default-addr-pool";
                 if chosen {
                     Finding::failed("address pool", got, allowed, next)
@@ -166,7 +166,7 @@ fn root(is_root: bool) -> Finding {
     Finding::failed(
         "user",
         "not root",
-        "root, for the daemon makes network devices and rules",
+        "root, because the daemon creates network devices and firewall rules",
         "use sudo",
     )
 }
@@ -175,33 +175,33 @@ fn engine(facts: &Facts, alongside_swarm: bool) -> Vec<Finding> {
     if facts.engine_is_swarmr {
         return vec![Finding::failed(
             "engine",
-            "--engine names swarmr's own socket",
+            "--engine points to swarmr's own socket",
             "the socket of a Docker engine",
-            "leave --engine out, or name Docker's socket",
+            "omit --engine, or set it to Docker's socket",
         )];
     }
     match &facts.engine {
-        Engine::NotWanted => Vec::new(),
+        Engine::NotNeeded => Vec::new(),
         Engine::Absent { socket } => vec![Finding::failed(
             "engine",
-            format!("nothing listens on {}", socket.display()),
+            format!("nothing is listening on {}", socket.display()),
             "a Docker engine, 20.10 or newer",
-            "install one (Debian: apt-get install docker.io), start it, or say where it \
-             listens with --engine",
+            "install one (Debian: apt-get install docker.io), start it, or specify its \
+             socket with --engine",
         )],
         Engine::NoPermission { socket } => vec![Finding::failed(
             "engine",
-            format!("no permission to use {}", socket.display()),
-            "a user who may",
+            format!("permission denied on {}", socket.display()),
+            "a user with access to the socket",
             "use sudo",
         )],
-        Engine::Silent { socket, error } => vec![Finding::failed(
+        Engine::Unresponsive { socket, error } => vec![Finding::failed(
             "engine",
-            format!("{} does not answer: {error}", socket.display()),
-            "a Docker engine that answers GET /info",
-            "look at its log: journalctl -u docker",
+            format!("{} is not responding: {error}", socket.display()),
+            "a Docker engine that responds to GET /info",
+            "check its log: journalctl -u docker",
         )],
-        Engine::Answers(info) => engine_info(info, alongside_swarm),
+        Engine::Responding(info) => engine_info(info, alongside_swarm),
     }
 }
 
@@ -237,26 +237,26 @@ fn engine_info(info: &EngineInfo, alongside_swarm: bool) -> Vec<Finding> {
             "engine",
             "is rootless",
             "an engine that runs as root: overlay networks need the host's network",
-            "start Docker's system service and name its socket with --engine",
+            "start Docker's system service and specify its socket with --engine",
         ));
     }
     let swarm = info.swarm.local_node_state.as_str();
     if !matches!(swarm, "" | "inactive") {
-        let got = format!("is in Docker's own swarm mode ({swarm})");
-        let allowed = "an engine outside of a swarm";
+        let got = format!("is in Docker Swarm mode ({swarm})");
+        let allowed = "an engine that is not part of a swarm";
         findings.push(if alongside_swarm {
             Finding::warning(
                 "engine",
                 got,
                 allowed,
-                "a port can be published by one of the two; \"swarmr import --move\" hands it over",
+                "only one of Docker Swarm and swarmr can publish a given port; \"swarmr import --move\" transfers it",
             )
         } else {
             Finding::failed(
                 "engine",
                 got,
                 allowed,
-                "leave it with \"docker swarm leave\", or go on beside it with --alongside-swarm",
+                "leave it with \"docker swarm leave\", or run both with --alongside-swarm",
             )
         });
     }
@@ -264,8 +264,8 @@ fn engine_info(info: &EngineInfo, alongside_swarm: bool) -> Vec<Finding> {
         findings.push(Finding::warning(
             "engine setting live-restore",
             "off",
-            "on, so that containers outlive an engine that crashes or restarts",
-            "put \"live-restore\": true into /etc/docker/daemon.json",
+            "on, so that containers survive an engine crash or restart",
+            "set \"live-restore\": true in /etc/docker/daemon.json",
         ));
     }
     findings
@@ -279,13 +279,13 @@ fn major_minor(version: &str) -> Option<(u32, u32)> {
 fn module(name: &str, state: Module) -> Finding {
     let check = format!("kernel module {name}");
     match state {
-        Module::Loaded => Finding::good(&check, "there"),
-        Module::Loadable => Finding::good(&check, "loaded when it is needed"),
-        Module::Unknown => Finding::good(&check, "cannot be told before it is used"),
+        Module::Loaded => Finding::good(&check, "loaded"),
+        Module::Loadable => Finding::good(&check, "loaded on demand"),
+        Module::Unknown => Finding::good(&check, "cannot be checked before first use"),
         Module::Missing => Finding::failed(
             &check,
-            "not there",
-            "a kernel that has it",
+            "missing",
+            "a kernel that includes it",
             "install the kernel's full set of modules (Ubuntu: linux-modules-extra)",
         ),
     }
@@ -311,7 +311,7 @@ fn ip_forward(on: bool) -> Finding {
         "sysctl net.ipv4.ip_forward",
         "0",
         "1",
-        "the daemon will set it; a firewall that resets it cuts published ports off",
+        "the daemon will set it; published ports stop working if a firewall resets it",
     )
 }
 
@@ -335,7 +335,7 @@ fn port(port: &Port) -> Finding {
             &check,
             error,
             "a free port",
-            "\"ss -lunp\" shows who holds it; choose another with --listen-addr or \
+            "\"ss -lunp\" shows which process uses it; choose another port with --listen-addr or \
              --data-path-port",
         ),
     }
@@ -348,7 +348,7 @@ fn clock(seconds: i64) -> Finding {
     Finding::failed(
         "clock",
         "was never set",
-        "the right time, for certificates are checked against it",
+        "the correct time, because certificate validation depends on it",
         "install chrony or systemd-timesyncd",
     )
 }
